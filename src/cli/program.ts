@@ -5,10 +5,10 @@
 import { Command, CommanderError } from "commander";
 import { version } from "../base/version.ts";
 import { addAcl } from "./acl-commands.ts";
+import { addAppend } from "./append-command.ts";
 import { addBackup } from "./backup-commands.ts";
 import { addCerts } from "./certs-commands.ts";
 import { addCluster } from "./cluster-commands.ts";
-import { addAppend } from "./commands.ts";
 import { addCredentialFlags } from "./credential-flags.ts";
 import { addCursors } from "./cursors-commands.ts";
 import { addDev } from "./dev-command.ts";

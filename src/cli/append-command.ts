@@ -1,5 +1,5 @@
 /**
- * The commands that append and read: their flags and help. The implementation is imported when a command runs.
+ * `tailrace append`: its flags and help. The implementation is imported when the command runs.
  * @module
  */
 import { type Command, Option } from "commander";

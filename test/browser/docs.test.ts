@@ -7,11 +7,11 @@ import { connect, json } from "../../src/client/index.ts";
 import { ask, storePolicy } from "../protocols/support/secured-node.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { run } from "../support/console-steps.ts";
+import { hasNginx, runNginx } from "../support/nginx.ts";
 import { startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { bundlePage, bundling, createWebApp } from "../support/web-app.ts";
-import { hasNginx, runNginx } from "../transport/support/nginx.ts";
 import { ifChromium, type Pages, startPages } from "./support/pages.ts";
 
 const text = fs.readFileSync(new URL("../../docs/browser.md", import.meta.url), "utf8");

@@ -8,12 +8,12 @@ import { after, before, describe, test } from "node:test";
 import { gunzipSync } from "node:zlib";
 import { envelope, rawRequest } from "../protocols/support/raw-call.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { hasNginx, startNginx } from "../support/nginx.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { readAnswer } from "./support/http1.ts";
-import { hasNginx, startNginx } from "./support/nginx.ts";
 
 /** Larger than what any runtime buffers before it decides how to send a body. */
 const record = "0123456789abcdef".repeat(20_000);

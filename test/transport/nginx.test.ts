@@ -6,9 +6,9 @@ import { toRequestError } from "../../src/client/errors.ts";
 import { connect, createClient } from "../../src/client/index.ts";
 import { startTestNode, type TestNode } from "../protocols/support/test-node.ts";
 import { runCli } from "../support/cli.ts";
+import { hasNginx, type Nginx, startNginx } from "../support/nginx.ts";
 import { unless } from "../support/skip.ts";
 import { payloadOf } from "../support/streams.ts";
-import { hasNginx, type Nginx, startNginx } from "./support/nginx.ts";
 
 describe("behind nginx", unless(hasNginx, "nginx is not installed"), () => {
   let node: TestNode;

@@ -6,9 +6,9 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as net from "node:net";
 import * as path from "node:path";
-import { freePorts } from "../../../src/cli/free-ports.ts";
-import { temporaryFolder } from "../../support/data-folder.ts";
-import { until } from "../../support/until.ts";
+import { freePorts } from "../../src/cli/free-ports.ts";
+import { temporaryFolder } from "./data-folder.ts";
+import { until } from "./until.ts";
 
 export const hasNginx = spawnSync("nginx", ["-v"]).error === undefined;
 
@@ -27,6 +27,12 @@ export async function startNginx(upstream: string, clients: "HTTP/1.1" | "HTTP/2
   return await runNginx(
     (port) => `server { listen 127.0.0.1:${port}${http2}; location / { proxy_pass ${upstream}; } }`,
   );
+}
+
+/** Passes the calls of HTTP/2 clients on to the server at `upstream`, by HTTP/2. */
+export async function startGrpcNginx(upstream: string): Promise<Nginx> {
+  const { host } = new URL(upstream);
+  return await runNginx((port) => `server { listen 127.0.0.1:${port} http2; location / { grpc_pass ${host}; } }`);
 }
 
 /** @param serversAt The configuration of its servers, which listen on this port. */

@@ -32,6 +32,34 @@ test("following a prefix goes on when no node has answered for minutes", async (
   assert.deepEqual([value?.stream, value?.offset], ["a/x", 0]);
 });
 
+test("a stream that the watch reports is read without waiting for the next list", async () => {
+  let isCreated = false;
+  const transport = createRouterTransport(({ service }) => {
+    service(StreamService, {
+      listStreams: () => ({ streams: isCreated ? [{ name: "a/x", id: 1n, highWatermark: 1n }] : [] }),
+      watch: async function* () {
+        await new Promise((resolve) => setTimeout(resolve, 50));
+        isCreated = true;
+        yield { changes: [{ name: "a/x", id: 1n }], caughtUp: true };
+      },
+    });
+    service(LogService, {
+      tail: async function* () {
+        yield { frame: { case: "batch", value: { recordCount: 1, payload: Uint8Array.of(0x0a, 0) } } };
+      },
+    });
+  });
+  const { setTimeout } = globalThis;
+  // The next list is never due.
+  globalThis.setTimeout = ((done: () => void, ms: number) =>
+    setTimeout(done, ms > 1_500 ? 1e9 : ms)) as typeof setTimeout;
+  try {
+    for await (const { stream } of connect("http://a", { transport }).follow("a/")) return assert.equal(stream, "a/x");
+  } finally {
+    globalThis.setTimeout = setTimeout;
+  }
+});
+
 /** Runs a function for which seconds pass as milliseconds. */
 async function quickly<T>(run: () => Promise<T>): Promise<T> {
   const { setTimeout } = globalThis;

@@ -2,6 +2,7 @@
  * Follows all streams whose names begin with a prefix, also those that are created later.
  * - The streams with the newest records share one tail that stays open. The others are read, a hundred in one call, when a list of the streams
  *   shows that they have new records. So thousands of streams cost one open call, and one position each.
+ * - A watch has the streams listed at once when one is created. Without it, as at a node of version 0.1, the next list finds the stream.
  * - Whatever ends a call, the next one continues at the positions: no record is missing or comes twice.
  * @module
  */
@@ -84,6 +85,8 @@ export class PrefixFollower {
   readonly #unavailable = new Set<bigint>();
   #isFirstList = true;
   #tail: OpenTail | undefined;
+  /** Aborts when the watch reports a stream that the last list may have missed. */
+  #outdated = new AbortController();
 
   constructor(client: NodeClient, options: PrefixOptions) {
     const { ifDeleted = "earliest" } = options;
@@ -95,9 +98,12 @@ export class PrefixFollower {
   /** The parts of each stream in order and without a gap, until the signal aborts. @throws {RequestError} */
   async *parts(): AsyncGenerator<PartOfStream, void> {
     const { signal } = this.#options;
+    const ended = new AbortController();
+    void this.#watch(AbortSignal.any([signal, ended.signal]));
     try {
       while (!signal.aborted) {
         const beginMs = Date.now();
+        this.#outdated = new AbortController();
         try {
           await this.#list();
         } catch (error) {
@@ -105,18 +111,34 @@ export class PrefixFollower {
           if (this.#isFirstList || !toRequestError(error, signal).isPassing) throw error;
           continue;
         }
-        const listAtMs = Date.now() + Math.max(listEveryMs, listShare * (Date.now() - beginMs));
+        const restMs = listShare * (Date.now() - beginMs);
+        const earliestMs = Date.now() + restMs;
+        const listAtMs = Date.now() + Math.max(listEveryMs, restMs);
         let behind = this.#behind();
         while (behind.length > 0 && Date.now() < listAtMs) {
           yield* this.#catchUp(behind);
           behind = this.#behind();
         }
-        if (behind.length === 0 && Date.now() < listAtMs) yield* this.#follow(listAtMs);
+        if (behind.length === 0 && Date.now() < listAtMs) yield* this.#follow(earliestMs, listAtMs);
       }
     } catch (error) {
       if (!signal.aborted) throw toRequestError(error);
     } finally {
+      ended.abort();
       this.#endTail();
+    }
+  }
+
+  async #watch(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      try {
+        for await (const { changes } of this.#client.streams.watch({ prefix: this.#options.prefix }, { signal })) {
+          if (changes.some(({ id }) => !this.#places.has(id))) this.#outdated.abort();
+        }
+      } catch {
+        // The next list shows what is wrong, if anything is.
+      }
+      await pause(silenceMaxMs, signal);
     }
   }
 
@@ -231,10 +253,13 @@ export class PrefixFollower {
     }
   }
 
-  /** Tails the streams with the newest records until it is time for a list. */
-  async *#follow(listAtMs: number): AsyncGenerator<PartOfStream, void> {
+  /** Tails the streams with the newest records until it is time for a list: at `listAtMs`, or from `earliestMs` on if a stream is new. */
+  async *#follow(earliestMs: number, listAtMs: number): AsyncGenerator<PartOfStream, void> {
     const left = new AbortController();
-    const due = pause(listAtMs - Date.now(), AbortSignal.any([this.#options.signal, left.signal]));
+    const signal = AbortSignal.any([this.#options.signal, left.signal]);
+    const due = pause(listAtMs - Date.now(), AbortSignal.any([signal, this.#outdated.signal])).then(() =>
+      pause(earliestMs - Date.now(), signal),
+    );
     try {
       const tail = this.#openTail();
       while (tail !== undefined && Date.now() < listAtMs) {

@@ -65,7 +65,7 @@ export function pause(delayMs: number, signal?: AbortSignal, isIdle = false): Pr
       signal?.removeEventListener("abort", done);
       resolve();
     };
-    const timer = setTimeout(done, delayMs);
+    const timer = setTimeout(done, Math.max(0, delayMs));
     if (isIdle) unref(timer);
     signal?.addEventListener("abort", done);
     if (signal?.aborted) done();

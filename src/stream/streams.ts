@@ -35,7 +35,7 @@ import {
   systemStream,
 } from "./stream-errors.ts";
 import { type StreamContext, StreamLog } from "./stream-log.ts";
-import type { Client, StreamPage, Streams } from "./types.ts";
+import type { CatalogueListener, Client, StreamPage, Streams } from "./types.ts";
 import { Usage, type UsageOptions } from "./usage.ts";
 
 export interface StreamsOptions extends FirstStart {
@@ -102,8 +102,6 @@ export interface LocalStreams extends Streams<LogStream> {
   readonly tokens: TokenChanges;
   /** Resolves once all committed changes of the catalogue are applied here. */
   caughtUp(): Promise<void>;
-  /** Calls `listener` after each committed change of the catalogue, until the returned function is called. */
-  onChange(listener: () => void): () => void;
   /** Creates and removes logs until they match the catalogue. */
   reconcile(): Promise<void>;
   /** From now on every call is rejected with `not_ready`. */
@@ -150,7 +148,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
   #reconciling: Promise<void> | undefined;
   /** Removals of logs, by the streams' ids. */
   readonly #endings = new Map<number, Promise<void>>();
-  readonly #changeListeners = new Set<() => void>();
+  readonly #changeListeners = new Set<CatalogueListener>();
   readonly tokens: TokenChanges;
 
   constructor(options: StreamsOptions, meta: MetaLog) {
@@ -288,10 +286,10 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     const { logs } = this.#options;
     for (const event of events) this.#follow(event);
     logs.known(this.#meta.catalogue.end);
-    for (const listener of [...this.#changeListeners]) listener();
+    for (const listener of [...this.#changeListeners]) listener(events);
   }
 
-  onChange(listener: () => void): () => void {
+  onChange(listener: CatalogueListener): () => void {
     this.#changeListeners.add(listener);
     return () => this.#changeListeners.delete(listener);
   }

@@ -3,8 +3,10 @@
  * Positions are numbers below 2^53, ends exclusive, times microseconds since 1970.
  * @module
  */
+
 import type { ProducerStamp, StoredBatch } from "../base/batch.ts";
 import type { StreamSettings, VersionedSettings } from "../base/stream-settings.ts";
+import type { CatalogueEvent } from "./catalogue.ts";
 
 /** The answer to an append that is committed. */
 export interface Receipt {
@@ -247,4 +249,9 @@ export interface Streams<S = Stream> {
   delete(name: string, streamId?: number, client?: Client): Promise<number>;
   /** Streams whose names begin with `prefix`, from behind the name `after` on. An empty prefix leaves out the system's streams. */
   list(request: { prefix: string; after?: string; limit: number }, client?: Client): StreamPage<S>;
+  /** Calls `listener` after each committed change of the catalogue, until the returned function is called. */
+  onChange(listener: CatalogueListener): () => void;
 }
+
+/** Gets the changes of streams, in order, when `list` shows them. A change of the policy, tokens or voters has no events. */
+export type CatalogueListener = (events: readonly CatalogueEvent[]) => void;

@@ -246,7 +246,7 @@ for (const { name, gets, make } of kinds) {
           // A list is never denied, but shows nothing.
           const isList = rpcRequirements.get(rpc)?.of === "response";
           if (isList && gets === "permission_denied") {
-            assert.deepEqual(outcome, { answers: [{}] });
+            assert.deepEqual(outcome, { answers: [rpc.endsWith("/Watch") ? { caughtUp: true } : {}] });
             verdicts[rpc] = gets;
           }
         }

@@ -43,6 +43,7 @@ function lagging(streams: Streams): Streams {
     isDeleted: (id) => streams.isDeleted(id),
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),
+    onChange: (listener) => streams.onChange(listener),
     list: (request) => streams.list(request),
   };
 }

@@ -44,6 +44,7 @@ function lagging(streams: Streams): Streams {
       await streams.caughtUp();
     },
     listable: () => streams.listable(),
+    onChange: (listener) => streams.onChange(listener),
     list: (request) => streams.list(request),
   };
 }

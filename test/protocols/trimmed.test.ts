@@ -65,6 +65,7 @@ function trimmed(streams: Streams): Streams {
     isDeleted: (id) => streams.isDeleted(id),
     caughtUp: () => streams.caughtUp(),
     listable: () => streams.listable(),
+    onChange: (listener) => streams.onChange(listener),
     list: (request) => streams.list(request),
   };
 }

@@ -15,8 +15,8 @@ import { isRenewable, Renewals } from "./renewals.ts";
 /** An operation that an open call goes on with. */
 interface Use {
   readonly call: Call;
-  readonly operation: Operation;
-  readonly stream: string | undefined;
+  /** The error if the caller may no longer do it. */
+  readonly whyNot: () => TailraceError | undefined;
   /** Stops waiting for the expiry of the caller's credential. */
   stop: () => void;
 }
@@ -40,8 +40,7 @@ export class OpenCalls {
     this.#permissions = permissions;
     this.accessTokens = new AccessTokens(clock, () => void this.#review(({ call }) => this.#whyRevoked(call)));
     this.renewals = new Renewals(clock);
-    permissions.onChange = () =>
-      void this.#review(({ call, operation, stream }) => permissions.whyNot(call, operation, stream));
+    permissions.onChange = () => void this.#review((use) => use.whyNot());
   }
 
   /** Ends the open calls for which `whyNot` returns a reason. */
@@ -65,16 +64,30 @@ export class OpenCalls {
    * @throws {TailraceError} `denied`, or `unauthenticated`: the caller's credential was revoked or has expired since the call
    * began.
    */
-  async follow(call: Call, operation: Operation, stream?: string): Promise<void> {
+  follow(call: Call, operation: Operation, stream?: string): Promise<void> {
+    return this.#follow(call, () => this.#permissions.whyNot(call, operation, stream));
+  }
+
+  /**
+   * Like `follow`, for a call that checks the caller's rights itself: ends it only if the caller is blocked or its credential ends.
+   * @param onNewRights Called when the policy has changed, or the credential was renewed.
+   */
+  followCaller(call: Call, onNewRights: () => void): Promise<void> {
+    return this.#follow(call, () => {
+      onNewRights();
+      return call.caller && this.#permissions.whyBlocked(call.caller);
+    });
+  }
+
+  async #follow(call: Call, whyNot: Use["whyNot"]): Promise<void> {
     if (call.caller !== undefined && this.#hasExpired(call.caller)) {
       call.renew(await call.race(this.#latest(call.caller)));
     }
-    this.#permissions.require(call, operation, stream);
-    const revoked = this.#whyRevoked(call);
-    if (revoked !== undefined) throw revoked;
+    const why = whyNot() ?? this.#whyRevoked(call);
+    if (why !== undefined) throw why;
     const { caller, exchange } = call;
     if (exchange === undefined) return;
-    const use: Use = { call, operation, stream, stop: () => {} };
+    const use: Use = { call, whyNot, stop: () => {} };
     this.#open.add(use);
     if (caller !== undefined) this.#endAtExpiry(use, caller);
     exchange.whenClosed(() => {
@@ -134,14 +147,14 @@ export class OpenCalls {
 
   /** Lets the call go on with a later credential of its caller, and the rights of that one. Returns false if there is none. */
   #renew(use: Use, expiring: Caller): boolean {
-    const { call, operation, stream } = use;
+    const { call } = use;
     // The call may have several uses, and the first one renews it.
     const caller = call.caller === expiring ? this.renewals.after(expiring) : call.caller;
     if (caller === undefined) return false;
     use.stop();
     if (!this.#open.has(use)) return true;
     call.renew(caller);
-    const why = this.#permissions.whyNot(call, operation, stream);
+    const why = use.whyNot();
     if (why === undefined) this.#endAtExpiry(use, caller);
     else call.end(why);
     return true;

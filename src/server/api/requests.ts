@@ -177,12 +177,18 @@ export function tailQuery(request: TailRequest, limits: Limits): TailQuery {
     }
     seen.add(stream);
   }
+  const heartbeatMs = heartbeatMsOf(request, limits);
+  return { streams, form: formOf(request.form), maxBytes: maxBytesOf(request.maxBytes, limits), heartbeatMs };
+}
+
+/** The longest silence of a tail or a watch. @throws {TailraceError} `invalid_field`, `limit` */
+export function heartbeatMsOf(request: { readonly heartbeatMs: number }, limits: Limits): number {
   const heartbeatMs = request.heartbeatMs === 0 ? limits.tailHeartbeatMs : request.heartbeatMs;
   if (heartbeatMs > limits.tailHeartbeatMs) throw overLimit("tailHeartbeatMs", heartbeatMs, "heartbeat_ms", limits);
   if (heartbeatMs < Math.min(tailHeartbeatMinMs, limits.tailHeartbeatMs)) {
     throw invalidField("heartbeat_ms", `it is less than ${tailHeartbeatMinMs}`, "Use 0 for the default");
   }
-  return { streams, form: formOf(request.form), maxBytes: maxBytesOf(request.maxBytes, limits), heartbeatMs };
+  return heartbeatMs;
 }
 
 function tailedStream(request: TailStart, field: string): TailedStream {

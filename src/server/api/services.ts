@@ -52,6 +52,7 @@ import { leaseRecords, receiveRecords } from "./receive.ts";
 import { type AppendCommand, appendCommand, formOf, readQuery, streamIdOf, tailQuery } from "./requests.ts";
 import { tail } from "./tail.ts";
 import { createToken, listTokens, revokeToken } from "./tokens.ts";
+import { watch } from "./watch.ts";
 
 /** Context key of the call that a request belongs to. */
 export const callKey = createContextKey<Call | undefined>(undefined, { description: "the call" });
@@ -77,6 +78,7 @@ export function addServices(router: ConnectRouter, api: ApiContext, encoding: En
     updateStream: (request, context) => mapped(api, context, (call) => updateStream(api, request, call)),
     getStream: (request, context) => mapped(api, context, (call) => getStream(api, request, call)),
     listStreams: (request, context) => mapped(api, context, (call) => listStreams(api, request, call)),
+    watch: (request, context) => watch(api, request, callOf(context)),
     deleteStream: (request, context) => mapped(api, context, (call) => deleteStream(api, request, call)),
     trimStream: (request, context) => mapped(api, context, (call) => trimStream(api, request, call)),
     readLog: (request, context) => mapped(api, context, (call) => readLog(api, request, call)),

@@ -17,7 +17,7 @@ import type { LogStream } from "../../stream/log-stream.ts";
 import { metaName } from "../../stream/meta-log.ts";
 import { streamNotFound } from "../../stream/stream-errors.ts";
 import type { LocalStreams } from "../../stream/streams.ts";
-import type { Client, StreamPage, Streams } from "../../stream/types.ts";
+import type { CatalogueListener, Client, StreamPage, Streams } from "../../stream/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
@@ -37,7 +37,6 @@ export interface KnownStreams extends Streams<LogStream> {
   audit: LocalStreams["audit"];
   /** Resolves once all changes of the catalogue that are committed here are applied. */
   caughtUp(): Promise<void>;
-  onChange: LocalStreams["onChange"];
 }
 
 export interface ClusterStreamsOptions {
@@ -135,6 +134,10 @@ export class ClusterStreams implements Streams<ServedStream> {
   list(request: { prefix: string; after?: string; limit: number }, client: Client = itself): StreamPage<ClusterStream> {
     const { streams, ...rest } = this.#local.list(request, client);
     return { streams: streams.map((stream) => this.#served(stream, client)), ...rest };
+  }
+
+  onChange(listener: CatalogueListener): () => void {
+    return this.#local.onChange(listener);
   }
 
   /** Ends all waits for a leader: each request is answered with what is known of its outcome. */

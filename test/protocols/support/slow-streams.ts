@@ -55,6 +55,7 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
       isDeleted: (id) => streams.isDeleted(id),
       caughtUp: () => streams.caughtUp(),
       listable: () => streams.listable(),
+      onChange: (listener) => streams.onChange(listener),
       list: (request) => streams.list(request),
     },
   };

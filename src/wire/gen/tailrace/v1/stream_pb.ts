@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/stream.proto.
  */
 export const file_tailrace_v1_stream: GenFile = /*@__PURE__*/
-  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIv4CCg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBQhQKEl9zZWdtZW50X21heF9ieXRlc0IUChJfc2VnbWVudF9tYXhfYWdlX3NCEgoQX3JldGVudGlvbl9ieXRlc0ISChBfcmV0ZW50aW9uX2FnZV9zQhMKEV9yZWNvcmRfbWF4X2J5dGVzQhIKEF9iYXRjaF9tYXhfYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvciKiAwoGU3RyZWFtEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSKwoHY3JlYXRlZBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLQoIc2V0dGluZ3MYBCABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxIRCglsb2dfc3RhcnQYBSABKAQSFgoOaGlnaF93YXRlcm1hcmsYBiABKAQSNQoRZmlyc3RfYXBwZW5kX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjQKEGxhc3RfYXBwZW5kX3RpbWUYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHN0b3JlZF9ieXRlcxgJIAEoBBIOCgZkaWdlc3QYCiABKAwSEgoKbmV4dF9pbmRleBgLIAEoBBInCgVzdGF0ZRgMIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbVN0YXRlEhgKEHNldHRpbmdzX3ZlcnNpb24YDSABKAQSDQoFZmVuY2UYDiABKAwiUgoTQ3JlYXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiTAoUQ3JlYXRlU3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtEg8KB2NyZWF0ZWQYAiABKAgivgEKE1VwZGF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARItCghzZXR0aW5ncxgDIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEiYKGWV4cGVjdGVkX3NldHRpbmdzX3ZlcnNpb24YBCABKARIAYgBAUIMCgpfc3RyZWFtX2lkQhwKGl9leHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uIjsKFFVwZGF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSIgChBHZXRTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkiOAoRR2V0U3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtIksKEkxpc3RTdHJlYW1zUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiVAoTTGlzdFN0cmVhbXNSZXNwb25zZRIkCgdzdHJlYW1zGAEgAygLMhMudGFpbHJhY2UudjEuU3RyZWFtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJJChNEZWxldGVTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQFCDAoKX3N0cmVhbV9pZCIpChREZWxldGVTdHJlYW1SZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQiWgoRVHJpbVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARIRCglsb2dfc3RhcnQYAyABKARCDAoKX3N0cmVhbV9pZCI6ChJUcmltU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEhEKCWxvZ19zdGFydBgCIAEoBCJsCg5SZWFkTG9nUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBEhMKC3N0YXJ0X2luZGV4GAMgASgEEhEKCWVuZF9pbmRleBgEIAEoBEIMCgpfc3RyZWFtX2lkImwKD1JlYWRMb2dSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSDwoHYmF0Y2hlcxgCIAEoDBISCgpiYXNlX2luZGV4GAMgASgEEhEKCWVuZF9pbmRleBgEIAEoBBIOCgZkaWdlc3QYBSABKAwqgAEKC1N0cmVhbVN0YXRlEhwKGFNUUkVBTV9TVEFURV9VTlNQRUNJRklFRBAAEhoKFlNUUkVBTV9TVEFURV9SRUFEX09OTFkQARIZChVTVFJFQU1fU1RBVEVfREVMRVRJTkcQAhIcChhTVFJFQU1fU1RBVEVfVU5BVkFJTEFCTEUQAzLQBAoNU3RyZWFtU2VydmljZRJTCgxDcmVhdGVTdHJlYW0SIC50YWlscmFjZS52MS5DcmVhdGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVzcG9uc2USUwoMVXBkYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuVXBkYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLlVwZGF0ZVN0cmVhbVJlc3BvbnNlEk8KCUdldFN0cmVhbRIdLnRhaWxyYWNlLnYxLkdldFN0cmVhbVJlcXVlc3QaHi50YWlscmFjZS52MS5HZXRTdHJlYW1SZXNwb25zZSIDkAIBElUKC0xpc3RTdHJlYW1zEh8udGFpbHJhY2UudjEuTGlzdFN0cmVhbXNSZXF1ZXN0GiAudGFpbHJhY2UudjEuTGlzdFN0cmVhbXNSZXNwb25zZSIDkAIBElMKDERlbGV0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLkRlbGV0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5EZWxldGVTdHJlYW1SZXNwb25zZRJNCgpUcmltU3RyZWFtEh4udGFpbHJhY2UudjEuVHJpbVN0cmVhbVJlcXVlc3QaHy50YWlscmFjZS52MS5UcmltU3RyZWFtUmVzcG9uc2USSQoHUmVhZExvZxIbLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXF1ZXN0GhwudGFpbHJhY2UudjEuUmVhZExvZ1Jlc3BvbnNlIgOQAgFCOAoPY29tLnRhaWxyYWNlLnYxQgtTdHJlYW1Qcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_google_protobuf_timestamp]);
+  fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIv4CCg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBQhQKEl9zZWdtZW50X21heF9ieXRlc0IUChJfc2VnbWVudF9tYXhfYWdlX3NCEgoQX3JldGVudGlvbl9ieXRlc0ISChBfcmV0ZW50aW9uX2FnZV9zQhMKEV9yZWNvcmRfbWF4X2J5dGVzQhIKEF9iYXRjaF9tYXhfYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvciKiAwoGU3RyZWFtEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSKwoHY3JlYXRlZBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLQoIc2V0dGluZ3MYBCABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxIRCglsb2dfc3RhcnQYBSABKAQSFgoOaGlnaF93YXRlcm1hcmsYBiABKAQSNQoRZmlyc3RfYXBwZW5kX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjQKEGxhc3RfYXBwZW5kX3RpbWUYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHN0b3JlZF9ieXRlcxgJIAEoBBIOCgZkaWdlc3QYCiABKAwSEgoKbmV4dF9pbmRleBgLIAEoBBInCgVzdGF0ZRgMIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbVN0YXRlEhgKEHNldHRpbmdzX3ZlcnNpb24YDSABKAQSDQoFZmVuY2UYDiABKAwiUgoTQ3JlYXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiTAoUQ3JlYXRlU3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtEg8KB2NyZWF0ZWQYAiABKAgivgEKE1VwZGF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARItCghzZXR0aW5ncxgDIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEiYKGWV4cGVjdGVkX3NldHRpbmdzX3ZlcnNpb24YBCABKARIAYgBAUIMCgpfc3RyZWFtX2lkQhwKGl9leHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uIjsKFFVwZGF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSIgChBHZXRTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkiOAoRR2V0U3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtIksKEkxpc3RTdHJlYW1zUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiVAoTTGlzdFN0cmVhbXNSZXNwb25zZRIkCgdzdHJlYW1zGAEgAygLMhMudGFpbHJhY2UudjEuU3RyZWFtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI0CgxXYXRjaFJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhQKDGhlYXJ0YmVhdF9tcxgCIAEoDSJOCg1XYXRjaFJlc3BvbnNlEioKB2NoYW5nZXMYASADKAsyGS50YWlscmFjZS52MS5TdHJlYW1DaGFuZ2USEQoJY2F1Z2h0X3VwGAIgASgIIjkKDFN0cmVhbUNoYW5nZRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEg8KB2RlbGV0ZWQYAyABKAgiSQoTRGVsZXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiKQoURGVsZXRlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEIloKEVRyaW1TdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEQoJbG9nX3N0YXJ0GAMgASgEQgwKCl9zdHJlYW1faWQiOgoSVHJpbVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIRCglsb2dfc3RhcnQYAiABKAQibAoOUmVhZExvZ1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARITCgtzdGFydF9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKARCDAoKX3N0cmVhbV9pZCJsCg9SZWFkTG9nUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEg8KB2JhdGNoZXMYAiABKAwSEgoKYmFzZV9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKAQSDgoGZGlnZXN0GAUgASgMKoABCgtTdHJlYW1TdGF0ZRIcChhTVFJFQU1fU1RBVEVfVU5TUEVDSUZJRUQQABIaChZTVFJFQU1fU1RBVEVfUkVBRF9PTkxZEAESGQoVU1RSRUFNX1NUQVRFX0RFTEVUSU5HEAISHAoYU1RSRUFNX1NUQVRFX1VOQVZBSUxBQkxFEAMykgUKDVN0cmVhbVNlcnZpY2USUwoMQ3JlYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlc3BvbnNlElMKDFVwZGF0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLlVwZGF0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXNwb25zZRJPCglHZXRTdHJlYW0SHS50YWlscmFjZS52MS5HZXRTdHJlYW1SZXF1ZXN0Gh4udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVzcG9uc2UiA5ACARJVCgtMaXN0U3RyZWFtcxIfLnRhaWxyYWNlLnYxLkxpc3RTdHJlYW1zUmVxdWVzdBogLnRhaWxyYWNlLnYxLkxpc3RTdHJlYW1zUmVzcG9uc2UiA5ACARJACgVXYXRjaBIZLnRhaWxyYWNlLnYxLldhdGNoUmVxdWVzdBoaLnRhaWxyYWNlLnYxLldhdGNoUmVzcG9uc2UwARJTCgxEZWxldGVTdHJlYW0SIC50YWlscmFjZS52MS5EZWxldGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVzcG9uc2USTQoKVHJpbVN0cmVhbRIeLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXF1ZXN0Gh8udGFpbHJhY2UudjEuVHJpbVN0cmVhbVJlc3BvbnNlEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
 
 /**
  * Settings of a stream. At creation, an absent field gets the node's default, which is then stored with the stream. In a
@@ -420,6 +420,98 @@ export const ListStreamsResponseSchema: GenMessage<ListStreamsResponse> = /*@__P
   messageDesc(file_tailrace_v1_stream, 9);
 
 /**
+ * Parameters of Watch.
+ *
+ * @generated from message tailrace.v1.WatchRequest
+ */
+export type WatchRequest = Message<"tailrace.v1.WatchRequest"> & {
+  /**
+   * Only names with this prefix, as in ListStreamsRequest.
+   *
+   * @generated from field: string prefix = 1;
+   */
+  prefix: string;
+
+  /**
+   * Longest silence, milliseconds, before a heartbeat; 0 means 5,000; 100 to 5,000.
+   *
+   * @generated from field: uint32 heartbeat_ms = 2;
+   */
+  heartbeatMs: number;
+};
+
+/**
+ * Describes the message tailrace.v1.WatchRequest.
+ * Use `create(WatchRequestSchema)` to create a new message.
+ */
+export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 10);
+
+/**
+ * One frame of a watch. A frame without changes is a heartbeat.
+ *
+ * @generated from message tailrace.v1.WatchResponse
+ */
+export type WatchResponse = Message<"tailrace.v1.WatchResponse"> & {
+  /**
+   * Changes, to be applied in this order. Streams that existed before the call come as creations, and so do streams that a new
+   * policy lets the caller read.
+   *
+   * @generated from field: repeated tailrace.v1.StreamChange changes = 1;
+   */
+  changes: StreamChange[];
+
+  /**
+   * The list is complete: all streams that existed before the call were sent, in this frame or earlier. True in all later frames.
+   *
+   * @generated from field: bool caught_up = 2;
+   */
+  caughtUp: boolean;
+};
+
+/**
+ * Describes the message tailrace.v1.WatchResponse.
+ * Use `create(WatchResponseSchema)` to create a new message.
+ */
+export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 11);
+
+/**
+ * The creation or deletion of a stream. GetStream tells the rest.
+ *
+ * @generated from message tailrace.v1.StreamChange
+ */
+export type StreamChange = Message<"tailrace.v1.StreamChange"> & {
+  /**
+   * Name.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Id. A stream that is created again has a higher one.
+   *
+   * @generated from field: uint64 id = 2;
+   */
+  id: bigint;
+
+  /**
+   * False for a creation.
+   *
+   * @generated from field: bool deleted = 3;
+   */
+  deleted: boolean;
+};
+
+/**
+ * Describes the message tailrace.v1.StreamChange.
+ * Use `create(StreamChangeSchema)` to create a new message.
+ */
+export const StreamChangeSchema: GenMessage<StreamChange> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_stream, 12);
+
+/**
  * Parameters of DeleteStream.
  *
  * @generated from message tailrace.v1.DeleteStreamRequest
@@ -445,7 +537,7 @@ export type DeleteStreamRequest = Message<"tailrace.v1.DeleteStreamRequest"> & {
  * Use `create(DeleteStreamRequestSchema)` to create a new message.
  */
 export const DeleteStreamRequestSchema: GenMessage<DeleteStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 10);
+  messageDesc(file_tailrace_v1_stream, 13);
 
 /**
  * Result of DeleteStream.
@@ -466,7 +558,7 @@ export type DeleteStreamResponse = Message<"tailrace.v1.DeleteStreamResponse"> &
  * Use `create(DeleteStreamResponseSchema)` to create a new message.
  */
 export const DeleteStreamResponseSchema: GenMessage<DeleteStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 11);
+  messageDesc(file_tailrace_v1_stream, 14);
 
 /**
  * Parameters of TrimStream.
@@ -502,7 +594,7 @@ export type TrimStreamRequest = Message<"tailrace.v1.TrimStreamRequest"> & {
  * Use `create(TrimStreamRequestSchema)` to create a new message.
  */
 export const TrimStreamRequestSchema: GenMessage<TrimStreamRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 12);
+  messageDesc(file_tailrace_v1_stream, 15);
 
 /**
  * Result of TrimStream. The trim is durable.
@@ -530,7 +622,7 @@ export type TrimStreamResponse = Message<"tailrace.v1.TrimStreamResponse"> & {
  * Use `create(TrimStreamResponseSchema)` to create a new message.
  */
 export const TrimStreamResponseSchema: GenMessage<TrimStreamResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 13);
+  messageDesc(file_tailrace_v1_stream, 16);
 
 /**
  * Parameters of ReadLog.
@@ -572,7 +664,7 @@ export type ReadLogRequest = Message<"tailrace.v1.ReadLogRequest"> & {
  * Use `create(ReadLogRequestSchema)` to create a new message.
  */
 export const ReadLogRequestSchema: GenMessage<ReadLogRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 14);
+  messageDesc(file_tailrace_v1_stream, 17);
 
 /**
  * Result of ReadLog.
@@ -621,7 +713,7 @@ export type ReadLogResponse = Message<"tailrace.v1.ReadLogResponse"> & {
  * Use `create(ReadLogResponseSchema)` to create a new message.
  */
 export const ReadLogResponseSchema: GenMessage<ReadLogResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_stream, 15);
+  messageDesc(file_tailrace_v1_stream, 18);
 
 /**
  * Which requests a stream accepts.
@@ -717,6 +809,20 @@ export const StreamService: GenService<{
     methodKind: "unary";
     input: typeof ListStreamsRequestSchema;
     output: typeof ListStreamsResponseSchema;
+  },
+  /**
+   * Sends the streams that exist, then each creation and deletion, as this node learns of them. None is missed in between. Like
+   * ListStreams, it leaves out streams that the caller may not read. It counts as a tail, and ends only with an error:
+   * - UNAVAILABLE: the node stops. Watch again, at any node.
+   * - PERMISSION_DENIED or UNAUTHENTICATED: the caller may no longer read a stream that was sent, or its credential has ended.
+   * - RESOURCE_EXHAUSTED: the client has left 10,000 changes unread (`watch_max_changes`).
+   *
+   * @generated from rpc tailrace.v1.StreamService.Watch
+   */
+  watch: {
+    methodKind: "server_streaming";
+    input: typeof WatchRequestSchema;
+    output: typeof WatchResponseSchema;
   },
   /**
    * Deletes a stream and its records. Its appends and tails end with NOT_FOUND, and the name can be used again.

@@ -158,6 +158,26 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     assert.deepEqual((await told("n3")).cluster?.voters, ["n2", "n3", "n4"]);
   });
 
+  test("every node tells a watch of the streams that another one creates and deletes", { timeout }, async () => {
+    const abort = new AbortController();
+    const stories = [...nodes.keys()].map((id) => {
+      const story: string[] = [];
+      void (async () => {
+        for await (const { changes } of client(id).streams.watch({ prefix: "watched" }, { signal: abort.signal })) {
+          if (story.length === 0) story.push("open");
+          story.push(...changes.map(({ name, deleted }) => `${deleted ? "-" : "+"}${name}`));
+        }
+      })().catch(() => {});
+      return story;
+    });
+    await until(() => stories.every((story) => story.length === 1));
+    await client("n2").streams.createStream({ name: "watched" });
+    await client("n3").streams.deleteStream({ name: "watched" });
+    await until(() => stories.every((story) => story.length >= 3));
+    abort.abort();
+    for (const story of stories) assert.deepEqual(story, ["open", "+watched", "-watched"]);
+  });
+
   test("a node that stops has left, and status says what to do about a voter that is away", { timeout }, async () => {
     // A node that leaves on a busy machine may be taken for dead before that is heard.
     const gone: readonly (ServerState | undefined)[] = [ServerState.LEFT, ServerState.DEAD];

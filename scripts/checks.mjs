@@ -22,13 +22,14 @@ async function tool(command, args) {
   return status === 0 ? "" : output || `${command} exited with ${status}`;
 }
 
-/** Generates the code and the reference in another folder, and compares them with the committed ones. */
+/** Generates the code and the pages in another folder, and compares them with the committed ones. */
 async function generatedIsStale() {
   const folder = await mkdtemp(join(tmpdir(), "tailrace-generated-"));
   try {
     const wrong = await Promise.all([
       tool("buf", ["generate", "--output", folder]),
       tool("node", [join("scripts", "reference.mjs"), folder]),
+      tool("bun", [join("scripts", "settings-page.ts"), folder]),
     ]);
     if (wrong.join("") !== "") return wrong.join("\n");
     const [fresh, committed] = await Promise.all([generatedBelow(folder), generatedBelow(root)]);
@@ -48,7 +49,7 @@ async function generatedIsStale() {
 async function generatedBelow(folder) {
   const entries = await readdir(join(folder, generatedFolder), { recursive: true, withFileTypes: true });
   const code = entries.filter((entry) => entry.isFile()).map((entry) => join(entry.parentPath, entry.name));
-  const files = [...code, join(folder, "docs", "client-reference.md")];
+  const files = [...code, join(folder, "docs", "client-reference.md"), join(folder, "docs", "settings.md")];
   const texts = files.map(async (file) => [relative(folder, file), await readFile(file, "utf8")]);
   return new Map(await Promise.all(texts));
 }

@@ -5,7 +5,7 @@
 import { type JwtSettings, JwtVerifier } from "./access/jwt.ts";
 import { diskAdvice } from "./base/disk-advice.ts";
 import { DiskError, NoRoomError } from "./base/disk-errors.ts";
-import { defaultLimits, type Limits, limitName, optionalLimits } from "./base/limits.ts";
+import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "./base/limits.ts";
 import type { StreamSettings } from "./base/stream-settings.ts";
 import type { TlsOptions } from "./base/tls-options.ts";
 import { systemClock } from "./host/clock.ts";
@@ -55,9 +55,6 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
   return { limits, defaults, proxies: options.trustedProxies && openProxies(options.trustedProxies) };
 }
-
-/** Largest values of limits that formats lean on: a checkpoint of `_meta` holds all streams, and a batch its payload. */
-const limitsAtMost: Partial<Limits> = { streamsMax: 10_000, batchMaxBytes: (8 << 20) - 128 };
 
 function checkedLimits(given: Partial<Limits>): Limits {
   const limits = { ...defaultLimits, ...given };

@@ -80,6 +80,9 @@ export const defaultLimits: Limits = {
   forwardMaxMs: 10_000,
 };
 
+/** Largest values of limits that formats depend on: a checkpoint of `_meta` holds all streams, and a batch its payload. */
+export const limitsAtMost: Partial<Limits> = { streamsMax: 10_000, batchMaxBytes: (8 << 20) - 128 };
+
 /** Limits that a node can be without. */
 export const optionalLimits: readonly (keyof Limits)[] = [
   "streamCreationsMaxPerS",

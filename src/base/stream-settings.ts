@@ -27,6 +27,14 @@ export interface VersionedSettings extends StreamSettings {
   readonly version: number;
 }
 
+/** Bounds of the settings that don't depend on a node's limits. Retention can also be 0. */
+export const storageBounds = {
+  segmentMaxBytes: { min: 1 << 20, max: 1 << 30 },
+  segmentMaxAgeS: { min: 60, max: 366 * 24 * 60 * 60 },
+  retentionBytes: { min: 1 << 20, max: 2 ** 50 },
+  retentionAgeS: { min: 1, max: 100 * 366 * 24 * 60 * 60 },
+} as const;
+
 /** A setting's name as users see it: `segmentMaxBytes` is `segment_max_bytes`. */
 export function settingName(setting: string): string {
   return setting.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);

@@ -1,6 +1,6 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
-import type { AccessFlags } from "./access-flags.ts";
+import type { Settings } from "./settings/schema.ts";
 import { shellWord } from "./shell-word.ts";
 
 /** Certificate files for the commands that a secured node suggests: as environment variables, and as flags of curl. */
@@ -10,7 +10,7 @@ export interface ClientFiles {
 }
 
 /** Looks for the files that `tailrace certs init` puts beside the node's certificate. Others get a name in capitals. */
-export function clientFiles({ tlsCert, clientCa, jwtKeys }: Partial<AccessFlags>): ClientFiles {
+export function clientFiles({ tlsCert, clientCa, jwtKeys }: Partial<Settings>): ClientFiles {
   const beside = (name: string) => path.join(path.dirname(tlsCert ?? ""), name);
   const found = (name: string) => (tlsCert !== undefined && fs.existsSync(beside(name)) ? beside(name) : undefined);
   const variables: string[] = [];

@@ -1,16 +1,20 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { Command, CommanderError, Option } from "commander";
+import { Command } from "commander";
 import type { ClusterOptions } from "../base/cluster-options.ts";
-import { addClusterFlags, type ClusterFlags, clusterOptions, clusterWarnings } from "./cluster-flags.ts";
+import { clusterOptions, clusterWarnings } from "./cluster-flags.ts";
 import { CommandError, exitCodes } from "./exit.ts";
+import { checkCombination } from "./settings/combination.ts";
+import { addSettingFlags, settingsOf } from "./settings/flags.ts";
 
 /** The options that these words of a command line set. */
-function optionsOf(line: string): ClusterOptions | undefined {
-  const command = new Command().exitOverride().configureOutput({ writeErr: () => {} });
-  addClusterFlags(command, (flags, help) => new Option(flags, help));
+async function optionsOf(line: string): Promise<ClusterOptions | undefined> {
+  const command = new Command().exitOverride();
+  addSettingFlags(command);
   command.parse(line === "" ? [] : line.split(" "), { from: "user" });
-  return clusterOptions(command.opts<ClusterFlags>());
+  const settings = await settingsOf(command);
+  checkCombination(settings);
+  return clusterOptions(settings.values);
 }
 
 const peerListen = { host: "10.0.0.1", port: 8401 };
@@ -50,7 +54,7 @@ describe("what the flags come to", () => {
     },
   ];
   for (const { line, options } of cases) {
-    test(line === "" ? "no flags: alone" : line, () => assert.deepEqual(optionsOf(line), options));
+    test(line === "" ? "no flags: alone" : line, async () => assert.deepEqual(await optionsOf(line), options));
   }
 });
 
@@ -79,8 +83,8 @@ describe("flags that don't go together are refused, and it is said what to do", 
     },
   ];
   for (const { line, said } of cases) {
-    test(line, () => {
-      assert.throws(
+    test(line, async () => {
+      await assert.rejects(
         () => optionsOf(line),
         (error) => error instanceof CommandError && error.exitCode === exitCodes.usage && error.message === said,
       );
@@ -109,21 +113,21 @@ describe("a value that is none is refused", () => {
     "--advertise-api http://[::]:8400",
   ];
   for (const line of cases) {
-    test(line, () => {
-      assert.throws(() => optionsOf(line), CommanderError);
+    test(line, async () => {
+      await assert.rejects(() => optionsOf(line), /is invalid/);
     });
   }
 });
 
-test("an even number of voters is warned of", () => {
-  const warnings = (line: string) => {
-    const options = optionsOf(`--peer-listen 10.0.0.1:8401 ${line}`);
+test("an even number of voters is warned of", async () => {
+  const warnings = async (line: string) => {
+    const options = await optionsOf(`--peer-listen 10.0.0.1:8401 ${line}`);
     assert.ok(options);
     return clusterWarnings(options);
   };
-  assert.deepEqual(warnings("--bootstrap-expect 3"), []);
-  assert.deepEqual(warnings("--bootstrap-expect 4"), [
+  assert.deepEqual(await warnings("--bootstrap-expect 3"), []);
+  assert.deepEqual(await warnings("--bootstrap-expect 4"), [
     "--bootstrap-expect 4: 4 voters survive no more lost nodes than 3. Use an odd number",
   ]);
-  assert.deepEqual(warnings("--bootstrap-expect 2 --voters-wanted 2").length, 2);
+  assert.deepEqual((await warnings("--bootstrap-expect 2 --voters-wanted 2")).length, 2);
 });

@@ -1,8 +1,7 @@
 import type { Command } from "commander";
 import type { DoctorOptions } from "./doctor/doctor.ts";
-import { variableWarnings } from "./environment.ts";
 import { type Ended, exitCodeHelp } from "./options.ts";
-import { addServeFlags } from "./serve-command.ts";
+import { addSettingFlags, settingsOf } from "./settings/flags.ts";
 
 /** Adds `doctor`. */
 export function addDoctor(program: Command, ended: Ended): void {
@@ -12,16 +11,16 @@ export function addDoctor(program: Command, ended: Ended): void {
     .description(description)
     .option("--json", "print the findings as JSON")
     .option("--strict", "exit with 1 after warnings, too");
-  addServeFlags(command);
+  addSettingFlags(command);
   command.addHelpText("after", examples).action(async (options: DoctorOptions) => {
     const { doctor } = await import("./doctor/doctor.ts");
-    ended(await doctor(options, variableWarnings(program, process.env)));
+    ended(await doctor(await settingsOf(command), options));
   });
 }
 
 const description = [
   "Checks whether a node can run well here, and says what to change: settings, data folder, disk, limits, ports, " +
-    "certificates, seeds and clock. Give it the flags and variables of serve, and run it as the user of the node.",
+    "certificates, seeds and clock. Give it the flags, variables and file of serve, and run it as the user of the node.",
   "",
   "It writes up to 64 MiB to a temporary file on the volume of the data folder, and leaves nothing there. It contacts only " +
     "the seeds, their name servers and the URL of --jwt-keys. It exits with 1 if it finds a problem.",

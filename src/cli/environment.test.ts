@@ -9,7 +9,6 @@ test("tidyEnvironment() removes what env files leave around values", () => {
     TAILRACE_LOG_LEVEL: "'debug' ",
     TAILRACE_SEEDS: "",
     TAILRACE_NODE_ID: '""',
-    TAILRACE_INSECURE_NO_TLS: "false",
     TAILRACE_INSECURE_NO_AUTHENTICATION: "true",
     TAILRACE_LISTEN: "127.0.0.1:8400",
     OTHER: " as it is ",

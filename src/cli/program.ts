@@ -9,6 +9,7 @@ import { addAppend } from "./append-command.ts";
 import { addBackup } from "./backup-commands.ts";
 import { addCerts } from "./certs-commands.ts";
 import { addCluster } from "./cluster-commands.ts";
+import { addConfig } from "./config-command.ts";
 import { addCredentialFlags } from "./credential-flags.ts";
 import { addCursors } from "./cursors-commands.ts";
 import { addDev } from "./dev-command.ts";
@@ -69,6 +70,7 @@ function createProgram(ended: Ended, writeOut: (text: string) => void): Command 
     .configureOutput({ writeOut, writeErr: writeError, outputError: (text, write) => write(usageLine(text)) });
   addServe(program, ended);
   addDoctor(program, ended);
+  addConfig(program, ended);
   addDev(program, ended);
   addAppend(program, ended);
   addRead(program, ended);

@@ -9,42 +9,22 @@ import { defaultLimits, type Limits } from "../base/limits.ts";
 import { isOutOfMemory, outOfMemoryMessage } from "../base/out-of-memory.ts";
 import { LineOutput } from "../host/line-output.ts";
 import { createNode, type NodeOptions, type TailraceNode } from "../node.ts";
-import { type AccessFlags, clientTls, peerTls, tokenSettings } from "./access-flags.ts";
+import { clientTls, peerTls, tokenSettings } from "./access-flags.ts";
 import { clientFiles } from "./client-files.ts";
-import { type ClusterFlags, clusterOptions, clusterWarnings } from "./cluster-flags.ts";
+import { clusterOptions, clusterWarnings } from "./cluster-flags.ts";
 import { exitCodes } from "./exit.ts";
 import { greet } from "./greeting.ts";
 import { parseAddress } from "./listen-address.ts";
 import { createLogger } from "./logger.ts";
+import { checkCombination } from "./settings/combination.ts";
+import type { ResolvedSettings } from "./settings/resolve.ts";
+import type { Settings } from "./settings/schema.ts";
 import { stopSignal } from "./stop-signal.ts";
 
-/** The flags. */
-export interface ServeOptions extends Limits, ClusterFlags, AccessFlags {
-  readonly data: string;
-  /** HOST:PORT, checked. */
-  readonly listen: string;
-  readonly logLevel: string;
-  /** `on` or `off`. */
-  readonly createOnAppend: string;
-  readonly segmentMaxBytes: number;
-  /** Seconds. */
-  readonly segmentMaxAge: number;
-  /** 0: none. */
-  readonly retentionBytes: number;
-  /** Seconds; 0: none. */
-  readonly retentionAge: number;
-  /** Seconds. */
-  readonly retentionInterval: number;
-  readonly journalFiles: number;
-  readonly journalFileBytes: number;
-  /** Seconds. */
-  readonly shutdownGrace: number;
-  readonly nodeId?: string;
-  readonly corsOrigins?: readonly string[];
-}
-
-/** Runs the command; resolves with the exit code. @param warnings About the environment. */
-export async function serve(options: ServeOptions, warnings: readonly string[]): Promise<number> {
+/** Runs the command; resolves with the exit code. */
+export async function serve(settings: ResolvedSettings): Promise<number> {
+  checkCombination(settings);
+  const { values: options, warnings } = settings;
   const cluster = clusterOptions(options, peerTls(options));
   const output = new LineOutput(1);
   const logger = await createLogger(options.logLevel, output);
@@ -69,7 +49,7 @@ export async function serve(options: ServeOptions, warnings: readonly string[]):
 }
 
 function start(
-  options: ServeOptions,
+  options: Settings,
   cluster: ClusterOptions | undefined,
   logger: Logger,
   output: LineOutput,
@@ -79,19 +59,19 @@ function start(
   return createNode({ ...node, lostLogLines: () => output.lost });
 }
 
-/** The node that the flags describe. @throws {CommandError} A flag is missing. */
-export function nodeOptions(options: ServeOptions, cluster: ClusterOptions | undefined, logger: Logger): NodeOptions {
+/** The node that the settings describe, once their combination is checked. */
+export function nodeOptions(options: Settings, cluster: ClusterOptions | undefined, logger: Logger): NodeOptions {
   const { data, listen, createOnAppend, segmentMaxBytes, segmentMaxAge, retentionBytes, retentionAge } = options;
   const { retentionInterval, journalFiles, journalFileBytes, shutdownGrace, nodeId, corsOrigins, trustedProxies } =
     options;
-  const address = present(parseAddress(listen), "the flag was checked");
+  const address = present(parseAddress(listen), "the setting was checked");
   const tls = clientTls(options);
   const tokens = tokenSettings(options);
   return {
     dataFolder: data,
     listen: address,
     logger,
-    createOnAppend: createOnAppend === "on",
+    createOnAppend,
     limits: limitsOf(options),
     streamDefaults: { segmentMaxBytes, segmentMaxAgeS: segmentMaxAge, retentionBytes, retentionAgeS: retentionAge },
     retentionIntervalMs: retentionInterval * 1000,
@@ -100,8 +80,8 @@ export function nodeOptions(options: ServeOptions, cluster: ClusterOptions | und
     ...(tls === undefined ? {} : { tls }),
     ...(tokens === undefined ? {} : { tokens }),
     insecure: {
-      noTls: options.insecureNoTls ?? false,
-      noAuthentication: options.insecureNoAuthentication ?? false,
+      noTls: options.insecureNoTls,
+      noAuthentication: options.insecureNoAuthentication,
     },
     ...(trustedProxies === undefined ? {} : { trustedProxies }),
     ...(nodeId === undefined ? {} : { nodeId }),
@@ -110,7 +90,7 @@ export function nodeOptions(options: ServeOptions, cluster: ClusterOptions | und
   };
 }
 
-/** Each limit is a flag of its own name, among the others. */
+/** Each limit is a setting of its own name, among the others. */
 function limitsOf(options: Limits): Limits {
   const limits: Record<keyof Limits, number> = { ...defaultLimits };
   for (const name of Object.keys(defaultLimits) as (keyof Limits)[]) limits[name] = options[name];

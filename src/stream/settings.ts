@@ -1,6 +1,6 @@
 import { invalidField } from "../base/errors.ts";
 import { defaultLimits, type Limits, limitName } from "../base/limits.ts";
-import { type StreamSettings, settingName } from "../base/stream-settings.ts";
+import { type StreamSettings, settingName, storageBounds } from "../base/stream-settings.ts";
 
 /** Settings of a new stream if neither its creator nor the node gives others. */
 export const builtInSettings: StreamSettings = {
@@ -24,13 +24,13 @@ interface Bounds {
 function boundsOf(name: keyof StreamSettings, limits: Limits): Bounds {
   switch (name) {
     case "segmentMaxBytes":
-      return { min: 1 << 20, max: 1 << 30, unit: "bytes" };
+      return { ...storageBounds[name], unit: "bytes" };
     case "segmentMaxAgeS":
-      return { min: 60, max: 366 * 24 * 60 * 60, unit: "seconds" };
+      return { ...storageBounds[name], unit: "seconds" };
     case "retentionBytes":
-      return { min: 1 << 20, max: 2 ** 50, unit: "bytes", zero: "no limit" };
+      return { ...storageBounds[name], unit: "bytes", zero: "no limit" };
     case "retentionAgeS":
-      return { min: 1, max: 100 * 366 * 24 * 60 * 60, unit: "seconds", zero: "no limit" };
+      return { ...storageBounds[name], unit: "seconds", zero: "no limit" };
     case "recordMaxBytes":
     case "batchMaxBytes":
       return { min: 1, max: ownLimitMax(name, limits), unit: "bytes", zero: `the node's ${limitName(name)}` };

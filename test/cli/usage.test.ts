@@ -32,6 +32,7 @@ const helps = [
     says: ["--peer-listen <host:port>", "TAILRACE_SEEDS", "--bootstrap-expect <n>", "--node-id <id>"],
   },
   { command: ["doctor"], says: ["--json", "--strict", "TAILRACE_DATA", "TAILRACE_SEEDS", "--tls-cert <file>"] },
+  { command: ["config", "show"], says: ["--json", "--config <file>", "TAILRACE_CONFIG", "TAILRACE_DATA"] },
   { command: ["dev"], says: ["--nodes <n>", "--port <n>", "--data <folder>", "n1.pid"] },
   { command: ["append"], says: ["tail -F", "--quiet", "--json", "TAILRACE_SERVER", "http://127.0.0.1:8400"] },
   { command: ["append"], says: ["--producer", "--epoch", "--retries", "SHA-256", "--expected-offset", "--fence"] },

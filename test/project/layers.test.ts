@@ -85,6 +85,7 @@ const layers: readonly Layer[] = [
     part: "cli",
     imports: [
       "cli/serve",
+      "cli/settings",
       "cli/doctor",
       "cli/offline",
       "cli/backup",
@@ -110,14 +111,26 @@ const layers: readonly Layer[] = [
   },
   {
     part: "cli/serve",
-    imports: ["node.ts", "cli", "client", "host", "wire", "base"],
+    imports: ["node.ts", "cli", "cli/settings", "client", "host", "wire", "base"],
     packages: ["commander", "pino", "pino-pretty", "node:*"],
     touchesWorld: true,
   },
+  { part: "cli/settings", imports: ["cli", "host", "base"], packages: ["commander", "yaml", "node:*"] },
   {
     // It runs the checks of a start, so it needs the parts that have them.
     part: "cli/doctor",
-    imports: ["start-checks.ts", "cli/serve", "cli", "server", "server/peer", "http", "log", "host", "base"],
+    imports: [
+      "start-checks.ts",
+      "cli/serve",
+      "cli/settings",
+      "cli",
+      "server",
+      "server/peer",
+      "http",
+      "log",
+      "host",
+      "base",
+    ],
     typesOf: ["node.ts"],
     packages: ["pino", "prom-client", "node:*"],
     touchesWorld: true,

@@ -1,11 +1,9 @@
-/** docs/settings.md names each setting, limit and flag of a cluster that there is, with its default, and no other. */
+/** docs/settings.md names each setting of a stream and of a node, with its default, and no other. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
-import { Command, Option } from "commander";
-import { defaultLimits, type Limits, limitName } from "../../src/base/limits.ts";
 import { settingName } from "../../src/base/stream-settings.ts";
-import { addClusterFlags } from "../../src/cli/cluster-flags.ts";
+import { settings } from "../../src/cli/settings/schema.ts";
 import { builtInSettings, settingNames } from "../../src/stream/settings.ts";
 
 const page = fs.readFileSync(new URL("../../docs/settings.md", import.meta.url), "utf8");
@@ -28,21 +26,10 @@ test("settings of a stream", () => {
   );
 });
 
-test("limits of a node", () => {
-  const limits = Object.keys(defaultLimits) as (keyof Limits)[];
+test("settings and limits of a node", () => {
+  const rows = [...page.matchAll(/^\| `([\w-]+)` \|[^|]+\| (?:`([^`]+)`)? \|[^|]+\|$/gm)];
   assert.deepEqual(
-    table("limit"),
-    limits.map((limit) => [limitName(limit), defaultLimits[limit]]),
-  );
-});
-
-test("flags of a node of a cluster", () => {
-  const command = new Command();
-  addClusterFlags(command, (flags, help) => new Option(flags, help));
-  const [, rows = ""] = page.split("| flag | default | what |\n| --- | --- | --- |\n");
-  const named = rows.split("\n\n", 1)[0]?.split("\n") ?? [];
-  assert.deepEqual(
-    named.map((row) => /^\| `(--[a-z-]+)` \|/.exec(row)?.[1]),
-    command.options.map(({ long }) => long),
+    rows.map(([, name = "", byDefault]) => [name.replaceAll("_", "-"), byDefault]).sort(),
+    settings.map((setting) => [setting.name, setting.default]).sort(),
   );
 });

@@ -1,5 +1,5 @@
 /**
- * `tailrace doctor`: checks a machine for the node that the flags of `serve` describe.
+ * `tailrace doctor`: checks a machine for the node that the settings of `serve` describe.
  * @module
  */
 import { pino } from "pino";
@@ -10,7 +10,9 @@ import { clusterOptions, clusterWarnings } from "../cluster-flags.ts";
 import { exitCodes, OutputClosedError } from "../exit.ts";
 import { sentences } from "../failure.ts";
 import { standardOutput } from "../output.ts";
-import { nodeOptions, type ServeOptions } from "../serve.ts";
+import { nodeOptions } from "../serve.ts";
+import { checkCombination } from "../settings/combination.ts";
+import type { ResolvedSettings } from "../settings/resolve.ts";
 import { stopSignal } from "../stop-signal.ts";
 import { checkClock } from "./clock.ts";
 import { checkDataFolder } from "./data-folder.ts";
@@ -20,15 +22,17 @@ import { checkProcess } from "./process-limits.ts";
 import { checkSecurity } from "./security.ts";
 import { checkSeeds } from "./seeds.ts";
 
-export interface DoctorOptions extends ServeOptions {
+export interface DoctorOptions {
   readonly json?: boolean;
   readonly strict?: boolean;
 }
 
-/** Runs the command; resolves with the exit code. @param warnings About the environment. */
-export async function doctor(options: DoctorOptions, warnings: readonly string[]): Promise<number> {
-  const cluster = clusterOptions(options, peerTls(options));
-  const node = nodeOptions(options, cluster, pino({ enabled: false }));
+/** Runs the command; resolves with the exit code. */
+export async function doctor(settings: ResolvedSettings, options: DoctorOptions): Promise<number> {
+  checkCombination(settings);
+  const { values, warnings } = settings;
+  const cluster = clusterOptions(values, peerTls(values));
+  const node = nodeOptions(values, cluster, pino({ enabled: false }));
   // A signal must not end the process while its temporary folder exists.
   const stop = stopSignal();
   const folder = await checkDataFolder(node, stop.signal);
@@ -39,7 +43,7 @@ export async function doctor(options: DoctorOptions, warnings: readonly string[]
   const seeds = await checkSeeds(cluster?.seeds ?? [], security.peerKeys);
   const findings = [
     ...checkSettings(node, warnings),
-    ...checkProcess(options),
+    ...checkProcess(values),
     ...folder.findings,
     ...ports.findings,
     ...security.findings,
@@ -64,7 +68,7 @@ function checkSettings(node: NodeOptions, ofVariables: readonly string[]): Findi
     return [problemOf("settings", error)];
   }
   const warnings = [...ofVariables, ...(node.cluster === undefined ? [] : clusterWarnings(node.cluster))];
-  if (warnings.length === 0) return [{ check: "settings", status: "ok", message: "The flags and variables are valid" }];
+  if (warnings.length === 0) return [{ check: "settings", status: "ok", message: "The settings are valid" }];
   return warnings.map((message) => ({ check: "settings", status: "warning", message }));
 }
 

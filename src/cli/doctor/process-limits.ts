@@ -7,7 +7,7 @@ import { diskAdvice } from "../../base/disk-advice.ts";
 import { logSettings } from "../../log/settings.ts";
 import { defaultApiSettings } from "../../server/api/settings.ts";
 import { fewThreads } from "../../start-checks.ts";
-import type { ServeOptions } from "../serve.ts";
+import type { Settings } from "../settings/schema.ts";
 import { formatBytes, formatCount } from "../units.ts";
 import type { Finding } from "./finding.ts";
 import { readSystemFile } from "./volume.ts";
@@ -17,7 +17,7 @@ const otherFiles = 2_000;
 /** For the runtime and its garbage. */
 const otherMemoryBytes = 256 << 20;
 
-export function checkProcess(options: ServeOptions): Finding[] {
+export function checkProcess(options: Settings): Finding[] {
   return [checkUser(), checkOpenFiles(), checkFileSize(options), checkMemory(options), checkThreads()];
 }
 
@@ -42,7 +42,7 @@ function checkOpenFiles(): Finding {
   return { ...finding, status: limit <= segmentHandles ? "problem" : "warning", hint };
 }
 
-function checkFileSize({ journalFileBytes, segmentMaxBytes, batchMaxBytes }: ServeOptions): Finding {
+function checkFileSize({ journalFileBytes, segmentMaxBytes, batchMaxBytes }: Settings): Finding {
   const check = "file-size";
   const limit = softLimit("Max file size");
   const needed = Math.max(journalFileBytes, segmentMaxBytes + batchMaxBytes);
@@ -58,7 +58,7 @@ function softLimit(name: string): number | undefined {
   return limit === "unlimited" ? Number.POSITIVE_INFINITY : Number(limit);
 }
 
-function checkMemory({ appendQueueMaxBytes, answersMaxBytes }: ServeOptions): Finding {
+function checkMemory({ appendQueueMaxBytes, answersMaxBytes }: Settings): Finding {
   const { arenaBytes, indexMemoryBytes } = logSettings();
   // Reads and tails have `answersMaxBytes` each.
   const neededBytes = appendQueueMaxBytes + 2 * answersMaxBytes + arenaBytes + indexMemoryBytes + otherMemoryBytes;

@@ -1,0 +1,42 @@
+import { clientTls, peerTls, tokenSettings } from "../access-flags.ts";
+import { clusterOptions } from "../cluster-flags.ts";
+import { CommandError, exitCodes } from "../exit.ts";
+import { SettingsConflict } from "./conflict.ts";
+import type { ResolvedSettings } from "./resolve.ts";
+import { settings } from "./schema.ts";
+import { sourceText } from "./values.ts";
+
+/** @throws {CommandError} The settings don't go together. The message names the variables and the places in the file. */
+export function checkCombination(resolved: ResolvedSettings): void {
+  const { values, sources } = resolved;
+  try {
+    const tls = peerTls(values);
+    checkStandalone(resolved);
+    clusterOptions(values, tls);
+    clientTls(values);
+    tokenSettings(values);
+    checkJournal(resolved);
+  } catch (error) {
+    if (!(error instanceof SettingsConflict)) throw error;
+    const places = settings
+      .filter(({ key }) => error.keys.includes(key) && ["variable", "file"].includes(sources[key].kind))
+      .map((setting) => `${setting.name} is set by ${sourceText(setting, sources[setting.key])}.`);
+    throw new CommandError([error.message, ...places].join(" "), error.exitCode);
+  }
+}
+
+function checkStandalone({ values, sources }: ResolvedSettings): void {
+  if (values.peerListen !== undefined) return;
+  const idle = settings.find(
+    ({ key, group }) => (group === "cluster" || key === "peerCert") && sources[key].kind !== "default",
+  );
+  if (idle === undefined) return;
+  throw new SettingsConflict(`--${idle.name} is only for a node of a cluster: add --peer-listen HOST:PORT`, [idle.key]);
+}
+
+function checkJournal({ values: { journalFiles, journalFileBytes } }: ResolvedSettings): void {
+  if (journalFileBytes % 2 ** 20 === 0 && journalFiles * journalFileBytes <= 2 ** 32) return;
+  const message =
+    "The journal needs files of whole MiB, and 4 GiB at most: change --journal-file-bytes or --journal-files";
+  throw new SettingsConflict(message, ["journalFiles", "journalFileBytes"], exitCodes.failed);
+}

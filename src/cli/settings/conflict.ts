@@ -1,0 +1,12 @@
+import { CommandError, exitCodes } from "../exit.ts";
+import type { SettingKey } from "./schema.ts";
+
+/** Settings are valid one by one, but don't go together. The message calls them by their flags. */
+export class SettingsConflict extends CommandError {
+  readonly keys: readonly SettingKey[];
+
+  constructor(message: string, keys: readonly SettingKey[], exitCode: number = exitCodes.usage) {
+    super(`${message}.`, exitCode);
+    this.keys = keys;
+  }
+}

@@ -1,0 +1,161 @@
+/**
+ * The kinds of values that settings have: how each is read from text, and written as text again.
+ * @module
+ */
+import * as path from "node:path";
+import { InvalidArgumentError } from "commander";
+import { TrustedProxies, trustedProxiesHint } from "../../host/trusted-proxies.ts";
+import { parseName, parseSeed } from "../cluster-flags.ts";
+import { parseAddress } from "../listen-address.ts";
+import { parseCount, parseFile, parseFolder, parseSeconds, parseSize } from "../options.ts";
+
+export type Value = string | number | boolean | readonly string[];
+
+export interface Kind {
+  /** Stands for the value in the help. Undefined for a flag without a value. */
+  readonly placeholder: string | undefined;
+  /** A list is given with commas, or as a list of YAML. `parse` gets each of its items. */
+  readonly isList?: true;
+  /** Whether an empty list differs from no list. */
+  readonly keepsEmpty?: true;
+  /**
+   * @param folder Of the file that has the value. Undefined for a flag or a variable.
+   * @throws {InvalidArgumentError} Its message says what to give.
+   */
+  parse(text: string, folder: string | undefined): string | number | boolean;
+  /** The inverse of `parse`, if `String` is not. */
+  format?(value: Value): string;
+}
+
+export const kinds = {
+  text: { placeholder: "text", parse: (text) => text },
+  /** The entry has the choices. */
+  choice: { placeholder: "choice", parse: (text) => text },
+  name: { placeholder: "name", parse: parseName },
+  count: { placeholder: "n", parse: (text) => parseCount(plainDigits(text)), format: String },
+  size: { placeholder: "size", parse: (text) => parseSize(plainDigits(text)), format: formatSize },
+  time: { placeholder: "time", parse: parseSeconds, format: formatTime },
+  switch: { placeholder: "switch", parse: parseSwitch, format: formatSwitch },
+  /** A switch whose flag takes no value. */
+  flag: { placeholder: undefined, parse: parseSwitch, format: formatSwitch },
+  folder: { placeholder: "folder", parse: (text, folder) => pathFrom(folder, parseFolder(text)) },
+  file: { placeholder: "file", parse: (text, folder) => pathFrom(folder, parseFile(text)) },
+  urlOrFile: {
+    placeholder: "url or file",
+    parse: (text, folder) => (/^https?:/i.test(text) ? text : pathFrom(folder, parseFile(text))),
+  },
+  address: { placeholder: "host:port", parse: checkAddress },
+  reachableAddress: { placeholder: "host:port", parse: checkReachable },
+  reachableUrl: { placeholder: "url", parse: checkReachableUrl },
+  list: { placeholder: "list", isList: true, parse: checkItem },
+  seeds: { placeholder: "list", isList: true, parse: checkSeed },
+  origins: { placeholder: "list", isList: true, keepsEmpty: true, parse: parseOrigin },
+  proxies: { placeholder: "list", isList: true, parse: checkProxy },
+} as const satisfies Record<string, Kind>;
+
+export type KindName = keyof typeof kinds;
+export type ValueOfKind<Name extends KindName> = (typeof kinds)[Name] extends { isList: true }
+  ? readonly string[]
+  : ReturnType<(typeof kinds)[Name]["parse"]>;
+
+/** People write `10_000`, and Helm writes large numbers as `1.048576e+06`. */
+function plainDigits(text: string): string {
+  if (/^\d+(_\d{3})+$/.test(text)) return text.replaceAll("_", "");
+  return /^\d+(\.\d+)?e\+?\d+$/i.test(text) ? String(Number(text)) : text;
+}
+
+function formatSize(bytes: number): string {
+  return inLargestUnit(bytes, { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10 }) ?? String(bytes);
+}
+
+function formatTime(seconds: number): string {
+  return inLargestUnit(seconds, { d: 86_400, h: 3_600, m: 60 }) ?? `${seconds}s`;
+}
+
+function inLargestUnit(value: number, units: Record<string, number>): string | undefined {
+  const found = Object.entries(units).find(([, scale]) => value > 0 && value % scale === 0);
+  return found && `${value / found[1]}${found[0]}`;
+}
+
+function parseSwitch(text: string): boolean {
+  if (/^(on|true|yes|1)$/i.test(text)) return true;
+  if (/^(off|false|no|0)$/i.test(text)) return false;
+  throw new InvalidArgumentError("Give on or off.");
+}
+
+function formatSwitch(isOn: boolean): string {
+  return isOn ? "on" : "off";
+}
+
+/** A path in a file starts at the file's folder, so that it means the same wherever the node is started. */
+function pathFrom(folder: string | undefined, given: string): string {
+  if (folder === undefined) return given;
+  // The node would create a folder with that name.
+  if (/^~(\/|$)|^\$\w|\$\{/.test(given)) {
+    throw new InvalidArgumentError("Give the whole path: ~ and variables are not expanded in the file.");
+  }
+  return path.resolve(folder, given);
+}
+
+function checkAddress(text: string): string {
+  if (parseAddress(text) === undefined) throw new InvalidArgumentError("Give HOST:PORT, such as 127.0.0.1:8400.");
+  return text;
+}
+
+function checkReachable(text: string): string {
+  const address = parseAddress(text);
+  if (address === undefined || address.port === 0 || isWildcard(address.host)) {
+    throw new InvalidArgumentError("Give HOST:PORT as others can reach it, such as 10.0.0.1:8401.");
+  }
+  return text;
+}
+
+function checkReachableUrl(text: string): string {
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  const isHttp = url?.protocol === "http:" || url?.protocol === "https:";
+  if (!isHttp || isWildcard(url.hostname.replace(/^\[|\]$/g, ""))) {
+    throw new InvalidArgumentError("Give a URL as clients can reach it, such as http://10.0.0.1:8400.");
+  }
+  return text.replace(/\/+$/, "");
+}
+
+/** A node can listen on these, but nobody can connect to them. */
+function isWildcard(host: string): boolean {
+  return host === "0.0.0.0" || host === "::";
+}
+
+function checkItem(text: string): string {
+  if (text === "") throw new InvalidArgumentError("Give one or more, separated by commas.");
+  return text;
+}
+
+function checkSeed(text: string): string {
+  parseSeed(text);
+  return text;
+}
+
+/** An origin as browsers send it. */
+function parseOrigin(text: string): string {
+  const origin = text.replace(/\/$/, "");
+  if (origin === "*") return origin;
+  const url = URL.canParse(origin) ? new URL(origin) : undefined;
+  // Pages of browser extensions and desktop apps have schemes of their own, for which URL knows no origin.
+  const isWeb = url?.protocol === "http:" || url?.protocol === "https:";
+  const isOrigin = isWeb ? url.href === `${url.origin}/` : /^[a-z][a-z0-9+.-]*:\/\/[^/?#]+$/i.test(origin);
+  if (url === undefined || !isOrigin) {
+    throw new InvalidArgumentError(
+      "Give origins without a path, such as https://app.example,http://10.0.0.5:3000, or '*' for all.",
+    );
+  }
+  return isWeb ? url.origin : origin.toLowerCase();
+}
+
+function checkProxy(text: string): string {
+  try {
+    new TrustedProxies([checkItem(text)]);
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+    throw new InvalidArgumentError(`${error.message}. ${trustedProxiesHint}.`);
+  }
+  return text;
+}

@@ -1,0 +1,82 @@
+/**
+ * Decides which value of each setting is in force: that of a flag, of a variable, of the file, or the default.
+ * @module
+ */
+import { CommandError } from "../exit.ts";
+import type { FileEntry } from "./file.ts";
+import type { Value } from "./kinds.ts";
+import { type Setting, type SettingKey, type Settings, settings } from "./schema.ts";
+import { parseValue, type Source } from "./values.ts";
+
+/** All that a command was given. */
+export interface SettingsInput {
+  readonly flags: Partial<Record<SettingKey, string>>;
+  /** After `tidyEnvironment`. */
+  readonly environment: NodeJS.ProcessEnv;
+  readonly file?: {
+    readonly path: string;
+    /** The flag or the variable. */
+    readonly namedBy: string;
+  };
+}
+
+export interface ResolvedSettings {
+  readonly values: Settings;
+  readonly sources: Readonly<Record<SettingKey, Source>>;
+  /** Mistakes that have no effect on the values. */
+  readonly warnings: readonly string[];
+}
+
+/**
+ * Each call reads the file again, and changes nothing: a running node can call it to learn what has changed.
+ * @throws {CommandError} A value or the file is invalid. The message names the place.
+ */
+export async function resolveSettings(input: SettingsInput): Promise<ResolvedSettings> {
+  const inFile = await readFile(input.file);
+  const values: Partial<Record<SettingKey, Value>> = {};
+  const sources: Partial<Record<SettingKey, Source>> = {};
+  const warnings: string[] = [];
+  for (const setting of settings) {
+    const flag = fromText(setting, input.flags[setting.key], "flag");
+    let variable: Found | undefined;
+    try {
+      variable = fromText(setting, input.environment[setting.variable], "variable");
+    } catch (error) {
+      // A flag is the way around a variable that an image or a platform sets.
+      if (flag === undefined || !(error instanceof CommandError)) throw error;
+      warnings.push(`--${setting.name} overrides an invalid value: ${error.message}`);
+    }
+    // Checked even if it is overridden: the mistake would stop a later start.
+    const file = fromFile(setting, inFile.get(setting));
+    const found = flag ?? variable ?? file ?? fromText(setting, setting.default, "default");
+    if (found !== undefined) values[setting.key] = found.value;
+    sources[setting.key] = found?.source ?? { kind: "default" };
+  }
+  return { values: values as Settings, sources: sources as ResolvedSettings["sources"], warnings };
+}
+
+async function readFile(file: SettingsInput["file"]): Promise<ReadonlyMap<Setting, FileEntry>> {
+  if (file === undefined) return new Map();
+  const { readSettingsFile } = await import("./file.ts");
+  return await readSettingsFile(file.path, file.namedBy);
+}
+
+interface Found {
+  readonly value: Value;
+  readonly source: Source;
+}
+
+function fromText(
+  setting: Setting,
+  text: string | undefined,
+  kind: "flag" | "variable" | "default",
+): Found | undefined {
+  const value = text === undefined ? undefined : parseValue(setting, { text, source: { kind } });
+  return value === undefined ? undefined : { value, source: { kind } };
+}
+
+function fromFile(setting: Setting, entry: FileEntry | undefined): Found | undefined {
+  if (entry?.given === undefined) return undefined;
+  const value = parseValue(setting, entry.given);
+  return value === undefined ? undefined : { value, source: { kind: "file", place: entry.place } };
+}

@@ -1,0 +1,39 @@
+/**
+ * `tailrace config show`: prints each setting, its value and its source.
+ * @module
+ */
+import { columns } from "../cluster-printer.ts";
+import { exitCodes } from "../exit.ts";
+import { notice } from "../notice.ts";
+import { standardOutput } from "../output.ts";
+import { checkCombination } from "./combination.ts";
+import type { ResolvedSettings } from "./resolve.ts";
+import { settings } from "./schema.ts";
+import { formatValue, publicValue, sourceText } from "./values.ts";
+
+/** Runs the command; resolves with the exit code. @throws {CommandError} The settings don't go together. */
+export async function showSettings(resolved: ResolvedSettings, { json = false }: { json?: boolean }): Promise<number> {
+  await standardOutput().write(`${json ? asJson(resolved) : asText(resolved)}\n`);
+  for (const warning of resolved.warnings) notice(warning);
+  // Last, because the table helps to find the conflict.
+  checkCombination(resolved);
+  return exitCodes.ok;
+}
+
+function asText({ values, sources }: ResolvedSettings): string {
+  const rows = settings.map((setting) => {
+    const value = values[setting.key];
+    const text = value === undefined ? "-" : formatValue(setting, value) || "[]";
+    return [setting.name, text, sourceText(setting, sources[setting.key])];
+  });
+  return columns([["SETTING", "VALUE", "SOURCE"], ...rows]);
+}
+
+function asJson({ values, sources, warnings }: ResolvedSettings): string {
+  const entries = settings.map((setting) => {
+    const [value, source] = [values[setting.key], sources[setting.key]];
+    const shown = { value: value === undefined ? null : publicValue(setting, value), source: source.kind };
+    return [setting.name, source.kind === "default" ? shown : { ...shown, place: sourceText(setting, source) }];
+  });
+  return JSON.stringify({ settings: Object.fromEntries(entries), warnings });
+}

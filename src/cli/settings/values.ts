@@ -1,0 +1,129 @@
+/**
+ * Reads and prints the value of one setting, and names the place that it came from.
+ * @module
+ */
+import * as path from "node:path";
+import { InvalidArgumentError } from "commander";
+import { CommandError, exitCodes } from "../exit.ts";
+import { onOneLine } from "../one-line.ts";
+import { type Kind, kinds, type Value } from "./kinds.ts";
+import type { Entry, Setting } from "./schema.ts";
+
+export interface FilePlace {
+  readonly file: string;
+  /** Both count from 1. */
+  readonly line: number;
+  readonly column: number;
+}
+
+export type Source =
+  | { readonly kind: "flag" | "variable" | "default" }
+  | { readonly kind: "file"; readonly place: FilePlace };
+
+/** Text that a user gave for a setting, or for one item of a list. */
+export interface Given {
+  readonly text: string;
+  readonly source: Source;
+}
+
+const hidden = "***";
+const quotedMaxChars = 200;
+
+/**
+ * @param given An array holds the items of a list of YAML.
+ * @returns Undefined for an empty list that counts as not set.
+ * @throws {CommandError} The value is invalid. The message names its place.
+ */
+export function parseValue(setting: Setting, given: Given | readonly Given[]): Value | undefined {
+  const kind: Kind = kinds[setting.kind];
+  if (!kind.isList && "text" in given) return parseOne(setting, given.text, given);
+  const items =
+    "text" in given
+      ? given.text.split(",").map((item) => parseOne(setting, item.trim(), given))
+      : given.map((item) => parseOne(setting, item.text, item));
+  return items.length > 0 || kind.keepsEmpty ? items.map(String) : undefined;
+}
+
+function parseOne(setting: Setting, text: string, given: Given): Value {
+  if (setting.takesNone && (text === "none" || text === "0")) return 0;
+  const { choices, min = 0, max = Number.MAX_SAFE_INTEGER } = setting;
+  if (choices?.includes(text) === false) throw invalid(setting, given, `Allowed choices are ${choices.join(", ")}.`);
+  const kind: Kind = kinds[setting.kind];
+  let value: Value;
+  try {
+    value = kind.parse(text, given.source.kind === "file" ? path.dirname(given.source.place.file) : undefined);
+  } catch (error) {
+    if (!(error instanceof InvalidArgumentError)) throw error;
+    throw invalid(setting, given, error.message);
+  }
+  if (typeof value !== "number" || (value >= min && value <= max)) return value;
+  if (value === 0 && setting.takesNone) return value;
+  const [least, most] = [min, max].map((bound) => formatValue(setting, bound));
+  const range = setting.max === undefined && value < min ? `${least} or more` : `${least} to ${most}`;
+  // Scripts know this exit code for a number that the node rejects.
+  throw invalid(setting, given, `Give ${range}${setting.takesNone ? ", or none" : ""}.`, exitCodes.failed);
+}
+
+function invalid(setting: Setting, { text, source }: Given, hint: string, exitCode: number = exitCodes.usage): Error {
+  const shown = setting.isSecret ? hidden : onOneLine(withoutUrlSecrets(text)).slice(0, quotedMaxChars);
+  // A hint may quote a part of the value.
+  const safeHint = onOneLine(withoutUrlSecrets(hint));
+  switch (source.kind) {
+    case "flag": {
+      // As Commander words it for the flags of other commands.
+      const what = `option '${flagOf(setting)}' argument '${shown}' is invalid`;
+      return new CommandError(`${what}. ${safeHint} Add --help to see what there is.`, exitCode);
+    }
+    case "variable":
+      return new CommandError(`the variable ${setting.variable} can't be '${shown}'. ${safeHint}`, exitCode);
+    case "file":
+      return new CommandError(`${placeText(source.place)}: ${setting.name} can't be '${shown}'. ${safeHint}`, exitCode);
+    case "default":
+      return new Error(`The default of ${setting.name} is invalid. ${hint}`);
+  }
+}
+
+/** A value as a user would write it, without secrets. */
+export function formatValue(setting: Entry, value: Value): string {
+  if (setting.isSecret) return hidden;
+  if (setting.takesNone && value === 0) return "none";
+  const kind: Kind = kinds[setting.kind];
+  return withoutUrlSecrets(kind.format?.(value) ?? String(value));
+}
+
+/** A value for JSON, without secrets. */
+export function publicValue(setting: Entry, value: Value): Value {
+  if (setting.isSecret) return hidden;
+  if (typeof value === "object") return value.map(withoutUrlSecrets);
+  return typeof value === "string" ? withoutUrlSecrets(value) : value;
+}
+
+/** The credentials and the query of a URL may be secrets. */
+function withoutUrlSecrets(text: string): string {
+  return text.replace(/(:\/\/)[^/\s]*@/g, `$1${hidden}@`).replace(/(:\/\/[^?\s]*\?)\S+/g, `$1${hidden}`);
+}
+
+/** Such as `--data <folder>`. */
+export function flagOf({ name, kind, placeholder }: Setting): string {
+  const shown = placeholder ?? kinds[kind].placeholder;
+  return shown === undefined ? `--${name}` : `--${name} <${shown}>`;
+}
+
+/** The flag, the variable, the place in the file, or `default`. */
+export function sourceText(setting: Setting, source: Source): string {
+  switch (source.kind) {
+    case "flag":
+      return `--${setting.name}`;
+    case "variable":
+      return setting.variable;
+    case "file":
+      return placeText(source.place);
+    case "default":
+      return "default";
+  }
+}
+
+/** In the form that editors and terminals link. */
+export function placeText({ file, line, column }: FilePlace): string {
+  return `${file}:${line}:${column}`;
+}

@@ -53,6 +53,14 @@ const cases: readonly Case[] = [
   { name: "who is asked does not know the leader, but follows", cluster: { leader: "" }, said: [] },
   { name: "a lone node", voters: ["a"], said: [] },
   {
+    name: "more streams lack replicas than the nodes name",
+    cluster: { underReplicated: 2000n, underReplicatedStreams: ["orders", "users"] },
+    said: [
+      "warning: 2,000 streams have fewer replicas than they should: orders, users and 1,998 more | " +
+        "Replicas are added automatically while the voters are up. Until then, stop no node: a lost disk may lose records",
+    ],
+  },
+  {
     name: "a majority is missing",
     nodes: { b: dead(700), c: { state: ServerState.UNSPECIFIED } },
     cluster: { leader: "" },

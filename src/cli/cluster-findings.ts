@@ -37,6 +37,7 @@ export function findingsOf(picture: Picture, nowMs: number): readonly Finding[] 
     ...picture.servers.flatMap((server) => dead(picture, server, nowMs)),
     ...unknownVoters(picture),
     ...picture.servers.flatMap((server) => lagging(picture, server)),
+    ...underReplicated(picture),
     ...voterCount(picture),
     ...votingObservers(picture),
     ...picture.servers.flatMap((server) => idle(picture, server)),
@@ -259,6 +260,19 @@ function lagging(picture: Picture, { id, lag }: Server): Finding[] {
   }
 }
 
+function underReplicated({ cluster }: Picture): Finding[] {
+  const { underReplicated: count, underReplicatedStreams: names } = cluster;
+  if (count === 0n) return [];
+  const lack = count === 1n ? "has fewer replicas than it should" : "have fewer replicas than they should";
+  return [
+    {
+      severity: "warning",
+      what: `${counted(count, "stream")} ${lack}: ${some(names, Number(count))}`,
+      todo: "Replicas are added automatically while the voters are up. Until then, stop no node: a lost disk may lose records",
+    },
+  ];
+}
+
 function voterCount(picture: Picture): Finding[] {
   const { voters, votersWanted } = picture.cluster;
   if (!hasLeader(picture)) return [];
@@ -374,8 +388,9 @@ function onNodes(ids: readonly string[]): string {
   return `On ${ids.length === 1 ? "node" : "nodes"} ${some(ids)}`;
 }
 
-function some(names: readonly string[]): string {
-  const more = names.length - namesMax;
+/** @param count Of all names, if `names` has only the first ones. */
+function some(names: readonly string[], count = names.length): string {
+  const more = count - Math.min(names.length, namesMax);
   return names.slice(0, namesMax).join(", ") + (more > 0 ? ` and ${formatCount(more)} more` : "");
 }
 

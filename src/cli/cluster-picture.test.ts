@@ -81,6 +81,17 @@ describe("assemble()", () => {
     assert.equal(find(servers, "a").lag, undefined);
   });
 
+  test("streams that lack replicas are added up over their leaders", () => {
+    const { cluster } = assemble(
+      [
+        answer({ underReplicated: 5n, underReplicatedStreams: ["y"] }),
+        answer({ leader: "b", underReplicated: 1n, underReplicatedStreams: ["x"] }),
+      ],
+      [],
+    );
+    assert.deepEqual([cluster.underReplicated, cluster.underReplicatedStreams], [6n, ["x", "y"]]);
+  });
+
   test("a node that only another one knows is there too", () => {
     const { servers } = assemble([answer(undefined, { id: "b" }), answer(undefined, { id: "a" }, { id: "b" })], []);
     assert.deepEqual(

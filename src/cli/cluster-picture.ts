@@ -111,6 +111,9 @@ function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>)
   return {
     ...newest,
     ...(downgrade && { downgrade }),
+    // Each node reports the streams that it leads.
+    underReplicated: clusters.reduce((sum, { underReplicated }) => sum + underReplicated, 0n),
+    underReplicatedStreams: [...new Set(clusters.flatMap((cluster) => cluster.underReplicatedStreams))].sort(),
     leaderlessStreams: [...leaderless.values()],
     // Beyond what has a name here, the number that was told is all that is known.
     leaderless: BigInt(leaderless.size < namesMax ? leaderless.size : most),

@@ -85,6 +85,8 @@ export function statusJson(picture: Picture, nowMs: number): string {
     streams: toPosition(cluster.streams, "streams"),
     leaderless: toPosition(cluster.leaderless, "leaderless"),
     leaderlessStreams: cluster.leaderlessStreams.map(({ name, voters }) => ({ name, voters })),
+    underReplicated: toPosition(cluster.underReplicated, "under_replicated"),
+    underReplicatedStreams: cluster.underReplicatedStreams,
     downgrade: downgrade && {
       version: downgrade.version,
       isPossible: downgrade.blockedBy.length === 0,

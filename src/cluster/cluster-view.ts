@@ -22,7 +22,7 @@ import type {
 } from "../server/api/cluster-view.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";
-import type { Client } from "../stream/types.ts";
+import type { Client, Stream } from "../stream/types.ts";
 import type { StoredPolicy, StoredStream, StoredToken } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
 import { isLed, leaderOf } from "./group-facts.ts";
@@ -30,6 +30,7 @@ import { type LedGroup, lagsOf } from "./lag.ts";
 import { replicaSomewhere } from "./lost-copies.ts";
 import type { PeerHealths } from "./peer-healths.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
+import { type HeldStream, underReplicated } from "./under-replicated.ts";
 
 /** A node, as membership tells of it. */
 export interface KnownNode {
@@ -57,6 +58,8 @@ export interface NodeClusterOptions {
   readonly clusterId: string;
   readonly driver: RaftDriver;
   readonly streams: Pick<LocalStreams, "stored" | "policy" | "tokens" | "chosenVoters" | "onChange">;
+  /** The stream with this id. Undefined if it is deleted. */
+  readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
   readonly nodes: KnownNodes;
   readonly watch: ReplicationWatch;
   readonly changes: ClusterChanges;
@@ -115,7 +118,12 @@ export class NodeCluster implements ClusterView {
     for (const stream of stored) tally.add(stream, driver.core.group(stream.id));
     // Of one that does not answer others it is said already that it does not: who looks is not to wait for that.
     const others = members.filter(({ isSelf, state }) => !isSelf && state === "alive").map(({ id }) => id);
-    const [lags, told] = await Promise.all([lagsOf(this.#led(meta, stored), clock.nowMicros()), healths.of(others)]);
+    const voters = nodesOf(meta?.log.voters ?? []);
+    const [lags, told, lacking] = await Promise.all([
+      lagsOf(this.#led(meta, stored), clock.nowMicros()),
+      healths.of(others),
+      underReplicated(this.#held(stored), voters.length, clock),
+    ]);
     const observers = new Set(members.filter(({ role }) => role === "observer").map(({ id }) => id));
     const server = ({ state, isSelf, ...member }: KnownNode): ServerStatus => ({
       ...{ ...member, state, isSelf, stateSinceMicros: this.#sinceMicros(member.id, state) },
@@ -126,12 +134,13 @@ export class NodeCluster implements ClusterView {
     });
     return {
       ...{ id: clusterId, leader: meta && leaderOf(meta), term: meta?.term ?? 0, votersWanted },
-      voters: [...new Set((meta?.log.voters ?? []).map(nodeOf))].sort(),
+      voters,
       ...{
         streams: stored.filter(({ creation }) => !isSystemName(creation.name)).length,
         servers: members.map(server),
       },
       leaderless: { count: tally.without.count, first: await this.#leaderless(tally.without.first, others) },
+      underReplicated: { count: lacking.length, first: lacking.slice(0, namesMax) },
       downgrade: downgradeOf(streams),
     };
   }
@@ -214,6 +223,22 @@ export class NodeCluster implements ClusterView {
       const group = driver.core.group(id);
       if (group) yield* of(creation.name, group, nodes);
     }
+  }
+
+  #held(streams: readonly StoredStream[]): HeldStream[] {
+    const { driver, streamOf } = this.#options;
+    return streams.flatMap((stored) => {
+      const group = driver.core.group(stored.id);
+      const stream = streamOf(stored.id);
+      if (group === undefined || stream === undefined) return [];
+      return {
+        name: stored.creation.name,
+        group,
+        placed: stored.nodes.length,
+        replicationFactor: () => stream.settings.replicationFactor,
+        load: () => stream.ready(),
+      };
+    });
   }
 
   #noteStates(): void {

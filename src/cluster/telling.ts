@@ -75,7 +75,16 @@ export class Telling {
     this.#metrics = registerClusterMetrics(this.#registry, facts);
     const changes = new NodeChanges({ ...told, nodes, clock: this.#clock });
     const healths = new PeerHealths(told.askHealthOf, this.#clock);
-    this.#cluster = new NodeCluster({ ...told, nodes, healths, watch: this.watch, changes, clock: this.#clock });
+    const streamOf = (id: number) => streams.byId(id);
+    this.#cluster = new NodeCluster({
+      ...told,
+      streamOf,
+      nodes,
+      healths,
+      watch: this.watch,
+      changes,
+      clock: this.#clock,
+    });
     return this.#cluster;
   }
 

@@ -74,6 +74,8 @@ export interface LocalStreams extends Streams<LogStream> {
   stored(): Iterable<StoredStream>;
   /** Nodes that hold a group, the one that is to lead first. Empty if it is unknown, or was created by a standalone node. */
   nodesOf(group: number): readonly string[];
+  /** Undefined if no stream has this id. */
+  byId(group: number): LogStream | undefined;
   /** Gives up a stream's log on this node: it was moved to others. @throws {NoRoomError} Nothing was done. */
   leave(group: number): Promise<void>;
   /** Makes this node's replica the only voter of a stream that lost the others. @throws {NoRoomError} Nothing was done. */
@@ -200,18 +202,18 @@ class CatalogueStreams implements LocalStreams, MetaListener {
   }
 
   async leave(group: number): Promise<void> {
-    await this.#byId(group)?.log.leave();
+    await this.byId(group)?.log.leave();
   }
 
   async continueAlone(group: number): Promise<void> {
-    await this.#byId(group)?.log.continueAlone();
+    await this.byId(group)?.log.continueAlone();
   }
 
   async endDeletion(id: number): Promise<void> {
     await this.#meta.append({ kind: "deleted", id });
   }
 
-  #byId(group: number): LogStream | undefined {
+  byId(group: number): LogStream | undefined {
     const name = this.#meta.catalogue.stream(group)?.creation.name;
     const stream = name === undefined ? undefined : this.#byName.get(name);
     return stream?.id === group ? stream : undefined;

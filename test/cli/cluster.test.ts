@@ -167,6 +167,7 @@ describe("a cluster", () => {
     assert.deepEqual(rest, {
       ...{ id: "0123456789abcdef", leader: "a", term: 7, voters: ["a", "b", "c"], votersWanted: 3, streams: 2 },
       ...{ leaderless: 0, leaderlessStreams: [], unreached: [] },
+      ...{ underReplicated: 0, underReplicatedStreams: [] },
     });
     assert.deepEqual(servers[0], {
       ...{ id: "a", apiUrl: two.a.url, peerAddress: "10.0.0.1:97", region: "ams", role: "voter", isVoter: true },

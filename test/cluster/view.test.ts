@@ -172,6 +172,7 @@ class ViewedNode {
     this.cluster = new NodeCluster({
       ...{ clusterId: "c1", driver, streams, nodes, watch, changes: this.changes, votersWanted: 3, clock: systemClock },
       health: () => ({ kind: "serving" }),
+      streamOf: () => undefined,
       askDiskOf: async () => undefined,
       caughtUp: async () => {},
       blockedSerialNumberOf: () => undefined,

@@ -37,6 +37,7 @@ const b: ServerStatus = {
 const status: ClusterStatus = {
   ...{ id: "00ff", leader: "b", term: 4, voters: ["a", "c"], votersWanted: 3, streams: 20, servers: [a, b] },
   leaderless: { count: 2, first: [{ name: "lost", voters: ["b", "c"], replaced: ["c"] }] },
+  underReplicated: { count: 3, first: ["thin"] },
 };
 
 /** The same as JSON. */
@@ -44,6 +45,8 @@ const told: JsonObject = {
   cluster: {
     ...{ id: "00ff", leader: "b", term: "4", voters: ["a", "c"], votersWanted: 3, streams: "20", leaderless: "2" },
     leaderlessStreams: [{ name: "lost", voters: ["b", "c"], replacedVoters: ["c"] }],
+    underReplicated: "3",
+    underReplicatedStreams: ["thin"],
   },
   servers: [
     {

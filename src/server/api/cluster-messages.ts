@@ -35,6 +35,8 @@ export function clusterMessage(status: ClusterStatus): Cluster {
     leaderlessStreams: status.leaderless.first.map(({ name, voters, replaced }) => {
       return { name, voters: [...voters], replacedVoters: [...replaced] };
     }),
+    underReplicated: fromPosition(status.underReplicated?.count ?? 0),
+    underReplicatedStreams: [...(status.underReplicated?.first ?? [])],
     ...(downgrade && { downgrade: { version: downgrade.version, blockedBy: [...downgrade.blockedBy] } }),
   });
 }

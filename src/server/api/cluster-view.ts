@@ -24,6 +24,8 @@ export interface ClusterStatus {
   readonly streams: number;
   /** Streams without a known leader: `_meta`, those on this node, and those whose nodes are all down. */
   readonly leaderless: Some<LeaderlessStream>;
+  /** Names of streams that this node leads, and that lack replicas. Absent for a standalone node. */
+  readonly underReplicated?: Some<string>;
   /** All known nodes, ordered by id. */
   readonly servers: readonly ServerStatus[];
   /** Whether the nodes can go back to the previous release. */

@@ -1,0 +1,33 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../src/client/index.ts";
+import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
+import { runCli } from "../support/cli.ts";
+import { withCluster } from "./support/cluster.ts";
+import { lead, untilSaid } from "./support/servers.ts";
+
+test("cluster status warns of a stream until it has all its replicas", { timeout: 240_000 }, async () => {
+  await withCluster({ nodes: 3 }, async (cluster) => {
+    const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
+    const status = async (...flags: string[]) =>
+      (await runCli(b.url, ["cluster", "status", ...flags])).stdout.toString();
+    await using client = connect(a.url);
+    const { streams } = client.services;
+    await c.end("SIGTERM");
+    await untilSaid(a, "c is gone", ({ servers }) =>
+      servers.some(({ id, state }) => id === "c" && state !== ServerState.ALIVE),
+    );
+    for (const name of ["orders", "single"]) await streams.createStream({ name, settings: { replicationFactor: 1n } });
+    await streams.updateStream({ name: "orders", settings: { replicationFactor: 3n } });
+    // The node that is asked first doesn't lead it.
+    await lead(a, "orders");
+    assert.match(await status(), /^warning: 1 stream has fewer replicas than it should: orders\. /m);
+    const { underReplicated, underReplicatedStreams } = JSON.parse(await status("--json"));
+    assert.deepEqual([underReplicated, underReplicatedStreams], [1, ["orders"]]);
+
+    c.start();
+    await c.ready();
+    await untilSaid(a, "no stream lacks replicas", ({ cluster }) => cluster?.underReplicated === 0n);
+    assert.doesNotMatch(await status(), /fewer replicas/);
+  });
+});

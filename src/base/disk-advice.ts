@@ -11,6 +11,9 @@ export const noInodes = "ENOSPC_INODES";
 /** Code of a `NoRoomError` where appends would use the free space that is kept for deletions and restarts. */
 export const freeSpaceReserve = "free_space_reserve";
 
+/** Code of a `DiskError` where the program that locks a data folder is not installed. */
+export const noFlock = "no_flock";
+
 const freeSpace = "Free space on the volume of the node's data folder, then try again. Reads and deletions still work";
 
 /** @param code What the system called it, or the name of a limit of ours; as `NoRoomError` and `DiskError` have it. */
@@ -57,6 +60,11 @@ export function diskAdvice(code: string | undefined): DiskAdvice {
       return {
         why: `the user that runs the node may not write there (${code})`,
         todo: "Give the user that runs the node the right to read and write the data folder, or choose another folder",
+      };
+    case noFlock:
+      return {
+        why: "the node's machine lacks the program flock",
+        todo: "Install the package util-linux or busybox, and check that flock is in the PATH of this process",
       };
     case "EIO":
       return {

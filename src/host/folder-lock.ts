@@ -9,6 +9,7 @@
  */
 import { spawn } from "node:child_process";
 import * as fs from "node:fs";
+import { noFlock } from "../base/disk-advice.ts";
 import { DiskError } from "../base/disk-errors.ts";
 import type { FolderLock } from "./disk.ts";
 import { openDescriptor } from "./node-file.ts";
@@ -96,8 +97,8 @@ function flockTaken(path: string, fd: number, how: "-x" | "-s"): Promise<boolean
     const child = spawn("flock", ["-n", how, "3"], { stdio: ["ignore", "ignore", "ignore", fd] });
     child.once("error", (error) => {
       const code = codeOf(error);
-      const why = code === "ENOENT" ? "the program flock is missing. Install util-linux or busybox" : error.message;
-      reject(new DiskError(`Cannot lock ${path}: ${why}`, code));
+      if (code === "ENOENT") reject(new DiskError(`Cannot lock ${path}: the program flock is missing`, noFlock));
+      else reject(new DiskError(`Cannot lock ${path}: ${error.message}`, code));
     });
     child.once("exit", (status, signal) => {
       if (status === 0) resolve(true);

@@ -180,8 +180,10 @@ export async function readKeys(paths: TlsPaths, use: CertificateUse = "server"):
   if (!new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))) {
     throw new TlsFileError(
       `The key in ${paths.key} does not belong to the certificate in ${paths.cert}`,
-      "Name the two files that were made together, such as server.crt and server.key. If the file has several certificates, " +
-        "the one for this key must be the first",
+      hasOnlyAuthorities(cert)
+        ? authorityHint
+        : "Name the two files that were made together, such as server.crt and server.key. If the file has several certificates, " +
+            "the one for this key must be the first",
     );
   }
   checkUse(cert, use, paths.cert);
@@ -219,9 +221,18 @@ function checkUsable(keys: TlsKeys, { cert }: TlsPaths): void {
   } catch (error) {
     throw new TlsFileError(
       `The certificate in ${cert} can't be used: ${reasonOf(error)}`,
-      'Make one with a key of a usual size, such as by "tailrace certs issue"',
+      hasOnlyAuthorities(keys.cert)
+        ? authorityHint
+        : 'Make one with a key of a usual size, such as by "tailrace certs issue"',
     );
   }
+}
+
+const authorityHint =
+  "That is the certificate of an authority. Name one that it has issued, and the key of that one, such as server.crt and server.key";
+
+function hasOnlyAuthorities(pem: string): boolean {
+  return blocksIn(pem).every((block) => new X509Certificate(block).ca);
 }
 
 /** Object identifiers of what a certificate may be used for (RFC 5280, section 4.2.1.12). */

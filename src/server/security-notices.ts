@@ -141,7 +141,9 @@ export const callersUnknown: Notice = {
   what:
     "every caller counts as anonymous to the access policy, because the node was started without --client-ca and " +
     "--jwt-keys",
-  todo: "Start the node with the same authorities and key sets as the others",
+  todo:
+    "Start the node with --tls-cert, --tls-key and --client-ca, or with --jwt-keys. Use the authorities and key sets of the other " +
+    "nodes or, after a restore, of the cluster that was backed up",
 };
 
 function timeOf(ms: number): string {

@@ -313,7 +313,12 @@ test("a secured node's backup needs an administrator, and has the policy but no 
   }
 
   const data = newPath();
-  await runOk("", ["restore", place, data]);
+  const flags = /with --tls-cert, --tls-key and --client-ca/;
+  assert.match(await runOk("", ["restore", place, data]), flags);
+  const withoutCertificates = await start(data);
+  assert.match(withoutCertificates.output(), flags);
+  assert.match((await run(withoutCertificates.url, ["read", "s"])).stderr, flags);
+  await withoutCertificates.end("SIGTERM");
   const { url } = await start(data, args, authority.pem);
   await runOk(url, ["read", "s", ...as(shop)]);
   assert.equal((await run(url, ["streams", "rm", "s", ...as(shop)])).code, 1);

@@ -198,6 +198,37 @@ test("an expired certificate, a readable key and another host are found", { time
   );
 });
 
+test("an advertised URL without TLS, and a peer certificate without --node-id are problems", { timeout }, async () => {
+  const authority = await TestAuthority.create(path.join(folder, "scheme"));
+  const [server, peer] = [await authority.server(), await authority.peer("a")];
+  const flags = [
+    ...["--tls-cert", server.cert, "--tls-key", server.key, "--advertise-api", "http://127.0.0.1:8400"],
+    ...["--peer-cert", peer.cert, "--peer-key", peer.key, "--peer-ca", authority.ca],
+  ];
+  assert.match(
+    (await doctor([...noDisk, ...inCluster, ...flags])).of("certificates"),
+    /^problem: .* has no --node-id\. Add --node-id .*\nproblem: .* only TLS\. Use --advertise-api https:\/\/127.0.0.1:8400$/,
+  );
+});
+
+test("an authority's certificate is found in --tls-cert, with its own key and with another", { timeout }, async () => {
+  const certs = path.join(folder, "authority");
+  assert.equal((await runCli(nowhere, ["certs", "init", "--out", certs])).code, 0);
+  const withKey = async (key: string) =>
+    (await doctor([...noDisk, "--tls-cert", `${certs}/ca.crt`, "--tls-key", `${certs}/${key}`])).of("certificates");
+  for (const key of ["server.key", "ca.key"]) {
+    assert.match(
+      await withKey(key),
+      /^problem: .* That is the certificate of an authority\. Name one that it has issued/,
+    );
+  }
+});
+
+test("a missing flock is a problem, and the hint names its package", { timeout, ...isLinux }, async () => {
+  const report = await doctor(["--data", path.join(folder, "unlocked")], ["env", "PATH=/nonexistent"]);
+  assert.match(report.of("data-folder"), /^problem: .* flock is missing\. Install the package util-linux/);
+});
+
 test("a key server that fails is a problem", { timeout }, async () => {
   await withServer(
     (_, answer) => answer.writeHead(500).end(),

@@ -5,6 +5,7 @@
  */
 import { BatchKind } from "../../base/batch.ts";
 import { joinBytes, sameBytes } from "../../base/bytes.ts";
+import { isSystemName } from "../../base/stream-name.ts";
 import { type NodeClient, toRequestError } from "../../client/index.ts";
 import { whenAnswered } from "../../client/retry.ts";
 import { systemHash } from "../../host/hash.ts";
@@ -12,7 +13,7 @@ import { readBatch } from "../../log/batch-reader.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { CommandError } from "../exit.ts";
+import { CommandError, exitCodes } from "../exit.ts";
 import type { CopiedLog } from "./manifest.ts";
 import { hex, keyOf, type Piece, pieceBetween, pieceBytes, verified } from "./pieces.ts";
 import type { Store } from "./store.ts";
@@ -151,8 +152,13 @@ export class LogCopier {
     return (await this.#readLog({ name, streamId: fromPosition(id), ...range })).batches;
   }
 
-  #readLog(request: Parameters<NodeClient["streams"]["readLog"]>[0]) {
-    return whenAnswered(() => this.#client.streams.readLog(request, { timeoutMs: answerMaxMs }));
+  async #readLog(request: Parameters<NodeClient["streams"]["readLog"]>[0] & { name: string }) {
+    try {
+      return await whenAnswered(() => this.#client.streams.readLog(request, { timeoutMs: answerMaxMs }));
+    } catch (error) {
+      // The node's message is about the last try only.
+      throw toRequestError(error).reason === "NOT_READY" ? noLeader(request.name) : error;
+    }
   }
 
   #at(streamId: number, index: number): Piece[] {
@@ -171,6 +177,16 @@ interface Run {
 function unlessDeleted(error: unknown): undefined {
   const { reason } = toRequestError(error);
   if (reason !== "STREAM_NOT_FOUND" && reason !== "STREAM_REPLACED") throw error;
+}
+
+function noLeader(name: string): CommandError {
+  const what = isSystemName(name) ? "the cluster" : `stream "${name}"`;
+  const todo =
+    'Run "tailrace cluster status" to see which nodes are down or not ready. Then run the backup again: it continues';
+  return new CommandError(
+    `Cannot back up ${what}: no leader has answered for about a minute. ${todo}.`,
+    exitCodes.unreachable,
+  );
 }
 
 function changed({ name }: Cut, why: string): CommandError {

@@ -52,7 +52,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
   const store = openStore(place);
   const manifest = await chosen(store, options);
   const [disk, folder] = [nodeDisk(), path.resolve(dataFolder)];
-  await explained(async () => {
+  const { hasPolicy } = await explained(async () => {
     await checkEmpty(disk, folder);
     await disk.makeFolder(folder, { isPrivate: true });
     const lock = await disk.lock(folder);
@@ -60,7 +60,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
       throw new CommandError(`${folder} is in use by a node or another restore. Stop that first.`);
     try {
       await checkEmpty(disk, folder);
-      await restoreInto(disk, folder, { store, manifest, nodeId: options.nodeId });
+      return await restoreInto(disk, folder, { store, manifest, nodeId: options.nodeId });
     } catch (error) {
       if (!(error instanceof NoRoomError)) throw error;
       throw new CommandError(
@@ -70,7 +70,10 @@ export async function restore(place: string, dataFolder: string, options: Restor
       await lock.release();
     }
   });
-  const next = "Start a node on it. For a cluster, let nodes with empty folders join that one";
+  const start = hasPolicy
+    ? "It has an access policy: start a node on it with --tls-cert, --tls-key and --client-ca, and with --peer-cert, --peer-key and --peer-ca if it has a peer port"
+    : "Start a node on it";
+  const next = `${start}. For a cluster, let nodes with empty folders join that one`;
   await standardOutput().write(
     `restored backup ${manifest.name} of cluster ${manifest.clusterId} to ${dataFolder}: ${countOf(manifest)}\n${next}\n`,
   );
@@ -117,7 +120,7 @@ interface Source {
   readonly nodeId: string | undefined;
 }
 
-async function restoreInto(disk: Disk, folder: string, source: Source): Promise<void> {
+async function restoreInto(disk: Disk, folder: string, source: Source): Promise<{ hasPolicy: boolean }> {
   const draft = `${folder}/${draftName}`;
   const entriesOf = async (at: string) =>
     ((await disk.list(at)) ?? []).filter((name) => name !== "lock" && !isVolumeEntry(name));
@@ -129,7 +132,7 @@ async function restoreInto(disk: Disk, folder: string, source: Source): Promise<
   // The root of a volume may be open to all.
   await disk.makeFolder(`${draft}/groups`, { isPrivate: true });
 
-  await writeFolder(disk, draft, source);
+  const written = await writeFolder(disk, draft, source);
   const entries = await entriesOf(draft);
   await touch(disk, `${draft}/${readyName}`);
   await disk.syncFolder(draft);
@@ -139,10 +142,15 @@ async function restoreInto(disk: Disk, folder: string, source: Source): Promise<
   }
   await disk.remove(draft);
   await disk.syncFolder(path.dirname(folder));
+  return written;
 }
 
 /** Writes a complete data folder. */
-async function writeFolder(disk: Disk, folder: string, { store, manifest, nodeId }: Source): Promise<void> {
+async function writeFolder(
+  disk: Disk,
+  folder: string,
+  { store, manifest, nodeId }: Source,
+): Promise<{ hasPolicy: boolean }> {
   const meta = present(
     manifest.logs.find(({ id }) => id === metaGroup),
     "a backup has a catalogue",
@@ -190,6 +198,7 @@ async function writeFolder(disk: Disk, folder: string, { store, manifest, nodeId
   } finally {
     await opened.close();
   }
+  return { hasPolicy: seen.policy !== undefined };
 }
 
 async function touch(disk: Disk, file: string): Promise<void> {

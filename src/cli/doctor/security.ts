@@ -15,9 +15,6 @@ import { whyNotOwn } from "../../server/peer/peer-certificate.ts";
 import { type Credentials, openCredentials } from "../../start-checks.ts";
 import { type Finding, problemOf } from "./finding.ts";
 
-/** Stands for the id that a node without `--node-id` will draw. Only a certificate for all nodes has it. */
-const randomId = "(a random id)";
-
 /** @param known.addresses IP addresses of the port for clients. */
 export async function checkSecurity(
   node: NodeOptions,
@@ -54,6 +51,7 @@ export async function checkSecurity(
     }),
     ...(peerTls ? checkOwner(peerTls.files, known.nodeId) : []),
     ...(peerTls ? checkIssuer(peerTls.files) : []),
+    ...(tls?.isRequired && node.trustedProxies === undefined ? checkScheme(node.cluster?.advertiseApi) : []),
     ...(tls ? checkHost(tls.files, node.cluster?.advertiseApi) : []),
   ];
   if (findings.length === 0 && (tls || peerTls || tokens)) {
@@ -69,10 +67,21 @@ export async function checkSecurity(
 }
 
 function checkOwner(files: TlsFiles, nodeId: string | undefined): Finding[] {
-  const wrong = whyNotOwn(files.keys.cert, nodeId ?? randomId);
+  // Only a certificate for all nodes fits an id that is yet to be drawn.
+  const wrong = whyNotOwn(files.keys.cert, nodeId ?? crypto.randomUUID());
   if (wrong === undefined) return [];
-  const hint = nodeId === undefined ? "Give the id of the certificate with --node-id" : wrong.todo;
-  return [{ check: "certificates", status: "problem", message: wrong.why, hint }];
+  if (nodeId !== undefined) return [{ check: "certificates", status: "problem", message: wrong.why, hint: wrong.todo }];
+  const { cert } = files.paths;
+  const message = `The certificate in ${cert} (--peer-cert) is not for all nodes, and this node has no --node-id`;
+  const hint = `Add --node-id with the id that "tailrace certs show ${cert}" prints`;
+  return [{ check: "certificates", status: "problem", message, hint }];
+}
+
+function checkScheme(advertised: string | undefined): Finding[] {
+  if (advertised === undefined || new URL(advertised).protocol === "https:") return [];
+  const message = `--advertise-api sends clients to ${advertised}, but the node accepts only TLS`;
+  const hint = `Use --advertise-api ${advertised.replace(/^http:/i, "https:")}`;
+  return [{ check: "certificates", status: "problem", message, hint }];
 }
 
 /** Nodes usually share their authorities, so the others would reject a certificate that this node's don't cover. */

@@ -10,7 +10,7 @@ describe("a caller without a credential is told to use", () => {
       tokens: true,
       says: /^Send a token .* --token-file\)$/,
     },
-    { name: "another node, if this one checks neither", says: /^Call another node of the cluster, or have this one/ },
+    { name: "other flags, if this node checks neither", says: /^Have it started with --tls-cert, .* another node if/ },
   ];
   for (const { name, certificates = false, tokens = false, says } of cases) {
     test(name, () => assert.match(strange({ certificates, tokens }).todo, says));

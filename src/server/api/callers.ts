@@ -284,7 +284,7 @@ export function strange(checked: CheckedCredentials, facts: Pick<ErrorFacts, "st
   if (!checked.certificates && !checked.tokens) {
     return unauthenticated(
       "this node can't tell who calls it, because it was started without --client-ca and --jwt-keys",
-      "Call another node of the cluster, or have this one started with these flags",
+      "Have it started with --tls-cert, --tls-key and --client-ca, or with --jwt-keys. Until then, call another node if there is one",
       facts,
     );
   }

@@ -16,7 +16,7 @@ RUN bun scripts/build-executable.mjs "linux-$(echo "$TARGETARCH" | sed s/amd64/x
 FROM --platform=$BUILDPLATFORM debian:trixie-slim AS authorities
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 
-# fly.toml and the Helm chart need its sh.
+# fly.toml and the Helm chart need its sh, and the chart its sleep.
 FROM debian:trixie-slim
 COPY --from=authorities /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /app/tailrace /usr/local/bin/tailrace

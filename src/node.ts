@@ -109,6 +109,8 @@ export interface TailraceNode {
   readonly ready: Promise<void>;
   /** Settles with the error when a write or sync failed for good: it acknowledges nothing more, and must end. */
   readonly failed: Promise<Error>;
+  /** Announces a stop: the node is no longer ready, and keeps its leadership on other nodes. It serves until `close`. */
+  prepareToStop(): void;
   /** Ends tails with a word to reconnect, lets accepted appends finish, closes the log cleanly and the port. */
   close(): Promise<void>;
 }
@@ -139,6 +141,7 @@ export async function createNode(options: NodeOptions): Promise<TailraceNode> {
   let cluster: ClusterNode | undefined;
   let folder: DataFolder | undefined;
   let closing: Promise<void> | undefined;
+  let isStopping = false;
   const credentials = await openCredentials(options);
   const { tls, peerTls, tokens } = credentials;
   const permissions = new Permissions({
@@ -150,7 +153,7 @@ export async function createNode(options: NodeOptions): Promise<TailraceNode> {
   const policyMark = path.join(dataFolder, "policy");
   const audit = openAudit(logger, registry, () => folder?.nodeId ?? "");
   const health = () => {
-    const own = healthOf(state, folder, closing !== undefined, streams && nearLimit(streams, limits));
+    const own = healthOf(state, folder, isStopping, streams && nearLimit(streams, limits));
     return { ...own, ...security.report };
   };
   const api = createApi({
@@ -274,7 +277,7 @@ export async function createNode(options: NodeOptions): Promise<TailraceNode> {
     cluster?.view() ?? new StandaloneCluster({ id: folder.nodeId, clusterId, apiUrl: url, version, streams, health });
   const lacksCluster = cluster ? undefined : whyNotStandalone(folder);
   if (lacksCluster !== undefined) logger.error(`Appends and linearizable reads are rejected: ${lacksCluster}`);
-  const notReadyFor = () => lacksCluster ?? cluster?.notReadyFor;
+  const notReadyFor = () => (isStopping ? "the node is stopping" : (lacksCluster ?? cluster?.notReadyFor));
   permissions.isStarting = false;
   const degradedFor = () => {
     const own = healthOf(state, folder, false, nearLimit(streams, limits));
@@ -311,7 +314,14 @@ export async function createNode(options: NodeOptions): Promise<TailraceNode> {
       return error;
     }),
   ]);
+  const prepareToStop = () => {
+    if (isStopping) return;
+    isStopping = true;
+    logger.info("Preparing to stop: the node is not ready and hands its leadership over, but still serves");
+    cluster?.drainLeadership();
+  };
   const close = (): Promise<void> => {
+    isStopping = true;
     clockWatch.stop();
     diskWatch.stop();
     security.close();
@@ -319,7 +329,7 @@ export async function createNode(options: NodeOptions): Promise<TailraceNode> {
     closing ??= closeNode({ api, audit, streams, folder, cluster, logger, graceMs: options.shutdownGraceMs ?? 25_000 });
     return closing;
   };
-  return { app: api.app, url, addresses, dataFolder, ready, failed, close };
+  return { app: api.app, url, addresses, dataFolder, ready, failed, prepareToStop, close };
 }
 
 async function closeNode(node: {

@@ -17,7 +17,8 @@ const description = [
   "Runs a node. It stores streams in a data folder and serves gRPC, gRPC-Web, Connect and REST on one port.",
   "",
   "SIGINT or SIGTERM stops the node cleanly. Another one, a second later, ends it at once; acknowledged records are safe then " +
-    "too. The node logs to stdout: as text on a terminal, as JSON elsewhere. Log lines that can't be written are counted in a " +
+    "too. SIGUSR2 announces a stop: the node is no longer ready and hands its leadership over, but still serves. " +
+    "The node logs to stdout: as text on a terminal, as JSON elsewhere. Log lines that can't be written are counted in a " +
     "metric. Sizes are given as 64MiB or 1000000, times as 90s, 12h or 7d.",
   "",
   'Flags override variables, and variables override the file of --config. "tailrace config show" prints the result.',

@@ -31,6 +31,8 @@ export async function serve(settings: ResolvedSettings): Promise<number> {
   endAtBugs(logger);
   for (const warning of warnings) logger.warn(warning);
   const stop = stopSignal();
+  // Node opens its debugger on SIGUSR1.
+  const stopAnnounced = new Promise((resolve) => process.on("SIGUSR2", resolve));
   // It may wait for other nodes for as long as there are none.
   const node = await Promise.race([start(options, cluster, logger, output), aborted(stop.signal)]);
   if (node === undefined) {
@@ -38,6 +40,7 @@ export async function serve(settings: ResolvedSettings): Promise<number> {
     logger.info("Stopped before the node was ready");
     return exitCodes.ok;
   }
+  void stopAnnounced.then(() => node.prepareToStop());
   const ended = Promise.race([node.failed, aborted(stop.signal)]);
   const isReady = await Promise.race([node.ready.then(() => true), ended.then(() => false)]);
   if (isReady) greet(node, logger, output, clientFiles(options));

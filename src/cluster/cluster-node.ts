@@ -57,6 +57,7 @@ import type { CatalogueNeed } from "../wire/catalogue.ts";
 import { birthOf, clusterOf, makeMeta } from "./birth.ts";
 import type { KnownNode } from "./cluster-view.ts";
 import { leaderOf } from "./group-facts.ts";
+import { LeadershipDrain, transfersAtOnce } from "./leadership-drain.ts";
 import { beginAnew, checkSameCluster, needsRenewal, renewMeta } from "./meta-renewal.ts";
 import { canLead } from "./peer-healths.ts";
 import { Readiness } from "./readiness.ts";
@@ -104,8 +105,6 @@ const connectionOptions = { clock: systemClock, connectMaxMs: 2_000, pingInterva
 const tellIntervalMs = 500;
 /** How long a node that was of the cluster before waits for a leader until it serves without one, milliseconds. */
 const leaderWaitMs = 10_000;
-/** Leaderships that are handed over at once when the node stops. */
-const transfersAtOnce = 64;
 
 export class ClusterNode {
   readonly #options: ClusterNodeOptions;
@@ -125,6 +124,7 @@ export class ClusterNode {
   #streams: LocalStreams | undefined;
   #reconciler: Reconciler | undefined;
   #readiness: Readiness | undefined;
+  #drain: LeadershipDrain | undefined;
   #forward: Forward | undefined;
   #routed: ClusterStreams | undefined;
   readonly #telling: Telling;
@@ -300,10 +300,7 @@ export class ClusterNode {
       hasSeeds: cluster.seeds.length > 0,
       settingsOf: async ({ creation, id }, matters) =>
         await present(this.#routed, "a node that is ready has streams").settingsOf(creation.name, id, matters),
-      canLead: async (node) => {
-        const address = membership.members().find(({ id }) => id === node)?.peerAddress;
-        return address === undefined || canLead(await askHealth(this.#transports.to(address, node), node));
-      },
+      canLead: (node) => this.#canLead(node),
       replaced: () => {
         this.#telling.watch.replaced += 1;
       },
@@ -479,8 +476,24 @@ export class ClusterNode {
     }
   }
 
+  /** From now on, hands over whatever it leads. Everything else goes on. */
+  drainLeadership(): void {
+    const { driver } = this.#taken().parts;
+    this.#drain ??= new LeadershipDrain({
+      led: () => this.#led().flatMap((group) => driver.group(group) ?? []),
+      canLead: (node) => this.#canLead(node),
+      clock: systemClock,
+    });
+  }
+
+  async #canLead(node: NodeId): Promise<boolean> {
+    const address = this.#membership?.members().find(({ id }) => id === node)?.peerAddress;
+    return address === undefined || canLead(await askHealth(this.#transports.to(address, node), node));
+  }
+
   /** Hands over what it leads, as far as that can be done in so many milliseconds. */
   async handOver(graceMs: number): Promise<void> {
+    this.#drain?.stop();
     this.#reconciler?.stop();
     const { driver, logs } = this.#parts ?? {};
     if (!driver || !logs) return;

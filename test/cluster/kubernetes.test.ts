@@ -60,6 +60,50 @@ describe("the Helm chart", { ...unless(whyNoKubernetes === undefined, whyNoKuber
     assert.match(await call(kubernetes, "/metrics"), /^tailrace_exposures 0$/m);
   });
 
+  test("the preStop hook hands leadership over while the node serves, under an access policy", {
+    timeout,
+  }, async () => {
+    await kubernetes.run("tailrace acl allow cert:shop read '*'");
+    const leader = (await clusterView(kubernetes)).servers.find(({ leadsStreams }) =>
+      leadsStreams.includes("greetings"),
+    );
+    assert.ok(leader);
+    const leads = async () => {
+      const { cluster, servers } = await clusterView(kubernetes, kubernetes.pod(leader.id));
+      return (
+        cluster.leader === leader.id ||
+        servers.some(({ id, leadsStreams }) => id === leader.id && leadsStreams.length > 0)
+      );
+    };
+    let seen: object | undefined;
+    kubernetes.afterPreStop = async (pod) => {
+      // The pod's grace period is running.
+      const endMs = performance.now() + 15_000;
+      await kubernetes.until(async () => !(await leads()) || performance.now() > endMs);
+      seen = {
+        leads: await leads(),
+        readiness: await call(kubernetes, "/readyz", undefined, pod).catch((error: Error) => error.message),
+        serves: await call(kubernetes, "/v1/streams/drained/records", "last", pod).then(() => true, String),
+      };
+    };
+    await kubernetes.delete([leader.id]);
+    kubernetes.afterPreStop = async () => {};
+    await kubernetes.reconcile();
+    assert.deepEqual(seen, {
+      leads: false,
+      readiness: '{"ready":false,"reason":"the node is stopping"}',
+      serves: true,
+    });
+  });
+
+  test("a rollback is rejected if it would stop nodes", { timeout }, async () => {
+    const { code, output } = await kubernetes.runPreRollbackHook({ ...values, replicas: 1 });
+    assert.deepEqual([code, /^Cannot roll back from 3 nodes to 1:/.test(output)], [1, true], output);
+    for (const replicas of [3, 5]) {
+      assert.deepEqual(await kubernetes.runPreRollbackHook({ ...values, replicas }), { code: 0, output: "" });
+    }
+  });
+
   test("C108: a rolling update waits for each node to catch up, and no append fails", { timeout }, async () => {
     const [first, second] = [kubernetes.pod("tailrace-0"), kubernetes.pod("tailrace-1")];
     let isolated: Pod | undefined;

@@ -2,6 +2,8 @@ apiVersion: v2
 name: tailrace
 description: A durable replicated log
 type: application
-version: 0.1.0
-# The preStop hook is a sleep action, which is on by default since 1.30.
+# Both are the version in package.json.
+version: 0.2.0-dev
+appVersion: 0.2.0-dev
+# The oldest version whose schemas the chart is tested against.
 kubeVersion: ">=1.30.0-0"

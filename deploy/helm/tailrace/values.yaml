@@ -62,9 +62,9 @@ zone:
   lookupImage: curlimages/curl:8.11.1
 
 shutdown:
-  # A pod serves for so long after its deletion, while Services and load balancers stop sending connections to it.
+  # A deleted pod hands its leadership over, and serves for so long while Services and load balancers stop sending connections to it.
   drainSeconds: 5
-  # Then it gets SIGTERM, and has so long to hand leadership over and to answer its requests (--shutdown-grace).
+  # Then it gets SIGTERM, and has so long to answer its requests (--shutdown-grace).
   graceSeconds: 25
 
 # The Service for clients.

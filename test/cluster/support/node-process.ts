@@ -112,6 +112,11 @@ export class ClusterNode {
     await this.#running().ready(this.url, this.#options.ca);
   }
 
+  /** Sends SIGUSR2. */
+  announceStop(): void {
+    process.kill(this.#running().pid, "SIGUSR2");
+  }
+
   /** Sends a signal and resolves with the exit code, or the signal's name, when the process has ended. */
   async end(signal: "SIGKILL" | "SIGTERM"): Promise<number | string> {
     return this.isUp ? await this.#running().end(signal) : "down";

@@ -159,8 +159,8 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     const manifests = render({ shutdown: { drainSeconds: 20, graceSeconds: 60 } });
     const { terminationGracePeriodSeconds, containers } = only(manifests, "StatefulSet").spec.template.spec;
     assert.deepEqual(
-      [containers[0].lifecycle?.preStop.sleep.seconds, variable(manifests, "TAILRACE_SHUTDOWN_GRACE")],
-      [20, "60s"],
+      [containers[0].lifecycle?.preStop.exec.command.at(-1), variable(manifests, "TAILRACE_SHUTDOWN_GRACE")],
+      ["kill -USR2 1; sleep 20", "60s"],
     );
     assert.equal(terminationGracePeriodSeconds, 85);
   });
@@ -259,6 +259,12 @@ test("the first pod doesn't restore beside a cluster whose certificate it can't 
   );
 });
 
+test("the chart has the version of package.json", () => {
+  const { version } = JSON.parse(fs.readFileSync(`${chart}/../../../package.json`, "utf8"));
+  const versions = fs.readFileSync(`${chart}/Chart.yaml`, "utf8").match(/^(?:version|appVersion): .*/gm);
+  assert.deepEqual([...(versions ?? [])], [`version: ${version}`, `appVersion: ${version}`]);
+});
+
 test("docs/kubernetes.md names files that exist", () => {
   const paths = [...page.matchAll(/[` ]((?:deploy\/(?:helm|Dockerfile)|test\/)[\w./-]*)/g)].map(([, name]) => name);
   const links = [...page.matchAll(/\]\((?!https?:)([\w./-]+)(?:#[\w-]+)?\)/g)].map(([, name]) => `docs/${name}`);
@@ -268,7 +274,9 @@ test("docs/kubernetes.md names files that exist", () => {
 
 function podsOf(manifests: readonly Manifest[]): PodTemplate[] {
   return [
-    ...[...all(manifests, "StatefulSet"), ...all(manifests, "Deployment")].map(({ spec }) => spec.template),
+    ...[...all(manifests, "StatefulSet"), ...all(manifests, "Deployment"), ...all(manifests, "Job")].map(
+      ({ spec }) => spec.template,
+    ),
     ...all(manifests, "CronJob").map(({ spec }) => spec.jobTemplate.spec.template),
   ];
 }
@@ -287,7 +295,11 @@ async function renderAgainstFiveNodes(values: string): Promise<string> {
     "/api": { versions: ["v1"] },
     "/api/v1": {
       groupVersion: "v1",
-      resources: [resource("services", "Service"), resource("serviceaccounts", "ServiceAccount")],
+      resources: [
+        resource("services", "Service"),
+        resource("configmaps", "ConfigMap"),
+        resource("serviceaccounts", "ServiceAccount"),
+      ],
     },
     "/apis": { groups: [group("apps")] },
     "/apis/apps/v1": { groupVersion: "apps/v1", resources: [resource("statefulsets", "StatefulSet")] },

@@ -151,9 +151,11 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 3
           lifecycle:
-            # The node serves until Services have dropped the pod. The SIGTERM that follows hands its leadership over.
+            # The node, process 1, hands its leadership over, and serves until Services have dropped the pod.
+            # A signal needs no credential, so no access policy can get in its way.
             preStop:
-              sleep: { seconds: {{ .Values.shutdown.drainSeconds }} }
+              exec:
+                command: [sh, -c, "kill -USR2 1; sleep {{ .Values.shutdown.drainSeconds }}"]
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:

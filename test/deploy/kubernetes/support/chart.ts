@@ -23,16 +23,20 @@ export interface Probe {
 export interface Container {
   readonly name: string;
   readonly command: readonly string[];
-  readonly env?: readonly { name: string; value?: string; valueFrom?: { fieldRef: { fieldPath: string } } }[];
+  readonly env?: readonly {
+    name: string;
+    value?: string;
+    valueFrom?: { fieldRef?: { fieldPath: string }; configMapKeyRef?: KeyReference & { optional?: boolean } };
+  }[];
   readonly envFrom?: readonly { secretRef: { name: string; optional?: boolean } }[];
   readonly ports?: readonly { name: string; containerPort: number }[];
-  readonly volumeMounts: readonly { name: string; mountPath: string; readOnly?: boolean }[];
+  readonly volumeMounts?: readonly { name: string; mountPath: string; readOnly?: boolean }[];
   readonly securityContext: { readonly readOnlyRootFilesystem: boolean };
   readonly resources: { readonly requests?: Labels; readonly limits?: Labels };
   readonly startupProbe?: Probe;
   readonly livenessProbe?: Probe;
   readonly readinessProbe?: Probe;
-  readonly lifecycle?: { readonly preStop: { readonly sleep: { readonly seconds: number } } };
+  readonly lifecycle?: { readonly preStop: { readonly exec: { readonly command: readonly string[] } } };
 }
 
 export interface Projection {
@@ -59,7 +63,7 @@ export interface PodTemplate {
   readonly spec: {
     readonly initContainers?: readonly Container[];
     readonly containers: readonly [Container];
-    readonly volumes: readonly Volume[];
+    readonly volumes?: readonly Volume[];
     readonly securityContext: {
       readonly runAsUser: number;
       readonly runAsGroup: number;
@@ -98,6 +102,7 @@ export interface Specs {
     volumeClaimTemplates: readonly { metadata: { name: string } }[];
   };
   Deployment: { selector: Selector; template: PodTemplate };
+  Job: { backoffLimit: number; template: PodTemplate };
   CronJob: { jobTemplate: { spec: { template: PodTemplate } } };
   Service: {
     clusterIP?: string;
@@ -138,8 +143,10 @@ export interface Specs {
 
 export interface Manifest<Spec = unknown> {
   readonly kind: string;
-  readonly metadata: { readonly name: string; readonly labels: Labels };
+  readonly metadata: { readonly name: string; readonly labels: Labels; readonly annotations?: Labels };
   readonly spec: Spec;
+  /** Of a ConfigMap. */
+  readonly data?: Labels;
 }
 
 export const chart: string = fileURLToPath(new URL("../../../../deploy/helm/tailrace", import.meta.url));

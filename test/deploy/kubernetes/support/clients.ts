@@ -7,21 +7,25 @@ import * as https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
 import { present } from "../../../../src/base/assert.ts";
 import type { Kubernetes } from "./kubernetes.ts";
+import type { Pod } from "./pod.ts";
 
 const streams = ["load-a", "load-b", "load-c"];
 const restMs = 100;
 
 export interface ClusterView {
-  readonly cluster: { readonly id: string; readonly voters: readonly string[] };
-  readonly servers: readonly { id: string; region: string; apiUrl: string }[];
+  readonly cluster: { readonly id: string; readonly leader: string; readonly voters: readonly string[] };
+  readonly servers: readonly { id: string; region: string; apiUrl: string; leadsStreams: readonly string[] }[];
 }
 
-/** Sends one request on a new connection, and never repeats it. Rejects unless it succeeds. */
-export function call(kubernetes: Kubernetes, path: string, body?: string): Promise<string> {
+/**
+ * Sends one request on a new connection, and never repeats it. Rejects unless it succeeds.
+ * @param pod Is called instead of the Service.
+ */
+export function call(kubernetes: Kubernetes, path: string, body?: string, pod?: Pod): Promise<string> {
   const secret = present(kubernetes.secrets.get("tailrace-admin"), "the administrator has a certificate");
   const options = {
-    host: kubernetes.address,
-    port: kubernetes.service.port,
+    host: pod?.address ?? kubernetes.address,
+    port: pod?.endpoint("api").port ?? kubernetes.service.port,
     servername: kubernetes.service.name,
     path,
     method: body === undefined ? "GET" : "POST",
@@ -45,8 +49,8 @@ export function call(kubernetes: Kubernetes, path: string, body?: string): Promi
   });
 }
 
-export async function clusterView(kubernetes: Kubernetes): Promise<ClusterView> {
-  return JSON.parse(await call(kubernetes, "/v1/cluster"));
+export async function clusterView(kubernetes: Kubernetes, pod?: Pod): Promise<ClusterView> {
+  return JSON.parse(await call(kubernetes, "/v1/cluster", undefined, pod));
 }
 
 /** Waits until exactly these nodes vote, and `tailrace cluster status` has no problem or warning. */

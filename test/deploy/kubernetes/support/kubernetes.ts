@@ -54,6 +54,8 @@ export class Kubernetes {
   fewestReady = 0;
   /** Called with each pod of the StatefulSet before it starts. */
   beforeStart: (pod: Pod) => Promise<void> = async () => {};
+  /** Called with each deleted pod between its preStop hook and SIGTERM. */
+  afterPreStop: (pod: Pod) => Promise<void> = async () => {};
   /** A pod of the StatefulSet starts once this holds, as if it pulled its image until then. */
   startsWhen: (pod: Pod) => boolean = () => true;
   readonly #options: KubernetesOptions;
@@ -98,10 +100,21 @@ export class Kubernetes {
   /** `helm upgrade --install`, then `kubectl rollout status`. */
   async apply(values: Values): Promise<void> {
     this.manifests = render(values);
+    for (const { kind, metadata, data = {} } of this.manifests) {
+      if (kind === "ConfigMap") this.secrets.set(metadata.name, data);
+    }
     issueCertificates(this.manifests, this.secrets, this.folder);
     this.#proxy ??= await this.#listen();
     this.#admin = undefined;
     await this.reconcile();
+  }
+
+  /** The first step of `helm rollback` to a revision with these values. Helm goes on only if the code is 0. */
+  async runPreRollbackHook(values: Values): Promise<{ code: number | string; output: string }> {
+    const { metadata, spec } = only(render(values), "Job");
+    assert.equal(metadata.annotations?.["helm.sh/hook"], "pre-rollback");
+    const process = (await this.#makePod(metadata.name, spec.template)).exec();
+    return { code: await process.ended, output: process.output() };
   }
 
   /** `helm uninstall`. */
@@ -109,6 +122,7 @@ export class Kubernetes {
     const { spec } = only(this.manifests, "StatefulSet");
     const names = [...this.pods.keys()];
     await this.delete(names);
+    for (const { kind, metadata } of this.manifests) if (kind === "ConfigMap") this.secrets.delete(metadata.name);
     if (spec.persistentVolumeClaimRetentionPolicy.whenDeleted === "Delete") this.deleteVolumes(names);
   }
 
@@ -140,7 +154,7 @@ export class Kubernetes {
       const pod = this.pod(name);
       this.#deletedAtMs.set(pod, performance.now());
       this.#onChange();
-      const ending = await pod.terminate();
+      const ending = await pod.terminate(() => this.afterPreStop(pod));
       if (ending !== 0) this.#failures.push(`${name} stopped with ${ending}`);
       this.pods.delete(name);
       this.#onChange();
@@ -307,6 +321,6 @@ function nameOf(service: string): string {
 }
 
 function whyNoMounts(): string | undefined {
-  const { status } = spawnSync("unshare", ["--mount", "chroot", "/", "true"], { stdio: "ignore" });
-  return status === 0 ? undefined : "containers need mount namespaces and chroot";
+  const { status } = spawnSync("unshare", ["--mount", "--pid", "--fork", "chroot", "/", "true"], { stdio: "ignore" });
+  return status === 0 ? undefined : "containers need namespaces and chroot";
 }

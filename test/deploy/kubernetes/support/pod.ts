@@ -1,6 +1,6 @@
 /**
  * A pod, run from its template as a kubelet would: init containers, variables, volumes, user, probes, preStop and grace period.
- * A container is a process in the pod's network namespace, with a root of its own. This machine's programs stand for the image.
+ * A container is process 1 of its own namespace, in the pod's network and with its own root. This machine's programs stand for the image.
  * @module
  */
 import assert from "node:assert/strict";
@@ -12,6 +12,7 @@ import { present } from "../../../../src/base/assert.ts";
 import type { Host } from "../../../cluster/support/host.ts";
 import { getSecurely } from "../../../support/certificates.ts";
 import { cliCommand, ServerProcess } from "../../../support/node-process.ts";
+import { initOf } from "../../support/image.ts";
 import type { Container, Labels, PodTemplate, Probe, Projection, Volume } from "./chart.ts";
 
 /** Secrets and config maps: their keys and contents, by name. */
@@ -68,7 +69,7 @@ export class Pod {
     this.template = options.template;
     fs.mkdirSync(path.join(options.folder, "root"), { recursive: true });
     for (const [name, folder] of Object.entries(options.claims)) this.#volumes.set(name, this.#writable(folder));
-    for (const volume of options.template.spec.volumes) this.#volumes.set(volume.name, this.#makeVolume(volume));
+    for (const volume of options.template.spec.volumes ?? []) this.#volumes.set(volume.name, this.#makeVolume(volume));
   }
 
   /** The output of all its containers. */
@@ -101,14 +102,20 @@ export class Pod {
     return this.#start(this.template.spec.containers[0], command);
   }
 
-  /** Resolves with the container's exit code, or with the signal that had to end it. */
-  async terminate(): Promise<number | string> {
+  /**
+   * Resolves with the container's exit code, or with the signal that had to end it.
+   * @param afterPreStop Runs between the preStop hook and SIGTERM.
+   */
+  async terminate(afterPreStop: () => Promise<void>): Promise<number | string> {
     const { terminationGracePeriodSeconds = 30, containers } = this.template.spec;
     const main = present(this.#main, "a pod that is deleted has started");
     const timer = setTimeout(() => this.kill(), 1000 * terminationGracePeriodSeconds);
-    await sleep(1000 * (containers[0].lifecycle?.preStop.sleep.seconds ?? 0));
+    const hook = this.exec(present(containers[0].lifecycle, "the node has a preStop hook").preStop.exec.command);
+    assert.deepEqual([await hook.ended, hook.output()], [0, ""]);
+    await afterPreStop();
     this.#isStopping = true;
-    const ending = await main.end("SIGTERM");
+    process.kill(initOf(main), "SIGTERM");
+    const ending = await main.ended;
     clearTimeout(timer);
     this.kill();
     return ending;
@@ -158,21 +165,26 @@ export class Pod {
     const script = [
       `mount -t tmpfs -o mode=755 root ${quote(root)}`,
       ...image.map((name) => bind(name, name)),
-      ...container.volumeMounts.flatMap(({ name, mountPath, readOnly }) => [
+      ...(container.volumeMounts ?? []).flatMap(({ name, mountPath, readOnly }) => [
         bind(present(this.#volumes.get(name), `the pod has the volume ${name}`), mountPath),
         ...(readOnly ? [`mount -o remount,bind,ro ${quote(root + mountPath)}`] : []),
       ]),
       ...(container.securityContext.readOnlyRootFilesystem ? [`mount -o remount,bind,ro ${quote(root)}`] : []),
-      `exec chroot --userspec=${runAsUser}:${runAsGroup} --groups=${fsGroup} ${quote(root)} "$@"`,
+      // A change of the user turns off the --kill-child of unshare.
+      `exec chroot --userspec=${runAsUser}:${runAsGroup} --groups=${fsGroup} ${quote(root)} setpriv --pdeathsig KILL "$@"`,
     ];
     const variables = this.#variables(container);
     const words = command ?? container.command.map((word) => expand(word, variables));
     // The mounts exist only in this mount namespace, so removing the folder can't reach what is mounted in it.
-    const isolated = [...host.wrapper, "unshare", "--mount", "sh", "-ec", script.join("\n"), "sh"];
+    const mounted = ["unshare", "--mount", "--mount-proc", "sh", "-ec", script.join("\n"), "sh"];
+    const processes = this.#main
+      ? ["nsenter", "--pid", "--target", String(initOf(this.#main))]
+      : ["unshare", "--pid", "--kill-child"];
+    const isolated = [...host.wrapper, ...processes, ...mounted];
     const env = { PATH: `${bin}:/usr/sbin:/usr/bin:/sbin:/bin`, HOME: "/", UV_THREADPOOL_SIZE: "16", ...variables };
-    const process = new ServerProcess([...isolated, ...words], { env });
-    this.#processes.push(process);
-    return process;
+    const started = new ServerProcess([...isolated, ...words], { env });
+    this.#processes.push(started);
+    return started;
   }
 
   #variables({ env = [], envFrom = [] }: Container): Labels {
@@ -184,7 +196,14 @@ export class Pod {
       Object.assign(variables, secrets.get(secretRef.name));
     }
     for (const { name, value = "", valueFrom } of env) {
-      const field = valueFrom?.fieldRef.fieldPath;
+      const reference = valueFrom?.configMapKeyRef;
+      if (reference !== undefined) {
+        const found = secrets.get(reference.name)?.[reference.key];
+        assert.ok(found !== undefined || reference.optional, `the ConfigMap ${reference.name} is missing`);
+        if (found !== undefined) variables[name] = found;
+        continue;
+      }
+      const field = valueFrom?.fieldRef?.fieldPath;
       const label = /^metadata\.labels\['(.+)'\]$/.exec(field ?? "")?.[1];
       if (field === undefined) variables[name] = expand(value, variables);
       else if (label === undefined) variables[name] = present(fields[field], `${field} is a known field`);

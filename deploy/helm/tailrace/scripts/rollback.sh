@@ -1,0 +1,6 @@
+# After "helm uninstall --keep-history" there is no ConfigMap, and no node runs.
+if [ "${RUNNING:-0}" -le "$WANTED" ]; then exit 0; fi
+echo "Cannot roll back from $RUNNING nodes to $WANTED: streams may lose their majority." \
+  "Run \"helm rollback\" with the last revision before this attempt, or Helm may reject upgrades." \
+  "Then shrink the cluster as docs/kubernetes.md describes." >&2
+exit 1

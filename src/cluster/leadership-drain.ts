@@ -1,0 +1,63 @@
+/**
+ * Keeps leadership away from a node that is about to stop, but still serves. Other nodes transfer none to it, because its health is
+ * `stopping`. It can still win an election or be the first leader of a new stream, so it checks again and again.
+ * @module
+ */
+import type { Clock, Timer } from "../host/clock.ts";
+import type { NodeId } from "../raft/types.ts";
+import type { ReplicaGroup } from "../replica/replica-group.ts";
+import { type FollowerFacts, followersOf } from "./group-facts.ts";
+
+export interface LeadershipDrainOptions {
+  /** The groups that this node leads, and that have another voter. */
+  readonly led: () => readonly Pick<ReplicaGroup, "state" | "transfer">[];
+  /** Asks another node whether it can lead. Never rejects. */
+  readonly canLead: (node: NodeId) => Promise<boolean>;
+  readonly clock: Clock;
+}
+
+/** Leaderships that are handed over at once. */
+export const transfersAtOnce = 64;
+const checkIntervalMs = 250;
+
+export class LeadershipDrain {
+  readonly #options: LeadershipDrainOptions;
+  #timer: Timer | undefined;
+  #isStopped = false;
+
+  constructor(options: LeadershipDrainOptions) {
+    this.#options = options;
+    void this.#run();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  async #run(): Promise<void> {
+    const led = this.#options.led();
+    // Nodes that stop together must not pass leadership around: appends wait during each transfer.
+    const able = await this.#ableToLead(led.flatMap(followingVoters).map(({ node }) => node));
+    for (let at = 0; at < led.length && !this.#isStopped; at += transfersAtOnce) {
+      const transfers = led.slice(at, at + transfersAtOnce).map((group) => {
+        const candidates = followingVoters(group).filter(({ node }) => able.has(node));
+        const [best] = candidates.sort((a, b) => (b.held ?? 0) - (a.held ?? 0));
+        return best && group.transfer(best.replica);
+      });
+      // The next check repeats a transfer that failed.
+      await Promise.allSettled(transfers);
+    }
+    if (!this.#isStopped) this.#timer = this.#options.clock.after(checkIntervalMs, () => void this.#run());
+  }
+
+  async #ableToLead(nodes: readonly NodeId[]): Promise<ReadonlySet<NodeId>> {
+    const answers = [...new Set(nodes)].map(async (node) => ((await this.#options.canLead(node)) ? [node] : []));
+    return new Set((await Promise.all(answers)).flat());
+  }
+}
+
+function followingVoters({ state }: Pick<ReplicaGroup, "state">): FollowerFacts[] {
+  if (state === undefined) return [];
+  return followersOf(state).filter(({ replica, isStanding }) => isStanding && state.log.voters.includes(replica));
+}

@@ -268,7 +268,7 @@ describe("a node that has an access policy, but can't tell who calls", () => {
     useCredentials({ ca: authority.ca });
     const servers = [create(ServerSchema, { id: "b", apiUrl: node.url })];
     const { unreached } = await picture({ servers });
-    assert.match(unreached[0]?.hint ?? "", /^Call another node/);
+    assert.match(unreached[0]?.hint ?? "", /^Have it started with --tls-cert/);
     await node.end("SIGTERM");
   });
 });

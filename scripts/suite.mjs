@@ -40,6 +40,7 @@ export const longer = [
   "test/cluster/groups.test.ts",
   ...names("test/client/", ["cluster", "leader-changes", "positions", "restarts"]),
   "test/browser/cluster.test.ts",
+  "test/protocols/long-tails.test.ts",
   "test/offline/repair.test.ts",
 ];
 

@@ -80,6 +80,10 @@ export const rpcRequirements: ReadonlyMap<string, Requirement> = new Map<string,
 export const restRpcs: ReadonlyMap<string, string> = new Map([
   ["rest/append", "/tailrace.v1.LogService/Append"],
   ["rest/read", "/tailrace.v1.LogService/Read"],
+  ["rest/follow", "/tailrace.v1.LogService/Tail"],
+  ["rest/create_stream", "/tailrace.v1.StreamService/CreateStream"],
+  ["rest/delete_stream", "/tailrace.v1.StreamService/DeleteStream"],
+  ["rest/trim_stream", "/tailrace.v1.StreamService/TrimStream"],
   ["rest/list_streams", "/tailrace.v1.StreamService/ListStreams"],
   ["rest/get_stream", "/tailrace.v1.StreamService/GetStream"],
   ["rest/update_stream", "/tailrace.v1.StreamService/UpdateStream"],
@@ -91,6 +95,7 @@ export const pageOperations: ReadonlyMap<string, ClusterOperation | "everybody">
   ["/", "observe"],
   ["/version", "observe"],
   ["/metrics", "observe"],
+  ["/openapi.json", "everybody"],
   ["/healthz", "everybody"],
   ["/readyz", "everybody"],
 ]);

@@ -47,6 +47,10 @@ const appends = ["/tailrace.v1.LogService/Append", "/tailrace.v1.LogService/Appe
 const restRequests: Readonly<Record<string, (stream: string) => RestRequest>> = {
   "rest/append": (stream) => ({ method: "POST", path: `/v1/streams/${stream}/records`, body: "a" }),
   "rest/read": (stream) => ({ method: "GET", path: `/v1/streams/${stream}/records` }),
+  "rest/follow": (stream) => ({ method: "GET", path: `/v1/streams/${stream}/records?follow=true&end=0` }),
+  "rest/create_stream": (stream) => ({ method: "PUT", path: `/v1/streams/${stream}` }),
+  "rest/delete_stream": (stream) => ({ method: "DELETE", path: `/v1/streams/${stream}?stream_id=999999` }),
+  "rest/trim_stream": (stream) => ({ method: "DELETE", path: `/v1/streams/${stream}/records?before=0` }),
   "rest/list_streams": () => ({ method: "GET", path: "/v1/streams" }),
   "rest/get_stream": (stream) => ({ method: "GET", path: `/v1/streams/${stream}/settings` }),
   "rest/update_stream": (stream) => ({ method: "PATCH", path: `/v1/streams/${stream}/settings`, body: "{}" }),

@@ -133,21 +133,10 @@ describe("REST", () => {
       ["Text/Plain;charset=utf-8, */*", "text/plain; charset=utf-8"],
       ["text/plain;q=0, application/json;q=0.1", "application/json"],
       ["image/png", "application/json"],
-      ["text/event-stream, application/json;q=0.5", "application/json"],
+      ["text/event-stream;q=0.4, application/x-ndjson;q=0.5", "application/x-ndjson"],
     ] as const) {
       assert.equal((await get("forms", "", accept)).headers.get("content-type"), type, accept);
     }
-  });
-
-  test("tells a client that wants events and nothing else that there are none", async () => {
-    await post("forms", "x");
-    const response = await get("forms", "", "text/event-stream");
-    const { code, message, detail } = (await response.json()) as Refusal;
-    assert.deepEqual([response.status, code, detail.field], [406, "unimplemented", "accept"]);
-    assert.equal(
-      message,
-      "Cannot send the records as text/event-stream: this node does not support Server-Sent Events",
-    );
   });
 
   test("compresses large answers for clients that accept it", async () => {
@@ -221,7 +210,7 @@ describe("REST", () => {
 
 describe("REST: names in paths", () => {
   const same = ["a/b", "a%2Fb", "a%2fb", "%61/b"];
-  test("each part is decoded once, and %2F is a slash", async () => {
+  test("C049: each part is decoded once, and %2F is a slash", async () => {
     await post("a/b", "here");
     for (const name of same) assert.deepEqual(await lines(name), ["here", ""], name);
     await post("a/records/b", "there");
@@ -243,7 +232,7 @@ describe("REST: names in paths", () => {
     "_meta",
   ];
   for (const name of bad)
-    test(`${name} is refused`, async () => {
+    test(`C049: ${name} is refused`, async () => {
       const { status, body } = await rawRequest(node.url, {
         path: `/v1/streams/${name}/records`,
         headers: text,
@@ -253,7 +242,7 @@ describe("REST: names in paths", () => {
       assert.deepEqual([status, refusal.code, refusal.detail.field], [400, "invalid_argument", "stream"]);
     });
 
-  for (const path of ["/v1/streams//records", "/v1/streams/records", "/v1/streams/a/record", "/v1/streams/a/records/"])
+  for (const path of ["/v1/streams//records", "/v1/streams/", "/v1/streams/a/records/"])
     test(`${path} is no stream's`, async () => {
       const { status } = await rawRequest(node.url, { path, method: "GET" });
       assert.equal(status, 400);

@@ -24,7 +24,7 @@ for (const form of ["records", "payload", "stored"] satisfies AnswerForm[])
     const slices = Array.from({ length: 40_000 }, (_, at) => ({ batch: tinyBatch(at), skip: 0, take: 1 }));
     const batches = fitting(slices, form, answerMaxBytes(4 << 20));
     const ends = { streamId: positions, nextOffset: positions, logStart: 0, highWatermark: positions };
-    const answer = { batches, ...ends, lagMs: 1, isImmutable: false };
+    const answer = { batches, ...ends, lagMs: 1, retentionAgeS: 0, isImmutable: false };
     const { length } = toBinary(ReadResponseSchema, readResponse(answer, form, "protobuf"));
     assert.ok(length <= 4 << 20 && length > 2 << 20, `${length} bytes`);
   });

@@ -3,7 +3,7 @@
  * @module
  */
 import { create, toBinary } from "@bufbuild/protobuf";
-import { unreachable } from "../../base/assert.ts";
+import { AssertionError, unreachable } from "../../base/assert.ts";
 import type { AppendAnswer, BatchSlice } from "../../stream/types.ts";
 import { encodeAppendResponse } from "../../wire/append-response.ts";
 import { type BatchForm, toBatchMessage } from "../../wire/batch-message.ts";
@@ -85,6 +85,8 @@ export function tailResponse(frame: TailFrame, form: AnswerForm, encoding: Encod
       };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });
     }
+    case "absent":
+      throw new AssertionError("the RPC Tail waits for no stream");
     case "gap": {
       const value = { startOffset: fromPosition(frame.startOffset), nextOffset: fromPosition(frame.nextOffset) };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "gap", value } });

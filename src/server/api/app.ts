@@ -1,4 +1,5 @@
 import { Code } from "@connectrpc/connect";
+import { codeToString } from "@connectrpc/connect/protocol-connect";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { type Context, Hono, type Next } from "hono";
 import { routePath } from "hono/route";
@@ -14,8 +15,9 @@ import type { Cors } from "./cors.ts";
 import { withDetail } from "./errors.ts";
 import { addPages, pagePaths } from "./pages.ts";
 import { addRest } from "./rest.ts";
-import { errorBody, restError } from "./rest-errors.ts";
-import { methodsOf, rejectedFate } from "./rest-request.ts";
+import { problemOf, restError, unsupportedMethod } from "./rest-errors.ts";
+import { eventRejection } from "./rest-events.ts";
+import { rejectedFate } from "./rest-request.ts";
 import type { RpcServer } from "./rpc.ts";
 
 /** Bindings of each request: the exchange from the node's own port, or the other two from @hono/node-server. */
@@ -50,26 +52,21 @@ export function createApp(api: ApiContext, { rpcs, cors, registry, version, logg
   addPages(app, api, registry, version);
   addRest(app, api);
   app.notFound((c) => {
-    const { method, path } = c.req;
+    const { path } = c.req;
     const exchange = exchangeOf(c, api);
     if (exchange !== undefined && rpcs.takes(exchange)) return handOver(c, api, rpcs);
-    const shown = withoutTokenSecrets(path).slice(0, 200);
-    const allowed = methodsAt(app, path).join(", ");
+    const allowed = methodsAt(app, path);
     const requestId = api.nextCallId();
-    if (allowed === "") {
-      const detail = { requestId, todo: "See docs/http.md for all paths" };
-      return c.json(errorBody(withDetail(Code.NotFound, `There is nothing at ${shown}`, detail)), 404);
-    }
-    const message = `${method.slice(0, 20)} is not supported at ${shown}: use ${allowed}`;
-    const error = withDetail(Code.Unimplemented, message, { requestId, todo: `Use ${allowed}` });
-    return c.json(errorBody(error), 405, { allow: allowed });
+    if (allowed.length > 0) return unsupportedMethod(c.req, allowed, { requestId });
+    const message = `There is nothing at ${withoutTokenSecrets(path).slice(0, 200)}`;
+    return restError(withDetail(Code.NotFound, message, { requestId, todo: "See /openapi.json for all paths" }));
   });
-  app.onError((error, c) => {
+  app.onError((error) => {
     const id = api.nextCallId();
     logger.error({ err: error, callId: id }, "Internal error in a request");
     const detail = { requestId: id, todo: "Give the id of the call to the operator of the node" };
     const message = `Internal error in call ${id}: see the log of the node`;
-    return c.json(errorBody(withDetail(Code.Internal, message, detail)), 500);
+    return restError(withDetail(Code.Internal, message, detail));
   });
   return app;
 }
@@ -102,11 +99,10 @@ async function permitted(
 function rejection(c: Context<ApiEnv>, api: ApiContext, error: unknown): Response {
   const fate = rejectedFate(c.req.method, c.req.path);
   const failure = api.mapError(error, { callId: api.nextCallId(), rpc: "rest", fate });
-  const { code, response } = restError(failure);
   const caller = api.callers.identified(credentialsOf(c, api));
   // The path itself may have secrets in it.
-  api.audit.ended({ rpc: routePath(c, -1), exchange: exchangeOf(c, api), caller, failure }, code);
-  return response;
+  api.audit.ended({ rpc: routePath(c, -1), exchange: exchangeOf(c, api), caller, failure }, codeToString(failure.code));
+  return eventRejection(c, failure) ?? restError(failure);
 }
 
 /** Of requests to an app that is mounted in another server. */
@@ -123,12 +119,7 @@ export function credentialsOf(c: Context<ApiEnv>, api: ApiContext): Credentials 
 
 /** The methods that have a handler for a path. Middleware doesn't count. */
 function methodsAt(app: ApiApp, path: string): readonly string[] {
-  const ofStream = methodsOf(path);
-  if (ofStream !== undefined) return ofStream;
-  const routes = app.routes.filter((route) => {
-    const isPrefix = route.path.endsWith("/*");
-    return isPrefix ? path.startsWith(route.path.slice(0, -1)) : path === route.path;
-  });
+  const routes = app.routes.filter((route) => route.path === path);
   return [...new Set(routes.map(({ method }) => method))].filter((method) => method !== "ALL").sort();
 }
 
@@ -137,7 +128,7 @@ function handOver(c: Context<ApiEnv>, api: ApiContext, rpcs: RpcServer): Respons
   if (exchange === undefined) {
     const detail = { requestId: api.nextCallId(), todo: "Use the REST paths, or mount the app in such a server" };
     const error = withDetail(Code.Unimplemented, "RPCs work only on a server of @hono/node-server", detail);
-    return c.json(errorBody(error), 501);
+    return c.json(problemOf(error), 501);
   }
   rpcs.serve(exchange);
   return RESPONSE_ALREADY_SENT;

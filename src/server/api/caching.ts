@@ -1,3 +1,7 @@
+/**
+ * What caches may keep, for how long, and how they ask whether it is still valid.
+ * @module
+ */
 import { stranger } from "./callers.ts";
 import type { ApiContext } from "./context.ts";
 import type { ReadAnswer } from "./read.ts";
@@ -5,13 +9,17 @@ import type { ReadAnswer } from "./read.ts";
 /** For answers that may differ next time: empty reads, reads at the end, errors, and reads without a stream id. */
 export const noStore = "no-store";
 
+/** How long caches may serve records of a node that is open to everybody. */
+const openMaxAgeS = 31_536_000;
 /** How long caches may serve records to everybody after the access policy has changed. */
 const policyMaxAgeS = 3_600;
+/** Bytes of a digest in an entity tag. */
+const tagDigestBytes = 12;
 
 /**
  * The caching rules for a GET read. Records below the high watermark never change, but their stream's name may later belong to another
  * stream. So only reads with a stream id can be cached, and only if anybody may read the stream: caches can't tell certificates apart,
- * and a browser keeps its cache when its user signs out.
+ * and a browser keeps its cache when its user signs out. A cache keeps records no longer than the stream would.
  */
 export function cacheControl(
   { callers, permissions }: ApiContext,
@@ -19,7 +27,29 @@ export function cacheControl(
   { stream, streamId }: { readonly stream: string; readonly streamId: number | undefined },
 ): string {
   if (!answer.isImmutable || streamId === undefined) return noStore;
-  if (callers.isOpen) return "public, max-age=31536000, immutable";
-  const isPublic = permissions.allows({ caller: stranger }, "read", stream);
-  return isPublic ? `public, max-age=${policyMaxAgeS}, immutable` : noStore;
+  if (!callers.isOpen && !permissions.allows({ caller: stranger }, "read", stream)) return noStore;
+  const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, answer.retentionAgeS || openMaxAgeS);
+  return `public, max-age=${maxAgeS}, immutable`;
+}
+
+/**
+ * The entity tag of a complete range, the same on all nodes. Undefined for other answers. The digest of the last batch stands for
+ * the whole log, so a stream that was created again has other tags. The tag is weak: the answer also tells the present end of the
+ * stream, and may be compressed.
+ */
+export function entityTag(
+  { isImmutable, batches, nextOffset }: ReadAnswer,
+  representation: string,
+): string | undefined {
+  const first = batches[0];
+  const last = batches.at(-1);
+  if (!isImmutable || first === undefined || last === undefined) return undefined;
+  const digest = Buffer.from(last.batch.digest.subarray(0, tagDigestBytes)).toString("hex");
+  return `W/"${digest}.${first.batch.baseOffset + first.skip}.${nextOffset}.${representation}"`;
+}
+
+/** Whether the header `if-none-match` names the tag, by the weak comparison of RFC 9110. */
+export function matchesTag(header: string | undefined, tag: string): boolean {
+  const named = header?.split(",").map((one) => one.trim()) ?? [];
+  return named.some((one) => one === "*" || one === tag || `W/${one}` === tag);
 }

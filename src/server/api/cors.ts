@@ -9,11 +9,11 @@ const preflightMaxAgeS = 7200;
 
 const exposedHeaders = [
   ...connectCors.exposedHeaders,
-  ...["retry-after", "accept-encoding", "allow"],
-  ...["stream-id", "next-offset", "high-watermark", "lag-ms"].map((name) => `tailrace-${name}`),
+  ...["retry-after", "accept-encoding", "allow", "etag", "link"],
+  ...["stream-id", "first-offset", "next-offset", "high-watermark", "lag-ms"].map((name) => `tailrace-${name}`),
 ].join(",");
 const preflightHeaders = {
-  "access-control-allow-methods": "GET,HEAD,POST,PATCH,OPTIONS",
+  "access-control-allow-methods": "GET,HEAD,POST,PUT,PATCH,DELETE,OPTIONS",
   "access-control-max-age": String(preflightMaxAgeS),
 };
 

@@ -19,11 +19,11 @@ If the node has TLS, use https://HOST and --cacert FILE. If it has to know you, 
 -H 'authorization: Bearer TOKEN'.
 
 gRPC, gRPC-Web and Connect serve LogService, StreamService, ClusterService and AccessService of tailrace.v1.
-Other pages: /v1/cluster /healthz /readyz /version /metrics
+Other pages: /v1/cluster /healthz /readyz /version /metrics /openapi.json
 `;
 
 /** The paths of all pages. */
-export const pagePaths = ["/", "/healthz", "/readyz", "/version", "/metrics"];
+export const pagePaths = ["/", "/healthz", "/readyz", "/version", "/metrics", "/openapi.json"];
 
 /** Adds the routes. */
 export function addPages(app: ApiApp, api: ApiContext, registry: Registry, version: string): void {
@@ -39,6 +39,7 @@ export function addPages(app: ApiApp, api: ApiContext, registry: Registry, versi
     return c.json(seesReason ? readiness : { ready: readiness.ready }, readiness.ready ? 200 : 503, headers);
   });
   app.get("/version", (c) => c.json({ name: "tailrace", version }, 200, headers));
+  app.get("/openapi.json", async (c) => c.json((await import("./openapi.ts")).openApiDocument, 200, headers));
   app.get("/metrics", async (c) => {
     const text = await registry.metrics();
     return c.body(text, 200, { ...headers, "content-type": registry.contentType });

@@ -5,7 +5,7 @@ import { BatchKind } from "../../base/batch.ts";
 import { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import type { ReadAnswer } from "./read.ts";
-import { jsonBody, valuesOf } from "./read-body.ts";
+import { batchesBody, valuesOf } from "./read-body.ts";
 
 const batches = 20;
 const recordsEach = 1_000;
@@ -27,6 +27,7 @@ function answerOf(): ReadAnswer {
     logStart: 0,
     highWatermark: nextOffset,
     lagMs: 0,
+    retentionAgeS: 0,
     isImmutable: true,
   };
 }
@@ -47,6 +48,6 @@ async function turnsDuring(work: Promise<unknown>): Promise<number> {
 
 test("other calls are served between the batches of a large answer", async () => {
   const options = { headers: {}, takesGzip: false };
-  assert.ok((await turnsDuring(jsonBody(answerOf(), new EventLoopTurns(), options))) >= batches, "as JSON");
+  assert.ok((await turnsDuring(batchesBody(answerOf(), new EventLoopTurns(), options))) >= batches, "as JSON");
   assert.ok((await turnsDuring(valuesOf(answerOf(), new EventLoopTurns()))) >= batches, "as lines");
 });

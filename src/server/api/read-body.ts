@@ -15,6 +15,7 @@ import { BatchSchema, type Record, RecordSchema } from "../../wire/gen/tailrace/
 import { answerCost } from "./answer-size.ts";
 import { readResponse } from "./answers.ts";
 import type { ReadAnswer } from "./read.ts";
+import { recordMembers, type ValueForm } from "./record-json.ts";
 import { allFields } from "./rest-request.ts";
 
 /** Size of the buffers in which lines are written to the socket. */
@@ -45,7 +46,7 @@ export function linesBody(values: Uint8Array[], options: BodyOptions): Promise<R
  * A ReadResponse as JSON, built record by record: as a single message and string it would take several times the
  * memory. The library is also slow with large values on Node.
  */
-export async function jsonBody(answer: ReadAnswer, turns: EventLoopTurns, options: BodyOptions): Promise<Response> {
+export async function batchesBody(answer: ReadAnswer, turns: EventLoopTurns, options: BodyOptions): Promise<Response> {
   const text = new TextParts();
   text.add('{"batches":[');
   for await (const slice of inTurns(answer, turns)) {
@@ -60,11 +61,54 @@ export async function jsonBody(answer: ReadAnswer, turns: EventLoopTurns, option
       text.add(`],${end(toJson(BatchSchema, batch, allFields), notInRecordsForm)}`);
     }
   }
-  const rest = toJson(ReadResponseSchema, readResponse({ ...answer, batches: [] }, "records", "json"), allFields);
-  text.add(`],${end(rest, ["batches"])}`);
+  text.add(`],${positions(answer)}`);
+  return await textResponse(text, "application/json", options);
+}
+
+/** A list of records, followed by the other fields of a ReadResponse. */
+export async function recordsBody(
+  answer: ReadAnswer,
+  form: ValueForm,
+  turns: EventLoopTurns,
+  options: BodyOptions,
+): Promise<Response> {
+  const text = new TextParts();
+  text.add('{"records":[');
+  let comma = "";
+  for await (const slice of inTurns(answer, turns)) {
+    for (const members of recordMembers(slice, form)) {
+      text.add(`${comma}{${members}}`);
+      comma = ",";
+    }
+  }
+  text.add(`],${positions(answer)}`);
+  return await textResponse(text, "application/json", options);
+}
+
+/** A record on each line. */
+export async function ndjsonBody(
+  answer: ReadAnswer,
+  form: ValueForm,
+  turns: EventLoopTurns,
+  options: BodyOptions,
+): Promise<Response> {
+  const text = new TextParts();
+  for await (const slice of inTurns(answer, turns)) {
+    for (const members of recordMembers(slice, form)) text.add(`{${members}}\n`);
+  }
+  return await textResponse(text, "application/x-ndjson", options);
+}
+
+/** The fields of a ReadResponse that follow its batches, and the closing brace. */
+function positions(answer: ReadAnswer): string {
+  const response = readResponse({ ...answer, batches: [] }, "records", "json");
+  return end(toJson(ReadResponseSchema, response, allFields), ["batches"]);
+}
+
+function textResponse(text: TextParts, contentType: string, options: BodyOptions): Promise<Response> {
   const parts = text.take();
   const length = parts.reduce((sum, part) => sum + part.length, 0);
-  return await response(taken(parts), length, "application/json", options);
+  return response(taken(parts), length, contentType, options);
 }
 
 /** Most records have a value and nothing else. Headers are left out if there are none. */
@@ -163,7 +207,7 @@ async function response(
   contentType: string,
   { headers, takesGzip }: BodyOptions,
 ): Promise<Response> {
-  const complete = { ...headers, "content-type": contentType, vary: "Accept, Accept-Encoding" };
+  const complete = { ...headers, "content-type": contentType };
   if (!takesGzip || length < gzipMinBytes) return streamed(parts, length, complete);
   const packed = await buffer(Readable.from(parts).pipe(createGzip({ level: gzipLevel })));
   return streamed([packed], packed.length, { ...complete, "content-encoding": "gzip" });

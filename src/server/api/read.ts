@@ -22,6 +22,8 @@ export interface ReadAnswer {
   readonly lagMs: number | undefined;
   /** True if every later read with the same stream id, start and end returns the same records. */
   readonly isImmutable: boolean;
+  /** The stream's setting; 0: no limit. */
+  readonly retentionAgeS: number;
 }
 
 /**
@@ -105,7 +107,9 @@ async function readOnce(
   const isWhole = isBounded && (endOffset <= seenBefore || endOffset <= nextOffset);
   // The answer to a linearizable read also tells the present end of the stream, which changes.
   const isImmutable = isWhole && batches.length > 0 && !query.isLinearizable;
-  return { batches, response: found.response, streamId: id, nextOffset, logStart, highWatermark, lagMs, isImmutable };
+  const { response } = found;
+  const { retentionAgeS } = stream.settings;
+  return { batches, response, streamId: id, nextOffset, logStart, highWatermark, lagMs, isImmutable, retentionAgeS };
 }
 
 /** The offset after the last record. */

@@ -48,7 +48,10 @@ export function createRequestListener({ api, app, rpcs, origins, isBehindProxies
     }
     const error = withDetail(Code.PermissionDenied, message, { requestId: api.nextCallId(), todo });
     api.audit.ended({ rpc: pageCall, exchange, failure: error }, "permission_denied");
-    void exchange.respond(restError(error).response);
+    const response = restError(error);
+    // Connect's clients read an error only if it has this type.
+    if (rpcs.takes(exchange)) response.headers.set("content-type", "application/json");
+    void exchange.respond(response);
   };
   const isPastProxies = ({ isPassedOn, remoteAddress }: Exchange) =>
     isBehindProxies && !isPassedOn && !api.proxies?.has(remoteAddress) && !isLoopback(remoteAddress);
@@ -69,7 +72,7 @@ async function answer(api: ApiContext, app: ApiApp, exchange: Exchange): Promise
     request = webRequest(exchange);
   } catch (error) {
     const fate = rejectedFate(exchange.method, exchange.url);
-    return exchange.respond(restError(api.mapError(error, { callId: api.nextCallId(), rpc: "rest", fate })).response);
+    return exchange.respond(restError(api.mapError(error, { callId: api.nextCallId(), rpc: "rest", fate })));
   }
   // The other bindings are those of @hono/node-server.
   const env = { exchange } as ApiEnv["Bindings"];

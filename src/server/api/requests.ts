@@ -67,6 +67,10 @@ export interface TailedStream {
   readonly streamId?: number;
   readonly start: Start;
   readonly endOffset?: number;
+  /** Whether a gap frame reports trimmed records, instead of an error. Always so for a start at the earliest record. */
+  readonly skipsGaps?: boolean;
+  /** If no such stream exists: fail (the default), follow it from its first record once it is created, or report it as deleted. */
+  readonly ifMissing?: "fail" | "wait" | "end";
 }
 
 /** A tail of one or more streams. */
@@ -79,6 +83,9 @@ export interface TailQuery {
 
 const producerIdBytes = 16;
 const fenceTokenMaxBytes = 64;
+
+/** Most records of an answer in JSON: it is encoded at once, and takes many times the memory of its batches. */
+export const jsonMaxRecords = 10_000;
 
 /** Limit for an answer if the request has none. */
 const defaultMaxBytes = 1 << 20;

@@ -30,7 +30,7 @@ const carriageReturn = 0x0d;
 
 export async function appendBody(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
   call.fate = "nothing_written";
-  const stream = streamOf(c, "records");
+  const stream = streamOf(c);
   const query = queryOf(c, ["stream_id", "routing", ...conditionNames]);
   const type = contentType(c.req.header("content-type"));
   const body = await bodyOf(c, api, call);

@@ -15,7 +15,7 @@ import type { ApiContext } from "./context.ts";
 import { allFields, json, numberOf, queryOf } from "./rest-request.ts";
 
 /** Returns the status of all nodes. */
-export async function tellCluster(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+export async function getCluster(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
   const namesMax = numberOf(queryOf(c, ["names_max"]), "names_max") ?? 0;
   const answer = await getServers(api, create(GetServersRequestSchema, { namesMax }), call);
   return json(toJsonString(GetServersResponseSchema, answer, allFields), { "cache-control": noStore });

@@ -1,64 +1,96 @@
 import { type JsonValue, toJson } from "@bufbuild/protobuf";
-import type { Code, ConnectError } from "@connectrpc/connect";
+import { Code, type ConnectError } from "@connectrpc/connect";
 import { codeToHttpStatus, codeToString } from "@connectrpc/connect/protocol-connect";
 import { type Limits, limitName } from "../../base/limits.ts";
+import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import { challenge } from "../../http/exchange.ts";
-import { type ErrorDetail, ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
+import { type ErrorDetail, ErrorDetailSchema, Reason, ReasonSchema } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { noStore } from "./caching.ts";
-import { detailOf } from "./errors.ts";
+import { detailOf, reasonOf, withDetail } from "./errors.ts";
 import { bodyTimeoutName } from "./message-body.ts";
-import { acceptedEncodings, encodingHeader, isUnsupportedEncoding } from "./packed-body.ts";
+import { acceptedEncodings, isUnsupportedEncoding } from "./packed-body.ts";
 
-/** Query parameters, by the names that the fields of a ReadRequest have in errors. */
+/** Query parameters, by the names that the fields of requests have in errors. */
 const parameters: ReadonlyMap<string, string> = new Map([
   ["end_offset", "end"],
+  ["log_start", "before"],
   ...["start", "start.offset", "start.before_end", "start.append_time"].map((field) => [field, "from"] as const),
 ]);
 
-/** The JSON body of an error. */
-export function errorBody(error: ConnectError): { code: string; message: string; detail?: JsonValue } {
-  const detail = detailOf(error);
-  const body = { code: codeToString(error.code), message: error.rawMessage };
-  return detail === undefined ? body : { ...body, detail: toJson(ErrorDetailSchema, detail) };
+/** Problem details (RFC 9457). Unlike in the standard, `detail` is an object, as it was in version 0.1.0. */
+export interface Problem {
+  readonly type: string;
+  readonly title: string;
+  readonly status: number;
+  readonly code: string;
+  readonly reason: string;
+  readonly message: string;
+  readonly hint: string;
+  readonly detail: JsonValue | undefined;
 }
 
-/** An error as REST returns it: `{code, message, detail}`, with the matching HTTP status. */
-export function restError(error: ConnectError): { code: string; response: Response } {
+export const problemType = "application/problem+json";
+
+/** @param status Left out: the status for the error's code and detail. */
+export function problemOf(error: ConnectError, status = statusOf(error.code, detailOf(error))): Problem {
   const detail = detailOf(error);
+  const code = codeToString(error.code);
   const field = detail?.field ?? "";
-  const message = error.rawMessage.replace(`Invalid ${field}:`, `Invalid ${parameters.get(field) ?? field}:`);
-  const body = { ...errorBody(error), message };
-  const retryAfterMs = detail?.retryAfterMs;
-  const headers = new Headers({ "cache-control": noStore });
-  if (retryAfterMs !== undefined) headers.set("retry-after", String(Math.ceil(retryAfterMs / 1000)));
-  const isEncoding = detail !== undefined && isUnsupportedEncoding(detail);
-  if (isEncoding) headers.set("accept-encoding", acceptedEncodings);
-  const status = statusOf(error.code, detail);
+  const inTail = field.replace(/^streams\[\d+\]\./, "");
+  const kind = (detail && reasonOf(detail)) ?? code;
+  return {
+    type: `urn:tailrace:error:${kind}`,
+    title: kind.charAt(0).toUpperCase() + kind.slice(1).replaceAll("_", " "),
+    status,
+    code,
+    reason: ReasonSchema.value[detail?.reason ?? Reason.UNSPECIFIED]?.name ?? "REASON_UNSPECIFIED",
+    message: error.rawMessage.replace(`Invalid ${field}:`, `Invalid ${parameters.get(inTail) ?? inTail}:`),
+    hint: detail?.todo ?? "",
+    detail: detail && toJson(ErrorDetailSchema, detail),
+  };
+}
+
+/** An error as REST returns it. */
+export function restError(error: ConnectError, status?: number): Response {
+  const detail = detailOf(error);
+  const problem = problemOf(error, status);
+  const headers = new Headers({ "content-type": problemType, "cache-control": noStore });
+  if (detail?.retryAfterMs !== undefined) headers.set("retry-after", String(Math.ceil(detail.retryAfterMs / 1000)));
+  if (detail !== undefined && isUnsupportedEncoding(detail)) headers.set("accept-encoding", acceptedEncodings);
   // The app may be mounted in another server.
-  if (status === 401) headers.set("www-authenticate", challenge);
-  return { code: body.code, response: Response.json(body, { status, headers }) };
+  if (problem.status === 401) headers.set("www-authenticate", challenge);
+  return new Response(JSON.stringify(problem), { status: problem.status, headers });
+}
+
+/** The answer to a method that a path doesn't have. */
+export function unsupportedMethod(
+  { method, path }: { readonly method: string; readonly path: string },
+  methods: readonly string[],
+  { requestId, todo }: { readonly requestId: string; readonly todo?: string | undefined },
+): Response {
+  const allowed = methods.join(", ");
+  const message = `${method.slice(0, 20)} is not supported at ${withoutTokenSecrets(path).slice(0, 200)}: use ${allowed}`;
+  const response = restError(
+    withDetail(Code.Unimplemented, message, { requestId, todo: todo ?? `Use ${allowed}` }),
+    405,
+  );
+  response.headers.set("allow", allowed);
+  return response;
 }
 
 /** Limits that the same request exceeds each time, with their HTTP status. */
 const requestLimits: Readonly<Partial<Record<keyof Limits, number>>> = {
   ...{ requestMaxBytes: 413, batchMaxBytes: 413, batchMaxRecords: 413, recordMaxBytes: 413, recordMaxHeaders: 413 },
-  ...{ readMaxBytes: 400, readMaxWaitMs: 400 },
+  ...{ readMaxBytes: 400, readMaxWaitMs: 400, tailMaxStreams: 400, tailHeartbeatMs: 400 },
 };
 const statusByLimit = new Map([
   ...Object.entries(requestLimits).map(([limit, status]) => [limitName(limit as keyof Limits), status] as const),
   [bodyTimeoutName, 408],
 ]);
 
-/** For headers that ask for what this version doesn't support. */
-const statusByHeader = new Map([
-  [encodingHeader, 415],
-  ["accept", 406],
-]);
-
 /** Clients repeat a request after status 429, forever if it can't succeed. */
 function statusOf(code: Code, detail: ErrorDetail | undefined): number {
-  const isUnsupported = detail?.reason === Reason.NOT_BUILT;
+  if (detail !== undefined && isUnsupportedEncoding(detail)) return 415;
   const limit = detail?.reason === Reason.LIMIT ? detail.limit?.name : undefined;
-  const known = isUnsupported ? statusByHeader.get(detail.field) : statusByLimit.get(limit ?? "");
-  return known ?? codeToHttpStatus(code);
+  return statusByLimit.get(limit ?? "") ?? codeToHttpStatus(code);
 }

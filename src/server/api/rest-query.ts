@@ -8,6 +8,7 @@ import { parseWrittenTime } from "../../base/written-time.ts";
 import type { AppendOptions } from "../../stream/types.ts";
 import { AppendRequestSchema, Consistency, type PositionSchema, Routing } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
+import type { ValueForm } from "./record-json.ts";
 import { conditionsOf } from "./requests.ts";
 import { bigintOf, numberOf } from "./rest-request.ts";
 
@@ -97,8 +98,18 @@ export function routingOf(query: Map<string, string>): Routing {
   return oneOf(query, "routing", { pass_on: Routing.UNSPECIFIED, refuse: Routing.REFUSE });
 }
 
+/** How JSON shows values. */
+export function valueFormOf(query: Map<string, string>): ValueForm {
+  return oneOf(query, "values", { text: "text", json: "json", base64: "base64" });
+}
+
+/** Whether the query asks for Server-Sent Events. */
+export function isFollowing(query: Map<string, string>): boolean {
+  return oneOf(query, "follow", { false: false, true: true });
+}
+
 /** The value for the parameter's word, or the first value if the parameter is absent. */
-function oneOf<T>(query: Map<string, string>, name: string, words: Readonly<Record<string, T>>): T {
+export function oneOf<const T>(query: Map<string, string>, name: string, words: Readonly<Record<string, T>>): T {
   const [first, ...rest] = Object.keys(words);
   const word = query.get(name) ?? first ?? "";
   const meaning = Object.hasOwn(words, word) ? words[word] : undefined;

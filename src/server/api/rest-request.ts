@@ -3,7 +3,8 @@
  * @module
  */
 import type { Context } from "hono";
-import { invalidField, type TailraceError } from "../../base/errors.ts";
+import { basePath } from "hono/route";
+import { invalidField } from "../../base/errors.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import { toPosition } from "../../wire/position.ts";
 import type { ApiEnv } from "./app.ts";
@@ -16,45 +17,29 @@ import { wholeBody } from "./whole-body.ts";
 /** The beginning of all paths of streams. */
 export const restPrefix = "/v1/streams/";
 
-/** The requested part of a stream: the end of the path. */
-export type RestPart = "records" | "settings";
+/** What a path below `restPrefix` asks for: the stream itself, or the part that its last segment names. */
+export type RestPart = "stream" | "records" | "settings";
 
-/** Whether the path asks for this part of a stream. */
-export function asksFor(c: Context<ApiEnv>, part: RestPart): boolean {
-  return pathOf(c).endsWith(`/${part}`);
-}
-
-/** The methods of the part of a stream that a path asks for; `undefined` for other paths. */
-export function methodsOf(path: string): readonly string[] | undefined {
-  if (!path.startsWith(restPrefix)) return undefined;
-  if (path.endsWith("/records")) return ["GET", "POST"];
-  return path.endsWith("/settings") ? ["GET", "PATCH"] : undefined;
+/** The end of a name that equals a part is told apart by its escaped slash: `a%2Frecords`. */
+export function partOf(c: Context<ApiEnv>): RestPart {
+  const rest = pathOf(c).slice(restPrefix.length);
+  if (rest.endsWith("/records")) return "records";
+  return rest.endsWith("/settings") ? "settings" : "stream";
 }
 
 /** The outcome of a request that is rejected before it is served. Undefined if it is no append. */
 export function rejectedFate(method: string, path: string): "nothing_written" | undefined {
-  return method === "POST" && path.startsWith(restPrefix) ? "nothing_written" : undefined;
+  const isAppend = method === "POST" || (method === "PUT" && /\/records($|\?)/.test(path));
+  return isAppend && path.includes(restPrefix) ? "nothing_written" : undefined;
 }
 
-/** The error for a path that names no part of a stream. */
-export function invalidPath(part: RestPart): TailraceError {
-  const todo =
-    "Use /v1/streams, /v1/streams/NAME/records or /v1/streams/NAME/settings. To delete a stream, call StreamService.DeleteStream, " +
-    'or run "tailrace streams rm"';
-  return invalidField("path", `it is not /v1/streams/NAME/${part}`, todo);
-}
-
-/**
- * The stream's name: all between `/v1/streams/` and the last part, each part of it decoded once, so that `%2F` and `/`
- * are the same. It is taken from the path as it came, since a URL parser would resolve `..` in it.
- */
-export function streamOf(c: Context<ApiEnv>, part: RestPart): string {
-  const path = pathOf(c);
-  const end = path.length - part.length - 1;
-  if (!path.startsWith(restPrefix) || end < restPrefix.length || !asksFor(c, part)) throw invalidPath(part);
+/** The stream's name: all between `/v1/streams/` and the part, decoded once, so that `%2F` and `/` are the same. */
+export function streamOf(c: Context<ApiEnv>): string {
+  const part = partOf(c);
+  const encoded = pathOf(c).slice(restPrefix.length, part === "stream" ? undefined : -part.length - 1);
   let name: string;
   try {
-    name = path.slice(restPrefix.length, end).split("/").map(decodeURIComponent).join("/");
+    name = decodeURIComponent(encoded);
   } catch {
     throw invalidField(
       "stream",
@@ -66,11 +51,19 @@ export function streamOf(c: Context<ApiEnv>, part: RestPart): string {
   return name;
 }
 
+/** The path as it came, since a URL parser would resolve `..` in it, and without the prefix at which the app is mounted. */
 function pathOf(c: Context<ApiEnv>): string {
-  const asked = c.env?.exchange?.url;
-  const url = asked?.startsWith("/") === true ? asked : c.req.url.replace(/^[a-z]+:\/\/[^/]*/, "");
+  const received = c.env?.exchange?.url;
+  const url = received?.startsWith(restPrefix)
+    ? received
+    : c.req.url.replace(/^[a-z]+:\/\/[^/]*/, "").slice(basePath(c).replace(/\/$/, "").length);
   const [path = ""] = url.split("?", 1);
   return path;
+}
+
+/** Routes see a HEAD on the node's own port as a GET. */
+export function isHead(c: Context<ApiEnv>): boolean {
+  return (c.env?.exchange?.method ?? c.req.method) === "HEAD";
 }
 
 /** The query's parameters. Unknown ones are rejected: a read with a misspelled limit would return too much. */
@@ -149,6 +142,6 @@ export function idOf(query: Map<string, string>): { streamId?: number } {
 export const allFields = { alwaysEmitImplicit: true } as const;
 
 /** An answer in JSON. */
-export function json(body: string, headers: Record<string, string>): Response {
-  return new Response(body, { headers: { "content-type": "application/json", ...headers } });
+export function json(body: string, headers: Record<string, string>, status = 200): Response {
+  return new Response(body, { status, headers: { "content-type": "application/json", ...headers } });
 }

@@ -1,18 +1,33 @@
 /**
- * The streams of the cluster by plain HTTP:
- *
- *     GET /v1/streams?prefix=&page_size=&page_token=      200 with a ListStreamsResponse as JSON
+ * StreamService by REST: list, create, describe, configure, trim and delete.
  * @module
  */
-import { create, toJson } from "@bufbuild/protobuf";
+import { create, fromJson, type JsonValue, toJson, toJsonString } from "@bufbuild/protobuf";
 import type { Context } from "hono";
-import { ListStreamsRequestSchema, StreamSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { invalidField } from "../../base/errors.ts";
+import {
+  CreateStreamRequestSchema,
+  DeleteStreamRequestSchema,
+  DeleteStreamResponseSchema,
+  GetStreamRequestSchema,
+  ListStreamsRequestSchema,
+  type Stream,
+  StreamSchema,
+  type StreamSettings,
+  StreamSettingsSchema,
+  TrimStreamRequestSchema,
+  TrimStreamResponseSchema,
+  UpdateStreamRequestSchema,
+} from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { ApiEnv } from "./app.ts";
 import { noStore } from "./caching.ts";
 import type { Call } from "./call.ts";
-import { listStreams } from "./catalogue.ts";
+import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "./catalogue.ts";
 import type { ApiContext } from "./context.ts";
-import { allFields, json, numberOf, queryOf } from "./rest-request.ts";
+import { optional } from "./rest-query.ts";
+import { allFields, bigintOf, bodyOf, json, numberOf, queryOf, streamOf } from "./rest-request.ts";
+
+const uncached = { "cache-control": noStore };
 
 export async function listAll(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
   const query = queryOf(c, ["prefix", "page_size", "page_token"]);
@@ -22,10 +37,89 @@ export async function listAll(c: Context<ApiEnv>, api: ApiContext, call: Call): 
     pageToken: query.get("page_token") ?? "",
   });
   const { streams, nextPageToken } = await listStreams(api, request, call);
+  const page = { streams: streams.map((stream) => toJson(StreamSchema, stream, allFields)) };
   // Clients may take any `nextPageToken` as a sign that there are more pages.
-  const page = {
-    streams: streams.map((stream) => toJson(StreamSchema, stream, allFields)),
-    ...(nextPageToken === "" ? {} : { nextPageToken }),
+  if (nextPageToken === "") return json(JSON.stringify(page), uncached);
+  const next = new URLSearchParams([...query.set("page_token", nextPageToken)]);
+  return json(JSON.stringify({ ...page, nextPageToken }), { ...uncached, link: `<?${next}>; rel="next"` });
+}
+
+/** Creates the stream with the settings in the body, if there is one. */
+export async function createOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+  const name = streamOf(c);
+  queryOf(c, []);
+  const body = await bodyOf(c, api, call);
+  const request = create(
+    CreateStreamRequestSchema,
+    body.length === 0 ? { name } : { name, settings: settingsIn(body) },
+  );
+  const { stream, created } = await createStream(api, request, call);
+  return streamAnswer(stream, created ? 201 : 200);
+}
+
+export async function describeOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+  const name = streamOf(c);
+  queryOf(c, []);
+  const { stream } = await getStream(api, create(GetStreamRequestSchema, { name }), call);
+  return streamAnswer(stream);
+}
+
+/** Changes the settings that are in the body. */
+export async function changeSettings(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+  const name = streamOf(c);
+  const query = queryOf(c, ["expected_version", "stream_id"]);
+  const request = create(UpdateStreamRequestSchema, {
+    name,
+    ...optional("streamId", bigintOf(query, "stream_id")),
+    ...optional("expectedSettingsVersion", bigintOf(query, "expected_version")),
+    settings: settingsIn(await bodyOf(c, api, call)),
+  });
+  const { stream } = await updateStream(api, request, call);
+  return streamAnswer(stream);
+}
+
+export async function trimOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+  const name = streamOf(c);
+  const query = queryOf(c, ["before", "stream_id"]);
+  const logStart = bigintOf(query, "before");
+  if (logStart === undefined) {
+    const todo = "Add ?before=OFFSET to delete the records below it. To delete the stream, leave /records out";
+    throw invalidField("before", "it is missing", todo);
+  }
+  const request = create(TrimStreamRequestSchema, {
+    name,
+    logStart,
+    ...optional("streamId", bigintOf(query, "stream_id")),
+  });
+  return json(toJsonString(TrimStreamResponseSchema, await trimStream(api, request, call), allFields), uncached);
+}
+
+export async function deleteOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+  const name = streamOf(c);
+  const streamId = bigintOf(queryOf(c, ["stream_id"]), "stream_id");
+  const request = create(DeleteStreamRequestSchema, { name, ...optional("streamId", streamId) });
+  return json(toJsonString(DeleteStreamResponseSchema, await deleteStream(api, request, call), allFields), uncached);
+}
+
+function settingsIn(body: Uint8Array): StreamSettings {
+  try {
+    const value: JsonValue = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(body));
+    return fromJson(StreamSettingsSchema, value);
+  } catch (error) {
+    const why = error instanceof Error ? error.message.slice(0, 200) : "it can't be parsed";
+    const todo = 'Send settings as JSON, such as {"retentionAgeS": "604800"}. To append, add /records to the path';
+    throw invalidField("body", why, todo);
+  }
+}
+
+function streamAnswer(stream: Stream = create(StreamSchema), status = 200): Response {
+  // A caller who may not read the stream gets no zeros for what it doesn't see.
+  if (stream.settingsVersion === 0n) return json(toJsonString(StreamSchema, stream), uncached, status);
+  const headers = {
+    ...uncached,
+    "tailrace-stream-id": String(stream.id),
+    "tailrace-first-offset": String(stream.logStart),
+    "tailrace-next-offset": String(stream.highWatermark),
   };
-  return json(JSON.stringify(page), { "cache-control": noStore });
+  return json(toJsonString(StreamSchema, stream, allFields), headers, status);
 }

@@ -49,16 +49,21 @@ import { checkTimes } from "./json-times.ts";
 import { read } from "./read.ts";
 import { readLog } from "./read-log.ts";
 import { leaseRecords, receiveRecords } from "./receive.ts";
-import { type AppendCommand, appendCommand, formOf, readQuery, streamIdOf, tailQuery } from "./requests.ts";
+import {
+  type AppendCommand,
+  appendCommand,
+  formOf,
+  jsonMaxRecords,
+  readQuery,
+  streamIdOf,
+  tailQuery,
+} from "./requests.ts";
 import { tail } from "./tail.ts";
 import { createToken, listTokens, revokeToken } from "./tokens.ts";
 import { watch } from "./watch.ts";
 
 /** Context key of the call that a request belongs to. */
 export const callKey = createContextKey<Call | undefined>(undefined, { description: "the call" });
-
-/** Most records of an answer in JSON: connect encodes it at once, and the node does nothing else meanwhile. */
-const jsonMaxRecords = 10_000;
 
 /** Adds all RPCs to a router whose requests have only one encoding. */
 export function addServices(router: ConnectRouter, api: ApiContext, encoding: Encoding): void {

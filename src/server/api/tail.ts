@@ -8,12 +8,13 @@
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
+import type { CatalogueEvent } from "../../stream/catalogue.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import type { AnswerMemory } from "./answer-memory.ts";
 import { answerMaxBytes, partsOf } from "./answer-size.ts";
 import type { Call } from "./call.ts";
-import type { ApiContext } from "./context.ts";
+import { type ApiContext, openStreams } from "./context.ts";
 import { withStream } from "./renamed.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
 import { Waker } from "./waker.ts";
@@ -22,6 +23,8 @@ import { Waker } from "./waker.ts";
 export type TailFrame =
   | { readonly kind: "batch"; readonly stream: number; readonly slice: BatchSlice }
   | { readonly kind: "heartbeat"; readonly stream: number; readonly heartbeat: TailHeartbeat }
+  /** The heartbeat of a stream that doesn't exist yet. */
+  | { readonly kind: "absent"; readonly stream: number }
   | { readonly kind: "gap"; readonly stream: number; readonly startOffset: number; readonly nextOffset: number }
   | {
       readonly kind: "end";
@@ -52,7 +55,21 @@ const memoryPerByte = 4;
 /** A heartbeat follows larger batches. Until the next frame, the generators on its way to the client keep the last one in memory. */
 const keptMaxBytes = 16 << 10;
 
-/** Yields frames until all streams have ended, the node stops, or the call ends. Fails with a ConnectError. */
+/** What the streams of one tail share. */
+interface TailContext {
+  readonly api: ApiContext;
+  readonly query: TailQuery;
+  readonly call: Call;
+  readonly memory: ReadMemory;
+  readonly waker: Waker;
+  /** Called when the tail ends. */
+  readonly stops: (() => void)[];
+}
+
+/**
+ * Yields frames until all streams have ended, the node stops, or the call ends. Fails with a ConnectError.
+ * The first frames are one for each stream, in order.
+ */
 export async function* tail(api: ApiContext, request: () => TailQuery, call: Call): AsyncGenerator<TailFrame> {
   const waker = new Waker();
   const memory = new ReadMemory(api.tailMemory, call, waker);
@@ -65,13 +82,10 @@ export async function* tail(api: ApiContext, request: () => TailQuery, call: Cal
   try {
     const query = request();
     stops.push(api.clients.tailing(call));
-    const followed: FollowedStream[] = [];
-    for (const [number, start] of query.streams.entries()) {
-      const one = await begin(api, number, start, query, call, memory);
-      followed.push(one);
-      stops.push(one.stream.watch(waker.wake));
-    }
-    yield* follow(api, followed, query, call, waker, memory);
+    const context = { api, query, call, memory, waker, stops };
+    const followed: Followed[] = [];
+    for (const [number, stream] of query.streams.entries()) followed.push(await begin(context, number, stream));
+    yield* follow(context, followed);
   } catch (error) {
     throw api.mapError(error, call.context);
   } finally {
@@ -80,16 +94,12 @@ export async function* tail(api: ApiContext, request: () => TailQuery, call: Cal
   }
 }
 
-async function* follow(
-  api: ApiContext,
-  followed: readonly FollowedStream[],
-  query: TailQuery,
-  call: Call,
-  waker: Waker,
-  memory: ReadMemory,
-): AsyncGenerator<TailFrame> {
+type Followed = FollowedStream | MissingStream;
+
+async function* follow(context: TailContext, followed: readonly Followed[]): AsyncGenerator<TailFrame> {
+  const { api, call, memory } = context;
+  for (const stream of followed) yield stream.heartbeat();
   let open = followed;
-  for (const stream of open) yield stream.heartbeat();
   while (open.length > 0) {
     if (call.ended !== undefined) throw call.ended;
     if (api.drain.isDraining) {
@@ -99,27 +109,22 @@ async function* follow(
     }
     let isIdle = true;
     for (const stream of open) {
-      for await (const frame of stream.turn(call)) {
+      for await (const frame of stream.turn()) {
         isIdle = false;
         yield frame;
       }
     }
-    open = open.filter((stream) => !stream.hasEnded);
+    open = open.flatMap((stream) => stream.successor ?? []);
     if (!isIdle) continue;
     memory.release();
-    await sleepUntilDue(api, open, query.heartbeatMs, waker);
+    await sleepUntilDue(context, open);
   }
 }
 
 /** Sleeps until something may have changed, or the next heartbeat is due. */
-async function sleepUntilDue(
-  api: ApiContext,
-  open: readonly FollowedStream[],
-  heartbeatMs: number,
-  waker: Waker,
-): Promise<void> {
+async function sleepUntilDue({ api, query, waker }: TailContext, open: readonly Followed[]): Promise<void> {
   const lastFrameMs = Math.min(...open.map((stream) => stream.lastFrameMs));
-  const timer = api.clock.after(Math.max(0, lastFrameMs + heartbeatMs - api.clock.monotonicMs()), waker.wake);
+  const timer = api.clock.after(Math.max(0, lastFrameMs + query.heartbeatMs - api.clock.monotonicMs()), waker.wake);
   await waker.sleep();
   timer.cancel();
 }
@@ -171,37 +176,37 @@ class ReadMemory {
 
 /** One stream of a tail, with the reader's position. */
 class FollowedStream {
-  hasEnded = false;
   /** When the last frame was sent: the next heartbeat is due an interval later. */
   lastFrameMs = 0;
   readonly stream: ServedStream;
   readonly #api: ApiContext;
+  readonly #call: Call;
   readonly #number: number;
   readonly #request: TailedStream;
   readonly #query: TailQuery;
   readonly #memory: ReadMemory;
+  #hasEnded = false;
   #nextOffset: number;
   /** Control batches have no offset, so their index tells which of them were sent. */
   #nextIndex: number | undefined;
   /** Whether a heartbeat has reported that the client has all records. */
   #wasCaughtUp = false;
 
-  constructor(
-    api: ApiContext,
-    number: number,
-    request: TailedStream,
-    query: TailQuery,
-    stream: ServedStream,
-    startOffset: number,
-    memory: ReadMemory,
-  ) {
-    this.#api = api;
+  constructor(context: TailContext, number: number, request: TailedStream, stream: ServedStream, startOffset: number) {
+    this.#api = context.api;
+    this.#call = context.call;
     this.#number = number;
     this.#request = request;
-    this.#query = query;
+    this.#query = context.query;
     this.stream = stream;
     this.#nextOffset = startOffset;
-    this.#memory = memory;
+    this.#memory = context.memory;
+    context.stops.push(stream.watch(context.waker.wake));
+  }
+
+  /** What takes the next turn. Undefined after the last frame. */
+  get successor(): Followed | undefined {
+    return this.#hasEnded ? undefined : this;
   }
 
   heartbeat(): TailFrame {
@@ -213,19 +218,19 @@ class FollowedStream {
   }
 
   end(reason: "reached_end" | "deleted" | "reconnect"): TailFrame {
-    this.hasEnded = true;
+    this.#hasEnded = true;
     return this.#frame({ kind: "end", stream: this.#number, reason, nextOffset: this.#nextOffset });
   }
 
   /** The frames that are due now: none if nothing has changed. */
-  async *turn(call: Call): AsyncGenerator<TailFrame> {
+  async *turn(): AsyncGenerator<TailFrame> {
     const { stream } = this;
     if (stream.deleted) {
       yield this.end("deleted");
       return;
     }
-    const sentBytes = yield* this.#batches(call);
-    if (this.hasEnded) return;
+    const sentBytes = yield* this.#batches(this.#call);
+    if (this.#hasEnded) return;
     const { endOffset } = this.#request;
     if (endOffset !== undefined && this.#nextOffset >= endOffset) yield this.end("reached_end");
     else if (sentBytes > keptMaxBytes) yield this.heartbeat();
@@ -283,9 +288,9 @@ class FollowedStream {
       return [...batches];
     } catch (error) {
       if (this.stream.deleted) return this.end("deleted");
-      const { logStart } = this.stream;
-      const isGap = error instanceof TailraceError && error.reason === "below_log_start" && logStart > startOffset;
-      if (!isGap || this.#request.start.at !== "earliest") throw error;
+      const logStart = isTrimmed(error) ? Math.max(this.stream.logStart, error.facts.logStart ?? 0) : 0;
+      const skipsGaps = this.#request.skipsGaps === true || this.#request.start.at === "earliest";
+      if (logStart <= startOffset || !skipsGaps) throw error;
       this.#nextOffset = logStart;
       this.#nextIndex = undefined;
       return this.#frame({ kind: "gap", stream: this.#number, startOffset, nextOffset: logStart });
@@ -298,25 +303,90 @@ class FollowedStream {
   }
 }
 
-/** Finds the stream and its start offset. Errors name the stream by its number in the request. */
-async function begin(
-  api: ApiContext,
-  number: number,
-  request: TailedStream,
-  query: TailQuery,
-  call: Call,
-  memory: ReadMemory,
-): Promise<FollowedStream> {
-  let field = "stream";
+/** A stream of a tail that doesn't exist: it was deleted, or the tail waits for it. */
+class MissingStream {
+  lastFrameMs = 0;
+  successor: Followed | undefined = this;
+  readonly #context: TailContext;
+  readonly #number: number;
+  readonly #request: TailedStream;
+
+  constructor(context: TailContext, number: number, request: TailedStream) {
+    this.#context = context;
+    this.#number = number;
+    this.#request = request;
+    const { api, waker, stops } = context;
+    const isCreation = ({ kind, stream }: CatalogueEvent) =>
+      kind === "created" && stream.creation.name === request.stream;
+    stops.push(openStreams(api).onChange((events) => events.some(isCreation) && waker.wake()));
+  }
+
+  heartbeat(): TailFrame {
+    this.lastFrameMs = this.#context.api.clock.monotonicMs();
+    return { kind: "absent", stream: this.#number };
+  }
+
+  end(reason: "deleted" | "reconnect"): TailFrame {
+    const { start } = this.#request;
+    this.successor = undefined;
+    return { kind: "end", stream: this.#number, reason, nextOffset: start.at === "offset" ? start.offset : 0 };
+  }
+
+  async *turn(): AsyncGenerator<TailFrame> {
+    const { api, query } = this.#context;
+    if (this.#request.ifMissing === "end") {
+      yield this.end("deleted");
+    } else if (this.#exists()) {
+      // All its records are later than the beginning of the tail.
+      const request = { ...this.#request, start: { at: "offset", offset: 0 } } as const;
+      this.successor = (await find(this.#context, this.#number, request)) ?? this;
+      yield this.successor.heartbeat();
+    } else if (api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs) {
+      yield this.heartbeat();
+    }
+  }
+
+  #exists(): boolean {
+    const state = this.#context.api.state();
+    const { stream: prefix } = this.#request;
+    return state.kind === "serving" && state.streams.list({ prefix, limit: 1 }).streams[0]?.name === prefix;
+  }
+}
+
+async function begin(context: TailContext, number: number, request: TailedStream): Promise<Followed> {
+  const { api, call } = context;
   try {
     await api.openCalls.follow(call, "read", request.stream);
-    const named = { name: request.stream, streamId: request.streamId };
-    return await withStream(api, named, call, async (stream) => {
+  } catch (error) {
+    throw api.mapError(error, { ...call.context, field: `streams[${number}].stream` });
+  }
+  return (await find(context, number, request)) ?? new MissingStream(context, number, request);
+}
+
+/**
+ * Finds the stream and its start offset. Errors name the stream by its number in the request.
+ * @returns Undefined if the stream is missing, and the request allows that.
+ */
+async function find(context: TailContext, number: number, request: TailedStream): Promise<FollowedStream | undefined> {
+  const { api, call } = context;
+  const { start, skipsGaps = false, ifMissing = "fail" } = request;
+  let field = "stream";
+  try {
+    return await withStream(api, { name: request.stream, streamId: request.streamId }, call, async (stream) => {
       field = "start";
-      const startOffset = await call.race(stream.resolve(request.start));
-      return new FollowedStream(api, number, request, query, stream, startOffset, memory);
+      const startOffset = await call.race(stream.resolve(start)).catch((error: unknown) => {
+        // The first read reports the gap.
+        if (skipsGaps && start.at === "offset" && isTrimmed(error)) return start.offset;
+        throw error;
+      });
+      return new FollowedStream(context, number, request, stream, startOffset);
     });
   } catch (error) {
+    if (ifMissing !== "fail" && error instanceof TailraceError && error.code === "not_found") return undefined;
     throw api.mapError(error, { ...call.context, field: `streams[${number}].${field}` });
   }
+}
+
+function isTrimmed(error: unknown): error is TailraceError {
+  return error instanceof TailraceError && error.reason === "below_log_start";
 }

@@ -1,0 +1,35 @@
+/**
+ * Ids of Server-Sent Events. A browser sends the last one back when it reconnects, so an id holds the reader's position in
+ * each stream of the request, separated by commas:
+ * - `41@7`: the reader has the records up to offset 41 of the stream with id 7. Before the first record, the offset is -1.
+ * - `41`: the same, in whichever stream has the name.
+ * - `end`: nothing more will come of this stream. Alone, it stands for all streams.
+ * @module
+ */
+import { invalidField } from "../../base/errors.ts";
+
+/** Where a reader continues. */
+export type ReaderPosition = { readonly nextOffset: number; readonly streamId?: number | undefined } | "end";
+
+/** @throws {TailraceError} `invalid_field`: it is not the id of an event of `count` streams. */
+export function parseEventId(id: string, count: number): ReaderPosition[] {
+  if (id === "end") return Array.from({ length: count }, () => "end");
+  const invalid = (why: string) => {
+    const todo = "Send the id of the last event that came from this URL, or leave it out";
+    return invalidField("last-event-id", `${JSON.stringify(id.slice(0, 40))} ${why}`, todo);
+  };
+  const positions = id.split(",").map((part): ReaderPosition => {
+    if (part === "end") return part;
+    const [, offset, streamId] = /^(-1|\d{1,15})(?:@(\d{1,15}))?$/.exec(part) ?? [];
+    if (offset === undefined) throw invalid("is not the id of an event");
+    return { nextOffset: Number(offset) + 1, streamId: streamId === undefined ? undefined : Number(streamId) };
+  });
+  if (positions.length !== count) throw invalid(`has ${positions.length} positions, but the URL has ${count} streams`);
+  return positions;
+}
+
+export function formatPosition(position: ReaderPosition): string {
+  if (position === "end") return position;
+  const { nextOffset, streamId } = position;
+  return streamId === undefined ? String(nextOffset - 1) : `${nextOffset - 1}@${streamId}`;
+}

@@ -1,0 +1,112 @@
+/**
+ * Writes the frames of a tail as Server-Sent Events. The data of each event is one line of JSON, so no value can end an
+ * event or add a field to it.
+ * @module
+ */
+import { present, unreachable } from "../../base/assert.ts";
+import type { BatchSlice } from "../../stream/types.ts";
+import { formatPosition, type ReaderPosition } from "./event-ids.ts";
+import { recordMembers, type ValueForm } from "./record-json.ts";
+import type { TailFrame } from "./tail.ts";
+
+/** A stream of the request, and the reader's position in it. */
+export interface EventStream {
+  readonly name: string;
+  position: ReaderPosition;
+}
+
+/** Events are passed on when they have this many characters: with their ids, those of one batch can have 20 MB. */
+const chunkLength = 64 << 10;
+
+export class EventWriter {
+  readonly #all: readonly EventStream[];
+  /** Streams by their number in the tail, which lacks those that had ended before. */
+  readonly #followed: readonly EventStream[];
+  readonly #values: ValueForm;
+  #lastId: string | undefined;
+
+  /** @param first The first frame of each stream. Every id names all streams, so these must be known before the first event. */
+  constructor(streams: readonly EventStream[], first: readonly TailFrame[], values: ValueForm) {
+    this.#all = streams;
+    this.#followed = streams.filter(({ position }) => position !== "end");
+    this.#values = values;
+    for (const frame of first) if (frame.kind === "heartbeat") this.#stream(frame).position = frame.heartbeat;
+  }
+
+  /** The events of a frame, in chunks. */
+  write(frame: TailFrame): Iterable<string> {
+    if (frame.kind === "end_all") return [this.event("reconnect", { message: "The node stops", url: frame.retryUrl })];
+    const followed = this.#stream(frame);
+    const stream = followed.name;
+    switch (frame.kind) {
+      case "batch":
+        return this.#records(followed, frame.slice);
+      case "heartbeat": {
+        const { streamId, logStart, nextOffset, highWatermark, caughtUp } = frame.heartbeat;
+        followed.position = frame.heartbeat;
+        const offsets = asStrings({ streamId, logStart, nextOffset, highWatermark });
+        return [this.event("heartbeat", { stream, exists: true, ...offsets, caughtUp })];
+      }
+      case "absent":
+        return [this.event("heartbeat", { stream, exists: false, caughtUp: true })];
+      case "gap": {
+        const { startOffset, nextOffset } = frame;
+        followed.position = { nextOffset, streamId: idOf(followed) };
+        return [this.event("gap", { stream, ...asStrings({ startOffset, nextOffset }) })];
+      }
+      case "end": {
+        if (frame.reason === "reconnect") return [];
+        followed.position = "end";
+        const data = { stream, nextOffset: String(frame.nextOffset) };
+        if (frame.reason === "reached_end") return [this.event("end", data)];
+        const message = `Stream "${stream}" was deleted. A new one of this name would be another stream`;
+        return [this.event("deleted", { ...data, message })];
+      }
+      default:
+        return unreachable(frame);
+    }
+  }
+
+  /** An event that is no record. It has an id only if that has changed: browsers keep the last one. */
+  event(type: string, data: object): string {
+    const id = idOfAll(this.#all);
+    const idLine = id === this.#lastId ? "" : `id: ${id}\n`;
+    this.#lastId = id;
+    return `event: ${type}\n${idLine}data: ${JSON.stringify(data)}\n\n`;
+  }
+
+  *#records(followed: EventStream, slice: BatchSlice): Generator<string> {
+    const at = this.#all.indexOf(followed);
+    const before = at === 0 ? "" : `${idOfAll(this.#all.slice(0, at))},`;
+    const after = at === this.#all.length - 1 ? "" : `,${idOfAll(this.#all.slice(at + 1))}`;
+    const streamId = idOf(followed);
+    let nextOffset = slice.batch.baseOffset + slice.skip;
+    let chunk = "";
+    for (const members of recordMembers(slice, this.#values)) {
+      followed.position = { nextOffset: ++nextOffset, streamId };
+      this.#lastId = before + formatPosition(followed.position) + after;
+      chunk += `id: ${this.#lastId}\ndata: {"stream":"${followed.name}",${members}}\n\n`;
+      if (chunk.length < chunkLength) continue;
+      yield chunk;
+      chunk = "";
+    }
+    if (chunk !== "") yield chunk;
+  }
+
+  #stream(frame: { readonly stream: number }): EventStream {
+    return present(this.#followed[frame.stream], "a frame belongs to a stream of the tail");
+  }
+}
+
+function idOf({ position }: EventStream): number | undefined {
+  return position === "end" ? undefined : position.streamId;
+}
+
+function idOfAll(streams: readonly EventStream[]): string {
+  return streams.map(({ position }) => formatPosition(position)).join(",");
+}
+
+/** As in protobuf's JSON, 64-bit numbers are strings. */
+function asStrings(numbers: Readonly<Record<string, number>>): Record<string, string> {
+  return Object.fromEntries(Object.entries(numbers).map(([name, value]) => [name, String(value)]));
+}

@@ -1,0 +1,280 @@
+/**
+ * The OpenAPI document of the REST interface. Tests compare it with the routes, their parameters and real answers.
+ * @module
+ */
+import { allSchemas, digits, ref, type Schema, text } from "./openapi-schemas.ts";
+import { problemType } from "./rest-errors.ts";
+import { eventsType } from "./rest-format.ts";
+
+const count: Schema = { type: "integer", minimum: 0 };
+const oneOf = (...words: string[]): Schema => ({ type: "string", enum: words });
+
+/** Schema and description of each query parameter. */
+const parameters = {
+  from: [text, "An offset, earliest (default), latest, -N for N records before the end, or a time of RFC 3339"],
+  end: [digits, "Stop before this offset"],
+  max_records: [count, "Most records in the answer"],
+  max_bytes: [count, "Soft limit for the stored bytes in the answer; 1 MiB by default"],
+  wait_ms: [count, "Long polling: wait up to this time for a record"],
+  stream_id: [digits, "Only if the stream still has this id"],
+  consistency: [oneOf("local", "linearizable"), "How fresh the answer must be, in a cluster"],
+  at_least_offset: [digits, "First wait, up to wait_ms, until the node has the records below this offset"],
+  format: [oneOf("json", "ndjson", "text", "bytes"), "The format of the answer, instead of the header Accept"],
+  values: [oneOf("text", "json", "base64"), "How JSON shows values. With it, JSON is a list of records"],
+  follow: [{ type: "boolean" }, "Send Server-Sent Events"],
+  heartbeat_ms: [count, "Events: the longest silence, 100 to 5000"],
+  last_event_id: [text, "Events: continue after this event, unless the header Last-Event-ID names another"],
+  stream: [{ type: "array", items: text }, "The streams to follow"],
+  split: [oneOf("lines", "array"), "Store a record for each line, or for each element of a JSON array"],
+  key_field: [text, "The field of each JSON record that is its key, such as user.id"],
+  time_field: [text, "The field of each JSON record that is its time"],
+  routing: [oneOf("pass_on", "refuse"), "If another node leads the stream: forward to it, or name it in an error"],
+  producer_id: [text, "Exactly once: a UUID, or 32 hexadecimal digits"],
+  producer_epoch: [count, "A higher epoch fences off lower ones"],
+  producer_sequence: [digits, "The number of this request, from 0"],
+  fence: [text, "The current fence token"],
+  expected_offset: [digits, "Append only at this offset"],
+  expected_version: [digits, "Change only if the settings have this version"],
+  before: [digits, "The first offset to keep"],
+  prefix: [text, "Only names that begin so"],
+  page_size: [count, "Most streams in the page: 100 by default, at most 1000"],
+  page_token: [text, "nextPageToken of the previous page"],
+  names_max: [count, "Most names of streams in each list of the answer"],
+} satisfies Record<string, readonly [Schema, string]>;
+
+type Parameter = keyof typeof parameters;
+
+interface Operation {
+  readonly summary: string;
+  readonly query?: readonly Parameter[];
+  /** Request headers, with their descriptions. */
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: Schema;
+  readonly responses: Readonly<Record<number, Schema>>;
+}
+
+function operation(operationId: string, { summary, query = [], headers = {}, body, responses }: Operation): Schema {
+  const inQuery = query.map((name) => {
+    const [schema, description] = parameters[name];
+    return { name, in: "query", required: name === "before" || name === "stream", description, schema };
+  });
+  const inHeaders = Object.entries(headers).map(([name, description]) => ({
+    name,
+    in: "header",
+    description,
+    schema: text,
+  }));
+  return {
+    operationId,
+    summary,
+    parameters: [...inQuery, ...inHeaders],
+    requestBody: body,
+    responses: { ...responses, default: { $ref: "#/components/responses/Problem" } },
+  };
+}
+
+function answer(description: string, schemasByType: Readonly<Record<string, Schema>>, headers?: Schema): Schema {
+  return { description, headers, content: contentOf(schemasByType) };
+}
+
+function jsonAnswer(description: string, name: string, headers?: Schema): Schema {
+  return answer(description, { "application/json": ref(name) }, headers);
+}
+
+function contentOf(schemasByType: Readonly<Record<string, Schema>>): Schema {
+  return Object.fromEntries(Object.entries(schemasByType).map(([type, schema]) => [type, { schema }]));
+}
+
+const header = (description: string, schema = digits): Schema => ({ description, schema });
+const streamHeaders = {
+  "Tailrace-Stream-Id": header("The id of the stream"),
+  "Tailrace-First-Offset": header("The offset of the stream's first record"),
+  "Tailrace-Next-Offset": header("The offset that the next append gets"),
+};
+const readHeaders = {
+  ...streamHeaders,
+  "Tailrace-Next-Offset": header("The offset to read from next"),
+  "Tailrace-High-Watermark": header("The offset after the stream's last record"),
+  "Tailrace-Lag-Ms": header("How far this node may be behind the leader"),
+  Link: header("The URL of the next read, until end is reached", text),
+  ETag: header("Only for a complete range", text),
+};
+const lastEventId = { "Last-Event-ID": "Events: continue after this event" };
+const events = {
+  ...text,
+  description: "Each message is a JsonRecord. Other events: heartbeat, gap, end, deleted, reconnect, failure",
+};
+
+const nameInPath = {
+  name: "name",
+  in: "path",
+  required: true,
+  description: "The name of the stream. A slash may be written as / or %2F",
+  schema: { type: "string", pattern: "^[a-zA-Z0-9._/-]{1,255}$" },
+  example: "orders",
+};
+
+const append: Operation = {
+  summary: "Append one record of any type, or a record for each line or element",
+  query: [
+    ...(["split", "key_field", "time_field", "stream_id", "routing"] as const),
+    ...(["producer_id", "producer_epoch", "producer_sequence", "fence", "expected_offset"] as const),
+  ],
+  body: {
+    content: contentOf({
+      "text/plain": text,
+      "application/json": {},
+      "application/x-ndjson": text,
+      "application/octet-stream": {},
+    }),
+  },
+  responses: { 200: jsonAnswer("The records are durable", "Receipt") },
+};
+
+const read: Operation = {
+  summary: "Read records, wait for them, or follow the stream",
+  query: [
+    ...(["from", "end", "max_records", "max_bytes", "wait_ms", "stream_id", "consistency", "at_least_offset"] as const),
+    ...(["format", "values", "follow", "heartbeat_ms", "last_event_id"] as const),
+  ],
+  headers: { "If-None-Match": "The ETag of an earlier answer", ...lastEventId },
+  responses: {
+    200: answer(
+      "The records",
+      {
+        "application/json": { anyOf: [ref("RecordList"), ref("ReadResponse")] },
+        "application/x-ndjson": { ...text, description: "A JsonRecord on each line" },
+        "text/plain": text,
+        "application/octet-stream": {},
+        [eventsType]: events,
+      },
+      readHeaders,
+    ),
+    204: { description: "There is no record for the format bytes, or the last event has ended the stream" },
+    304: { description: "The range is the one that If-None-Match names" },
+  },
+};
+
+const settings = { content: contentOf({ "application/json": ref("StreamSettings") }) };
+const describe: Operation = {
+  summary: "Describe a stream",
+  responses: { 200: jsonAnswer("The stream", "Stream", streamHeaders) },
+};
+const configure: Operation = {
+  summary: "Change the settings that are in the body",
+  query: ["expected_version", "stream_id"],
+  body: { ...settings, required: true },
+  responses: { 200: jsonAnswer("The changed stream", "Stream") },
+};
+
+function page(operationId: string, summary: string, type: string, more: Operation["responses"] = {}): Schema {
+  const schema = type === "application/json" ? { type: "object" } : text;
+  return { get: operation(operationId, { summary, responses: { 200: answer(summary, { [type]: schema }), ...more } }) };
+}
+
+const paths = {
+  "/v1/streams/{name}/records": {
+    parameters: [nameInPath],
+    post: operation("appendRecords", append),
+    put: operation("uploadRecords", {
+      ...append,
+      summary: "As POST, for curl -T. Without a type, each line is a record",
+    }),
+    get: operation("readRecords", read),
+    delete: operation("trimStream", {
+      summary: "Delete the records below an offset",
+      query: ["before", "stream_id"],
+      responses: { 200: jsonAnswer("The trim is durable", "TrimStreamResponse") },
+    }),
+  },
+  "/v1/events": {
+    get: operation("followStreams", {
+      summary: "Follow several streams by Server-Sent Events",
+      query: ["stream", "from", "values", "heartbeat_ms", "last_event_id"],
+      headers: lastEventId,
+      responses: {
+        200: answer("The events", { [eventsType]: events }),
+        204: { description: "The last event has ended all streams" },
+      },
+    }),
+  },
+  "/v1/streams": {
+    get: operation("listStreams", {
+      summary: "List streams in the order of their names",
+      query: ["prefix", "page_size", "page_token"],
+      responses: { 200: jsonAnswer("A page of streams", "ListStreamsResponse") },
+    }),
+  },
+  "/v1/streams/{name}": {
+    parameters: [nameInPath],
+    put: operation("createStream", {
+      summary: "Create a stream",
+      body: settings,
+      responses: {
+        200: jsonAnswer("The stream existed with the same settings", "Stream"),
+        201: jsonAnswer("The new stream", "Stream"),
+      },
+    }),
+    get: operation("getStream", describe),
+    head: operation("getOffsets", {
+      summary: "Get the first and the next offset",
+      responses: { 200: { description: "The stream exists", headers: streamHeaders } },
+    }),
+    patch: operation("updateStream", configure),
+    delete: operation("deleteStream", {
+      summary: "Delete a stream and its records",
+      query: ["stream_id"],
+      responses: { 200: jsonAnswer("The stream is deleted", "DeleteStreamResponse") },
+    }),
+  },
+  "/v1/streams/{name}/settings": {
+    parameters: [nameInPath],
+    get: operation("getSettings", describe),
+    patch: operation("updateSettings", configure),
+  },
+  "/v1/cluster": {
+    get: operation("getCluster", {
+      summary: "Get the status of all nodes",
+      query: ["names_max"],
+      responses: { 200: jsonAnswer("The nodes", "GetServersResponse") },
+    }),
+  },
+  "/v1/session": {
+    post: operation("beginSession", {
+      summary: "Turn the bearer token of a web page into a cookie",
+      responses: { 204: { description: "The cookie is set" } },
+    }),
+    delete: operation("endSession", {
+      summary: "Remove this cookie",
+      responses: { 204: { description: "The cookie is removed" } },
+    }),
+  },
+  "/": page("getExamples", "Examples to try", "text/plain"),
+  "/healthz": page("getLiveness", "The process lives", "text/plain"),
+  "/readyz": page("getReadiness", "The node is ready for clients", "application/json", {
+    503: answer("The node is not ready", { "application/json": { type: "object" } }),
+  }),
+  "/version": page("getVersion", "The version of the node", "application/json"),
+  "/metrics": page("getMetrics", "Metrics for Prometheus", "text/plain"),
+  "/openapi.json": page("getOpenApi", "This document", "application/json"),
+};
+
+/** Everybody may get it, so it names the version of the interface, not that of the node. */
+export const openApiDocument: Schema = {
+  openapi: "3.1.0",
+  info: {
+    title: "tailrace",
+    version: "1",
+    description: "A durable, replicated log. Offsets and ids are strings of digits.",
+    license: { name: "Apache-2.0", identifier: "Apache-2.0" },
+  },
+  // Relative to this document, so that it holds behind a proxy and below a prefix.
+  servers: [{ url: "." }],
+  security: [{}, { token: [] }, { certificate: [] }],
+  paths,
+  components: {
+    schemas: allSchemas(),
+    responses: { Problem: answer("The request failed", { [problemType]: ref("Problem") }) },
+    securitySchemes: { token: { type: "http", scheme: "bearer" }, certificate: { type: "mutualTLS" } },
+  },
+};

@@ -1,0 +1,69 @@
+/**
+ * A record as one line of JSON, for REST reads and Server-Sent Events:
+ *
+ *     {"offset":"7","time":"2026-01-31T12:00:00Z","key":"a","value":"hello","headers":[{"name":"b","value":"c"}]}
+ *
+ * No byte is lost: what doesn't fit the requested form comes under another name, such as `valueBase64`.
+ * @module
+ */
+import { isUtf8 } from "node:buffer";
+import { fromBinary, toJsonString } from "@bufbuild/protobuf";
+import { TimestampSchema } from "@bufbuild/protobuf/wkt";
+import { cutRecords, eachRecord, onlyValue } from "../../base/records.ts";
+import type { BatchSlice } from "../../stream/types.ts";
+import { type Record, RecordSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
+import { fromMicros } from "../../wire/timestamp.ts";
+
+/** How JSON shows the value of a record. Keys and headers are text, except in the form `base64`. */
+export type ValueForm = "text" | "json" | "base64";
+
+/** Yields the members of each record's object, without the braces. Decodes a record only when it is due. */
+export function* recordMembers({ batch, skip, take }: BatchSlice, form: ValueForm): Generator<string> {
+  const payload = cutRecords(batch.payload, skip, take);
+  const bounds: number[] = [];
+  eachRecord(payload, (start, end) => bounds.push(start, end));
+  const appendTime = toJsonString(TimestampSchema, fromMicros(batch.appendTimeMicros));
+  for (let at = 0; at < take; at++) {
+    const start = bounds[2 * at] ?? 0;
+    const end = bounds[2 * at + 1] ?? 0;
+    const value = onlyValue(payload, start, end);
+    const rest =
+      value === undefined
+        ? allMembers(fromBinary(RecordSchema, payload.subarray(start, end)), appendTime, form)
+        : `"time":${appendTime},${member("value", value, form)}`;
+    yield `"offset":"${batch.baseOffset + skip + at}",${rest}`;
+  }
+}
+
+function allMembers({ key, value, headers, time }: Record, appendTime: string, form: ValueForm): string {
+  const otherForm = form === "json" ? "text" : form;
+  const members =
+    time === undefined
+      ? [`"time":${appendTime}`]
+      : [`"time":${toJsonString(TimestampSchema, time)}`, `"appendTime":${appendTime}`];
+  if (key !== undefined) members.push(member("key", key, otherForm));
+  members.push(member("value", value, form));
+  const objects = headers.map((one) => `{"name":${JSON.stringify(one.name)},${member("value", one.value, otherForm)}}`);
+  if (objects.length > 0) members.push(`"headers":[${objects.join(",")}]`);
+  return members.join(",");
+}
+
+function member(name: string, bytes: Uint8Array, form: ValueForm): string {
+  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  if (form === "base64") return `"${name}":"${buffer.toString("base64")}"`;
+  if (!isUtf8(buffer)) return `"${name}Base64":"${buffer.toString("base64")}"`;
+  const text = buffer.toString();
+  if (form === "text") return `"${name}":${JSON.stringify(text)}`;
+  if (!isJson(text)) return `"${name}Text":${JSON.stringify(text)}`;
+  // The text itself, so that no number is rounded. In JSON, a line break can only stand between tokens.
+  return `"${name}":${text.replace(/[\r\n]/g, " ")}`;
+}
+
+function isJson(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,196 @@
+/**
+ * Follows streams by Server-Sent Events.
+ * A browser's EventSource reconnects whenever an answer ends, gives up at any other status than 200, and shows its page
+ * neither the status nor the body. So errors that may pass are answered with 200, and a final error is an event.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { Code, type ConnectError } from "@connectrpc/connect";
+import type { Context } from "hono";
+import { invalidField } from "../../base/errors.ts";
+import { checkStreamName } from "../../base/stream-name.ts";
+import { TailRequestSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import type { ApiEnv } from "./app.ts";
+import { noStore } from "./caching.ts";
+import type { Call } from "./call.ts";
+import type { ApiContext } from "./context.ts";
+import { detailOf } from "./errors.ts";
+import { parseEventId, type ReaderPosition } from "./event-ids.ts";
+import { type EventStream, EventWriter } from "./event-writer.ts";
+import { type TailedStream, type TailQuery, tailQuery } from "./requests.ts";
+import { problemOf } from "./rest-errors.ts";
+import { acceptedFormat, eventsType } from "./rest-format.ts";
+import { isFollowing, optional, startOf, valueFormOf } from "./rest-query.ts";
+import { bigintOf, isHead, numberOf, queryOf, streamOf } from "./rest-request.ts";
+import { type TailFrame, tail } from "./tail.ts";
+
+/** An answer that goes on after its headers. */
+export interface LiveAnswer {
+  readonly response: Response;
+  /** Resolves at the end of the answer, with its error if it has one. */
+  readonly ended: Promise<ConnectError | undefined>;
+}
+
+/** How long browsers wait before they reconnect. */
+const retryMs = 1_000;
+
+const commonNames = ["from", "values", "heartbeat_ms", "last_event_id"];
+const headers = { "content-type": eventsType, "cache-control": noStore, "x-accel-buffering": "no" };
+
+/** Whether a GET of a stream's records asks for events. */
+export function wantsEvents(c: Context<ApiEnv>): boolean {
+  if (isHead(c)) return false;
+  const follow = c.req.query("follow");
+  if (follow !== undefined) return follow === "true";
+  return c.req.query("format") === undefined && acceptedFormat(c) === "events";
+}
+
+/** Follows the stream in the path. */
+export async function followOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response | LiveAnswer> {
+  const stream = streamOf(c);
+  const query = queryOf(c, ["follow", "end", "stream_id", ...commonNames]);
+  isFollowing(query);
+  const start = {
+    stream,
+    start: startOf(query.get("from") ?? "earliest"),
+    ...optional("streamId", bigintOf(query, "stream_id")),
+    ...optional("endOffset", bigintOf(query, "end")),
+  };
+  const request = create(TailRequestSchema, { streams: [start], heartbeatMs: numberOf(query, "heartbeat_ms") ?? 0 });
+  return await follow(c, api, call, tailQuery(request, api.limits), query);
+}
+
+/** Follows the streams in the query. */
+export async function followSeveral(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response | LiveAnswer> {
+  const query = queryOf(c, ["stream", ...commonNames]);
+  const { searchParams } = new URL(c.req.url);
+  const names = searchParams.getAll("stream").flatMap((list) => list.split(","));
+  if (names.length === 0) throw invalidField("stream", "it is missing", "Name the streams: ?stream=NAME&stream=NAME");
+  const positions = searchParams.getAll("from");
+  if (positions.length > 1 && positions.length !== names.length) {
+    const why = `there are ${positions.length} of them for ${names.length} streams`;
+    throw invalidField("from", why, "Give one for all streams, or one for each");
+  }
+  const streams = names.map((stream, at) => {
+    checkStreamName(stream, "stream");
+    return { stream, start: startOf(positions[at] ?? positions[0] ?? "earliest") };
+  });
+  const request = create(TailRequestSchema, { streams, heartbeatMs: numberOf(query, "heartbeat_ms") ?? 0 });
+  if (isHead(c)) return new Response(null, { status: 204, headers: { "cache-control": noStore } });
+  return await follow(c, api, call, tailQuery(request, api.limits), query);
+}
+
+/** The answer to an EventSource whose request fails. Undefined if it should get the error's own status. */
+export function eventRejection(c: Context<ApiEnv>, failure: ConnectError): Response | undefined {
+  if (c.req.method !== "GET" || isHead(c) || acceptedFormat(c) !== "events") return undefined;
+  if (isTemporary(failure)) {
+    // No empty line: by the standard, it would reset the id of the last event.
+    const waitMs = Math.max(retryMs, detailOf(failure)?.retryAfterMs ?? 0);
+    return new Response(`retry: ${waitMs}\n: ${JSON.stringify(problemOf(failure))}\n`, { headers });
+  }
+  const isReconnect = c.req.header("last-event-id") !== undefined;
+  return isReconnect && !isAboutCaller(failure) ? new Response(finalFailure(failure), { headers }) : undefined;
+}
+
+async function follow(
+  c: Context<ApiEnv>,
+  api: ApiContext,
+  call: Call,
+  asked: TailQuery,
+  query: Map<string, string>,
+): Promise<Response | LiveAnswer> {
+  const values = valueFormOf(query);
+  // The header is newer than the URL, which a browser repeats when it reconnects.
+  const lastId = c.req.header("last-event-id") || query.get("last_event_id");
+  const resumed = lastId ? parseEventId(lastId, asked.streams.length) : [];
+  const followed = asked.streams.flatMap((stream, at) => continued(stream, resumed[at]) ?? []);
+  // This status tells a browser not to reconnect.
+  if (followed.length === 0) return new Response(null, { status: 204, headers: { "cache-control": noStore } });
+  const frames = tail(api, () => ({ ...asked, streams: followed }), call);
+  const first: TailFrame[] = [];
+  while (first.length < followed.length) first.push((await frames.next()).value);
+  const streams = asked.streams.map(
+    ({ stream }, at): EventStream => ({ name: stream, position: resumed[at] ?? { nextOffset: 0 } }),
+  );
+  const writer = new EventWriter(streams, first, values);
+  let failure: ConnectError | undefined;
+  async function* events(): AsyncGenerator<string> {
+    try {
+      yield `retry: ${retryMs}\n${first.flatMap((frame) => [...writer.write(frame)]).join("")}`;
+      for await (const frame of frames) {
+        // If the app is mounted in another server, nothing ends the call when its caller loses the right to it.
+        if (call.exchange === undefined)
+          for (const one of followed) await api.openCalls.follow(call, "read", one.stream);
+        yield* writer.write(frame);
+      }
+    } catch (error) {
+      failure = api.mapError(error, call.context);
+      yield failureEvent(failure, writer);
+    }
+  }
+  const { body, ended } = bodyOf(events(), call);
+  // The generator of the events may never have begun.
+  const closed = ended.then(() => frames.return(undefined));
+  return {
+    response: new Response(body, { headers }),
+    ended: closed.then(() => failure ?? (call.ended && api.mapError(call.ended, call.context))),
+  };
+}
+
+/** Where a stream is followed from, with or without a position from the last event. Undefined if it has ended. */
+function continued(asked: TailedStream, position: ReaderPosition | undefined): TailedStream | undefined {
+  if (position === "end") return undefined;
+  const start = position === undefined ? asked.start : ({ at: "offset", offset: position.nextOffset } as const);
+  if (position?.streamId !== undefined) {
+    return { ...asked, start, streamId: position.streamId, skipsGaps: true, ifMissing: "end" };
+  }
+  // A reader that names an id or a later offset has seen the stream.
+  const hasSeen = asked.streamId !== undefined || (start.at === "offset" && start.offset > 0);
+  return { ...asked, start, skipsGaps: true, ifMissing: hasSeen ? "fail" : "wait" };
+}
+
+/** A body that takes the next chunk when the client has read the last. `ended`: it is complete, or the client is gone. */
+function bodyOf(
+  chunks: AsyncGenerator<string>,
+  call: Call,
+): { body: ReadableStream<Uint8Array>; ended: Promise<void> } {
+  const encoder = new TextEncoder();
+  let end = () => {};
+  const ended = new Promise<void>((resolve) => {
+    end = resolve;
+  });
+  const cancel = () => {
+    call.end("canceled");
+    void chunks.return(undefined).then(end);
+  };
+  call.exchange?.whenClosed((isComplete) => isComplete || cancel());
+  const pull = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
+    const { done, value } = await chunks.next();
+    if (done === true) {
+      end();
+      controller.close();
+    } else controller.enqueue(encoder.encode(value));
+  };
+  return { body: new ReadableStream({ pull, cancel }, { highWaterMark: 0 }), ended };
+}
+
+function failureEvent(failure: ConnectError, writer: EventWriter): string {
+  if (isTemporary(failure)) return writer.event("reconnect", { message: failure.rawMessage, url: "" });
+  // The browser may have a new cookie when it reconnects. If not, the status ends its tries.
+  return isAboutCaller(failure) ? writer.event("failure", problemOf(failure)) : finalFailure(failure);
+}
+
+/** The browser reconnects once more, with an id that gets status 204. */
+function finalFailure(failure: ConnectError): string {
+  return `event: failure\nid: end\ndata: ${JSON.stringify(problemOf(failure))}\n\n`;
+}
+
+const temporaryCodes = [Code.Unavailable, Code.DeadlineExceeded, Code.Canceled, Code.Internal];
+
+function isTemporary(failure: ConnectError): boolean {
+  return temporaryCodes.includes(failure.code) || detailOf(failure)?.retryAfterMs !== undefined;
+}
+
+function isAboutCaller({ code }: ConnectError): boolean {
+  return code === Code.Unauthenticated || code === Code.PermissionDenied;
+}

@@ -1,0 +1,47 @@
+/**
+ * Content negotiation: the format in which a REST client wants records.
+ * @module
+ */
+import type { Context } from "hono";
+import type { ApiEnv } from "./app.ts";
+import { oneOf } from "./rest-query.ts";
+
+export type Format = "json" | "ndjson" | "text" | "bytes" | "events";
+
+export const eventsType = "text/event-stream";
+
+const formatsByType: ReadonlyMap<string, Format> = new Map([
+  ["application/json", "json"],
+  ["application/*", "json"],
+  ["*/*", "json"],
+  ["application/x-ndjson", "ndjson"],
+  ["application/ndjson", "ndjson"],
+  ["application/jsonl", "ndjson"],
+  ["text/plain", "text"],
+  ["text/*", "text"],
+  ["application/octet-stream", "bytes"],
+  [eventsType, "events"],
+]);
+
+/** The parameter `format`, or else the format that the header `accept` prefers. JSON if that names none of ours. */
+export function formatOf(c: Context<ApiEnv>, query: Map<string, string>): Format {
+  if (query.has("format"))
+    return oneOf(query, "format", { json: "json", ndjson: "ndjson", text: "text", bytes: "bytes" });
+  return acceptedFormat(c);
+}
+
+export function acceptedFormat(c: Context<ApiEnv>): Format {
+  const [format = "json"] = acceptedIn(c.req.header("accept")).flatMap((type) => formatsByType.get(type) ?? []);
+  return format;
+}
+
+/** What a header such as `accept` names, in lower case, in the order of the client's preference. */
+export function acceptedIn(header = ""): readonly string[] {
+  const named = header.split(",").map((range) => {
+    const [name = "", ...parameters] = range.split(";").map((part) => part.trim().toLowerCase());
+    const quality = Number(parameters.find((parameter) => parameter.startsWith("q="))?.slice(2) ?? 1);
+    return { name, quality };
+  });
+  const accepted = named.filter(({ quality }) => quality > 0);
+  return accepted.sort((a, b) => b.quality - a.quality).map(({ name }) => name);
+}

@@ -1,0 +1,115 @@
+/**
+ * Reads by REST: a range of records in the format that the client prefers, with the headers that say where to go on and
+ * how long caches may keep it.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import type { Context } from "hono";
+import { ReadRequestSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import type { ApiEnv } from "./app.ts";
+import { cacheControl, entityTag, matchesTag } from "./caching.ts";
+import type { Call } from "./call.ts";
+import type { ApiContext } from "./context.ts";
+import { type ReadAnswer, read } from "./read.ts";
+import { batchesBody, linesBody, ndjsonBody, recordsBody, valuesOf } from "./read-body.ts";
+import type { ValueForm } from "./record-json.ts";
+import { jsonMaxRecords, readQuery } from "./requests.ts";
+import { acceptedIn, type Format, formatOf } from "./rest-format.ts";
+import { consistencyOf, freshnessNames, isFollowing, optional, startOf, valueFormOf } from "./rest-query.ts";
+import { bigintOf, idOf, numberOf, queryOf, streamOf } from "./rest-request.ts";
+
+const rangeNames = ["from", "end", "max_records", "max_bytes", "wait_ms", "stream_id"];
+const parameterNames = [...rangeNames, ...freshnessNames, "format", "values", "follow"];
+
+/** What the body of an answer looks like. Without `values`, JSON is a ReadResponse. */
+interface Representation {
+  readonly format: Exclude<Format, "events">;
+  readonly values: ValueForm | undefined;
+}
+
+export async function readRecords(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+  const stream = streamOf(c);
+  const query = queryOf(c, parameterNames);
+  const representation = representationOf(c, query);
+  const { streamId } = idOf(query);
+  const request = create(ReadRequestSchema, {
+    stream,
+    start: startOf(query.get("from") ?? "earliest"),
+    maxRecords: maxRecordsOf(representation, numberOf(query, "max_records") ?? 0),
+    maxBytes: numberOf(query, "max_bytes") ?? 0,
+    waitMs: numberOf(query, "wait_ms") ?? 0,
+    ...optional("streamId", bigintOf(query, "stream_id")),
+    ...optional("endOffset", bigintOf(query, "end")),
+    ...optional("atLeastOffset", bigintOf(query, "at_least_offset")),
+    consistency: consistencyOf(query),
+  });
+  const answer = await read(api, () => readQuery(request, api.limits), call);
+  const headers = positionHeaders(answer, query);
+  headers["cache-control"] = cacheControl(api, answer, { stream, streamId });
+  // The same for all formats: otherwise, nginx replaces one format with the other.
+  headers["vary"] = "Accept, Accept-Encoding";
+  // A value is whatever its writer chose, so browsers must not take it for a page or a script.
+  headers["x-content-type-options"] = "nosniff";
+  const tag = entityTag(answer, `${representation.format}.${representation.values ?? ""}`);
+  if (tag !== undefined) {
+    headers["etag"] = tag;
+    if (matchesTag(c.req.header("if-none-match"), tag)) return new Response(null, { status: 304, headers });
+  }
+  const takesGzip = acceptedIn(c.req.header("accept-encoding")).includes("gzip");
+  return await respond(api, answer, representation, { headers, takesGzip });
+}
+
+function representationOf(c: Context<ApiEnv>, query: Map<string, string>): Representation {
+  // Rejects other values than true and false. Only HEAD gets here with true.
+  isFollowing(query);
+  const format = formatOf(c, query);
+  const values = query.has("values") || format === "ndjson" ? valueFormOf(query) : undefined;
+  return { format: format === "events" ? "json" : format, values };
+}
+
+/** A record with its offset and time may take thirty times its stored size, so `max_bytes` doesn't bound such answers. */
+function maxRecordsOf({ format, values }: Representation, asked: number): number {
+  if (format === "bytes") return 1;
+  if (format === "text" || values === undefined) return asked;
+  return Math.min(asked === 0 ? jsonMaxRecords : asked, jsonMaxRecords);
+}
+
+function positionHeaders(answer: ReadAnswer, query: Map<string, string>): Record<string, string> {
+  const { streamId, logStart, nextOffset, highWatermark, lagMs } = answer;
+  const headers: Record<string, string> = {
+    "tailrace-stream-id": String(streamId),
+    "tailrace-first-offset": String(logStart),
+    "tailrace-next-offset": String(nextOffset),
+    "tailrace-high-watermark": String(highWatermark),
+  };
+  if (lagMs !== undefined) headers["tailrace-lag-ms"] = String(Math.ceil(lagMs));
+  if (nextOffset < Number(query.get("end") ?? Number.POSITIVE_INFINITY)) {
+    const next = new URLSearchParams([...query]);
+    next.set("from", String(nextOffset));
+    next.set("stream_id", String(streamId));
+    headers["link"] = `<?${next}>; rel="next"`;
+  }
+  return headers;
+}
+
+async function respond(
+  { turns }: ApiContext,
+  answer: ReadAnswer,
+  { format, values }: Representation,
+  options: { readonly headers: Record<string, string>; readonly takesGzip: boolean },
+): Promise<Response> {
+  switch (format) {
+    case "json":
+      return await (values ? recordsBody(answer, values, turns, options) : batchesBody(answer, turns, options));
+    case "ndjson":
+      return await ndjsonBody(answer, values ?? "text", turns, options);
+    case "text":
+      return await linesBody(await valuesOf(answer, turns), options);
+    case "bytes": {
+      const [value] = await valuesOf(answer, turns);
+      if (value === undefined) return new Response(null, { status: 204, headers: options.headers });
+      const headers = { ...options.headers, "content-type": "application/octet-stream" };
+      return new Response(new Uint8Array(value), { headers });
+    }
+  }
+}

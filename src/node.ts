@@ -3,9 +3,13 @@
  * @module
  */
 
+// For `await using` in projects whose own `lib` lacks it.
+/// <reference lib="esnext.disposable" preserve="true" />
+
 import * as fs from "node:fs";
 import * as path from "node:path";
-import type { Logger } from "pino";
+import type { Hono } from "hono";
+import { type Logger, pino } from "pino";
 import { collectDefaultMetrics, Registry } from "prom-client";
 import type { JwtSettings } from "./access/jwt.ts";
 import { noPolicy, parsePolicy } from "./access/policy.ts";
@@ -20,7 +24,7 @@ import type { StreamSettings } from "./base/stream-settings.ts";
 import type { TlsOptions } from "./base/tls-options.ts";
 import { version } from "./base/version.ts";
 import { ClusterNode } from "./cluster/cluster-node.ts";
-import { systemClock } from "./host/clock.ts";
+import { holdProcess, systemClock } from "./host/clock.ts";
 import { costlyFileSystem } from "./host/file-system.ts";
 import { systemHash } from "./host/hash.ts";
 import { nodeDisk } from "./host/node-disk.ts";
@@ -32,7 +36,6 @@ import type { LogOptions } from "./log/settings.ts";
 import type { DataFolder } from "./log/types.ts";
 import { hasOtherVoters, StandaloneReplicas } from "./replica/standalone.ts";
 import { type Api, createApi } from "./server/api/api.ts";
-import type { ApiApp } from "./server/api/app.ts";
 import type { ServerHealth } from "./server/api/cluster-view.ts";
 import type { NodeState } from "./server/api/context.ts";
 import { OpenCalls } from "./server/api/open-calls.ts";
@@ -57,8 +60,8 @@ export { StartError } from "./start-checks.ts";
 export interface NodeOptions {
   /** Where its data is; made if it is not there. */
   readonly dataFolder: string;
-  /** Where its port is; port 0 takes a free one. */
-  readonly listen: { readonly host: string; readonly port: number };
+  /** Where its port is; port 0 takes a free one. Left out: it opens no port for clients, who reach it through `app`. */
+  readonly listen?: { readonly host: string; readonly port: number };
   /** Certificate of its port. Left out: clients connect without TLS. */
   readonly tls?: TlsOptions;
   /** Bearer tokens that callers may show. With them or with authorities of clients, the node serves no strangers. */
@@ -70,7 +73,8 @@ export interface NodeOptions {
   readonly trustedProxies?: readonly string[];
   /** Ends the warnings of a node that is meant to be open to everybody who can reach it. */
   readonly insecure?: AcceptedExposure;
-  readonly logger: Logger;
+  /** Left out: warnings and errors go to standard error, as lines of JSON. */
+  readonly logger?: Logger;
   /** How many lines of the log were lost, for `/metrics`; left out: nobody counts them. */
   readonly lostLogLines?: () => number;
   /** Its name among others, given at the first start of its data folder and the same ever after; left out: the folder's. */
@@ -93,10 +97,10 @@ export interface NodeOptions {
 }
 
 /** A node that serves. */
-export interface TailraceNode {
-  /** Its routes, for mounting in a server of one's own that is fed by @hono/node-server. */
-  readonly app: ApiApp;
-  /** Where it listens, such as `http://127.0.0.1:8400`. */
+export interface TailraceNode extends AsyncDisposable {
+  /** Its routes, for a server of one's own: `server.route("/log", node.app)` in Hono, or `node.app.fetch` anywhere. */
+  readonly app: Hono;
+  /** Where it listens, such as `http://127.0.0.1:8400`. Empty without `listen`. */
   readonly url: string;
   /** The IP addresses that it listens on: a host name may have several. */
   readonly addresses: readonly string[];
@@ -111,7 +115,7 @@ export interface TailraceNode {
   readonly failed: Promise<Error>;
   /** Announces a stop: the node is no longer ready, and keeps its leadership on other nodes. It serves until `close`. */
   prepareToStop(): void;
-  /** Ends tails with a word to reconnect, lets accepted appends finish, closes the log cleanly and the port. */
+  /** Ends tails with a word to reconnect, lets accepted appends finish, closes the log cleanly and the port. `await using` calls it. */
   close(): Promise<void>;
 }
 
@@ -120,7 +124,25 @@ export interface TailraceNode {
  * @throws {StartError | ListenError | DataFolderError} It can't start: each has a `todo`.
  */
 export async function createNode(options: NodeOptions): Promise<TailraceNode> {
-  const { logger } = options;
+  const logger = options.logger ?? pino({ level: "warn" }, { write: (line) => process.stderr.write(line) });
+  // A node without a port may wait for nothing but its timers.
+  const release = holdProcess();
+  try {
+    const node = await startNode({ ...options, logger });
+    const close = () => node.close().finally(release);
+    return { ...node, close, [Symbol.asyncDispose]: close };
+  } catch (error) {
+    release();
+    throw error;
+  }
+}
+
+const noAddress = { url: "", host: "", port: 0, addresses: [] };
+
+async function startNode(
+  options: NodeOptions & { logger: Logger },
+): Promise<Omit<TailraceNode, keyof AsyncDisposable>> {
+  const { logger, listen } = options;
   const { limits, defaults, proxies } = checkedSettings(options);
   const few = fewThreads();
   if (few !== undefined) logger.warn({ threads: few.threads }, `${few.why}. ${few.todo}`);
@@ -165,7 +187,8 @@ export async function createNode(options: NodeOptions): Promise<TailraceNode> {
     logger,
     registry,
     version,
-    settings: options.api ?? {},
+    // Without a port the node can't tell who reaches it, so pages of other origins must be named.
+    settings: listen ? (options.api ?? {}) : { ...options.api, corsOrigins: options.api?.corsOrigins ?? [] },
     tls,
     tokens,
     // A new node may get one from its cluster, whose peer ports need certificates then.
@@ -176,10 +199,13 @@ export async function createNode(options: NodeOptions): Promise<TailraceNode> {
     audit: audit.log,
   });
   // First of all, so that a port in use is found before the data folder is touched.
-  const { url, host, port, addresses } = await api.listen(options.listen).catch((error) => {
-    credentials.close();
-    throw error;
-  });
+  const { url, host, port, addresses } =
+    listen === undefined
+      ? noAddress
+      : await api.listen(listen).catch((error) => {
+          credentials.close();
+          throw error;
+        });
   const security = new NodeSecurity(
     {
       clients: { addresses, tls },
@@ -190,7 +216,8 @@ export async function createNode(options: NodeOptions): Promise<TailraceNode> {
     },
     registry,
   );
-  logger.info({ url, dataFolder }, `Listening at ${url}, opening the data folder ${dataFolder}`);
+  const opening = listen ? `Listening at ${url}, opening` : "Opening";
+  logger.info({ url, dataFolder }, `${opening} the data folder ${dataFolder}`);
 
   let streams: LocalStreams | undefined;
   let served: Streams<ServedStream>;
@@ -285,7 +312,7 @@ export async function createNode(options: NodeOptions): Promise<TailraceNode> {
   };
   state = { kind: "serving", streams: served, cluster: view, notReadyFor, degradedFor };
   const reason = cluster?.notReadyFor;
-  if (reason !== undefined) logger.info(`Serving at ${url}, but not ready yet: ${reason}`);
+  if (reason !== undefined) logger.info(`Serving${listen ? ` at ${url}` : ""}, but not ready yet: ${reason}`);
   // A node without its cluster is never ready.
   const ready =
     lacksCluster === undefined

@@ -2,6 +2,7 @@
  * What a node checks before it opens its ports and its data folder. `tailrace doctor` runs the same checks.
  * @module
  */
+import type { Logger } from "pino";
 import { type JwtSettings, JwtVerifier } from "./access/jwt.ts";
 import { diskAdvice } from "./base/disk-advice.ts";
 import { DiskError, NoRoomError } from "./base/disk-errors.ts";
@@ -47,6 +48,7 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   if (process.platform === "win32") {
     throw new StartError("tailrace does not run on Windows", "Run it on Linux, in WSL or in a container");
   }
+  if (options.listen === undefined) checkWithoutPort(options);
   const knowsCallers = options.tokens !== undefined || options.tls?.ca !== undefined;
   const hasOpenPeerPort = options.cluster !== undefined && options.cluster.peerTls === undefined;
   const isMeant = options.insecure?.noTls && options.insecure.noAuthentication;
@@ -54,6 +56,18 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   const limits = checkedLimits(options.limits ?? {});
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
   return { limits, defaults, proxies: options.trustedProxies && openProxies(options.trustedProxies) };
+}
+
+function checkWithoutPort({ tls, cluster }: NodeOptions): void {
+  if (tls !== undefined) {
+    throw new StartError("The option tls is for the node's own port", "Add listen, or let your server terminate TLS");
+  }
+  if (cluster !== undefined && cluster.advertiseApi === undefined) {
+    throw new StartError(
+      "The other nodes can't tell clients where this node is, because it has no port for clients",
+      "Add listen, or set cluster.advertiseApi to the URL at which your server mounts it",
+    );
+  }
 }
 
 function checkedLimits(given: Partial<Limits>): Limits {
@@ -96,7 +110,12 @@ export interface Credentials {
 }
 
 /** @throws {TlsFileError | StartError} A file can't be used. */
-export async function openCredentials({ tls, cluster, tokens, logger }: NodeOptions): Promise<Credentials> {
+export async function openCredentials({
+  tls,
+  cluster,
+  tokens,
+  logger,
+}: NodeOptions & { logger: Logger }): Promise<Credentials> {
   const opened: { close(): void }[] = [];
   const close = () => {
     for (const one of opened) one.close();

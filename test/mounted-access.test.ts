@@ -55,7 +55,6 @@ const requests: Readonly<Record<string, { path: string; init?: RequestInit; stat
   "the nodes": { path: "/v1/cluster", statuses: [401, 403, 403] },
   "the metrics": { path: "/metrics", statuses: [401, 403, 403] },
   "the version": { path: "/version", statuses: [401, 403, 403] },
-  "a page that doesn't exist": { path: "/nothing", statuses: [401, 404, 404] },
   "an RPC that reads an allowed stream": {
     path: "/tailrace.v1.LogService/Read",
     init: { method: "POST", headers: json, body: '{"stream":"open"}' },
@@ -122,16 +121,23 @@ for (const { name, app } of mounts) {
   });
 }
 
-test("routes below a path are no way around the checks", { timeout: 30_000 }, async () => {
+test("routes below a path have the same checks", { timeout: 30_000 }, async () => {
   const apps = [new Hono().route("/log", node.app), new Hono().mount("/log", node.app.fetch)];
   for (const app of apps) {
-    const url = await serve(app.fetch);
-    for (const { path, init } of Object.values(requests)) {
-      if (init !== undefined) continue;
-      const { status } = await fetch(`${url}/log${path}`, { headers: callers.nobody });
-      assert.ok(status >= 400 && status < 500, `${path}: ${status}`);
+    for (const { path, init, statuses } of Object.values(requests)) {
+      for (const [at, headers] of Object.values(callers).entries()) {
+        const answer = await app.request(`/log${path}`, { ...init, headers: { ...headers, ...init?.headers } });
+        await answer.arrayBuffer();
+        assert.equal(answer.status, statuses[at], path);
+      }
     }
   }
+});
+
+test("the other server's routes need no token, wherever they are added", async () => {
+  const app = new Hono().route("/", node.app).get("/v1/users", (c) => c.text("own"));
+  assert.equal(await (await app.request("/v1/users")).text(), "own");
+  assert.equal((await node.app.request("/v1/users")).status, 401);
 });
 
 test("a server that isn't of @hono/node-server checks tokens, too", { timeout: 30_000 }, async () => {

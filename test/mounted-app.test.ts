@@ -1,16 +1,21 @@
 /** The node's routes, mounted in a server of one's own. */
 import assert from "node:assert/strict";
 import * as http from "node:http";
+import * as http2 from "node:http2";
+import type { AddressInfo } from "node:net";
 import { after, test } from "node:test";
+import { createClient } from "@connectrpc/connect";
+import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { getRequestListener } from "@hono/node-server";
+import { Hono } from "hono";
 import { pino } from "pino";
-import { createNode } from "../src/node.ts";
+import { createNode, type NodeOptions } from "../src/node.ts";
+import { LogService } from "../src/wire/gen/tailrace/v1/log_pb.ts";
 import { smallLog, temporaryFolder } from "./support/data-folder.ts";
 
-const node = await createNode({
-  ...{ dataFolder: temporaryFolder(), listen: { host: "127.0.0.1", port: 0 }, log: smallLog },
-  logger: pino({ level: "silent" }),
-});
+const start = (more: Partial<NodeOptions> = {}) =>
+  createNode({ dataFolder: temporaryFolder(), log: smallLog, logger: pino({ level: "silent" }), ...more });
+const node = await start();
 const server = http.createServer(getRequestListener(node.app.fetch));
 await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
 const address = server.address();
@@ -38,12 +43,85 @@ test("a server of @hono/node-server serves REST and RPCs", { timeout: 30_000 }, 
   assert.equal((await fetch(`${mounted}/v1/streams/missing/records`)).status, 404);
 });
 
-test("any other server serves REST, and says why it serves no RPCs", { timeout: 30_000 }, async () => {
-  const ask = async (path: string, init?: RequestInit) =>
-    await node.app.fetch(new Request(`http://localhost${path}`, init));
-  assert.equal((await ask("/v1/streams/b/records", text("first"))).status, 200);
-  assert.equal(await (await ask("/v1/streams/b/records", { headers: { accept: "text/plain" } })).text(), "first\n");
-  const called = await ask("/tailrace.v1.LogService/Append", json({ stream: "b" }));
-  assert.equal(called.status, 501);
-  assert.match(await called.text(), /only on a server of @hono\/node-server/);
+const plain = { headers: { accept: "text/plain" } };
+
+const mounts = {
+  "at the root": { prefix: "", app: new Hono().route("/", node.app) },
+  "below a prefix": { prefix: "/a/log", app: new Hono().basePath("/a").route("/log", node.app) },
+  "below a parameter": { prefix: "/caf%C3%A9/log", app: new Hono().route("/:shop/log", node.app) },
+  "as a function": { prefix: "/log", app: new Hono().mount("/log", node.app.fetch) },
+};
+for (const [name, { prefix, app }] of Object.entries(mounts)) {
+  test(`mounted ${name}, it serves REST and RPCs in any server`, { timeout: 30_000 }, async () => {
+    const stream = `s/${name.replaceAll(" ", "-")}`;
+    const records = `${prefix}/v1/streams/${stream}/records`;
+    assert.equal((await app.request(records, text("first"))).status, 200);
+    const append = json({ stream, records: [{ value: btoa("second") }] });
+    assert.equal((await app.request(`${prefix}/tailrace.v1.LogService/Append`, append)).status, 200);
+    assert.equal(await (await app.request(`${records}?from=1`, plain)).text(), "second\n");
+    assert.equal((await app.request(`${prefix}/readyz`, { method: "HEAD" })).status, 200);
+  });
+}
+
+test("the other server's middleware runs around REST and RPCs", { timeout: 30_000 }, async () => {
+  const app = new Hono().use(async (c, next) => {
+    await next();
+    c.header("x-seen", String(c.res.status));
+  });
+  app.route("/", node.app);
+  assert.equal((await app.request("/healthz")).headers.get("x-seen"), "200");
+  const called = await app.request("/tailrace.v1.LogService/Read", json({ stream: "missing" }));
+  assert.equal(called.headers.get("x-seen"), "404");
+});
+
+test("gRPC and AppendStream work below a prefix in a server of node:http2", { timeout: 30_000 }, async () => {
+  const server = http2.createServer(getRequestListener(mounts["below a prefix"].app.fetch));
+  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+  const baseUrl = `http://127.0.0.1:${(server.address() as AddressInfo).port}/a/log`;
+  const sessionManager = new Http2SessionManager(baseUrl);
+  const client = createClient(LogService, createGrpcTransport({ baseUrl, sessionManager }));
+  const append = { stream: "grpc", records: [{ value: new TextEncoder().encode("one") }] };
+  await client.append(append);
+  async function* requests() {
+    yield append;
+  }
+  for await (const _ of client.appendStream(requests()));
+  sessionManager.abort();
+  server.close();
+  assert.equal(await (await node.app.request("/v1/streams/grpc/records", plain)).text(), "one\none\n");
+});
+
+test("a server without trailers rejects gRPC, and says what works", async () => {
+  const init = { method: "POST", headers: { "content-type": "application/grpc" }, body: new Uint8Array(5) };
+  const { headers } = await node.app.request("/tailrace.v1.LogService/Append", init);
+  assert.equal(headers.get("grpc-status"), "12");
+  assert.match(headers.get("grpc-message") ?? "", /gRPC needs trailers/);
+});
+
+test("a client that reads nothing of a long answer is cut off", { timeout: 30_000 }, async () => {
+  const strict = await start({ limits: { answerStallMaxMs: 1 } });
+  await strict.app.request("/v1/streams/a/records", text("x".repeat(500_000)));
+  const answer = await strict.app.request("/tailrace.v1.LogService/Read", json({ stream: "a" }));
+  await strict.close();
+  await assert.rejects(answer.text(), /cut off an answer/);
+});
+
+test("without a port, pages of other origins are rejected", async () => {
+  const from = async (origin: string) =>
+    (await node.app.request("http://shop.example/v1/streams", { headers: { origin } })).status;
+  assert.deepEqual([await from("http://shop.example"), await from("http://other.example")], [200, 403]);
+});
+
+test("options that need a port say so", async () => {
+  await assert.rejects(start({ tls: { cert: "a.crt", key: "a.key" } }), /tls is for the node's own port/);
+});
+
+test("a second node in the process has its own streams, and closes alone", { timeout: 30_000 }, async () => {
+  const other = await start({ listen: { host: "127.0.0.1", port: 0 } });
+  assert.equal((await fetch(`${other.url}/v1/streams/other/records`, text("first"))).status, 200);
+  assert.equal((await other.app.request("/v1/streams/other/records")).status, 200);
+  await other[Symbol.asyncDispose]();
+  assert.equal((await other.app.request("/v1/streams/other/records")).status, 503);
+  assert.equal((await node.app.request("/v1/streams/other/records")).status, 404);
+  assert.deepEqual([node.url, node.addresses], ["", []]);
 });

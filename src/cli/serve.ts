@@ -62,8 +62,11 @@ function start(
   return createNode({ ...node, lostLogLines: () => output.lost });
 }
 
+/** A node that the command line starts always has a port and a logger. */
+export type ServedNodeOptions = NodeOptions & Required<Pick<NodeOptions, "listen" | "logger">>;
+
 /** The node that the settings describe, once their combination is checked. */
-export function nodeOptions(options: Settings, cluster: ClusterOptions | undefined, logger: Logger): NodeOptions {
+export function nodeOptions(options: Settings, cluster: ClusterOptions | undefined, logger: Logger): ServedNodeOptions {
   const { data, listen, createOnAppend, segmentMaxBytes, segmentMaxAge, retentionBytes, retentionAge } = options;
   const { retentionInterval, journalFiles, journalFileBytes, shutdownGrace, nodeId, corsOrigins, trustedProxies } =
     options;

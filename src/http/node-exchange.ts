@@ -14,6 +14,11 @@ export type Outgoing = http.ServerResponse | http2.Http2ServerResponse;
 const aheadMaxBytes = 256 << 10;
 const http2Codes = { answered: 0, "internal error": 2, unavailable: 7, canceled: 8 } as const;
 
+export interface NodeExchangeOptions extends ExchangeOptions {
+  /** Path and query, if they differ from those received: the app is mounted below a prefix. */
+  readonly url?: string;
+}
+
 export class NodeExchange extends Exchange {
   readonly httpVersion: string;
   readonly method: string;
@@ -25,13 +30,13 @@ export class NodeExchange extends Exchange {
   /** Given to a paced reader that has not processed it yet. */
   #heldBytes = 0;
 
-  constructor(incoming: Incoming, outgoing: Outgoing, options: ExchangeOptions) {
+  constructor(incoming: Incoming, outgoing: Outgoing, options: NodeExchangeOptions) {
     super(options);
     this.#incoming = incoming;
     this.#outgoing = outgoing;
     this.httpVersion = incoming.httpVersion;
     this.method = incoming.method ?? "";
-    this.url = incoming.url ?? "/";
+    this.url = options.url ?? incoming.url ?? "/";
     this.headers = incoming.headers;
     // A client may disconnect at any time. Without a listener, the error would end the process.
     incoming.on("error", () => {});

@@ -148,7 +148,7 @@ const layers: readonly Layer[] = [
   },
   { part: "sim", imports: "all", packages: ["commander", "node:*"], touchesWorld: true },
   { part: "sim/history", imports: ["base"] },
-  { part: "start-checks.ts", imports: "all" },
+  { part: "start-checks.ts", imports: "all", packages: ["pino"] },
   { part: "node.ts", imports: "all", packages: ["hono", "pino", "pino-pretty", "prom-client", "node:*"] },
 ];
 

@@ -108,6 +108,20 @@ describe("the published package", () => {
     run(compiler, [...flags, ...types, "user.ts"], folder);
   });
 
+  test("runs the example of docs/library.md, with await using, and then lets the process end", { timeout }, () => {
+    const page = fs.readFileSync(path.join(installed, "docs", "library.md"), "utf8");
+    const [, example = ""] = /```ts\n(.*?)```/s.exec(page) ?? [];
+    assert.match(example, /await using/);
+    const handlers =
+      'console.log(["SIGINT", "SIGTERM", "SIGHUP", "uncaughtException"].flatMap((name) => process.listeners(name as "SIGINT")));';
+    fs.writeFileSync(path.join(folder, "library.ts"), `${example}${handlers}`);
+    const flags = ["--strict", "--skipLibCheck", "--module", "nodenext", "--target", "es2022"];
+    const types = ["--types", "node", "--typeRoots", path.join(root, "node_modules", "@types")];
+    run(path.join(root, "node_modules", ".bin", "tsc"), [...flags, ...types, "library.ts"], folder);
+    const cwd = fs.mkdtempSync(path.join(folder, "library-"));
+    assert.equal(run("node", [path.join(folder, "library.js")], cwd), "one teapot\n\n[]\n");
+  });
+
   test("serves, appends and reads", { timeout: 60_000 }, async () => {
     const node = await startNode({ data: path.join(folder, "data"), program: [program] });
     const input = Buffer.from("one\ntwo\n");

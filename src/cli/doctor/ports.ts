@@ -5,18 +5,18 @@
 import type * as net from "node:net";
 import { writeHostPort } from "../../base/host-port.ts";
 import { openServers } from "../../http/port.ts";
-import type { NodeOptions } from "../../node.ts";
+import type { ServedNodeOptions } from "../serve.ts";
 import { type Finding, problemOf } from "./finding.ts";
 
 /** @returns `clientAddresses`: the IP addresses of `--listen`. */
 export async function checkPorts({
   listen,
   cluster,
-}: NodeOptions): Promise<{ findings: Finding[]; clientAddresses: readonly string[] }> {
+}: ServedNodeOptions): Promise<{ findings: Finding[]; clientAddresses: readonly string[] }> {
   const findings: Finding[] = [];
   // The first port stays open, so that one port in both flags is found.
   const servers: net.Server[] = [];
-  const tryPort = async (flag: string, address: NodeOptions["listen"]) => {
+  const tryPort = async (flag: string, address: ServedNodeOptions["listen"]) => {
     try {
       const opened = await openServers(address.host, address.port, (socket) => socket.destroy());
       servers.push(...opened.servers);

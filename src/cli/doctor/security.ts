@@ -8,16 +8,16 @@ import { Registry } from "prom-client";
 import { exposureWords } from "../../base/exposure.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { TlsFiles, TlsKeys } from "../../host/tls-files.ts";
-import type { NodeOptions } from "../../node.ts";
 import { Permissions } from "../../server/api/permissions.ts";
 import { NodeSecurity } from "../../server/node-security.ts";
 import { whyNotOwn } from "../../server/peer/peer-certificate.ts";
 import { type Credentials, openCredentials } from "../../start-checks.ts";
+import type { ServedNodeOptions } from "../serve.ts";
 import { type Finding, problemOf } from "./finding.ts";
 
 /** @param known.addresses IP addresses of the port for clients. */
 export async function checkSecurity(
-  node: NodeOptions,
+  node: ServedNodeOptions,
   known: { readonly addresses: readonly string[]; readonly nodeId: string | undefined },
 ): Promise<{ findings: Finding[]; peerKeys?: TlsKeys | undefined }> {
   let credentials: Credentials;

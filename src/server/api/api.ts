@@ -3,6 +3,7 @@
  * @module
  */
 import type { ConnectError } from "@connectrpc/connect";
+import type { Hono } from "hono";
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
 import type { JwtVerifier } from "../../access/jwt.ts";
@@ -28,6 +29,7 @@ import { createCors } from "./cors.ts";
 import { Drain } from "./drain.ts";
 import { errorMapper } from "./errors.ts";
 import { ApiMetrics } from "./metrics.ts";
+import { createMountedApp } from "./mounted-app.ts";
 import { OpenCalls } from "./open-calls.ts";
 import { PageOrigins } from "./page-origins.ts";
 import { Permissions } from "./permissions.ts";
@@ -82,8 +84,10 @@ export interface CloseOptions {
 
 /** The api port of a node. */
 export interface Api {
-  /** For mounting in another server. RPCs need one that runs on @hono/node-server. */
-  readonly app: ApiApp;
+  /** For mounting in another server. */
+  readonly app: Hono;
+  /** The routes that answer what is no RPC. */
+  readonly routes: ApiApp["routes"];
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
   listen(address: { host: string; port: number }): Promise<Address>;
   /** Serves a call that another node forwarded to the peer port. */
@@ -99,6 +103,8 @@ export interface Api {
 
 /** How long HTTP/2 clients may take to read answers that were sent before the port closes. */
 const lastAnswersMaxMs = 10_000;
+/** How long another server may take to accept the last answers of the mounted app. */
+const mountedAnswersMaxMs = 2_500;
 /** Lower limit of `answerMaxMs`. */
 const answerLeastMs = 200;
 
@@ -161,6 +167,7 @@ export function createApi(options: ApiOptions): Api {
   const app = createApp(api, { ...options, rpcs, cors });
   const isBehindProxies = options.proxies !== undefined && options.tls === undefined;
   const listener = createRequestListener({ api, app, rpcs, origins, isBehindProxies, logger });
+  const mounted = createMountedApp(api, app, listener);
   const onRefused = () => metrics.connectionRefused();
   const tlsFailures = new TlsFailures(registry, clock, logger);
   const port: Port = new Port({
@@ -177,7 +184,8 @@ export function createApi(options: ApiOptions): Api {
     closesBeforeExpiry: true,
   });
   return {
-    app,
+    app: mounted.app,
+    routes: app.routes,
     async listen({ host, port: number }) {
       const address = await port.listen(host, number);
       origins.listening(address.addresses, address.port);
@@ -197,7 +205,9 @@ export function createApi(options: ApiOptions): Api {
         await Promise.race([drained, passed(clock, Math.max(answerMaxMs, answerLeastMs))]);
       }
       openCalls.accessTokens.close();
-      await port.close(closeMaxMs?.(), lastAnswersMaxMs);
+      const leftMs = closeMaxMs?.();
+      const mountedMaxMs = Math.min(leftMs ?? mountedAnswersMaxMs, mountedAnswersMaxMs);
+      await Promise.all([port.close(leftMs, lastAnswersMaxMs), mounted.close(mountedMaxMs)]);
     },
   };
 }

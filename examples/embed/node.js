@@ -1,0 +1,14 @@
+import { serve } from "@hono/node-server";
+import { createNode } from "tailrace";
+import { address, createApp, dataFolder, stopSignal } from "./app.js";
+
+const stopped = stopSignal();
+// Node has `await using` from version 24 on. TypeScript compiles it for earlier ones.
+const node = await createNode({ dataFolder });
+const server = serve({ ...address, fetch: createApp(node).fetch }, (bound) => {
+  console.log(`Serving at http://${bound.address}:${bound.port}`);
+});
+if (await Promise.race([node.failed, stopped.then(() => false)])) process.exitCode = 1;
+// First the node: it ends its tails, for which the server would wait.
+await node.close();
+server.close();

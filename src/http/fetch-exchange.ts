@@ -1,0 +1,168 @@
+/**
+ * Exchanges on servers that take a `Request` and want a `Response`, such as `Bun.serve` and `Deno.serve`. They can't send trailers.
+ * @module
+ */
+import { plainBytes } from "../base/bytes.ts";
+import { type AnswerHeaders, type BodyReader, Exchange, type ExchangeOptions, type ResetReason } from "./exchange.ts";
+
+/** Most bytes that a paced reader gets ahead of what it has processed. */
+const aheadMaxBytes = 256 << 10;
+/** Most bytes of an answer that wait for the server to take them. */
+const queuedMaxBytes = 64 << 10;
+
+export interface FetchExchangeOptions extends ExchangeOptions {
+  /** Path and query. */
+  readonly url: string;
+  readonly remoteAddress: string;
+}
+
+export class FetchExchange extends Exchange {
+  /** Whichever version the server speaks, it can't be relied on to stream in both directions at once. */
+  readonly httpVersion = "1.1";
+  readonly method: string;
+  readonly url: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly remoteAddress: string;
+  /** Resolves when the answer begins. Never rejects. */
+  readonly response: Promise<Response>;
+  readonly #request: Request;
+  #respond: (response: Response) => void = () => {};
+  #head: ResponseInit = {};
+  /** Defined once the answer is streamed. */
+  #body: ReadableStreamDefaultController<Uint8Array> | undefined;
+  #isAnswerOver = false;
+  readonly #roomListeners = new Set<() => void>();
+  #reader: BodyReader | undefined;
+  #isReceived: boolean;
+  /** Given to a paced reader that has not processed it yet. */
+  #heldBytes = 0;
+  #resume = () => {};
+
+  constructor(request: Request, options: FetchExchangeOptions) {
+    super(options);
+    this.#request = request;
+    this.method = request.method;
+    this.url = options.url;
+    this.remoteAddress = options.remoteAddress;
+    this.headers = { host: new URL(request.url).host, ...Object.fromEntries(request.headers) };
+    this.#isReceived = request.body === null;
+    this.response = new Promise((resolve) => {
+      this.#respond = resolve;
+    });
+    if (request.signal.aborted) this.#abandon();
+    else request.signal.addEventListener("abort", () => this.#abandon(), { once: true });
+  }
+
+  get isReceived(): boolean {
+    return this.#isReceived;
+  }
+
+  read(reader: BodyReader): void {
+    const isFirst = this.#reader === undefined;
+    this.#reader = reader;
+    this.taken(this.#heldBytes);
+    if (isFirst) void this.#receive();
+  }
+
+  taken(bytes: number): void {
+    this.#heldBytes -= bytes;
+    if (this.#heldBytes < aheadMaxBytes) this.#resume();
+  }
+
+  protected sendHead(status: number, headers: AnswerHeaders, extra: AnswerHeaders | undefined): void {
+    // The connection belongs to the server.
+    const { connection: _, ...others } = { ...extra, ...headers };
+    this.#head = { status, headers: others };
+  }
+
+  protected override flushHead(): void {
+    if (this.method === "HEAD") this.sendEnd(undefined);
+    else this.#openBody();
+  }
+
+  protected sendPiece(piece: Uint8Array): boolean {
+    this.#openBody();
+    if (this.#isAnswerOver) return true;
+    this.#body?.enqueue(piece);
+    return (this.#body?.desiredSize ?? 0) > 0;
+  }
+
+  protected sendEnd(last: Uint8Array | undefined): void {
+    if (this.#isAnswerOver) return;
+    this.#isAnswerOver = true;
+    if (this.#body === undefined) {
+      this.#respond(new Response(last?.length ? (last as Uint8Array<ArrayBuffer>) : null, this.#head));
+    } else {
+      if (last?.length) this.#body.enqueue(last);
+      this.#body.close();
+    }
+    this.closed(true);
+  }
+
+  protected onRoom(listener: () => void): () => void {
+    this.#roomListeners.add(listener);
+    return () => this.#roomListeners.delete(listener);
+  }
+
+  protected reset(why: ResetReason): void {
+    if (this.#isAnswerOver) return;
+    // An answer that ended normally would look complete.
+    this.#body?.error(new Error(`tailrace cut off an answer: ${why}`));
+    this.#abandon(why === "internal error" ? 500 : 503);
+  }
+
+  async #receive(): Promise<void> {
+    let source: ReadableStreamDefaultReader<Uint8Array> | undefined;
+    for (;;) {
+      let chunk: Uint8Array | undefined;
+      try {
+        source ??= this.#request.body?.getReader();
+        chunk = (await source?.read())?.value;
+      } catch {
+        // The client has disconnected, or a middleware has consumed the body.
+        this.reset("internal error");
+        this.#reader?.gone?.();
+        return;
+      }
+      if (chunk === undefined) break;
+      if (this.#reader?.isPaced) this.#heldBytes += chunk.length;
+      this.#reader?.data(plainBytes(chunk));
+      if (this.#heldBytes >= aheadMaxBytes) {
+        await new Promise<void>((resolve) => {
+          this.#resume = resolve;
+        });
+      }
+    }
+    this.#isReceived = true;
+    this.#reader?.end();
+  }
+
+  #openBody(): void {
+    if (this.#body !== undefined || this.#isAnswerOver) return;
+    const stream = new ReadableStream<Uint8Array>(
+      {
+        start: (controller) => {
+          this.#body = controller;
+        },
+        pull: () => this.#tellOfRoom(),
+        cancel: () => this.#abandon(),
+      },
+      { highWaterMark: queuedMaxBytes, size: (piece) => piece.length },
+    );
+    this.#respond(new Response(stream, this.#head));
+  }
+
+  /** Nothing more is sent. The server still wants a response, if it has none yet. */
+  #abandon(status = 503): void {
+    if (this.#isAnswerOver) return;
+    this.#isAnswerOver = true;
+    this.#respond(new Response(null, { status }));
+    this.closed(false);
+    this.#tellOfRoom();
+    if (!this.#isReceived) this.#reader?.gone?.();
+  }
+
+  #tellOfRoom(): void {
+    for (const listener of [...this.#roomListeners]) listener();
+  }
+}

@@ -1,0 +1,102 @@
+/**
+ * The app that another server mounts. It turns each request into an exchange, which is then served like one from the node's own
+ * port, with the same checks.
+ * @module
+ */
+import { Code } from "@connectrpc/connect";
+import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
+import { type Context, Hono } from "hono";
+import type { Exchange } from "../../http/exchange.ts";
+import { FetchExchange } from "../../http/fetch-exchange.ts";
+import { type Incoming, NodeExchange, type Outgoing } from "../../http/node-exchange.ts";
+import type { ApiApp } from "./app.ts";
+import type { ApiContext } from "./context.ts";
+import { withDetail } from "./errors.ts";
+import { setGrpcStatus } from "./grpc-status.ts";
+
+/** What servers pass beside the request. */
+interface ServerBindings {
+  /** @hono/node-server */
+  readonly incoming?: Incoming;
+  readonly outgoing?: Outgoing;
+  /** Bun */
+  requestIP?(request: Request): { readonly address: string } | null;
+  /** Deno */
+  readonly remoteAddr?: { readonly hostname?: string };
+}
+
+export interface MountedApp {
+  readonly app: Hono;
+  /** Waits for the last answers, and cuts off those that take longer than `maxMs`. */
+  close(maxMs: number): Promise<void>;
+}
+
+/** Paths of middleware. They would take requests away from the routes of the other server. */
+const middlewarePaths = ["/*", "/v1/*"];
+
+/** @param routes The app of the node's own port: its paths are the ones to take. */
+export function createMountedApp(api: ApiContext, routes: ApiApp, listener: (exchange: Exchange) => void): MountedApp {
+  const open = new Set<Exchange>();
+  const serve = (c: Context, prefixSegments: number): Response | Promise<Response> => {
+    const exchange = exchangeOf(c, api, urlOf(c.req.raw, prefixSegments));
+    if (exchange === undefined) return withoutTrailers(api);
+    open.add(exchange);
+    exchange.whenClosed(() => open.delete(exchange));
+    listener(exchange);
+    return exchange instanceof FetchExchange ? exchange.response : RESPONSE_ALREADY_SENT;
+  };
+  const app = new Hono();
+  for (const path of new Set(routes.routes.map((route) => route.path))) {
+    if (middlewarePaths.includes(path)) continue;
+    // The helpers of hono/route fail if the other server has its own copy of Hono.
+    app.on(path === "/" ? "GET" : "ALL", path, (c) => serve(c, segmentsOf(c.req.routePath) - segmentsOf(path)));
+  }
+  // Only if no other app is around this one.
+  app.notFound((c) => serve(c, 0));
+  return {
+    app,
+    async close(maxMs) {
+      const answered = [...open].map((exchange) => new Promise((resolve) => exchange.whenClosed(resolve)));
+      await Promise.race([Promise.all(answered), new Promise<void>((resolve) => api.clock.after(maxMs, resolve))]);
+      for (const exchange of open) exchange.destroy();
+    },
+  };
+}
+
+function segmentsOf(path: string): number {
+  return path.split("/").filter((segment) => segment !== "").length;
+}
+
+/** Path and query, without the prefix at which the app is mounted. */
+function urlOf(request: Request, prefixSegments: number): string {
+  const { pathname, search } = new URL(request.url);
+  const segments = pathname.split("/").slice(1 + prefixSegments);
+  return `/${segments.join("/")}${search}`;
+}
+
+/** Undefined for gRPC on a server that can't send trailers. */
+function exchangeOf(c: Context, api: ApiContext, url: string): Exchange | undefined {
+  const bindings: ServerBindings = c.env ?? {};
+  const { incoming, outgoing } = bindings;
+  const contentType = c.req.header("content-type") ?? "";
+  const isGrpc = /^application\/grpc($|[+;])/i.test(contentType) && !url.startsWith("/v1/");
+  // A response can pass through the middleware of the other server, but has no trailers and can't stream in both directions.
+  const needsSocket = isGrpc || (incoming?.httpVersionMajor === 2 && contentType.startsWith("application/connect+"));
+  const { clock, answerStallMaxMs, proxies } = api;
+  const options = { clock, answerStallMaxMs, proxies, url };
+  if (needsSocket) return incoming && outgoing && new NodeExchange(incoming, outgoing, options);
+  const remoteAddress =
+    incoming?.socket?.remoteAddress ?? bindings.remoteAddr?.hostname ?? bindings.requestIP?.(c.req.raw)?.address ?? "";
+  return new FetchExchange(c.req.raw, { ...options, remoteAddress });
+}
+
+/** The call is rejected before it has an effect, because its client could not learn the outcome. */
+function withoutTrailers(api: ApiContext): Response {
+  const error = withDetail(Code.Unimplemented, "gRPC needs trailers, which this server can't send", {
+    requestId: api.nextCallId(),
+    todo: "Use Connect or gRPC-Web, or call the node's own port",
+  });
+  return new Response(null, {
+    headers: setGrpcStatus(new Headers({ "content-type": "application/grpc+proto" }), error),
+  });
+}

@@ -484,14 +484,12 @@ describe("an open call outlives its token", () => {
     };
     // The node checks the token once, so the second read waits before the third is answered.
     assert.equal(await read(1), 200);
+    await clock.pass((lifetimeS - 10) * 1_000);
     const reading = read(30_000);
     assert.equal(await read(1), 200);
-    clock.take(2 * lifetimeS * 1_000);
-    const status = await settled(async () => {
-      await stream.append(payloadOf("secret"));
-      return await reading;
-    });
-    assert.equal(status, 401);
+    await clock.pass(20_000);
+    await stream.append(payloadOf("secret"));
+    assert.equal(await reading, 401);
   });
 
   test("with the rights of the later one", { timeout: 30_000 }, async () => {

@@ -30,7 +30,7 @@ export interface Kind {
 export const kinds = {
   text: { placeholder: "text", parse: (text) => text },
   /** The entry has the choices. */
-  choice: { placeholder: "choice", parse: (text) => text },
+  choice: { placeholder: "choice", parse: (text) => text.toLowerCase() },
   name: { placeholder: "name", parse: parseName },
   count: { placeholder: "n", parse: (text) => parseCount(plainDigits(text)), format: String },
   size: { placeholder: "size", parse: (text) => parseSize(plainDigits(text)), format: formatSize },
@@ -58,10 +58,10 @@ export type ValueOfKind<Name extends KindName> = (typeof kinds)[Name] extends { 
   ? readonly string[]
   : ReturnType<(typeof kinds)[Name]["parse"]>;
 
-/** People write `10_000`, and Helm writes large numbers as `1.048576e+06`. */
+/** People write `10_000`, programs `5000.0`, and Helm `1.048576e+06`. */
 function plainDigits(text: string): string {
   if (/^\d+(_\d{3})+$/.test(text)) return text.replaceAll("_", "");
-  return /^\d+(\.\d+)?e\+?\d+$/i.test(text) ? String(Number(text)) : text;
+  return /^\d+(\.0+|(\.\d+)?e\+?\d+)$/i.test(text) ? String(Number(text)) : text;
 }
 
 function formatSize(bytes: number): string {

@@ -51,6 +51,8 @@ describe("a file has the same meaning", () => {
     "with a block list": plain.replace(" [a, b]", "\n  - a # first\n  - 'b'"),
     "with a number in quotes": plain.replace("5000", '"5000"'),
     "with a number of Helm": plain.replace("5000", "5e+03"),
+    "with a decimal point": plain.replace("5000", "5000.0"),
+    "with a choice in capitals": plain.replace("debug", "DEBUG"),
     "with grouped digits": plain.replace("5000", "5_000"),
     "with empty values": `${plain}region:\ndata: ""\nnode-id: null\nrole: ~\ntrusted-proxies: []\n`,
     "as JSON": JSON.stringify(json),

@@ -47,7 +47,6 @@ export function parseValue(setting: Setting, given: Given | readonly Given[]): V
 function parseOne(setting: Setting, text: string, given: Given): Value {
   if (setting.takesNone && (text === "none" || text === "0")) return 0;
   const { choices, min = 0, max = Number.MAX_SAFE_INTEGER } = setting;
-  if (choices?.includes(text) === false) throw invalid(setting, given, `Allowed choices are ${choices.join(", ")}.`);
   const kind: Kind = kinds[setting.kind];
   let value: Value;
   try {
@@ -56,6 +55,8 @@ function parseOne(setting: Setting, text: string, given: Given): Value {
     if (!(error instanceof InvalidArgumentError)) throw error;
     throw invalid(setting, given, error.message);
   }
+  if (choices?.includes(String(value)) === false)
+    throw invalid(setting, given, `Allowed choices are ${choices.join(", ")}.`);
   if (typeof value !== "number" || (value >= min && value <= max)) return value;
   if (value === 0 && setting.takesNone) return value;
   const [least, most] = [min, max].map((bound) => formatValue(setting, bound));

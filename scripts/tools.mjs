@@ -16,6 +16,8 @@ const packages = {
   chromium: "chromium", // opens web pages that use the client
   "mkfs.ext4": "e2fsprogs", // makes small volumes
   "update-ca-certificates": "ca-certificates", // the authorities of the image
+  zsh: "zsh", // runs its completion script
+  fish: "fish", // the same
   promtool: "prometheus", // evaluates the alerts of docs/metrics.md
 };
 

@@ -57,6 +57,7 @@ ${exitCodeHelp}`,
     .option("--backup <name>", 'which backup, as "backup --list" names it (default: the newest)')
     .option("--node-id <name>", "id of the node that will run on the folder (default: a random one)", parseName)
     .addOption(new Option("--check", "only verify the backup; needs no folder").conflicts("nodeId"))
+    .option("--json", "print JSON, with the offset and digest at which each stream ends")
     .addHelpText(
       "after",
       `${bucketHelp}

@@ -2,7 +2,7 @@
  * `tailrace certs` and what is below it: flags and help. The implementation is imported when a command runs.
  * @module
  */
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { Argument, type Command, InvalidArgumentError, Option } from "commander";
 import { isNodeId } from "../base/node-id.ts";
 import type { CertificateRequest, Host } from "../certs/authority.ts";
 import { anyNode, isRoleName } from "../certs/identity.ts";
@@ -86,6 +86,7 @@ function addInit(certs: Command, ended: Ended): void {
         .default("./data")
         .argParser(parseFolder),
     )
+    .option("--json", "print the files as JSON")
     .addHelpText(
       "after",
       `
@@ -112,7 +113,7 @@ function addIssue(certs: Command, ended: Ended): void {
         "A node needs two: one of the kind server for its clients, and one of the kind peer for other nodes.",
       ].join("\n"),
     )
-    .argument("<kind>", "server, peer or client", parseKind)
+    .addArgument(new Argument("<kind>", "what it is for").choices(["server", "peer", "client"]).argParser(parseKind))
     .argument(
       "<name>",
       "server: any name; peer: id of the node, or '*' for all; client: NAME of cert:NAME in the access policy",
@@ -127,6 +128,7 @@ function addIssue(certs: Command, ended: Ended): void {
       parseFolder,
     )
     .option("--out <folder>", "folder for the files (default: that of the authority)", parseFolder)
+    .option("--json", "print the files and the expiry as JSON")
     .addHelpText(
       "after",
       `
@@ -157,6 +159,7 @@ function addRenew(certs: Command, ended: Ended): void {
     .argument("<file...>", "certificates, such as certs/server.crt, whose key is in certs/server.key")
     .addOption(lifetimeOption(lifetimeHelp, lifetimeByDefault))
     .option("--authority <folder>", "folder with ca.crt and ca.key (default: that of the certificate)", parseFolder)
+    .option("--json", "print the files and the expiry as JSON")
     .addHelpText(
       "after",
       `

@@ -31,12 +31,13 @@ import { CommandError, exitCodes } from "./exit.ts";
 import { notice } from "./notice.ts";
 import { nodeIdIn } from "./offline/node-id.ts";
 import { onOneLine } from "./one-line.ts";
-import { standardOutput } from "./output.ts";
+import { printResult, standardOutput } from "./output.ts";
 import { shellWord } from "./shell-word.ts";
 import { formatCount, formatDuration } from "./units.ts";
 import { createFiles, replaceFiles, type WholeFile } from "./whole-files.ts";
 
 export interface InitOptions {
+  readonly json?: boolean;
   readonly out: string;
   readonly host?: readonly Host[];
   /** By default that of the data folder, or `n1`. */
@@ -46,6 +47,7 @@ export interface InitOptions {
 }
 
 export interface IssueOptions {
+  readonly json?: boolean;
   /** Folder of the authority. By default `out` if it has one, otherwise `./certs`. */
   readonly authority?: string;
   /** Folder for the new files; that of the authority by default. */
@@ -55,6 +57,7 @@ export interface IssueOptions {
 }
 
 export interface RenewOptions {
+  readonly json?: boolean;
   /** Folder of the authority; that of each file by default. */
   readonly authority?: string;
   /** Seconds. */
@@ -76,7 +79,8 @@ const secretMode = 0o600;
 const publicMode = 0o644;
 
 /** `tailrace certs init`; resolves with the exit code. */
-export async function initCerts({ out, host, data, nodeId: given }: InitOptions): Promise<number> {
+export async function initCerts(options: InitOptions): Promise<number> {
+  const { out, host, data, nodeId: given } = options;
   const hosts = host ?? ownHosts();
   const stored = await nodeIdIn(data);
   const nodeId = given ?? stored ?? "n1";
@@ -94,7 +98,8 @@ export async function initCerts({ out, host, data, nodeId: given }: InitOptions)
   ];
   await rejectExisting(files, 'Use another folder with --out, or add certificates with "tailrace certs issue"');
   await createFiles(files);
-  await standardOutput().write(initText({ out, data, nodeId, hosts }));
+  const facts = { folder: out, nodeId, files: files.map((file) => file.path) };
+  await printResult(options, facts, initText({ out, data, nodeId, hosts }).replace(/\n$/, ""));
   if (stored !== undefined && stored !== nodeId && nodeId !== anyNode) {
     notice(`${data} belongs to node ${stored}. Start ${nodeId} with another folder, as --data.`);
   }
@@ -113,7 +118,8 @@ export async function issueCert(request: CertificateRequest, options: IssueOptio
   const files = filesOf(base, pair);
   await rejectExisting(files, `Replace it with "tailrace certs renew ${shellWord(`${base}.crt`)}"`);
   await createFiles(files);
-  await standardOutput().write(`created ${base}.crt and ${base}.key, ${expiryOf(pair)}\n`);
+  const facts = jsonOfPair(`${base}.crt`, `${base}.key`, pair);
+  await printResult(options, facts, `created ${base}.crt and ${base}.key, ${expiryOf(pair)}`);
   return exitCodes.ok;
 }
 
@@ -138,7 +144,6 @@ export async function renewCerts(files: readonly string[], options: RenewOptions
     const pair = await renewCertificate(authority, old, newTerms(options.expires * 1000));
     renewed.push({ file, key: keyFileOf(file), pair });
   }
-  const output = standardOutput();
   for (const { file, key, pair } of renewed) {
     const { mode } = await fs.stat(key);
     // The certificate comes last: when a node reads the new one, its key is there.
@@ -146,7 +151,7 @@ export async function renewCerts(files: readonly string[], options: RenewOptions
       { path: key, text: pair.key, mode: secretMode },
       { path: file, text: pair.certificate, mode: publicMode },
     ]);
-    await output.write(`renewed ${file}, ${expiryOf(pair)}\n`);
+    await printResult(options, jsonOfPair(file, key, pair), `renewed ${file}, ${expiryOf(pair)}`);
     if ((mode & 0o077) !== 0) {
       notice(
         `${key} was open to other users. Now only its owner can read it: check that this is the user of the node.`,
@@ -287,9 +292,17 @@ function certificatesIn({ certificate }: PemPair) {
   return readCertificates(new TextEncoder().encode(certificate)).certificates;
 }
 
+function jsonOfPair(file: string, keyFile: string, pair: PemPair): object {
+  return { file, keyFile, notAfter: notAfterOf(pair) };
+}
+
 function expiryOf(pair: PemPair): string {
+  return `valid until ${timeOf(notAfterOf(pair))}`;
+}
+
+function notAfterOf(pair: PemPair): Date {
   const [certificate] = certificatesIn(pair);
-  return `valid until ${timeOf(present(certificate, "it was just made").notAfter)}`;
+  return present(certificate, "it was just made").notAfter;
 }
 
 function timeOf(time: Date): string {

@@ -8,21 +8,19 @@ import { namesMax, type Picture, picture } from "./cluster-picture.ts";
 import { withClient } from "./connection.ts";
 import { whatFailed } from "./failure.ts";
 import type { Output } from "./output.ts";
+import { isTerminal, redrawn } from "./terminal.ts";
 
 const intervalMs = 2000;
 /** Before another node is asked. */
 const pauseMs = 200;
-/** For the terminal: to the upper left; clear what is left of the line; of the screen. */
-const [home, clearLine, clearRest] = ["\u001b[H", "\u001b[K", "\u001b[J"];
 
 /**
  * Prints the cluster again and again, in place where a terminal watches, until the process is ended.
  * @throws {RequestError} No node ever answered.
  */
 export async function watchCluster(server: string, output: Output, text: (seen: Picture) => string): Promise<never> {
-  const isLive = process.stdout.isTTY === true;
-  const show = (shown: string) =>
-    output.write(isLive ? `${home}${shown.replaceAll("\n", `${clearLine}\n`)}${clearRest}` : shown);
+  const isLive = isTerminal();
+  const show = (shown: string) => output.write(isLive ? redrawn(shown) : shown);
   let urls: readonly string[] = [server];
   let last: string | undefined;
   for (let at = 0; ; at++) {

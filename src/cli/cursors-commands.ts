@@ -88,6 +88,7 @@ ${exitCodeHelp}`,
     .argument("<stream>", "name of the stream")
     .argument("<cursor...>", "names of the cursors")
     .addOption(serverOption())
+    .option("--json", "print one JSON object for each cursor that was deleted")
     .addHelpText("after", `\nExample:\n  tailrace cursors rm orders billing\n${exitCodeHelp}`)
     .action(async (stream: string, names: string[], options: CursorsOptions) => {
       const { deleteCursors } = await import("./cursors.ts");

@@ -9,7 +9,7 @@ import { columns } from "./cluster-printer.ts";
 import { type CommandClient, withClient } from "./connection.ts";
 import { CommandError, exitCodes } from "./exit.ts";
 import { isoOf } from "./json-printer.ts";
-import { standardOutput } from "./output.ts";
+import { printResult, standardOutput } from "./output.ts";
 import { parseStartPosition, startPositionWords } from "./start-position.ts";
 
 export interface CursorsOptions {
@@ -61,13 +61,13 @@ export async function setCursor(
 export async function deleteCursors(
   stream: string,
   names: readonly string[],
-  { server }: CursorsOptions,
+  options: CursorsOptions,
 ): Promise<number> {
-  await withClient(server, async (client) => {
+  await withClient(options.server, async (client) => {
     const missing: string[] = [];
     for (const name of names) {
       const { deleted } = await client.consumers.deleteCursor({ stream, cursor: name });
-      if (deleted) await standardOutput().write(`deleted ${name} of ${stream}\n`);
+      if (deleted) await printResult(options, { stream, name }, `deleted ${name} of ${stream}`);
       else missing.push(name);
     }
     const [first] = missing;

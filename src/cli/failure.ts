@@ -13,13 +13,16 @@ import { onOneLine } from "./one-line.ts";
 export interface Ending {
   readonly message: string;
   readonly exitCode: number;
+  /** Why a node rejected the request, as docs/errors.md names it. */
+  readonly reason?: string | undefined;
 }
 
 /** The message and exit code for an error that ended a command. */
 export function endingOf(error: unknown): Ending {
   if (error instanceof OutputClosedError) return { message: "", exitCode: exitCodes.ok };
   if (error instanceof CommandError) return { message: error.message, exitCode: error.exitCode };
-  if (error instanceof RequestError) return { message: requestMessage(error), exitCode: requestExitCode(error) };
+  if (error instanceof RequestError)
+    return { message: requestMessage(error), exitCode: requestExitCode(error), reason: error.reason };
   if (hasHint(error)) return { message: sentences(error.message, error.todo), exitCode: exitCodes.failed };
   const stack = error instanceof Error ? (error.stack ?? error.message) : String(error);
   return { message: `this is a bug in tailrace, please report it: ${stack}`, exitCode: exitCodes.failed };

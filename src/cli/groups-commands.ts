@@ -96,6 +96,7 @@ ${exitCodeHelp}`,
     .argument("<stream>", "name of the stream")
     .argument("<group...>", "names of the groups")
     .addOption(serverOption())
+    .option("--json", "print one JSON object for each group that was deleted")
     .addHelpText("after", `\nExample:\n  tailrace groups rm orders billing\n${exitCodeHelp}`)
     .action(async (stream: string, names: string[], options: GroupsOptions) => {
       const { deleteGroups } = await import("./groups.ts");

@@ -9,7 +9,7 @@ import { withClient } from "./connection.ts";
 import { placeOf } from "./cursors.ts";
 import { CommandError, exitCodes } from "./exit.ts";
 import { notice } from "./notice.ts";
-import { standardOutput } from "./output.ts";
+import { printResult, standardOutput } from "./output.ts";
 import { formatDuration } from "./units.ts";
 
 export interface GroupsOptions {
@@ -72,16 +72,12 @@ export async function setGroup(stream: string, name: string, options: SetGroupOp
 }
 
 /** `tailrace groups rm`; resolves with the exit code. Those that don't exist end it only when the others are deleted. */
-export async function deleteGroups(
-  stream: string,
-  names: readonly string[],
-  { server }: GroupsOptions,
-): Promise<number> {
-  await withClient(server, async (client) => {
+export async function deleteGroups(stream: string, names: readonly string[], options: GroupsOptions): Promise<number> {
+  await withClient(options.server, async (client) => {
     const missing: string[] = [];
     for (const name of names) {
       const { deleted } = await client.consumers.deleteGroup({ stream, group: name });
-      if (deleted) await standardOutput().write(`deleted ${name} of ${stream}\n`);
+      if (deleted) await printResult(options, { stream, name }, `deleted ${name} of ${stream}`);
       else missing.push(name);
     }
     const [first] = missing;

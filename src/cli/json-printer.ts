@@ -1,5 +1,6 @@
 /**
  * Records as JSON, one a line. Members, in this order:
+ * - `stream`: only from `tailrace tail`.
  * - `offset`: a number.
  * - `time`: the record's own time, or, when it has none, when it was appended; ISO 8601, UTC.
  * - `appendTime`: when it was appended; only where `time` is the record's own.
@@ -13,6 +14,7 @@ import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { type Batch, type Record, RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { toPosition } from "../wire/position.ts";
 import { toMicros } from "../wire/timestamp.ts";
+import { terminalSafeJson } from "./one-line.ts";
 import { OutputBuffer } from "./output-buffer.ts";
 import type { RecordPrinter } from "./record-printer.ts";
 
@@ -25,19 +27,25 @@ export class JsonPrinter implements RecordPrinter {
   }
 
   add(batch: Batch, skip: number, take: number): void {
-    const firstOffset = toPosition(batch.startOffset, "start_offset") + skip;
-    const appended = batch.appendTime === undefined ? "" : isoOf(batch.appendTime);
-    const { records } = fromBinary(RecordsSchema, batch.payload);
-    const lines = records
-      .slice(skip, skip + take)
-      .map((record, position) => `${JSON.stringify(jsonOf(record, firstOffset + position, appended))}\n`);
-    const bytes = Buffer.from(lines.join(""));
+    const bytes = Buffer.from(jsonLines(batch, skip, take));
     this.#out.add(bytes, 0, bytes.length);
   }
 
   takeAll(): Uint8Array[] {
     return this.#out.takeAll();
   }
+}
+
+/** The lines of `take` records of the batch after the first `skip`. */
+export function jsonLines(batch: Batch, skip: number, take: number, stream?: string): string {
+  const firstOffset = toPosition(batch.startOffset, "start_offset") + skip;
+  const appended = batch.appendTime === undefined ? "" : isoOf(batch.appendTime);
+  const { records } = fromBinary(RecordsSchema, batch.payload);
+  const lines = records.slice(skip, skip + take).map((record, position) => {
+    const json = jsonOf(record, firstOffset + position, appended);
+    return `${JSON.stringify(stream === undefined ? json : { stream, ...json })}\n`;
+  });
+  return terminalSafeJson(lines.join(""));
 }
 
 function jsonOf(record: Record, offset: number, appendTime: string): object {

@@ -19,7 +19,16 @@ const none = Buffer.from("none");
 export class LinePrinter implements RecordPrinter {
   readonly #out = new OutputBuffer();
   /** The last line got no newline; it comes before the next record, if there is one. */
-  #owesNewline = false;
+  #owesNewline: boolean;
+
+  /** @param owesNewline Of the printer whose output this one continues. */
+  constructor(owesNewline = false) {
+    this.#owesNewline = owesNewline;
+  }
+
+  get owesNewline(): boolean {
+    return this.#owesNewline;
+  }
 
   get byteLength(): number {
     return this.#out.byteLength;
@@ -53,7 +62,7 @@ export class LinePrinter implements RecordPrinter {
 }
 
 /** Where the value of a record begins that has a value and nothing else, as nearly all lines do; else -1. */
-function loneValueStart(payload: Uint8Array, start: number, end: number): number {
+export function loneValueStart(payload: Uint8Array, start: number, end: number): number {
   if (start === end) return end;
   if (payload[start] !== valueTag) return -1;
   let length = 0;

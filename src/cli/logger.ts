@@ -1,5 +1,6 @@
 import { type Logger, pino } from "pino";
 import type { LineOutput } from "../host/line-output.ts";
+import { usesColor } from "./terminal.ts";
 
 /**
  * Logs to an output: for people when a terminal watches, as JSON, a line each, elsewhere. A line that nobody reads is lost,
@@ -14,8 +15,8 @@ export async function createLogger(level: string, output: LineOutput): Promise<L
 /** Shows lines of a log that was written as JSON: for people on a terminal, as they are elsewhere. */
 export async function createLinePrinter(): Promise<(line: string) => string> {
   if (!process.stdout.isTTY) return (line) => line;
-  const { isColorSupported, prettyFactory } = await import("pino-pretty");
-  const show = prettyFactory({ ...forPeople, colorize: isColorSupported });
+  const { prettyFactory } = await import("pino-pretty");
+  const show = prettyFactory({ ...forPeople, colorize: usesColor() });
   return (line) => show(line).trimEnd();
 }
 

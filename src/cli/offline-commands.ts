@@ -92,6 +92,7 @@ export function addRepair(program: Command, ended: Ended): void {
       "--alone",
       "start a new cluster with the data of this folder, when a majority of the old one is lost for good",
     )
+    .option("--json", "print JSON: whether a repair is still needed, the findings of a plan, and the report")
     .addHelpText(
       "after",
       `

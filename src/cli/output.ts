@@ -1,5 +1,6 @@
 import { codeOf } from "../host/system-errors.ts";
 import { CommandError, OutputClosedError } from "./exit.ts";
+import { terminalSafeJson } from "./one-line.ts";
 
 /** Where a command writes its result. */
 export interface Output {
@@ -11,11 +12,13 @@ export interface Output {
   write(bytes: Uint8Array | string): Promise<void>;
 }
 
+const ignore = () => {};
+
 /** The process's own output. */
 export function standardOutput(): Output {
   const { stdout } = process;
   // Each write reports its own failure. Without a listener the stream would end the process as well.
-  stdout.on("error", () => {});
+  if (!stdout.listeners("error").includes(ignore)) stdout.on("error", ignore);
   return {
     async write(bytes) {
       try {
@@ -27,6 +30,11 @@ export function standardOutput(): Output {
       }
     },
   };
+}
+
+/** Prints the result of a command, or one of its results: as a line of JSON with `--json`, otherwise as the text. */
+export function printResult({ json }: { readonly json?: boolean }, facts: object, text: string): Promise<void> {
+  return standardOutput().write(`${json ? terminalSafeJson(JSON.stringify(facts)) : text}\n`);
 }
 
 function writeFailure(error: unknown): Error {

@@ -9,6 +9,7 @@ import { addAppend } from "./append-command.ts";
 import { addBackup } from "./backup-commands.ts";
 import { addCerts } from "./certs-commands.ts";
 import { addCluster } from "./cluster-commands.ts";
+import { addCompletion } from "./completion-command.ts";
 import { addConfig } from "./config-command.ts";
 import { addCredentialFlags } from "./credential-flags.ts";
 import { addCursors } from "./cursors-commands.ts";
@@ -16,14 +17,17 @@ import { addDev } from "./dev-command.ts";
 import { addDoctor } from "./doctor-command.ts";
 import { tidyEnvironment } from "./environment.ts";
 import { CommandError, exitCodes, OutputClosedError } from "./exit.ts";
+import type { Ending } from "./failure.ts";
 import { addGroups } from "./groups-commands.ts";
 import { notice, writeError } from "./notice.ts";
 import { addInspect, addRepair, addVerify } from "./offline-commands.ts";
+import { terminalSafeJson } from "./one-line.ts";
 import { type Ended, exitCodeHelp } from "./options.ts";
 import { standardOutput } from "./output.ts";
 import { addRead } from "./read-command.ts";
 import { addServe } from "./serve-command.ts";
 import { addStreams } from "./streams-commands.ts";
+import { addTail } from "./tail-command.ts";
 import { addTokens } from "./tokens-commands.ts";
 
 /** Runs one command line; resolves with its exit code when all output is written. Never rejects. */
@@ -34,10 +38,19 @@ export async function runProgram(args: readonly string[]): Promise<number> {
   const ended = (code: number) => {
     exitCode = code;
   };
-  const program = createProgram(ended, (text) => {
+  const writeOut = (text: string) => {
     help += text;
-  });
+  };
+  // Read from the words, because a line that can't be parsed fails before its flags are known.
+  const isJson = args.slice(0, args.includes("--") ? args.indexOf("--") : undefined).includes("--json");
+  const report = (ending: Ending) => (isJson ? writeError(errorJson(ending)) : notice(ending.message));
+  const program = createProgram(ended, writeOut, (message) => report({ message, exitCode: exitCodes.usage }));
   try {
+    if (args[0] === "__complete") {
+      const { complete } = await import("./completion.ts");
+      await standardOutput().write(await complete(program, args.slice(1)));
+      return exitCodes.ok;
+    }
     await program.parseAsync(args, { from: "user" }).catch((error: unknown) => {
       if (!(error instanceof CommanderError)) throw error;
       exitCode = error.exitCode === 0 ? exitCodes.ok : exitCodes.usage;
@@ -46,34 +59,46 @@ export async function runProgram(args: readonly string[]): Promise<number> {
     return exitCode;
   } catch (error) {
     const ending = await endingOf(error);
-    if (ending.message !== "") notice(ending.message);
+    if (ending.message !== "") report(ending);
     return ending.exitCode;
   }
 }
 
 /** The message and exit code for an error. Loads the client only if that is needed. */
-async function endingOf(error: unknown): Promise<{ message: string; exitCode: number }> {
+async function endingOf(error: unknown): Promise<Ending> {
   if (error instanceof OutputClosedError) return { message: "", exitCode: exitCodes.ok };
   if (error instanceof CommandError) return error;
   const { endingOf: endingOfOther } = await import("./failure.ts");
   return endingOfOther(error);
 }
 
-/** @param writeOut Takes help and version. */
-function createProgram(ended: Ended, writeOut: (text: string) => void): Command {
+function errorJson({ message, exitCode, reason }: Ending): string {
+  return `${terminalSafeJson(JSON.stringify({ error: { message, exitCode, reason } }))}\n`;
+}
+
+/**
+ * @param writeOut Takes help and version.
+ * @param onUsageError Takes what is wrong with the command line.
+ */
+export function createProgram(
+  ended: Ended,
+  writeOut: (text: string) => void,
+  onUsageError: (message: string) => void = notice,
+): Command {
   const program = new Command("tailrace")
     .description("A durable, replicated log for the edge: gRPC, gRPC-Web, Connect and REST on one port.")
     .version(version, "--version", "print the version")
     .helpOption("-h, --help", "print this help")
     .helpCommand(false)
     .exitOverride()
-    .configureOutput({ writeOut, writeErr: writeError, outputError: (text, write) => write(usageLine(text)) });
+    .configureOutput({ writeOut, writeErr: writeError, outputError: (text) => onUsageError(usageLine(text)) });
   addServe(program, ended);
   addDoctor(program, ended);
   addConfig(program, ended);
   addDev(program, ended);
   addAppend(program, ended);
   addRead(program, ended);
+  addTail(program, ended);
   addStreams(program, ended);
   addCursors(program, ended);
   addGroups(program, ended);
@@ -85,6 +110,7 @@ function createProgram(ended: Ended, writeOut: (text: string) => void): Command 
   addInspect(program, ended);
   addVerify(program, ended);
   addRepair(program, ended);
+  addCompletion(program);
   addCredentialFlags(program);
   return program.addHelpText(
     "after",
@@ -94,6 +120,7 @@ Examples:
   tailrace dev                                start a cluster of three nodes on this machine
   tailrace append app.log /var/log/app.log    append a file, one record for each line
   tailrace read app.log --follow              print all records, then new ones as they arrive
+  tailrace tail 'orders/*'                    follow all streams whose names begin with orders/
   tailrace COMMAND --help                     flags and examples of a command
 ${exitCodeHelp}`,
   );
@@ -106,5 +133,5 @@ function usageLine(text: string): string {
     .trim()
     .split("\n");
   const message = line.replace(/\.$/, "");
-  return `tailrace: ${[message, ...more].join(" ")}. Add --help to see what there is.\n`;
+  return `${[message, ...more].join(" ")}. Add --help to see what there is.`;
 }

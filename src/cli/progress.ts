@@ -20,26 +20,37 @@ export async function openProgress(sources: readonly LineSource[], isQuiet: bool
   );
 }
 
-/** The same for so many bytes; NaN: nobody knows how many. */
-export async function openBar(total: number, isQuiet: boolean): Promise<Progress> {
+export interface BarOptions {
+  /** What the total counts; bytes by default. */
+  readonly unit?: "bytes" | "records";
+  /** Bytes that an earlier run has done. They don't count for the rate. */
+  readonly doneBytes?: number;
+}
+
+/** The same for a total; NaN: nobody knows it. */
+export async function openBar(
+  total: number,
+  isQuiet: boolean,
+  { unit = "bytes", doneBytes = 0 }: BarOptions = {},
+): Promise<Progress> {
   if (isQuiet || !process.stderr.isTTY) return silent;
   const { default: cliProgress } = await import("cli-progress");
   const format = Number.isNaN(total) ? "{done}  {records} records  {rate}/s" : "{bar} {percentage}%  {done}  {rate}/s";
   const bar = new cliProgress.SingleBar({ format, stream: process.stderr, clearOnComplete: true });
-  const rateOf = rateMeter();
+  const rateOf = rateMeter(doneBytes);
   bar.start(Number.isNaN(total) ? 1 : total, 0, { done: formatBytes(0), records: "0", rate: formatBytes(0) });
   return {
     update(bytes, records) {
       const figures = { done: formatBytes(bytes), records: formatCount(records), rate: formatBytes(rateOf(bytes)) };
-      bar.update(Number.isNaN(total) ? 0 : bytes, figures);
+      bar.update(Number.isNaN(total) ? 0 : { bytes, records }[unit], figures);
     },
     stop: () => bar.stop(),
   };
 }
 
 /** Gives bytes a second over the last seconds. */
-function rateMeter(): (bytes: number) => number {
-  let from = { ms: performance.now(), bytes: 0 };
+function rateMeter(startBytes: number): (bytes: number) => number {
+  let from = { ms: performance.now(), bytes: startBytes };
   let middle = from;
   return (bytes) => {
     const ms = performance.now();

@@ -3,7 +3,7 @@
  * @module
  */
 import { type Command, Option } from "commander";
-import { type Ended, exitCodeHelp, parseCount, parseOffset, serverOption } from "./options.ts";
+import { type Ended, exitCodeHelp, parseCount, parseFile, parseOffset, serverOption } from "./options.ts";
 import type { ReadCommandOptions } from "./read.ts";
 
 /** Adds `read`. */
@@ -22,6 +22,7 @@ export function addRead(program: Command, ended: Ended): void {
     .argument("<stream>", "name of the stream")
     .addOption(serverOption())
     .option("--from <position>", "position to start at (see below)", "earliest")
+    .option("--until <end>", "stop before this offset, time or age")
     .option("-f, --follow", "print new records as they arrive, until Ctrl-C")
     .option("-n, --count <records>", "stop after this many records", parseCount)
     .addOption(
@@ -35,6 +36,9 @@ export function addRead(program: Command, ended: Ended): void {
       parseOffset,
     )
     .option("--json", "print one JSON object for each record (see below)")
+    .addOption(new Option("--raw", "print the values alone, with no newline between them").conflicts("json"))
+    .option("-o, --output <file>", "write to this file; the same command continues it (see below)", parseFile)
+    .option("-q, --quiet", "with --output: no progress bar, no summary")
     .addHelpText(
       "after",
       `
@@ -45,6 +49,10 @@ Positions:
   -10                   10 records before the end
   2026-05-01T12:00:00Z  the first record appended at this time or later; without a zone: local time
   10m                   10 minutes ago; also 90s, 2h, 7d
+--until takes an offset, a time or an age, and leaves out the record that --from would start at. Times are append times.
+
+With --output, FILE.tailrace records how far the file is. After an interruption, or when the stream has grown, the same
+command continues the file. It never overwrites anything: another file, stream or set of flags is an error.
 
 Consistency, in a cluster:
   local                 all records that this node knows to be committed; it may lag behind the leader
@@ -60,6 +68,9 @@ Examples:
   tailrace read app.log
   tailrace read app.log --follow --from latest
   tailrace read app.log --from -10
+  tailrace read app.log --from 2h --until 1h
+  tailrace read app.log --output app.log.copy
+  tailrace read photos --from 17 --count 1 --raw > photo.jpg
   tailrace read app.log --consistency linearizable
   tailrace read app.log --from 10m --json | jq -r .value
 ${exitCodeHelp}`,

@@ -6,6 +6,8 @@ export interface RecordPrinter {
   add(batch: Batch, skip: number, take: number): void;
   /** Bytes that wait. */
   readonly byteLength: number;
+  /** Whether the last line has no newline yet. No other state carries over from one record to the next. */
+  readonly owesNewline?: boolean;
   /** The output so far, in order. The caller owns the pieces. */
   takeAll(): Uint8Array[];
 }

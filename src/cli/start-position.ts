@@ -1,11 +1,12 @@
 /**
- * The words that `read --from` takes.
+ * The words that `--from` and `--until` take.
  * @module
  */
 import { parseWrittenTime } from "../base/written-time.ts";
 import type { StartPosition } from "../client/index.ts";
 import { positionLimit } from "../wire/position.ts";
 import { fromMicros } from "../wire/timestamp.ts";
+import { CommandError, exitCodes } from "./exit.ts";
 import { parseDurationMs } from "./units.ts";
 
 /** The values of `--from`, for help and errors. */
@@ -20,12 +21,36 @@ export function parseStartPosition(text: string, nowMs: number): StartPosition |
   if (text === "earliest") return { case: "earliest", value: true };
   if (text === "latest") return { case: "latest", value: true };
   if (/^-?\d+$/.test(text)) return ofNumber(text);
+  const micros = parseTime(text, nowMs);
+  return micros === undefined ? undefined : { case: "appendTime", value: fromMicros(micros) };
+}
+
+/** The value of `--from`. @throws {CommandError} */
+export function startOf(text: string, nowMs: number): StartPosition {
+  const start = parseStartPosition(text, nowMs);
+  if (start === undefined) throw notAPosition("--from", text, startPositionWords);
+  return start;
+}
+
+/** The value of `--until`: an offset, a time or an age. @throws {CommandError} */
+export function endOf(text: string, nowMs: number): { untilOffset?: number; untilMicros?: number } {
+  if (/^\d+$/.test(text) && ofNumber(text) !== undefined) return { untilOffset: Number(text) };
+  const untilMicros = /^-?\d+$/.test(text) ? undefined : parseTime(text, nowMs);
+  if (untilMicros !== undefined) return { untilMicros };
+  throw notAPosition("--until", text, "an offset, a time (2026-05-01T12:00:00Z), or an age (10m)");
+}
+
+function notAPosition(flag: string, text: string, words: string): CommandError {
+  const fault = parseWrittenTime(text)?.fault ?? "is not a position";
+  return new CommandError(`${flag} ${text} ${fault}. Give ${words}.`, exitCodes.usage);
+}
+
+/** A time or an age, in microseconds since the epoch. */
+function parseTime(text: string, nowMs: number): number | undefined {
   const ageMs = parseDurationMs(text.replace(/ ago$/, ""));
-  if (ageMs !== undefined) return { case: "appendTime", value: fromMicros(Math.max(0, nowMs - ageMs) * 1000) };
+  if (ageMs !== undefined) return Math.max(0, nowMs - ageMs) * 1000;
   const time = parseWrittenTime(text);
-  return time === undefined || time.fault !== undefined
-    ? undefined
-    : { case: "appendTime", value: fromMicros(time.micros) };
+  return time === undefined || time.fault !== undefined ? undefined : time.micros;
 }
 
 function ofNumber(text: string): StartPosition | undefined {

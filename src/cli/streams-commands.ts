@@ -2,7 +2,7 @@
  * `tailrace streams` and what is below it: flags and help. The implementation is imported when a command runs.
  * @module
  */
-import type { Command } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import { CommandError, exitCodes } from "./exit.ts";
 import {
   type Ended,
@@ -16,6 +16,7 @@ import {
   serverOption,
 } from "./options.ts";
 import type { CreateOptions, ListOptions, SetOptions, StreamsOptions } from "./streams.ts";
+import { parseDurationMs } from "./units.ts";
 
 /** Adds `streams` and what is below it. */
 export function addStreams(program: Command, ended: Ended): void {
@@ -59,8 +60,9 @@ ${exitCodeHelp}`,
     .description("Deletes streams with all their records, without asking.")
     .argument("<stream...>", "names of the streams")
     .addOption(serverOption())
+    .option("--json", "print one JSON object for each stream that was deleted")
     .addHelpText("after", `\nExample:\n  tailrace streams rm orders logs/old\n${exitCodeHelp}`)
-    .action(async (names: string[], options: Pick<StreamsOptions, "server">) => {
+    .action(async (names: string[], options: StreamsOptions) => {
       const { deleteStreams } = await import("./streams.ts");
       ended(await deleteStreams(names, options));
     });
@@ -78,11 +80,35 @@ function addList(streams: Command, ended: Ended): void {
     )
     .addOption(serverOption())
     .option("--json", "print one JSON object for each stream")
-    .addHelpText("after", `\nExample:\n  tailrace streams ls --prefix logs/\n${exitCodeHelp}`)
+    .option("-w, --watch", "list them again and again, with records and bytes per second, until Ctrl-C")
+    .addOption(
+      new Option("--interval <time>", "watch with this pause between lists (default: 2s)")
+        .argParser(parseInterval)
+        .implies({ watch: true }),
+    )
+    .addHelpText(
+      "after",
+      `
+Examples:
+  tailrace streams ls --prefix logs/
+  tailrace streams ls --watch
+  tailrace streams ls --watch --interval 10s --json | jq -c '{name, recordsPerS}'
+${exitCodeHelp}`,
+    )
     .action(async (options: ListOptions) => {
+      if (options.watch) {
+        const { watchStreams } = await import("./streams-watch.ts");
+        await watchStreams(options);
+      }
       const { listStreams } = await import("./streams.ts");
       ended(await listStreams(options));
     });
+}
+
+function parseInterval(text: string): number {
+  const ms = parseDurationMs(text) ?? 0;
+  if (ms < 100 || ms > 86_400_000) throw new InvalidArgumentError("Give a time from 100ms to 1d.");
+  return ms;
 }
 
 function addFence(streams: Command, ended: Ended): void {

@@ -13,7 +13,8 @@ import { shownCredential } from "./credentials.ts";
 import { CommandError, exitCodes } from "./exit.ts";
 import { isoOf, textOrBase64 } from "./json-printer.ts";
 import { notice } from "./notice.ts";
-import { standardOutput } from "./output.ts";
+import { onOneLine, terminalSafeJson } from "./one-line.ts";
+import { printResult, standardOutput } from "./output.ts";
 import { givenSettings, jsonOfSettings, type SettingsOptions, settingLines } from "./stream-settings.ts";
 import { formatBytes, formatCount } from "./units.ts";
 
@@ -24,6 +25,9 @@ export interface StreamsOptions {
 
 export interface ListOptions extends StreamsOptions {
   readonly prefix: string;
+  readonly watch?: boolean;
+  /** Milliseconds. */
+  readonly interval?: number;
 }
 
 export interface CreateOptions extends StreamsOptions, SettingsOptions {}
@@ -41,7 +45,7 @@ export async function listStreams(options: ListOptions): Promise<number> {
     let isFirst = true;
     do {
       const page = await client.streams.listStreams({ prefix: options.prefix, pageToken });
-      if (options.json) for (const stream of page.streams) await output.write(`${JSON.stringify(jsonOf(stream))}\n`);
+      if (options.json) for (const stream of page.streams) await printResult(options, jsonOf(stream), "");
       else await output.write(table(page.streams, isFirst));
       isFirst = false;
       isEmpty &&= page.streams.length === 0;
@@ -60,9 +64,8 @@ export async function createStream(name: string, options: CreateOptions): Promis
   const { stream, created } = await withClient(options.server, (client) =>
     client.streams.createStream({ name, settings }),
   );
-  if (options.json)
-    await standardOutput().write(`${JSON.stringify({ isNew: created, ...(stream && jsonOf(stream)) })}\n`);
-  else await standardOutput().write(`${created ? "created" : "there already:"} ${name} (id ${stream?.id})\n`);
+  const line = `${created ? "created" : "there already:"} ${name} (id ${stream?.id})`;
+  await printResult(options, { isNew: created, ...(stream && jsonOf(stream)) }, line);
   return exitCodes.ok;
 }
 
@@ -70,7 +73,7 @@ export async function createStream(name: string, options: CreateOptions): Promis
 export async function describeStream(name: string, options: StreamsOptions): Promise<number> {
   const { stream } = await withClient(options.server, (client) => client.streams.getStream({ name }));
   if (stream === undefined) return exitCodes.failed;
-  await standardOutput().write(options.json ? `${JSON.stringify(jsonOf(stream))}\n` : description(stream));
+  await printResult(options, jsonOf(stream), description(stream));
   return exitCodes.ok;
 }
 
@@ -88,7 +91,7 @@ export async function setStream(name: string, options: SetOptions): Promise<numb
   if (stream === undefined) return exitCodes.failed;
   const version = isHidden(stream) ? "" : `: settings version ${stream.settingsVersion}`;
   const line = `set ${name} (id ${stream.id})${version}`;
-  await standardOutput().write(`${options.json ? JSON.stringify(jsonOf(stream)) : line}\n`);
+  await printResult(options, jsonOf(stream), line);
   return exitCodes.ok;
 }
 
@@ -100,7 +103,7 @@ export async function fenceStream(name: string, token: Uint8Array, options: Stre
   const { streamId, nextOffset } = await withClient(options.server, (client) => fence(client, name, token));
   const facts = { name, id: toPosition(streamId, "stream_id"), nextOffset };
   const line = `${token.length > 0 ? "fenced" : "cleared the fence of"} ${name} (id ${facts.id}): from offset ${nextOffset} on`;
-  await standardOutput().write(`${options.json ? JSON.stringify(facts) : line}\n`);
+  await printResult(options, facts, line);
   return exitCodes.ok;
 }
 
@@ -110,25 +113,23 @@ export async function trimStream(name: string, logStart: number, options: Stream
     client.streams.trimStream({ name, logStart: BigInt(logStart) }),
   );
   const facts = { name, id: toPosition(streamId, "stream_id"), logStart: toPosition(first, "log_start") };
-  const line = options.json ? JSON.stringify(facts) : `trimmed ${name} (id ${facts.id}): begins at ${facts.logStart}`;
-  await standardOutput().write(`${line}\n`);
+  await printResult(options, facts, `trimmed ${name} (id ${facts.id}): begins at ${facts.logStart}`);
   return exitCodes.ok;
 }
 
 /** `tailrace streams rm`; resolves with the exit code. The first that can't be deleted ends it. */
-export async function deleteStreams(names: readonly string[], options: { readonly server: string }): Promise<number> {
-  const output = standardOutput();
+export async function deleteStreams(names: readonly string[], options: StreamsOptions): Promise<number> {
   await withClient(options.server, async (client) => {
     for (const name of names) {
       const { streamId } = await client.streams.deleteStream({ name });
-      await output.write(`deleted ${name} (id ${streamId})\n`);
+      await printResult(options, { name, id: toPosition(streamId, "stream_id") }, `deleted ${name} (id ${streamId})`);
     }
   });
   return exitCodes.ok;
 }
 
 /** The node lists it, and can't tell how it stands. */
-function isUnavailable({ state }: Stream): boolean {
+export function isUnavailable({ state }: Stream): boolean {
   return state === StreamState.UNAVAILABLE;
 }
 
@@ -143,19 +144,27 @@ function recordsIn({ logStart, highWatermark }: Stream): number {
 }
 
 function table(streams: readonly Stream[], withHead: boolean): string {
-  const rows = streams.map((stream) => [
+  const rows = streams.map((stream) => tableRow(stream));
+  return (withHead ? [tableHead(), ...rows] : rows).map((line) => `${line}\n`).join("");
+}
+
+export function tableHead(withTime = true): string {
+  return aligned(["RECORDS", "STORED", "LAST APPEND", "NAME"], withTime);
+}
+
+/** @param withTime Whether it has the time of the last append. */
+export function tableRow(stream: Stream, withTime = true): string {
+  const cells = [
     isUnavailable(stream) ? "?" : formatCount(recordsIn(stream)),
     isUnavailable(stream) ? "?" : formatBytes(Number(stream.storedBytes)),
     stream.lastAppendTime ? isoOf(stream.lastAppendTime).replace(/\.\d+Z$/, "Z") : "-",
-    stream.name,
-  ]);
-  const lines = withHead ? [["RECORDS", "STORED", "LAST APPEND", "NAME"], ...rows] : rows;
-  return lines
-    .map(([records = "", stored = "", last = "", name = ""]) =>
-      [records.padStart(13), stored.padStart(9), last.padEnd(20), name].join("  "),
-    )
-    .join("\n")
-    .concat(lines.length > 0 ? "\n" : "");
+    onOneLine(stream.name),
+  ];
+  return aligned(cells, withTime);
+}
+
+function aligned([records = "", stored = "", last = "", name = ""]: readonly string[], withTime: boolean): string {
+  return [records.padStart(13), stored.padStart(9), ...(withTime ? [last.padEnd(20)] : []), name].join("  ");
 }
 
 /** Times in a stream never go back: after a node ran with a wrong clock, the last one may be years ahead. */
@@ -183,11 +192,11 @@ function description(stream: Stream): string {
     ["settings version", String(stream.settingsVersion)],
     ...settingLines(settings),
   ];
-  return lines.map(([name, value]) => `${name.padEnd(18)} ${value}\n`).join("");
+  return lines.map(([name, value]) => `${name.padEnd(18)} ${value}`).join("\n");
 }
 
 /** A stream for a program: positions as numbers, times in ISO 8601, the digest in hexadecimal. */
-function jsonOf(stream: Stream): object {
+export function jsonOf(stream: Stream): object {
   const { settings, created, firstAppendTime, lastAppendTime } = stream;
   if (isHidden(stream)) return { name: stream.name, id: toPosition(stream.id, "id") };
   if (isUnavailable(stream)) {
@@ -218,7 +227,7 @@ function jsonOf(stream: Stream): object {
 function fenceWords(token: Uint8Array): string {
   if (token.length === 0) return "none";
   const [[name, text] = ["", ""]] = Object.entries(textOrBase64("token", token));
-  return name === "token" ? JSON.stringify(text) : `base64 ${text}`;
+  return name === "token" ? terminalSafeJson(JSON.stringify(text)) : `base64 ${text}`;
 }
 
 function stateOf(state: StreamState): string {

@@ -46,6 +46,7 @@ ${exitCodeHelp}`,
     .description("Revokes tokens. Within a second, all nodes reject them and have ended their open calls.")
     .argument("<id...>", "id of the token, as tailrace tokens ls prints it, or the whole token")
     .addOption(serverOption())
+    .option("--json", "print one JSON object for each token that was revoked")
     .addHelpText("after", `\nExample:\n  tailrace tokens revoke 4f1d0a83c2b95e67\n${exitCodeHelp}`)
     .action(async (ids: readonly string[], options: TokensOptions) => {
       const { revokeTokens } = await import("./tokens.ts");

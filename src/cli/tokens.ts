@@ -9,7 +9,7 @@ import { withClient } from "./connection.ts";
 import { exitCodes } from "./exit.ts";
 import { isoOf } from "./json-printer.ts";
 import { notice } from "./notice.ts";
-import { standardOutput } from "./output.ts";
+import { printResult, standardOutput } from "./output.ts";
 
 export interface TokensOptions {
   readonly server: string;
@@ -48,11 +48,11 @@ export async function listTokens({ server, json }: TokensOptions): Promise<numbe
 }
 
 /** `tailrace tokens revoke`; resolves with the exit code. The first that can't be revoked ends it. */
-export async function revokeTokens(ids: readonly string[], { server }: TokensOptions): Promise<number> {
-  await withClient(server, async (client) => {
+export async function revokeTokens(ids: readonly string[], options: TokensOptions): Promise<number> {
+  await withClient(options.server, async (client) => {
     for (const id of ids.map(accessTokenId)) {
       await client.access.revokeToken({ id });
-      await standardOutput().write(`revoked ${id}\n`);
+      await printResult(options, { id }, `revoked ${id}`);
     }
   });
   return exitCodes.ok;

@@ -126,10 +126,10 @@ async function* partsOfConnection(
 }
 
 /** A cluster that was restored or recovered gives the offsets of lost records to new ones, which the follower would skip. */
-async function checkSameLog(
+export async function checkSameLog(
   client: TailraceClient,
   stream: string,
-  { streamId, last }: Place,
+  { streamId, last }: Pick<Place, "streamId" | "last">,
   signal: AbortSignal,
 ): Promise<void> {
   if (last === undefined) return;

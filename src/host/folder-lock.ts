@@ -57,21 +57,26 @@ export async function lockFolderToRead(path: string): Promise<FolderLock | undef
     throw diskFailure("Cannot lock the folder", path, error);
   });
   if (heldHere.has(folder)) return undefined;
-  const lockFile = `${folder}/${lockFileName}`;
-  if (process.platform !== "linux") return (await isPidLocked(lockFile)) ? undefined : { release: async () => {} };
-  const fd = await openDescriptor(lockFile, fs.constants.O_RDONLY).catch((error) => {
+  const lockPath = `${folder}/${lockFileName}`;
+  if (process.platform !== "linux") return (await isPidLocked(lockPath)) ? undefined : { release: async () => {} };
+  const fd = await openDescriptor(lockPath, fs.constants.O_RDONLY).catch((error) => {
     if (codeOf(error) === "ENOENT") return undefined;
-    throw diskFailure("Cannot open the lock", lockFile, error);
+    throw diskFailure("Cannot open the lock", lockPath, error);
   });
   if (fd === undefined) return { release: async () => {} };
   try {
-    if (await flockTaken(lockFile, fd, "-s")) return { release: async () => fs.closeSync(fd) };
+    if (await flockTaken(lockPath, fd, "-s")) return { release: async () => fs.closeSync(fd) };
   } catch (error) {
     fs.closeSync(fd);
     throw error;
   }
   fs.closeSync(fd);
   return undefined;
+}
+
+/** Locks one file against other processes that lock it. `undefined`: one of them has it. */
+export function lockFile(path: string): Promise<FolderLock | undefined> {
+  return process.platform === "linux" ? takeFlock(path) : takePidLock(`${path}.tailrace-lock`);
 }
 
 async function takeFlock(path: string): Promise<FolderLock | undefined> {

@@ -112,7 +112,7 @@ test("a whole token that is pasted as an argument is not printed", { timeout }, 
     { args: ["read", token], says: new RegExp(`tailrace_${id}_…`) },
     { args: ["streams", "ls", "--token-file", token], says: new RegExp(`tailrace_${id}_…`) },
     { args: [token], says: /unknown command/ },
-    { args: ["tokens", "revoke", token], says: new RegExp(`^revoked ${id}\n$`) },
+    { args: ["tokens", "revoke", token, "--json"], says: new RegExp(`^{"id":"${id}"}\n$`) },
     { args: ["tokens", "revoke", token], says: new RegExp(`there is no access token "${id}"`) },
     { args: ["tokens", "revoke", ` ${token}`], says: /there is no access token/ },
   ];

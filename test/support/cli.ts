@@ -13,6 +13,8 @@ export interface CliRun {
   readonly ended: Promise<CliResult>;
   /** Bytes that it has written to standard output so far. */
   stdoutBytes(): number;
+  /** What it has written to standard output so far. */
+  stdout(): string;
   /** What it has written to standard error so far. */
   stderr(): string;
   /** Gives it more input; resolves when it wants more. */
@@ -46,6 +48,7 @@ export function startCli(server: string, args: readonly string[], program: reado
   return {
     ended,
     stdoutBytes: () => bytes,
+    stdout: () => Buffer.concat(stdout).toString(),
     stderr: () => Buffer.concat(stderr).toString(),
     write: (input) => new Promise((resolve) => child.stdin.write(input, () => resolve())),
     closeInput: () => child.stdin.end(),

@@ -123,7 +123,7 @@ async function prune(store: Store, newest: Manifest, keep: number): Promise<stri
   return removed;
 }
 
-function jsonOf(manifest: Manifest): object {
+export function jsonOf(manifest: Manifest): object {
   const streams = streamsOf(manifest).map(({ name, id, nextOffset, pieces }) => {
     const last = pieces.at(-1);
     return { name, streamId: id, nextOffset, ...(last && { index: last.endIndex - 1, digest: last.endDigest }) };

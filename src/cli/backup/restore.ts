@@ -26,9 +26,10 @@ import { indexesLeftOut } from "../offline/repair-plan.ts";
 import { metaGroup } from "../offline/streams-seen.ts";
 import { explained } from "../offline/verify.ts";
 import { takeOver } from "../offline/voters.ts";
-import { standardOutput } from "../output.ts";
+import { printResult } from "../output.ts";
 import { openBar } from "../progress.ts";
 import { formatBytes } from "../units.ts";
+import { jsonOf } from "./backup.ts";
 import { readCatalogue } from "./catalogue.ts";
 import { concurrently } from "./concurrently.ts";
 import { writeLog } from "./log-writer.ts";
@@ -41,6 +42,7 @@ export interface RestoreOptions {
   readonly backup?: string;
   /** Absent: a random one. */
   readonly nodeId?: string;
+  readonly json?: boolean;
 }
 
 /** In the draft: it is complete, and its entries may have begun to move. */
@@ -74,8 +76,10 @@ export async function restore(place: string, dataFolder: string, options: Restor
     ? "It has an access policy: start a node on it with --tls-cert, --tls-key and --client-ca, and with --peer-cert, --peer-key and --peer-ca if it has a peer port"
     : "Start a node on it";
   const next = `${start}. For a cluster, let nodes with empty folders join that one`;
-  await standardOutput().write(
-    `restored backup ${manifest.name} of cluster ${manifest.clusterId} to ${dataFolder}: ${countOf(manifest)}\n${next}\n`,
+  await printResult(
+    options,
+    { ...jsonOf(manifest), folder: dataFolder },
+    `restored backup ${manifest.name} of cluster ${manifest.clusterId} to ${dataFolder}: ${countOf(manifest)}\n${next}`,
   );
   return exitCodes.ok;
 }
@@ -94,7 +98,11 @@ export async function checkBackup(place: string, options: RestoreOptions): Promi
       }
     }),
   );
-  await standardOutput().write(`backup ${manifest.name} is intact: ${countOf(manifest)}, ${formatBytes(bytes)}\n`);
+  await printResult(
+    options,
+    { ...jsonOf(manifest), checkedBytes: bytes },
+    `backup ${manifest.name} is intact: ${countOf(manifest)}, ${formatBytes(bytes)}`,
+  );
   return exitCodes.ok;
 }
 

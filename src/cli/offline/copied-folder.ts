@@ -11,7 +11,6 @@ import { nodeDisk } from "../../host/node-disk.ts";
 import { loadId } from "../../log/folder-id.ts";
 import { BootstrapFile, type CopyRecord, readCopyRecord } from "../../membership/bootstrap-file.ts";
 import { exitCodes } from "../exit.ts";
-import { standardOutput } from "../output.ts";
 import { readingFolder } from "./open-folder.ts";
 
 /** Undefined: the folder may take part in its cluster. */
@@ -32,7 +31,11 @@ export function copyLines(folder: string, { original }: CopyRecord): string[] {
 }
 
 /** Runs `repair --keep-disk-id`; resolves with the exit code. */
-export async function keepDiskId(folder: string, { acceptLoss = false }): Promise<number> {
+export async function keepDiskId(
+  folder: string,
+  { acceptLoss = false },
+  print: (lines: readonly string[]) => Promise<void>,
+): Promise<number> {
   const absolute = path.resolve(folder);
   const copy = await readingFolder(absolute, ({ disk }) => copyRecordOf(disk, absolute));
   if (!copy) {
@@ -65,8 +68,4 @@ export async function keepDiskId(folder: string, { acceptLoss = false }): Promis
 function noDataFolder(folder: string): DataFolderError {
   const hint = "Give the folder that a node uses as --data";
   return new DataFolderError(`${folder} is not a tailrace data folder: it has no id file`, hint);
-}
-
-async function print(lines: readonly string[]): Promise<void> {
-  await standardOutput().write(`${lines.join("\n")}\n`);
 }

@@ -22,7 +22,7 @@ import { systemRandom } from "../../host/random.ts";
 import { openToRepair } from "../../log/data-folder.ts";
 import { type FolderId, makeId } from "../../log/folder-id.ts";
 import { CommandError, exitCodes } from "../exit.ts";
-import { standardOutput } from "../output.ts";
+import { printResult, standardOutput } from "../output.ts";
 import { Aside, formerDisks } from "./aside.ts";
 import { copyLines, copyRecordOf, keepDiskId } from "./copied-folder.ts";
 import { type CheckedFolder, checkFolder } from "./folder-check.ts";
@@ -53,10 +53,39 @@ export interface RepairOptions extends RepairWish {
   readonly nodeId?: string;
   /** The folder was found to be a copy, and is to count as the original. */
   readonly keepDiskId?: boolean;
+  readonly json?: boolean;
+}
+
+/** Takes what the command has to say. */
+interface Report {
+  print(lines: readonly string[]): Promise<void>;
+  /** The folder as a plan found it, in the form of `verify --json`. */
+  check?: object;
 }
 
 /** Runs the command; resolves with the exit code: 0 where nothing is, or is left, to be repaired. */
 export async function repairFolder(folder: string, options: RepairOptions): Promise<number> {
+  if (!options.json)
+    return await run(folder, options, { print: (lines) => standardOutput().write(`${lines.join("\n")}\n`) });
+  const lines: string[] = [];
+  const report: Report = { print: async (more) => void lines.push(...more.filter((line) => line !== "")) };
+  let exitCode: number | undefined;
+  try {
+    exitCode = await run(folder, options, report);
+    return exitCode;
+  } finally {
+    // A repair that fails may have changed something before.
+    const facts = {
+      folder: path.resolve(folder),
+      needsRepair: exitCode !== exitCodes.ok,
+      check: report.check,
+      report: lines,
+    };
+    if (lines.length > 0) await printResult(options, facts, "");
+  }
+}
+
+async function run(folder: string, options: RepairOptions, report: Report): Promise<number> {
   return await explained(async () => {
     if (options.nodeId !== undefined && !options.newDiskId) {
       throw new CommandError("--node-id needs --new-disk-id: a data folder keeps its node id.", exitCodes.usage);
@@ -65,17 +94,19 @@ export async function repairFolder(folder: string, options: RepairOptions): Prom
       if (options.newDiskId || options.alone) {
         throw new CommandError("--keep-disk-id can't be combined with --new-disk-id or --alone.", exitCodes.usage);
       }
-      return await keepDiskId(folder, options);
+      return await keepDiskId(folder, options, report.print);
     }
-    if (!options.acceptLoss && !options.newDiskId && !options.alone) return await showPlan(folder);
+    if (!options.acceptLoss && !options.newDiskId && !options.alone) return await showPlan(folder, report);
     const absolute = path.resolve(folder);
-    await repair(absolute, options);
+    await repair(absolute, options, report);
     return exitCodes.ok;
   });
 }
 
 /** Says what a repair would do, and changes nothing. */
-async function showPlan(folder: string): Promise<number> {
+async function showPlan(folder: string, report: Report): Promise<number> {
+  const { print } = report;
+  const beginMs = systemClock.monotonicMs();
   return await readingFolder(folder, async (read) => {
     if (await isExchangeOpen(nodeDisk(), read.path)) {
       await print(["a repair of this folder was interrupted. Run it again with --accept-loss"]);
@@ -83,6 +114,7 @@ async function showPlan(folder: string): Promise<number> {
     }
     return await checkFolder(read, { hash: systemHash }, async (checked) => {
       refuseHopeless(checked);
+      report.check = jsonOfCheck(checked, systemClock.monotonicMs() - beginMs);
       const plan = planRepair(checked, {}, await formerOf(checked, read.disk));
       if (!isNeeded(plan)) {
         const copy = await copyRecordOf(read.disk, read.path);
@@ -101,7 +133,7 @@ async function showPlan(folder: string): Promise<number> {
   });
 }
 
-async function repair(folder: string, options: RepairOptions): Promise<void> {
+async function repair(folder: string, options: RepairOptions, { print }: Report): Promise<void> {
   const disk = nodeDisk();
   const names = await disk.list(folder);
   if (!names?.includes("id")) {
@@ -282,8 +314,4 @@ function refuseHopeless({ id, path: folder }: CheckedFolder): void {
 
 async function formerOf({ id, path: folder }: CheckedFolder, disk: DiskReads): Promise<readonly Uint8Array[]> {
   return id.id ? await formerDisks(disk, folder, id.id, systemHash) : [];
-}
-
-async function print(lines: readonly string[]): Promise<void> {
-  await standardOutput().write(`${lines.join("\n")}\n`);
 }

@@ -1,0 +1,74 @@
+/**
+ * `tailrace completion`: the scripts for shells. They know no commands or flags: they give the line to `tailrace __complete`
+ * (`completion.ts`), so they stay right after an upgrade.
+ * @module
+ */
+import { Argument, type Command } from "commander";
+import { exitCodeHelp } from "./options.ts";
+import { standardOutput } from "./output.ts";
+
+const scripts = {
+  // The shell's own words are split at : and =, which URLs have.
+  bash: `_tailrace() {
+  local kind word rest
+  COMPREPLY=()
+  {
+    read -r kind
+    while IFS=$'\\t' read -r word rest; do COMPREPLY+=("$word"); done
+  } < <("\${1/#\\~/$HOME}" __complete "\${COMP_LINE:0:COMP_POINT}" "$COMP_LINE" 2>/dev/null)
+  if [[ $kind == files ]]; then compopt -o default 2>/dev/null; fi
+  return 0
+}
+complete -F _tailrace tailrace
+`,
+  zsh: `#compdef tailrace
+_tailrace() {
+  local -a lines
+  lines=("\${(@f)$(\${~words[1]} __complete "\${words[1,CURRENT-1]} $PREFIX" "$words" 2>/dev/null)}")
+  compset -P '--[^=]#='
+  if [[ $lines[1] == files ]]; then
+    _files
+  else
+    lines=("\${(@)\${(@)lines[2,-1]}/$'\\t'/:}")
+    _describe tailrace lines
+  fi
+}
+if [[ $funcstack[1] == _tailrace ]]; then _tailrace "$@"; else compdef _tailrace tailrace; fi
+`,
+  fish: `function __tailrace_complete
+    set -l program (commandline -opc)[1]
+    set -l lines ($program __complete (commandline -cp | string collect) 2>/dev/null)
+    set -l flag (string match -r -- '^--[^=]+=' (commandline -ct))
+    set -l words $lines[2..]
+    if test "$lines[1]" = files
+        set words (__fish_complete_path (string replace -r -- '^--[^=]+=' '' (commandline -ct)))
+    end
+    for word in $words
+        printf '%s%s\\n' "$flag" $word
+    end
+end
+complete -c tailrace -f -a '(__tailrace_complete)'
+`,
+};
+
+/** Adds `completion`. */
+export function addCompletion(program: Command): void {
+  program
+    .command("completion")
+    .summary("print the script that completes commands, flags and streams in a shell")
+    .description(
+      "Prints the script with which a shell completes commands, flags, their values and the names of streams. The names come " +
+        "from the node that the line or TAILRACE_SERVER names, with the credentials that the line or the variables give.",
+    )
+    .addArgument(new Argument("<shell>", "the shell").choices(Object.keys(scripts)))
+    .addHelpText(
+      "after",
+      `
+Examples:
+  eval "$(tailrace completion bash)"    in ~/.bashrc
+  source <(tailrace completion zsh)     in ~/.zshrc, after compinit
+  tailrace completion fish > ~/.config/fish/completions/tailrace.fish
+${exitCodeHelp}`,
+    )
+    .action((shell: keyof typeof scripts) => standardOutput().write(scripts[shell]));
+}

@@ -1,0 +1,164 @@
+/**
+ * `tailrace __complete BEFORE LINE`, which the scripts of `tailrace completion` call with the line up to the cursor, and the whole line
+ * if the shell tells it.
+ * It prints `files` if the shell is to complete a path. Otherwise it prints `words`, then a line for each candidate, with a tab before its
+ * description. After `--flag=`, candidates are the value alone.
+ * @module
+ */
+import { homedir } from "node:os";
+import { type Argument, Command, type Option } from "commander";
+import { addCredentialFlags } from "./credential-flags.ts";
+import { onOneLine } from "./one-line.ts";
+import { serverOption } from "./options.ts";
+
+/** The shell waits no longer for the names of streams. */
+const streamsMaxMs = 1_000;
+/** What a value is, by its placeholder in the help, or else by its flag. */
+const streamValues = /^(stream|streams|--prefix|--streams)$/;
+const pathValues = /^(file|folder|path|place|what)$/;
+
+/** Never rejects, and writes nothing to stderr. */
+export async function complete(program: Command, [before = "", line = before]: readonly string[]): Promise<string> {
+  const words = wordsOf(before).slice(1);
+  const typed = words.pop() ?? "";
+  const { command, awaited, position, takesFlags } = parse(program, words);
+  const help = command.createHelp();
+  const [, flag = "", value = ""] = (takesFlags && /^(--[^=]+)=(.*)$/s.exec(typed)) || [];
+  if (awaited !== undefined) return await valuesOf(awaited, typed, command, line);
+  if (flag !== "") return await valuesOf(optionOf(command, flag), value, command, line);
+  if (takesFlags && typed.startsWith("-")) {
+    return listed(
+      help.visibleOptions(command).map(({ long = "", description }) => [long, description]),
+      typed,
+    );
+  }
+  if (command.commands.length > 0) {
+    return listed(
+      help.visibleCommands(command).map((child) => [child.name(), child.summary()]),
+      typed,
+    );
+  }
+  const last = command.registeredArguments.at(-1);
+  return await valuesOf(
+    command.registeredArguments[position] ?? (last?.variadic ? last : undefined),
+    typed,
+    command,
+    line,
+  );
+}
+
+/** The words of a line as the shell would pass them, without running anything. The last one may be empty, or lack its closing quote. */
+function wordsOf(line: string): string[] {
+  const expanded = (text: string) =>
+    text.replace(/\\(.)|\$(\w+)|\$\{(\w+)\}/gs, (_, char, name, braced) => char ?? process.env[name ?? braced] ?? "");
+  const words = [""];
+  let isBegun = false;
+  for (const [part, single, double] of line.matchAll(/\s+|\\\n|'([^']*)'?|"((?:\\.|[^"\\])*)"?|(?:\\.|[^\s'"\\])+/g)) {
+    const isGap = /^(\s|\\\n)/.test(part);
+    if (isGap && isBegun) words.push("");
+    const bare = isBegun ? part : part.replace(/^~(?=\/)/, homedir());
+    if (!isGap) words.push(words.pop() + (single ?? expanded(double ?? bare)));
+    isBegun = !isGap;
+  }
+  // Some shells keep the variables before the command in the line.
+  while (words.length > 1 && /^\w+=/.test(words[0] ?? "")) {
+    const [, name = "", value] = /^(\w+)=(.*)$/s.exec(words.shift() ?? "") ?? [];
+    if (name.startsWith("TAILRACE_")) process.env[name] = value;
+  }
+  return words;
+}
+
+interface ParsedWords {
+  command: Command;
+  /** The flag whose value comes next. */
+  awaited: Option | undefined;
+  /** Number of the next argument. */
+  position: number;
+  /** False after `--`. */
+  takesFlags: boolean;
+  readonly values: Map<string, string>;
+}
+
+/** Commander's own parser rejects a line that isn't complete. */
+function parse(program: Command, words: readonly string[]): ParsedWords {
+  const parsed: ParsedWords = {
+    command: program,
+    awaited: undefined,
+    position: 0,
+    takesFlags: true,
+    values: new Map(),
+  };
+  for (const word of words) {
+    const child = parsed.command.commands.find((each) => each.name() === word);
+    if (parsed.awaited !== undefined) {
+      parsed.values.set(parsed.awaited.long ?? "", word);
+      parsed.awaited = undefined;
+    } else if (parsed.takesFlags && word === "--") parsed.takesFlags = false;
+    else if (parsed.takesFlags && /^-./.test(word)) {
+      const [, flag = word, value] = /^(--[^=]+)=(.*)$/s.exec(word) ?? [];
+      const option = optionOf(parsed.command, flag);
+      if (value !== undefined) parsed.values.set(flag, value);
+      else if (option?.required) parsed.awaited = option;
+    } else if (child !== undefined) parsed.command = child;
+    else parsed.position++;
+  }
+  return parsed;
+}
+
+function optionOf({ options }: Command, flag: string): Option | undefined {
+  return options.find(({ long, short }) => flag === long || flag === short);
+}
+
+async function valuesOf(
+  taker: Option | Argument | undefined,
+  typed: string,
+  command: Command,
+  line: string,
+): Promise<string> {
+  if (taker === undefined) return listed([], typed);
+  const names = "flags" in taker ? [/[<[]([\w-]+)/.exec(taker.flags)?.[1] ?? "", taker.long ?? ""] : [taker.name()];
+  if (names.some((name) => pathValues.test(name))) return "files\n";
+  let values = taker.argChoices ?? (names[0] === "position" ? ["earliest", "latest"] : []);
+  if (names.some((name) => streamValues.test(name)) && optionOf(command, "--server") !== undefined) {
+    let program = command;
+    while (program.parent !== null) program = program.parent;
+    values = await streamNames(parse(program, wordsOf(line).slice(1)).values, typed).catch(() => []);
+  }
+  return listed(
+    values.map((value) => [value]),
+    typed,
+  );
+}
+
+/** Asks the node as the command would. @param given The values of the line's flags. */
+async function streamNames(given: ReadonlyMap<string, string>, prefix: string): Promise<string[]> {
+  const { withClient } = await import("./connection.ts");
+  const caller = new Command()
+    .addOption(serverOption())
+    .exitOverride()
+    .configureOutput({ writeErr: () => {} });
+  addCredentialFlags(caller);
+  const names = new Set<string>();
+  caller.action(({ server }) =>
+    withClient(server, async ({ streams }) => {
+      // Unlike ListStreams, this asks no other node.
+      for await (const { changes, caughtUp } of streams.watch({ prefix })) {
+        for (const { name, deleted } of changes) {
+          if (deleted) names.delete(name);
+          else names.add(name);
+        }
+        if (caughtUp) return;
+      }
+    }),
+  );
+  const flags = [...given].filter(([flag]) => optionOf(caller, flag) !== undefined).map((pair) => pair.join("="));
+  const late = new Promise<undefined>((resolve) => setTimeout(() => resolve(undefined), streamsMaxMs));
+  const isComplete = (await Promise.race([caller.parseAsync(flags, { from: "user" }), late])) !== undefined;
+  // The shell inserts what it gets, so only valid names pass, whatever the server sends.
+  return isComplete ? [...names].filter((name) => /^[\w./-]+$/.test(name)) : [];
+}
+
+function listed(candidates: readonly (readonly string[])[], typed: string): string {
+  const fitting = candidates.filter(([word = ""]) => word.startsWith(typed));
+  return `words\n${fitting.map((parts) => `${parts.map(onOneLine).join("\t")}\n`).join("")}`;
+}

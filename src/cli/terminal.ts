@@ -1,0 +1,31 @@
+/**
+ * Colours and live views, for standard output where a terminal shows it.
+ * @module
+ */
+
+/** To the upper left; clear the rest of the line; clear the rest of the screen. */
+const [home, clearLine, clearRest] = ["\u001b[H", "\u001b[K", "\u001b[J"];
+/** Green, yellow, blue, magenta and cyan. Red would look like an error. */
+const labelColors = [32, 33, 34, 35, 36];
+
+/** Whether standard output is a terminal that understands escape sequences. */
+export function isTerminal(): boolean {
+  return process.stdout.isTTY === true && process.env["TERM"] !== "dumb";
+}
+
+/** Whether standard output gets colours. A `NO_COLOR` that isn't empty turns them off: https://no-color.org. */
+export function usesColor(): boolean {
+  return isTerminal() && !process.env["NO_COLOR"];
+}
+
+/** The label in a colour that is the same in each run. */
+export function colored(label: string): string {
+  let sum = 0;
+  for (let at = 0; at < label.length; at++) sum += label.charCodeAt(at);
+  return `\u001b[${labelColors[sum % labelColors.length]}m${label}\u001b[0m`;
+}
+
+/** What replaces the screen's content with whole lines, without flicker. */
+export function redrawn(lines: string): string {
+  return `${home}${lines.replaceAll("\n", `${clearLine}\n`)}${clearRest}`;
+}

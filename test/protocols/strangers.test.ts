@@ -334,7 +334,7 @@ const cases: Case[] = [
   },
   {
     name: "gRPC: an unknown service",
-    request: { path: "/grpc.health.v1.Health/Check", headers: grpc, body: envelope(new Uint8Array(0)) },
+    request: { path: "/example.v1.Greeter/Greet", headers: grpc, body: envelope(new Uint8Array(0)) },
     answer: unimplemented,
   },
   {

@@ -10,7 +10,7 @@ import type { Call } from "./call.ts";
 import { completeErrors } from "./complete-errors.ts";
 import type { ApiContext } from "./context.ts";
 import { detailOf } from "./errors.ts";
-import { withCheckedTimes } from "./json-times.ts";
+import { binaryTypeOf, decodedText, encodedText, isWebText, textTypeOf } from "./grpc-web-text.ts";
 import { PlainBody } from "./message-body.ts";
 import type { OpenCalls } from "./open-calls.ts";
 import {
@@ -28,12 +28,13 @@ import { connectTimeout, connectTimeoutHeader, grpcTimeout, grpcTimeoutHeader } 
 import { headersOf } from "./web-request.ts";
 
 /** The parts of the API context that a call needs. */
-type AdapterContext = Pick<ApiContext, "bodyMemory" | "bodyTimeoutMs" | "clock" | "limits" | "mapError"> & {
+export type AdapterContext = Pick<ApiContext, "bodyMemory" | "bodyTimeoutMs" | "clock" | "limits" | "mapError"> & {
   readonly openCalls: Pick<OpenCalls, "requireCaller">;
 };
 
 /**
  * Serves one call, from its first byte to its answer.
+ * @param isHalfDuplex The method is bidirectional, but the client reads no answer before it has sent all its requests.
  * @returns The outcome's code. Never rejects.
  */
 export async function serveByConnect(
@@ -42,9 +43,12 @@ export async function serveByConnect(
   kind: RequestKind,
   handler: UniversalHandler,
   call: Call,
+  isHalfDuplex = false,
 ): Promise<string> {
   const { methodKind } = handler.method;
-  const isOneMessage = methodKind === "unary" || methodKind === "server_streaming";
+  const isOneMessage = methodKind === "unary" || methodKind === "server_streaming" || isHalfDuplex;
+  // Connect's handler rejects the text form of a call that streams requests.
+  const isText = isOneMessage && isWebText(exchange.header("content-type"));
   const explain = (reason: unknown): ConnectError => api.mapError(reason, call.context);
   const abort = new AbortController();
   call.onEnd((reason) => abort.abort(explain(reason)));
@@ -56,16 +60,22 @@ export async function serveByConnect(
   });
   try {
     const header = takeHeaders(api, exchange, kind, call);
-    const request = methodKind === "unary" ? checkedRequest(api, body, call, explain) : body;
+    let request = methodKind === "unary" ? checkedRequest(api, body, call, explain) : body;
+    if (isText) {
+      header.set("content-type", binaryTypeOf(header.get("content-type") ?? ""));
+      request = decodedText(request, explain);
+    }
+    if (isHalfDuplex) request = wholeRequest(api, request, explain);
     const isPacked = !kind.isEnveloped && header.has(encodingHeader);
     const message = isPacked ? unpackedMessage(api, request, header, explain) : request;
     if (methodKind === "server_streaming") exchange.mayPause = () => true;
     const response = await handler({
-      httpVersion: exchange.httpVersion,
+      // Connect's handlers reject all bidirectional calls over HTTP/1.1.
+      httpVersion: isHalfDuplex ? "2" : exchange.httpVersion,
       method: exchange.method,
       url: `http://localhost${exchange.url}`,
       header,
-      body: kind.isJson ? withCheckedTimes(message, explain) : message,
+      body: message,
       signal: abort.signal,
       contextValues: createContextValues().set(callKey, call),
     });
@@ -75,15 +85,17 @@ export async function serveByConnect(
     });
     if (completed.status === 405) completed.header.set("allow", handler.allowedMethods.join(", "));
     const headers = Object.fromEntries(completed.header);
+    const answer = isText && completed.status === 200 ? encodedText(completed.body) : completed.body;
+    if (isText) headers["content-type"] = textTypeOf(headers["content-type"] ?? "");
     if (methodKind === "unary" && kind.protocol !== "grpc") {
       const chunks: Uint8Array[] = [];
-      for await (const chunk of completed.body) chunks.push(chunk);
+      for await (const chunk of answer) chunks.push(chunk);
       await exchange.send(completed.status, headers, chunks);
       return completed.outcome.code;
     }
     // Without it, nginx holds a tail's frames back until it has filled a buffer.
     if (methodKind !== "unary") headers["x-accel-buffering"] = "no";
-    const isSent = await exchange.stream(completed.status, headers, completed.body, completed.trailer);
+    const isSent = await exchange.stream(completed.status, headers, answer, completed.trailer);
     return isSent ? completed.outcome.code : "canceled";
   } catch (error) {
     // Connect's handlers turn our errors into responses. So this one is a bug, unless the client has disconnected.
@@ -108,6 +120,21 @@ async function* checkedRequest(
   } catch (reason) {
     throw explain(reason);
   }
+}
+
+/** Holds a request back until all of it has arrived. A proxy stops sending it when the answer begins. */
+async function* wholeRequest(
+  api: AdapterContext,
+  body: AsyncIterable<Uint8Array>,
+  explain: (reason: unknown) => ConnectError,
+): AsyncGenerator<Uint8Array> {
+  const whole = new PlainBody(api.limits.requestMaxBytes, undefined);
+  try {
+    for await (const chunk of body) whole.add(chunk);
+  } catch (reason) {
+    throw explain(reason);
+  }
+  yield whole.finish();
 }
 
 /**

@@ -10,15 +10,11 @@ import { pageOperations, restRpcs, rpcRequirements } from "../../access/operatio
 import { anonymous } from "../../access/subject.ts";
 import { networkOf } from "../../base/client-address.ts";
 import type { Exchange } from "../../http/exchange.ts";
-import { AccessService } from "../../wire/gen/tailrace/v1/access_pb.ts";
-import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { ConsumerService } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
-import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { AuditLog } from "../audit/audit-log.ts";
 import type { Caller } from "./caller.ts";
 import { type Callers, subjectOf, unverifiedNames } from "./callers.ts";
 import { detailOf, reasonOf } from "./errors.ts";
+import { apiServices } from "./public-services.ts";
 
 /** A call that has ended. */
 export interface EndedCall {
@@ -42,8 +38,7 @@ const peerRequest = "request to the peer port";
 /** Operations whose success is not recorded. */
 const quietOperations: readonly string[] = ["append", "read", "observe"];
 
-const services = [LogService, StreamService, ConsumerService, ClusterService, AccessService];
-const changingPaths = services
+const changingPaths = apiServices
   .flatMap(({ methods }) => methods)
   .filter(({ idempotency }) => idempotency !== MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS)
   .map(({ name, parent }) => `/${parent.typeName}/${name}`)

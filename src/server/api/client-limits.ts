@@ -90,6 +90,22 @@ export class ClientLimits {
     else this.#authenticate(request, begin, reject);
   }
 
+  /** Like `admit`, for requests that need no credential. None is checked, so the client is the address. */
+  admitAnybody(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
+    const error = exchange.isExcess ? this.#error("clientConnectionsMax", retryAfterMs) : this.#begin(exchange);
+    if (error === undefined) serve();
+    else reject(error);
+  }
+
+  /**
+   * Counts a request within an open call.
+   * @throws {TailraceError} `limit`.
+   */
+  requesting({ exchange }: Call): void {
+    const waitMs = exchange?.client?.requests.take(1, this.#clock.monotonicMs()) ?? 0;
+    if (waitMs > 0) throw this.#error("clientRequestsMaxPerS", waitMs);
+  }
+
   /**
    * Counts an append before it is passed to its stream.
    * @param requests Requests of the call that were not counted when it began.

@@ -93,7 +93,7 @@ export function openCluster(api: ApiContext): ClusterView {
 }
 
 function serving({ state, drain }: ApiContext): Extract<NodeState, { kind: "serving" }> {
-  if (drain.isDraining) throw notReady("the node is stopping", "Connect to another node, or try again in a moment");
+  if (drain.isDraining) throw stopping();
   const now = state();
   switch (now.kind) {
     case "serving":
@@ -103,6 +103,11 @@ function serving({ state, drain }: ApiContext): Extract<NodeState, { kind: "serv
     case "failed":
       throw notReady(now.why, "See the log of the node");
   }
+}
+
+/** The error for calls that a node rejects or ends because it stops. */
+export function stopping(): TailraceError {
+  return notReady("the node is stopping", "Connect to another node, or try again in a moment");
 }
 
 function notReady(why: string, todo: string): TailraceError {

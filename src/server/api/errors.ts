@@ -42,6 +42,8 @@ export interface ErrorContext {
   readonly field?: string;
   /** Which request of a stream of appends failed. */
   readonly requestNumber?: number;
+  /** The message limit of the RPC, if it has one of its own. */
+  readonly requestMaxBytes?: number;
 }
 
 /**
@@ -53,7 +55,12 @@ export type ErrorMapper = (error: unknown, context: ErrorContext) => ConnectErro
 export function errorMapper(logger: Logger, requestMaxBytes: number): ErrorMapper {
   return (error, context) => {
     if (error instanceof ConnectError) {
-      return detailOf(error) === undefined ? fromConnect(error, context, requestMaxBytes) : error;
+      const detail = detailOf(error);
+      if (detail === undefined) return fromConnect(error, context, context.requestMaxBytes ?? requestMaxBytes);
+      if (detail.requestId !== "" || error.code !== Code.InvalidArgument) return error;
+      // The decoder of JSON rejects a request without knowing its call.
+      const fate = fates[context.fate ?? "none"];
+      return withDetail(error.code, error.rawMessage, { ...detail, ...common(context), fate });
     }
     if (error instanceof TailraceError) return fromTailraceError(error, context);
     if (error instanceof CallEndedError) return fromCallEnded(error, context);

@@ -6,6 +6,7 @@ import type { Registry } from "prom-client";
 import { type ApiApp, credentialsOf } from "./app.ts";
 import { noStore } from "./caching.ts";
 import type { ApiContext } from "./context.ts";
+import { readinessOf } from "./readiness.ts";
 
 const headers = { "cache-control": noStore };
 
@@ -18,7 +19,10 @@ const hello = `tailrace: a durable log. Try:
 If the node has TLS, use https://HOST and --cacert FILE. If it has to know you, add --cert FILE --key FILE, or
 -H 'authorization: Bearer TOKEN'.
 
-gRPC, gRPC-Web and Connect serve LogService, StreamService, ClusterService and AccessService of tailrace.v1.
+gRPC, gRPC-Web and Connect serve tailrace.v1, with health checks and reflection:
+
+  grpcurl -plaintext HOST list
+
 Other pages: /v1/cluster /healthz /readyz /version /metrics /openapi.json
 `;
 
@@ -44,28 +48,4 @@ export function addPages(app: ApiApp, api: ApiContext, registry: Registry, versi
     const text = await registry.metrics();
     return c.body(text, 200, { ...headers, "content-type": registry.contentType });
   });
-}
-
-/** Whether clients should use this node now, and if not, why. */
-function readinessOf({ state, drain }: ApiContext): {
-  ready: boolean;
-  reason?: string;
-  progress?: string;
-  degraded?: string;
-} {
-  if (drain.isDraining) return { ready: false, reason: "the node is stopping" };
-  const now = state();
-  switch (now.kind) {
-    case "serving": {
-      const reason = now.notReadyFor?.();
-      if (reason !== undefined) return { ready: false, reason };
-      // A node with a full disk stays ready: it serves reads, and the deletions that free space.
-      const degraded = now.degradedFor?.();
-      return degraded === undefined ? { ready: true } : { ready: true, degraded };
-    }
-    case "recovering":
-      return { ready: false, reason: "the node is starting", progress: now.progress };
-    case "failed":
-      return { ready: false, reason: now.why };
-  }
 }

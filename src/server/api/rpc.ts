@@ -2,6 +2,7 @@
  * The RPCs of the API port: finds the method, begins and ends the call, and chooses its handler.
  * @module
  */
+import type { DescService } from "@bufbuild/protobuf";
 import { Code, type ConnectError, createConnectRouter } from "@connectrpc/connect";
 import type { UniversalHandler } from "@connectrpc/connect/protocol";
 import {
@@ -13,9 +14,10 @@ import {
 } from "@connectrpc/connect/protocol-connect";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import type { AnswerHeaders, Exchange } from "../../http/exchange.ts";
+import { Health } from "../../wire/gen/health/v1/health_pb.ts";
 import { LeaseService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import { serveByConnect } from "./adapter.ts";
+import { type AdapterContext, serveByConnect } from "./adapter.ts";
 import type { Encoding } from "./answers.ts";
 import { changes } from "./audit.ts";
 import { noStore } from "./caching.ts";
@@ -24,14 +26,18 @@ import type { ApiContext } from "./context.ts";
 import type { Cors } from "./cors.ts";
 import { withDetail } from "./errors.ts";
 import { setGrpcStatus } from "./grpc-status.ts";
+import { isWebText, textTypeOf } from "./grpc-web-text.ts";
 import { type HotHandler, type HotStreamHandler, hotAppend, hotAppendStream, hotRead } from "./hot-handlers.ts";
 import { hotStreamProtocol, serveHotStream } from "./hot-stream.ts";
 import { enveloped, hotProtocol, serveHot } from "./hot-unary.ts";
+import { jsonTextDecoder } from "./json-text.ts";
 import type { Protocol } from "./metrics.ts";
 import { compressions } from "./packed-body.ts";
 import { type RequestKind, requestKind } from "./protocols.ts";
+import { apiServices, standardServices } from "./public-services.ts";
+import { ReadinessWatch } from "./readiness.ts";
 import { restPrefix } from "./rest-request.ts";
-import { addServices } from "./services.ts";
+import { addServices, addStandardServices } from "./services.ts";
 
 /** A method and its handler. */
 interface Rpc {
@@ -45,6 +51,10 @@ interface Rpc {
   readonly isChange: boolean;
   /** Clients can't call it, only nodes. */
   readonly isForNodes: boolean;
+  /** Health or reflection. */
+  readonly isStandard: boolean;
+  /** It needs no credential, because probes can't sign in. */
+  readonly isForEverybody: boolean;
   readonly json: UniversalHandler;
   readonly protobuf: UniversalHandler;
   readonly hot: HotHandler | undefined;
@@ -61,8 +71,16 @@ export interface RpcServer {
   serve(exchange: Exchange): void;
 }
 
+/** `request_max_bytes` of health and reflection. Strangers must not be able to fill the memory for request bodies. */
+const standardRequestMaxBytes = 16 << 10;
+
 export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
   const rpcs = methods(api);
+  const standardApi: AdapterContext = {
+    ...api,
+    limits: { ...api.limits, requestMaxBytes: standardRequestMaxBytes },
+    mapError: (error, context) => api.mapError(error, { ...context, requestMaxBytes: standardRequestMaxBytes }),
+  };
   return {
     paths: [...rpcs].flatMap(([path, { isForNodes }]) => (isForNodes ? [] : [path])),
     takes(exchange) {
@@ -80,20 +98,19 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
       exchange.extraHeaders = extraHeaders(cors, exchange);
       const path = pathOf(exchange);
       const query = exchange.url.slice(path.length + 1);
-      api.clients.admit(
-        exchange,
-        () => serveAdmitted(exchange, path, query),
-        (error) => {
-          const { protocol } = kindOf(exchange, query);
-          const name = rpcs.get(path)?.name ?? "unknown";
-          const fate = appends.includes(path) ? "nothing_written" : undefined;
-          const mapped = api.mapError(error, { callId: api.nextCallId(), rpc: name, fate });
-          reject(exchange, protocol, mapped);
-          const code = codeToString(mapped.code);
-          api.metrics.called(name, protocol, code, undefined);
-          api.audit.ended({ rpc: name, exchange, caller: api.callers.identified(exchange), failure: mapped }, code);
-        },
-      );
+      const serve = () => serveAdmitted(exchange, path, query);
+      const fail = (error: unknown) => {
+        const { protocol } = kindOf(exchange, query);
+        const name = rpcs.get(path)?.name ?? "unknown";
+        const fate = appends.includes(path) ? "nothing_written" : undefined;
+        const mapped = api.mapError(error, { callId: api.nextCallId(), rpc: name, fate });
+        reject(exchange, protocol, mapped);
+        const code = codeToString(mapped.code);
+        api.metrics.called(name, protocol, code, undefined);
+        api.audit.ended({ rpc: name, exchange, caller: api.callers.identified(exchange), failure: mapped }, code);
+      };
+      if (rpcs.get(path)?.isForEverybody) api.clients.admitAnybody(exchange, serve, fail);
+      else api.clients.admit(exchange, serve, fail);
     },
   };
 
@@ -115,14 +132,18 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
       return;
     }
     const kind = kindOf(exchange, query);
-    if (rpc.streamsRequests && !exchange.isHttp2 && kind.isEnveloped) {
+    // Reflection also serves clients that can't stream: they send all their requests first.
+    const canStream = kind.protocol === "grpc" || (exchange.isHttp2 && !isWebText(exchange.header("content-type")));
+    const isHalfDuplex = rpc.streamsRequests && rpc.isStandard && !canStream;
+    if (rpc.streamsRequests && !exchange.isHttp2 && kind.isEnveloped && !isHalfDuplex) {
       call.failure = needsHttp2(call);
       reject(exchange, kind.protocol, call.failure);
       follow(api, call, rpc, kind.protocol, Promise.resolve(codeToString(call.failure.code)));
       return;
     }
     const handler = kind.isJson ? rpc.json : rpc.protobuf;
-    follow(api, call, rpc, kind.protocol, serveByConnect(api, exchange, kind, handler, call));
+    const served = serveByConnect(rpc.isStandard ? standardApi : api, exchange, kind, handler, call, isHalfDuplex);
+    follow(api, call, rpc, kind.protocol, served);
   }
 }
 
@@ -175,8 +196,9 @@ function follow(
 const appends = ["/tailrace.v1.LogService/Append", "/tailrace.v1.LogService/AppendStream"];
 
 function methods(api: ApiContext): Map<string, Rpc> {
-  const json = handlers(api, "json");
-  const protobuf = handlers(api, "protobuf");
+  const standard = standardHandlers(api);
+  const json = byPath([...handlers(api, "json"), ...standard]);
+  const protobuf = byPath([...handlers(api, "protobuf"), ...standard]);
   const hot = new Map([
     ["/tailrace.v1.LogService/Append", hotAppend(api)],
     ["/tailrace.v1.LogService/Read", hotRead(api)],
@@ -193,6 +215,8 @@ function methods(api: ApiContext): Map<string, Rpc> {
       isAppend: appends.includes(path),
       isChange: changes.has(name),
       isForNodes: handler.service.typeName === LeaseService.typeName,
+      isStandard: standard.includes(handler),
+      isForEverybody: handler.service.typeName === Health.typeName,
       json: handler,
       protobuf: other,
       hot: hot.get(path),
@@ -202,14 +226,34 @@ function methods(api: ApiContext): Map<string, Rpc> {
   return found;
 }
 
-function handlers(api: ApiContext, encoding: Encoding): Map<string, UniversalHandler> {
+function handlers(api: ApiContext, encoding: Encoding): UniversalHandler[] {
   const { requestMaxBytes } = api.limits;
   const router = createConnectRouter({
     acceptCompression: [...compressions],
     readMaxBytes: requestMaxBytes,
+    jsonOptions: encoding === "json" ? jsonOptions(apiServices) : {},
   });
   addServices(router, api, encoding);
-  return new Map(router.handlers.map((handler) => [handler.requestPath, handler]));
+  return router.handlers;
+}
+
+function standardHandlers(api: ApiContext): UniversalHandler[] {
+  const router = createConnectRouter({
+    acceptCompression: [...compressions],
+    readMaxBytes: standardRequestMaxBytes,
+    jsonOptions: jsonOptions(standardServices),
+  });
+  addStandardServices(router, api, new ReadinessWatch(api));
+  return router.handlers;
+}
+
+/** Connect's serialization takes a decoder among these options, although the router's type doesn't name it. */
+function jsonOptions(services: readonly DescService[]) {
+  return { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(services) };
+}
+
+function byPath(all: readonly UniversalHandler[]): Map<string, UniversalHandler> {
+  return new Map(all.map((handler) => [handler.requestPath, handler]));
 }
 
 function unknownRpc(path: string, requestId: string): ConnectError {
@@ -245,9 +289,11 @@ function reject(exchange: Exchange, protocol: Protocol, error: ConnectError): vo
         void exchange.send(200, { "content-type": "application/grpc+proto", ...status() }, []);
       }
       break;
-    case "grpc-web":
-      void exchange.send(200, { "content-type": "application/grpc-web+proto", ...status() }, []);
+    case "grpc-web": {
+      const type = "application/grpc-web+proto";
+      void exchange.send(200, { "content-type": isWebText(contentType) ? textTypeOf(type) : type, ...status() }, []);
       break;
+    }
     default:
       if (contentType.startsWith("application/connect+")) {
         const last = enveloped(encoder.encode(JSON.stringify(endStreamToJson(new Headers(), error, undefined))));

@@ -5,6 +5,9 @@
 import { create, fromBinary, isMessage, type Message, toBinary } from "@bufbuild/protobuf";
 import { type ConnectRouter, createContextKey, type HandlerContext } from "@connectrpc/connect";
 import { present } from "../../base/assert.ts";
+import { ServerReflection } from "../../wire/gen/grpc/reflection/v1/reflection_pb.ts";
+import { ServerReflection as AlphaReflection } from "../../wire/gen/grpc/reflection/v1alpha/reflection_pb.ts";
+import { Health } from "../../wire/gen/health/v1/health_pb.ts";
 import { LeaseService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { AccessService } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
@@ -45,10 +48,12 @@ import {
   releaseRecords,
   setGroup,
 } from "./groups.ts";
-import { checkTimes } from "./json-times.ts";
+import { checkHealth, listHealth, watchHealth } from "./health.ts";
 import { read } from "./read.ts";
 import { readLog } from "./read-log.ts";
+import type { ReadinessWatch } from "./readiness.ts";
 import { leaseRecords, receiveRecords } from "./receive.ts";
+import { reflect } from "./reflection.ts";
 import {
   type AppendCommand,
   appendCommand,
@@ -65,7 +70,7 @@ import { watch } from "./watch.ts";
 /** Context key of the call that a request belongs to. */
 export const callKey = createContextKey<Call | undefined>(undefined, { description: "the call" });
 
-/** Adds all RPCs to a router whose requests have only one encoding. */
+/** Adds the RPCs of tailrace to a router whose requests have only one encoding. */
 export function addServices(router: ConnectRouter, api: ApiContext, encoding: Encoding): void {
   switch (encoding) {
     case "json":
@@ -124,6 +129,20 @@ export function addServices(router: ConnectRouter, api: ApiContext, encoding: En
   });
 }
 
+/** Adds health and reflection. */
+export function addStandardServices(router: ConnectRouter, api: ApiContext, readiness: ReadinessWatch): void {
+  router.service(Health, {
+    check: ({ service }, context) => checkHealth(api, service, callOf(context)),
+    list: () => listHealth(api),
+    watch: ({ service }, context) => watchHealth(api, readiness, service, callOf(context)),
+  });
+  // The two versions differ only in the name of their package.
+  for (const parent of [ServerReflection, AlphaReflection]) {
+    const method = { ...ServerReflection.method.serverReflectionInfo, parent };
+    router.rpc(method, (requests, context) => reflect(api, requests, callOf(context)));
+  }
+}
+
 /** Appends in JSON: only their records are encoded by the server. */
 function addAppends(router: ConnectRouter, api: ApiContext): void {
   const { append: unary, appendStream: stream } = LogService.method;
@@ -170,7 +189,6 @@ async function readOnce(
 ): Promise<ReadResponse> {
   const isGet = context.requestMethod === "GET";
   const query = () => {
-    if (isGet && encoding === "json") checkTimes(new URL(context.url).searchParams.get("message") ?? "");
     const checked = readQuery(request, api.limits);
     if (encoding !== "json" || checked.form !== "records") return checked;
     return { ...checked, maxRecords: Math.min(checked.maxRecords ?? jsonMaxRecords, jsonMaxRecords) };

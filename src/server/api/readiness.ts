@@ -1,0 +1,73 @@
+/**
+ * Whether clients should use this node now. `/readyz` and the health service report it.
+ * @module
+ */
+import type { Timer } from "../../host/clock.ts";
+import type { ApiContext } from "./context.ts";
+
+export interface Readiness {
+  readonly ready: boolean;
+  /** Why the node is not ready. */
+  readonly reason?: string;
+  /** How far its start is. */
+  readonly progress?: string;
+  /** Why a node that is ready rejects some requests. */
+  readonly degraded?: string;
+}
+
+export function readinessOf({ state, drain }: Pick<ApiContext, "state" | "drain">): Readiness {
+  if (drain.isDraining) return { ready: false, reason: "the node is stopping" };
+  const now = state();
+  switch (now.kind) {
+    case "serving": {
+      const reason = now.notReadyFor?.();
+      if (reason !== undefined) return { ready: false, reason };
+      // A node with a full disk stays ready: it serves reads, and the deletions that free space.
+      const degraded = now.degradedFor?.();
+      return degraded === undefined ? { ready: true } : { ready: true, degraded };
+    }
+    case "recovering":
+      return { ready: false, reason: "the node is starting", progress: now.progress };
+    case "failed":
+      return { ready: false, reason: now.why };
+  }
+}
+
+/** Readiness also changes by time alone, such as when no leader has been heard for too long, so it is polled. */
+const pollIntervalMs = 200;
+
+/** Reports changes of readiness. One timer serves all listeners, and none runs without them. */
+export class ReadinessWatch {
+  readonly #api: Pick<ApiContext, "state" | "drain" | "clock">;
+  /** What each listener knows. */
+  readonly #listeners = new Map<(isReady: boolean) => void, boolean>();
+  #timer: Timer | undefined;
+
+  constructor(api: Pick<ApiContext, "state" | "drain" | "clock">) {
+    this.#api = api;
+  }
+
+  /** Calls `listener` at once and after each change, until the returned function is called. */
+  follow(listener: (isReady: boolean) => void): () => void {
+    const { ready } = readinessOf(this.#api);
+    this.#listeners.set(listener, ready);
+    this.#timer ??= this.#api.clock.after(pollIntervalMs, () => this.#poll());
+    listener(ready);
+    return () => {
+      this.#listeners.delete(listener);
+      if (this.#listeners.size > 0) return;
+      this.#timer?.cancel();
+      this.#timer = undefined;
+    };
+  }
+
+  #poll(): void {
+    this.#timer = this.#api.clock.after(pollIntervalMs, () => this.#poll());
+    const { ready } = readinessOf(this.#api);
+    for (const [listener, known] of this.#listeners) {
+      if (known === ready) continue;
+      this.#listeners.set(listener, ready);
+      listener(ready);
+    }
+  }
+}

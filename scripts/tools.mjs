@@ -28,6 +28,7 @@ const services = existsSync("/usr/sbin/policy-rc.d") ? { nginx: "nginx", "system
 const condaPackages = {
   helm: "kubernetes-helm", // renders deploy/helm/
   rclone: "rclone", // a server with the API of S3, for backups
+  grpcurl: "grpcurl", // calls a node by reflection
   actionlint: "actionlint", // checks .github/workflows/
 };
 

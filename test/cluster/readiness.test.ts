@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/connection.ts";
+import { StandardClient } from "../protocols/support/standard-services.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import type { ClusterNode } from "./support/node-process.ts";
@@ -38,15 +39,22 @@ test("a node is ready while its cluster has a leader, and after a restart when i
     await next.end("SIGKILL");
     await append(leader);
 
+    const probe = new StandardClient(leader.url);
+    const statuses = probe.watch();
+    await until(() => statuses.at(-1) === "SERVING");
     await last.end("SIGKILL");
     await until(async () => (await readyz(leader)).status === 503);
     const { body } = await readyz(leader);
     assert.match(body, /"ready":false,"reason":"the cluster has no leader: a majority of its voters must be up/);
     assert.equal((await fetch(`${leader.url}/healthz`)).status, 200);
+    assert.deepEqual([await probe.check(), await probe.check("liveness")], ["NOT_SERVING", "SERVING"]);
+    await until(() => statuses.at(-1) === "NOT_SERVING");
 
     next.start();
     await Promise.all([next.ready(), leader.ready()]);
     await append(leader);
+    await until(() => statuses.at(-1) === "SERVING");
+    probe.close();
   });
 });
 

@@ -14,13 +14,14 @@ const timeout = 60_000;
 const folder = temporaryFolder();
 const actionlint = toolPath("actionlint");
 const helm = toolPath("helm");
+const workflows = fs.readdirSync(path.dirname(workflowFile)).map((name) => path.join(path.dirname(workflowFile), name));
 const chart = "deploy/helm/tailrace";
 
 test("actionlint finds nothing", {
   timeout,
   ...unless(actionlint !== undefined, "actionlint is not installed"),
 }, () => {
-  const { status, stdout, stderr } = spawnSync(actionlint ?? "", [workflowFile], { cwd: root, encoding: "utf8" });
+  const { status, stdout, stderr } = spawnSync(actionlint ?? "", workflows, { cwd: root, encoding: "utf8" });
   assert.equal(status, 0, stdout + stderr);
 });
 

@@ -1,5 +1,5 @@
 /**
- * Deadlines: kept on time, odd ones refused or taken as what they say (C043, C044), by both ways through the server.
+ * Deadlines: kept on time, odd ones refused or taken as what they say, by both ways through the server.
  */
 import assert from "node:assert/strict";
 import { before, describe, test } from "node:test";
@@ -35,6 +35,7 @@ const timeouts = [
   { header: "grpc-timeout", value: "99999999S", outcome: undefined },
   { header: "grpc-timeout", value: "123456789S", outcome: invalid },
   { header: "grpc-timeout", value: "-1S", outcome: invalid },
+  { header: "grpc-timeout", value: "", outcome: invalid },
   { header: "grpc-timeout", value: "1x", outcome: invalid },
   { header: "grpc-timeout", value: "1.5S", outcome: invalid },
   { header: "connect-timeout-ms", value: "0", outcome: exceeded },
@@ -44,6 +45,7 @@ const timeouts = [
   { header: "connect-timeout-ms", value: "9999999999", outcome: undefined },
   { header: "connect-timeout-ms", value: "99999999999", outcome: invalid },
   { header: "connect-timeout-ms", value: "1e3", outcome: invalid },
+  { header: "connect-timeout-ms", value: "", outcome: invalid },
   { header: "connect-timeout-ms", value: "abc", outcome: invalid },
   { header: "connect-timeout-ms", value: "-1", outcome: invalid },
 ];
@@ -51,7 +53,7 @@ const timeouts = [
 for (const { contentType, header } of ways)
   describe(contentType, () => {
     for (const { value, outcome } of timeouts.filter((one) => one.header === header))
-      test(`${header}: ${value}`, { timeout: 20_000 }, async () => {
+      test(`C044: ${header}: ${value || "empty"}`, { timeout: 20_000 }, async () => {
         const appendMs = outcome === undefined ? 200 : 2000;
         gated.gate.beforeAppend = () => passed(appendMs);
         const body = contentType === "application/json" ? Buffer.from(JSON.stringify(append)) : appendBytes;
@@ -76,23 +78,23 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       return error;
     };
 
-    test("an append that is held is answered on time, and its fate is unknown", { timeout: 20_000 }, async () => {
+    test("C043: an append that is held is answered on time, and its fate is unknown", { timeout: 20_000 }, async () => {
       gated.gate.beforeAppend = () => passed(1500);
       const error = await call("LogService/Append", append, 150);
       // Some libraries end the call themselves before the server's answer is there.
       assert.ok(error?.detail === undefined || error.detail.fate === 2);
     });
 
-    test("a long-poll is answered on time", { timeout: 20_000 }, async () => {
+    test("C043: a long-poll is answered on time", { timeout: 20_000 }, async () => {
       await call("LogService/Read", { stream: "quiet", start: { latest: true }, waitMs: 20_000 }, 150);
     });
 
-    test("a tail is ended on time", { timeout: 20_000 }, async () => {
+    test("C043: a tail is ended on time", { timeout: 20_000 }, async () => {
       await call("LogService/Tail", { streams: [{ stream: "s" }] }, 150);
     });
 
     if (!canStreamRequests) return;
-    test("a stream of appends is ended on time", { timeout: 20_000 }, async () => {
+    test("C043: a stream of appends is ended on time", { timeout: 20_000 }, async () => {
       gated.gate.beforeAppend = () => passed(1500);
       await call("LogService/AppendStream", [append, append], 150);
     });
@@ -107,7 +109,7 @@ test("a tail that has delivered frames says that its deadline expired", { timeou
   assert.match(await response.text(), /"heartbeat":.*"message":"The deadline of the call expired"/s);
 });
 
-test("no call is left behind", { timeout: 20_000 }, async () => {
+test("C043: no call is left behind", { timeout: 20_000 }, async () => {
   await passed(2100);
   assert.match(await gated.node.registry.metrics(), /^tailrace_open_calls 0$/m);
   assert.deepEqual(gated.node.logged, []);

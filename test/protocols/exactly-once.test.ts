@@ -3,9 +3,10 @@
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { type JsonObject, toJson } from "@bufbuild/protobuf";
+import { fromJson, type JsonObject, toJson } from "@bufbuild/protobuf";
 import { type ErrorDetail, ErrorDetailSchema } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { allCallers, type Caller, callerKinds, type Outcome } from "./support/callers.ts";
+import { type ChangingProxy, startChangingProxy } from "./support/changing-proxy.ts";
 import { type RealNode, startRealNode } from "./support/real-node.ts";
 
 const id = Buffer.alloc(16, 7).toString("base64");
@@ -16,12 +17,15 @@ const producer = (sequence: number, epoch = 0) => ({ id, epoch, sequence: String
 
 let node: RealNode;
 let callers: Caller[] = [];
+let proxy: ChangingProxy;
 before(async () => {
   node = await startRealNode();
   callers = allCallers(node.url);
+  proxy = await startChangingProxy(node.url);
 });
 after(async () => {
   for (const caller of callers) caller.close();
+  await proxy.close();
   await node.close();
 });
 
@@ -98,6 +102,25 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
       await answer({});
     });
 
+    test("C053: a conditional append whose answer was lost is stored once", { timeout: 20_000 }, async () => {
+      for (const condition of [{ producer: producer(0) }, {}]) {
+        const lost = `${stream}/lost/${Object.keys(condition).length}`;
+        await answer({ stream: lost, records: Array(5).fill({}) });
+        const request = { stream: lost, records, expectedOffset: "5", ...condition };
+        proxy.changeNext(() => ({ status: 502, headers: {}, body: Buffer.from('{"code":"unavailable"}'), trailers: {} }));
+        const behindProxy = allCallers(callerName.includes("HTTP/1.1") ? proxy.http1Url : proxy.http2Url);
+        const first = await behindProxy[number]?.call("LogService/Append", request);
+        for (const caller of behindProxy) caller.close();
+        assert.equal(first?.error?.code, "unavailable");
+
+        if ("producer" in condition) {
+          const { startOffset, duplicate } = await answer(request);
+          assert.deepEqual([startOffset, duplicate], ["5", true]);
+        } else await refused(request, "OFFSET_TAKEN", { stream: lost, nextOffset: "6" });
+        assert.equal((await call("Read", { stream: lost })).answers[0]?.["highWatermark"], "6");
+      }
+    });
+
     if (!canStreamRequests) return;
 
     test("in a stream duplicates go on, and nothing behind a refusal goes in", { timeout: 20_000 }, async () => {
@@ -129,6 +152,27 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
       const next = await call("Append", request({ expectedOffset: "3" }));
       assert.equal(next.error, undefined, "nothing went in behind it");
     });
+  });
+
+for (const { stream, code, says } of [
+  { stream: "taken", code: "failed_precondition", says: "the next offset is 1" },
+  { stream: "a%25", code: "invalid_argument", says: '"%"' },
+  { stream: "a\nb", code: "invalid_argument", says: '"\\n"' },
+  { stream: "a🌊", code: "invalid_argument", says: '"🌊"' },
+])
+  test(`C036: each protocol and REST give the same code, message and detail: ${says}`, { timeout: 20_000 }, async () => {
+    await callers[0]?.call("LogService/Append", { stream: "taken", records, expectedOffset: "0" });
+    const url = `${node.url}/v1/streams/${encodeURIComponent(stream)}/records?expected_offset=7`;
+    const rest = await (await fetch(url, { method: "POST", body: "x" })).json();
+    assert.equal(rest.code, code);
+    assert.ok(rest.message.includes(says), rest.message);
+    const detail = { ...plain(fromJson(ErrorDetailSchema, rest.detail)), requestId: "" };
+    for (const caller of callers) {
+      const { error } = await caller.call("LogService/Append", { stream, records, expectedOffset: "7" });
+      assert.ok(error?.detail !== undefined, caller.name);
+      const got = { ...error, detail: { ...plain(error.detail), requestId: "" } };
+      assert.deepEqual(got, { code, message: rest.message, detail }, caller.name);
+    }
   });
 
 describe("REST", () => {

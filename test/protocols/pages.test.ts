@@ -35,7 +35,7 @@ describe("browsers", () => {
     ...["traceparent", "x-requested-with", "cache-control"],
   ];
   for (const path of ["/tailrace.v1.LogService/Append", "/v1/streams/a/records"])
-    test(`a preflight for ${path} allows all headers, and may be kept`, async () => {
+    test(`C034: a preflight for ${path} allows all headers, and may be kept`, async () => {
       const response = await fetch(node.url + path, {
         method: "OPTIONS",
         headers: { origin, "access-control-request-method": "POST", "access-control-request-headers": asked.join(",") },
@@ -53,7 +53,7 @@ describe("browsers", () => {
 
   const contentTypes = ["application/proto", "application/json", "application/grpc-web+proto"];
   for (const contentType of contentTypes)
-    test(`an answer to ${contentType} lets the page see status and details`, async () => {
+    test(`C034: an answer to ${contentType} lets the page see status and details`, async () => {
       const message = toBinary(ReadRequestSchema, create(ReadRequestSchema, { stream: "gone" }));
       const framed = Uint8Array.of(0, 0, 0, 0, message.length, ...message);
       const body =

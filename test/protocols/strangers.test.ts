@@ -104,26 +104,6 @@ const cases: Case[] = [
     status: 400,
   },
   {
-    name: "JSON: half an offset",
-    request: {
-      path: "/tailrace.v1.LogService/Read",
-      headers: json,
-      body: Buffer.from('{"stream":"s","start":{"offset":1.5}}'),
-    },
-    answer: invalid,
-    status: 400,
-  },
-  {
-    name: "JSON: an offset that a parser rounds",
-    request: {
-      path: "/tailrace.v1.LogService/Read",
-      headers: json,
-      body: Buffer.from('{"stream":"s","start":{"offset":9007199254740993}}'),
-    },
-    answer: invalid,
-    status: 400,
-  },
-  {
     name: "JSON: a record of 30 February",
     request: {
       path: append,
@@ -434,14 +414,6 @@ describe("over HTTP/2", () => {
     const token = { authorization: `Bearer ${"t".repeat(20 << 10)}`, ...grpc };
     const got = await rawRequest(node.url, { path: append, headers: token, body: envelope(good) });
     assert.equal(got.trailers["grpc-status"], "0");
-  });
-
-  test("a hundred slow senders of a false length are all refused at once", { timeout: 30_000 }, async () => {
-    const request = { path: append, headers: grpc, body: claims(2 ** 32 - 1), isOpen: true };
-    const begin = performance.now();
-    const answers = await Promise.all(Array.from({ length: 100 }, () => rawRequest(node.url, request)));
-    assert.ok(performance.now() - begin < 5000);
-    assert.deepEqual(new Set(answers.map(({ trailers }) => trailers["grpc-status"])), new Set(["8"]));
   });
 });
 

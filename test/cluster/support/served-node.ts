@@ -9,6 +9,8 @@ import { present } from "../../../src/base/assert.ts";
 import { isRefused, neverLeft } from "../../../src/base/http2-errors.ts";
 import { defaultLimits, type Limits } from "../../../src/base/limits.ts";
 import { systemClock } from "../../../src/host/clock.ts";
+import type { Disk } from "../../../src/host/disk.ts";
+import type { Exchange } from "../../../src/http/exchange.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { nodeDisk } from "../../../src/host/node-disk.ts";
 import { systemRandom } from "../../../src/host/random.ts";
@@ -47,6 +49,10 @@ export interface TestCluster {
   freeSpaceReserve?: number;
   /** Most open calls on one connection to a peer port, if it is not the default. */
   readonly peerCallsMax?: number;
+  /** The disk of nodes that start from now on. Left out: the real one. */
+  disk?: Disk;
+  /** Called with each request that a node gets from another one for a client. */
+  onForwarded?: (exchange: Exchange) => void;
   /** URLs of peer ports and api ports, by the nodes' names. */
   readonly peerUrls: Map<string, string>;
   readonly apiUrls: Map<string, string>;
@@ -73,9 +79,9 @@ export async function newCluster(
   return { ids, path, limits, place: () => ids, peerUrls: new Map(), apiUrls: new Map() };
 }
 
-function openFolder(path: string, nodeId: string, freeSpaceReserve = 0.01): Promise<DataFolder> {
+function openFolder(path: string, nodeId: string, freeSpaceReserve = 0.01, disk = nodeDisk()): Promise<DataFolder> {
   return openDataFolder({
-    ...{ path, nodeId, disk: nodeDisk(), clock: systemClock, hash: systemHash, random: systemRandom },
+    ...{ path, nodeId, disk, clock: systemClock, hash: systemHash, random: systemRandom },
     settings: { journalFiles: 4, journalFileBytes: 1 << 20, arenaBytes: 1 << 20, freeSpaceReserve },
   });
 }
@@ -129,7 +135,7 @@ export class ServedNode {
     access: Partial<Pick<ApiOptions, "tokens" | "permissions" | "openCalls">> = {},
   ): Promise<ServedNode> {
     const limits = { ...defaultLimits, ...cluster.limits };
-    const folder = await openFolder(`${cluster.path}/${id}`, id, cluster.freeSpaceReserve);
+    const folder = await openFolder(`${cluster.path}/${id}`, id, cluster.freeSpaceReserve, cluster.disk);
     const way = {
       ...{ clusterId: "test", node: id },
       addressOf: (node: string) => cluster.peerUrls.get(node),
@@ -192,7 +198,11 @@ export class ServedNode {
       ...{ logger: pino({ level: "error" }), registry: new Registry(), settings: { drainGraceMs: 500 } },
     });
     const { url } = await api.listen({ host: "127.0.0.1", port: 0 });
-    const port = await openPeerPort(network, (exchange) => api.serve(exchange), cluster.peerCallsMax);
+    const serveForwarded = (exchange: Exchange) => {
+      cluster.onForwarded?.(exchange);
+      api.serve(exchange);
+    };
+    const port = await openPeerPort(network, serveForwarded, cluster.peerCallsMax);
     cluster.peerUrls.set(id, port.url);
     cluster.apiUrls.set(id, url);
     return new ServedNode({ id, driver, local, streams, url, folder, network, forward, api, closePort: port.close });

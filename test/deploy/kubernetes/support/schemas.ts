@@ -4,32 +4,15 @@
  */
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
-import * as os from "node:os";
 import * as path from "node:path";
 import { temporaryFolder } from "../../../support/data-folder.ts";
+import { pythonEnvironment } from "../../../support/python.ts";
 
 const version = "1.37.0";
-const installMaxMs = 180_000;
-const cache = process.env["XDG_CACHE_HOME"] || path.join(os.homedir(), ".cache");
-const environment = path.join(cache, `tailrace-kubernetes-validate-${version}`);
-const python = path.join(environment, "bin", "python");
+const { python, install } = pythonEnvironment(`kubernetes-validate-${version}`, [`kubernetes-validate==${version}`]);
 
 /** Installs the package unless it is there. Returns why that failed, or undefined. */
-export function installSchemas(): string | undefined {
-  const installed = path.join(environment, "installed");
-  if (fs.existsSync(installed) && fs.existsSync(python)) return undefined;
-  const steps = [
-    ["python3", "-m", "venv", "--clear", environment],
-    [python, "-m", "pip", "install", "--quiet", "--retries", "1", `kubernetes-validate==${version}`],
-  ];
-  for (const [command = "", ...args] of steps) {
-    const { status, error, stdout, stderr } = spawnSync(command, args, { encoding: "utf8", timeout: installMaxMs });
-    if (status === 0) continue;
-    return `kubernetes-validate can't be installed: ${error?.message ?? (stdout + stderr).trim().split("\n").at(-1)}`;
-  }
-  fs.writeFileSync(installed, "");
-  return undefined;
-}
+export const installSchemas = install;
 
 /** Returns a line for each object that is invalid or has no schema. Unknown fields are invalid. */
 export function validate(objects: readonly unknown[], kubernetesVersion: string): string[] {

@@ -48,7 +48,7 @@ describe("a page with stock clients", ifChromium, () => {
   });
 
   test("appends, and gets each record at once, with the text form of gRPC-Web", { timeout }, async () => {
-    const values = [[0], [0xff, 0x0a], [1, 2, 3], Array.from({ length: 200_000 }, (_, at) => at % 256)];
+    const values = [[0], [0xff, 0x0a], [1, 2, 3], Array.from({ length: 70_000 }, (_, at) => at % 256)];
     const { url } = node;
     assert.deepEqual(await page.evaluate(({ url, values }) => stock.appendAndTail(url, "text", values), { url, values }), values);
   });

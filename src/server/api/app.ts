@@ -35,14 +35,18 @@ export interface AppOptions {
   readonly logger: Logger;
 }
 
+/** The end of a path that names an RPC: `/package.Service/Method`. */
+const rpcPath = /\/\w+(\.\w+)+\/\w+$/;
+
 /** The routes of the api port. */
 export function createApp(api: ApiContext, { rpcs, cors, registry, version, logger }: AppOptions): ApiApp {
   const app: ApiApp = new Hono();
   for (const path of rpcs.paths) {
     // Calls on the node's own port reach the RPCs before the app.
     app.on(["POST", "GET"], path, (c) => handOver(c, api, rpcs));
-    app.options(path, cors.middleware);
   }
+  // Also for RPCs that this version doesn't have: otherwise a page couldn't read the error that says so.
+  app.options("*", (c, next) => (rpcPath.test(c.req.path) ? cors.middleware(c, next) : next()));
   for (const path of [...pagePaths, "/v1/*"]) app.use(path, cors.middleware);
   app.use((c, next) => admitted(c, next, api));
   // By route, since the path differs if the app is mounted below another one.

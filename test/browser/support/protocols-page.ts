@@ -6,7 +6,7 @@ import { create, type DescMessage, fromBinary, type MessageInitShape, type Messa
 import { ConnectError, createClient } from "@connectrpc/connect";
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { createConnectTransport, createGrpcWebTransport } from "@connectrpc/connect-web";
-import { GrpcWebClientBase, MethodDescriptor, type RpcError } from "grpc-web";
+import { GrpcWebClientBase, MethodDescriptor } from "grpc-web";
 import { ErrorDetailSchema } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { LogService } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 
@@ -66,12 +66,12 @@ interface Method<I extends DescMessage, O extends DescMessage> {
 async function googleCall<I extends DescMessage>(baseUrl: string, method: Method<I, DescMessage>, request: MessageInitShape<I>, format: string) {
   const url = `${baseUrl}/${LogService.typeName}/${method.name}`;
   const client = new GrpcWebClientBase({ format });
-  try {
-    return await client.thenableCall(url, create(method.input, request), headers, descriptorOf(method, "unary"));
-  } catch (error) {
-    const { code, metadata } = error as RpcError;
-    throw findTrailerError(new Headers({ ...metadata, "grpc-status": String(code) }));
-  }
+  await new Promise((resolve, reject) => {
+    client.rpcCall(url, create(method.input, request), headers, descriptorOf(method, "unary"), (error, answer) => {
+      if (!error) resolve(answer);
+      else reject(findTrailerError(new Headers({ ...error.metadata, "grpc-status": String(error.code) })));
+    });
+  });
 }
 
 function descriptorOf<I extends DescMessage, O extends DescMessage>({ name, input, output }: Method<I, O>, kind: string) {

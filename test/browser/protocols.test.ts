@@ -25,7 +25,10 @@ describe("a page with stock clients", ifChromium, () => {
   before(
     async () => {
       const args = ["build", fileAt("support/protocols-page.ts"), "--target=browser"];
-      const script = execFileSync(fileAt("../../node_modules/.bin/bun"), args, { encoding: "utf8", maxBuffer: 16 << 20 });
+      const script = execFileSync(fileAt("../../node_modules/.bin/bun"), args, {
+        encoding: "utf8",
+        maxBuffer: 16 << 20,
+      });
       pages = await startPages({ script });
       node = await startNode({ data, args: ["--cors-origins", pages.origin] });
       page = await pages.open();
@@ -50,6 +53,9 @@ describe("a page with stock clients", ifChromium, () => {
   test("appends, and gets each record at once, with the text form of gRPC-Web", { timeout }, async () => {
     const values = [[0], [0xff, 0x0a], [1, 2, 3], Array.from({ length: 70_000 }, (_, at) => at % 256)];
     const { url } = node;
-    assert.deepEqual(await page.evaluate(({ url, values }) => stock.appendAndTail(url, "text", values), { url, values }), values);
+    assert.deepEqual(
+      await page.evaluate(({ url, values }) => stock.appendAndTail(url, "text", values), { url, values }),
+      values,
+    );
   });
 });

@@ -55,11 +55,23 @@ after(async () => {
   await fs.rm(cluster.path, { recursive: true });
 });
 
-async function call({ url }: ServedNode, method: DescMethodUnary, request: JsonObject, timeoutMs: number, bodyAfterMs = 0) {
+async function call(
+  { url }: ServedNode,
+  method: DescMethodUnary,
+  request: JsonObject,
+  timeoutMs: number,
+  bodyAfterMs = 0,
+) {
   const headers = { "content-type": "application/grpc", "grpc-timeout": `${timeoutMs}m` };
   const body = envelope(toBinary(method.input, fromJson(method.input, request)));
   const beginMs = performance.now();
-  const answer = await rawRequest(url, { path: `/${LogService.typeName}/${method.name}`, headers, body, bodyAfter: passed(bodyAfterMs), timeoutMs: timeout });
+  const answer = await rawRequest(url, {
+    path: `/${LogService.typeName}/${method.name}`,
+    headers,
+    body,
+    bodyAfter: passed(bodyAfterMs),
+    timeoutMs: timeout,
+  });
   const lateMs = performance.now() - beginMs - timeoutMs;
   return { status: answer.trailers["grpc-status"], fate: detailIn(answer)?.fate, lateMs };
 }
@@ -69,10 +81,15 @@ for (const role of ["leader", "follower"])
     /** A node with that role, which knows the leader. */
     const ready = async () => {
       await until(async () => {
-        const answers = await Promise.all(nodes.map((node) => call(node, LogService.method.append, appendRequest, 10_000)));
+        const answers = await Promise.all(
+          nodes.map((node) => call(node, LogService.method.append, appendRequest, 10_000)),
+        );
         return answers.every(({ status }) => status === "0");
       });
-      return present(nodes.find((node) => node.leads(stream) === (role === "leader")), "a node has the role");
+      return present(
+        nodes.find((node) => node.leads(stream) === (role === "leader")),
+        "a node has the role",
+      );
     };
     const areCallsOver = () =>
       until(async () => {
@@ -87,15 +104,22 @@ for (const role of ["leader", "follower"])
         forwardedMs.length = 0;
         held = passed(2000);
         const answers = [];
-        for (let count = 0; count < 3; count++) answers.push(await call(node, LogService.method.append, appendRequest, 50));
+        for (let count = 0; count < 3; count++)
+          answers.push(await call(node, LogService.method.append, appendRequest, 50));
         await areCallsOver();
         await held;
         if (answers.some(({ lateMs }) => lateMs > lateMaxMs)) return false;
-        assert.deepEqual(answers.map(({ status }) => status), Array(3).fill("4"));
+        assert.deepEqual(
+          answers.map(({ status }) => status),
+          Array(3).fill("4"),
+        );
         return answers.every(({ fate }) => fate === Fate.UNKNOWN);
       });
       assert.equal(forwardedMs.length, role === "leader" ? 0 : 3);
-      assert.ok(forwardedMs.every((ms) => ms > 0 && ms <= 50), `the leader got ${forwardedMs}`);
+      assert.ok(
+        forwardedMs.every((ms) => ms > 0 && ms <= 50),
+        `the leader got ${forwardedMs}`,
+      );
     });
 
     if (role === "follower")

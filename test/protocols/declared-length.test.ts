@@ -39,7 +39,9 @@ function claim(session: http2.ClientHttp2Session): Promise<{ status: unknown; to
   });
 }
 
-test("C032: 100 slow senders that claim 4 GiB are rejected at the prefix, and take no memory", { timeout }, async () => {
+test("C032: 100 slow senders that claim 4 GiB are rejected at the prefix, and take no memory", {
+  timeout,
+}, async () => {
   const residentBytes = async () => (await Metrics.of(node.url)).get("process_resident_memory_bytes");
   const beforeBytes = await residentBytes();
   const sessions = Array.from({ length: 100 }, () => http2.connect(node.url));

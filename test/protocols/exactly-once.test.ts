@@ -107,7 +107,12 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
         const lost = `${stream}/lost/${Object.keys(condition).length}`;
         await answer({ stream: lost, records: Array(5).fill({}) });
         const request = { stream: lost, records, expectedOffset: "5", ...condition };
-        proxy.changeNext(() => ({ status: 502, headers: {}, body: Buffer.from('{"code":"unavailable"}'), trailers: {} }));
+        proxy.changeNext(() => ({
+          status: 502,
+          headers: {},
+          body: Buffer.from('{"code":"unavailable"}'),
+          trailers: {},
+        }));
         const behindProxy = allCallers(callerName.includes("HTTP/1.1") ? proxy.http1Url : proxy.http2Url);
         const first = await behindProxy[number]?.call("LogService/Append", request);
         for (const caller of behindProxy) caller.close();
@@ -160,7 +165,9 @@ for (const { stream, code, says } of [
   { stream: "a\nb", code: "invalid_argument", says: '"\\n"' },
   { stream: "a🌊", code: "invalid_argument", says: '"🌊"' },
 ])
-  test(`C036: each protocol and REST give the same code, message and detail: ${says}`, { timeout: 20_000 }, async () => {
+  test(`C036: each protocol and REST give the same code, message and detail: ${says}`, {
+    timeout: 20_000,
+  }, async () => {
     await callers[0]?.call("LogService/Append", { stream: "taken", records, expectedOffset: "0" });
     const url = `${node.url}/v1/streams/${encodeURIComponent(stream)}/records?expected_offset=7`;
     const rest = await (await fetch(url, { method: "POST", body: "x" })).json();

@@ -35,9 +35,15 @@ test("reflection answers requests that were encoded one by one", async () => {
   const request = create(ServerReflectionRequestSchema, { messageRequest: listServices });
   const text = Buffer.from(envelope(toBinary(ServerReflectionRequestSchema, request))).toString("base64");
   assert.match(text, /=$/);
-  const { type, messages, trailers } = await call("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", text + text);
+  const { type, messages, trailers } = await call(
+    "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+    text + text,
+  );
   const kinds = messages.map((bytes) => fromBinary(ServerReflectionResponseSchema, bytes).messageResponse.case);
-  assert.deepEqual([type, kinds], ["application/grpc-web-text+proto", ["listServicesResponse", "listServicesResponse"]]);
+  assert.deepEqual(
+    [type, kinds],
+    ["application/grpc-web-text+proto", ["listServicesResponse", "listServicesResponse"]],
+  );
   assert.match(trailers, /^grpc-status: 0/);
 });
 

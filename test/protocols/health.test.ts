@@ -80,7 +80,10 @@ describe("health", () => {
   test("rejects a request of more than 16 KiB, and names that limit", { timeout }, async () => {
     const node = await startTestNode();
     const large = new Uint8Array((16 << 10) + 1);
-    for (const [type, body] of [["application/grpc", envelope(large)], ["application/proto", large]] as const) {
+    for (const [type, body] of [
+      ["application/grpc", envelope(large)],
+      ["application/proto", large],
+    ] as const) {
       const request = { path: "/grpc.health.v1.Health/Check", headers: { "content-type": type }, body };
       const limit = detailIn(await rawRequest(node.url, request))?.limit;
       assert.deepEqual([limit?.name, limit?.value], ["request_max_bytes", 16_384n]);

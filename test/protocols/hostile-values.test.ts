@@ -24,7 +24,17 @@ after(async () => {
   await node.close();
 });
 
-const texts = ["a\r\nb\n", "a\0b", "<script>alert(1)</script>&", '"\\', "%0A%", "\u2028🌊", "\ufeffa", "9007199254740993", "2026-02-30T00:00:00Z"];
+const texts = [
+  "a\r\nb\n",
+  "a\0b",
+  "<script>alert(1)</script>&",
+  '"\\',
+  "%0A%",
+  "\u2028🌊",
+  "\ufeffa",
+  "9007199254740993",
+  "2026-02-30T00:00:00Z",
+];
 const notUtf8 = [Buffer.of(0xff, 0xfe), Buffer.of(0xc0, 0x80), Buffer.of(0xed, 0xa0, 0x80), Buffer.of(0xf0, 0x9f)];
 const records: JsonObject[] = [...texts.map((text) => Buffer.from(text)), ...notUtf8].map((bytes, at) => {
   const value = bytes.toString("base64");
@@ -46,7 +56,10 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       const endOffset = String(2 * records.length);
       const frames = (await call("Tail", { streams: [{ stream, start: { earliest: true }, endOffset }] })).answers;
       for (const batches of [read?.["batches"], frames.flatMap(({ batch }) => batch ?? [])]) {
-        assert.deepEqual((batches as JsonObject[]).map((batch) => batch["records"]), [records, records]);
+        assert.deepEqual(
+          (batches as JsonObject[]).map((batch) => batch["records"]),
+          [records, records],
+        );
       }
     });
 
@@ -59,7 +72,10 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       for (const [request, field] of cases) {
         const { error } = await call("Append", { stream: "long", records, ...request });
         const { reason, fate, field: named } = error?.detail ?? {};
-        assert.deepEqual([error?.code, reason, named, fate], ["invalid_argument", Reason.INVALID_FIELD, field, Fate.NOTHING_WRITTEN]);
+        assert.deepEqual(
+          [error?.code, reason, named, fate],
+          ["invalid_argument", Reason.INVALID_FIELD, field, Fate.NOTHING_WRITTEN],
+        );
       }
     });
   });

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
-import { Code } from "@connectrpc/connect";
 import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
+import { Code } from "@connectrpc/connect";
 import type { ServerReflectionResponse } from "../../src/wire/gen/grpc/reflection/v1/reflection_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
@@ -58,8 +58,14 @@ describe("reflection", () => {
           [{ case: undefined }, Code.InvalidArgument],
         ];
         const own = new StandardClient(node.url, { protocol });
-        const answers = await own.reflect(cases.map(([question]) => question), service);
-        assert.deepEqual(answers.map(summary), cases.map(([, expected]) => expected));
+        const answers = await own.reflect(
+          cases.map(([question]) => question),
+          service,
+        );
+        assert.deepEqual(
+          answers.map(summary),
+          cases.map(([, expected]) => expected),
+        );
         const [, second] = answers;
         assert.deepEqual([second?.validHost, second?.originalRequest?.messageRequest], ["example", cases[1]?.[0]]);
         assert.deepEqual(await own.services(service), publicServices);
@@ -72,15 +78,24 @@ describe("reflection", () => {
     const described = files.flatMap((one) =>
       one.service.flatMap(({ name, method }) => method.map((rpc) => `/${one.package}.${name}/${rpc.name}`)),
     );
-    const served = node.api.app.routes.map(({ path }) => path).filter((path) => /^\/\w+\./.test(path) && path.includes("/", 1));
+    const served = node.api.app.routes
+      .map(({ path }) => path)
+      .filter((path) => /^\/\w+\./.test(path) && path.includes("/", 1));
     assert.deepEqual(new Set(described), new Set(served));
     const comments = byName.get("tailrace/v1/log.proto")?.sourceCodeInfo?.location ?? [];
     assert.ok(comments.some(({ leadingComments }) => leadingComments.includes("fence token")));
   });
 
   test("doesn't know the messages between nodes, or the stored ones", { timeout }, async () => {
-    const questions = [symbol("tailrace.peer.v1.LeaseService"), file("tailrace/peer/v1/peer.proto"), file("tailrace/storage/v1/storage.proto")];
-    assert.deepEqual((await client.reflect(questions)).map(summary), questions.map(() => Code.NotFound));
+    const questions = [
+      symbol("tailrace.peer.v1.LeaseService"),
+      file("tailrace/peer/v1/peer.proto"),
+      file("tailrace/storage/v1/storage.proto"),
+    ];
+    assert.deepEqual(
+      (await client.reflect(questions)).map(summary),
+      questions.map(() => Code.NotFound),
+    );
   });
 
   test("over HTTP/1.1, the requests of a call have one limit", { timeout }, async () => {
@@ -123,7 +138,10 @@ describe("reflection", () => {
     assert.deepEqual(await outcome(await known.token("ana")), publicServices);
     assert.equal(await outcome(known.none), "unauthenticated");
     assert.equal(await outcome(bearer(known.none, "nonsense")), "unauthenticated");
-    secured.permissions.use({ roles: new Map(), rules: [{ subject: "anonymous", allow: ["read"], streams: ["news"] }] });
+    secured.permissions.use({
+      roles: new Map(),
+      rules: [{ subject: "anonymous", allow: ["read"], streams: ["news"] }],
+    });
     assert.deepEqual(await outcome(known.none), publicServices);
     await secured.close();
   });

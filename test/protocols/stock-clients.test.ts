@@ -46,10 +46,16 @@ async function appendAndTail(call: Call, stream: string): Promise<void> {
   const first = await call("Append", [request("a")]);
   const more = await call("AppendStream", [request("b"), request("c")]);
   const receipts = [...first, ...more.map(({ appended }) => appended as JsonObject)];
-  assert.deepEqual(receipts.map(({ startOffset }) => startOffset), ["0", "1", "2"]);
+  assert.deepEqual(
+    receipts.map(({ startOffset }) => startOffset),
+    ["0", "1", "2"],
+  );
   const frames = await call("Tail", [{ streams: [{ stream, start: { earliest: true }, endOffset: "3" }] }]);
   const records = frames.flatMap(({ batch }) => (batch as JsonObject | undefined)?.["records"] ?? []);
-  assert.deepEqual(records, ["a", "b", "c"].map((value) => ({ value: btoa(value) })));
+  assert.deepEqual(
+    records,
+    ["a", "b", "c"].map((value) => ({ value: btoa(value) })),
+  );
 }
 
 /** Calls by a tool that takes messages one after the other, and prints them indented. */
@@ -73,7 +79,10 @@ function byCaller(caller: Caller | undefined): Call {
 async function tryGrpcurl(url: string, stream: string): Promise<void> {
   const { host } = new URL(url);
   assert.deepEqual((await run(grpcurl ?? "", ["-plaintext", host, "list"])).trim().split("\n"), publicServices);
-  await appendAndTail(byTool(grpcurl ?? "", (rpc, data) => ["-plaintext", "-d", data, host, rpc]), stream);
+  await appendAndTail(
+    byTool(grpcurl ?? "", (rpc, data) => ["-plaintext", "-d", data, host, rpc]),
+    stream,
+  );
 }
 
 async function tryPython(url: string, stream: string): Promise<void> {
@@ -85,7 +94,10 @@ async function tryPython(url: string, stream: string): Promise<void> {
 async function tryBuf(url: string, protocol: string, stream: string): Promise<void> {
   const args = ["curl", "--http2-prior-knowledge", "--protocol", protocol];
   assert.deepEqual((await run(buf, [...args, "--list-services", url])).trim().split("\n"), publicServices);
-  await appendAndTail(byTool(buf, (rpc, data) => [...args, "-d", data, `${url}/${rpc}`]), stream);
+  await appendAndTail(
+    byTool(buf, (rpc, data) => [...args, "-d", data, `${url}/${rpc}`]),
+    stream,
+  );
 }
 
 async function tryStandardServices(url: string, protocol: (typeof protocols)[number]): Promise<void> {
@@ -134,7 +146,10 @@ for (const { runtime, program } of runtimePrograms)
       const [health, reflection] = [client.watch(), client.keepReflecting()];
       await until(() => health.length === 1 && reflection.length === 1);
       assert.equal(await node.end("SIGTERM"), 0, node.output());
-      await until(() => health.length === 3 && reflection.length === 2, () => `${health} ${reflection}`);
+      await until(
+        () => health.length === 3 && reflection.length === 2,
+        () => `${health} ${reflection}`,
+      );
       assert.deepEqual(health, ["SERVING", "NOT_SERVING", "unavailable"]);
       assert.deepEqual(reflection, ["listServicesResponse", "unavailable"]);
       client.close();
@@ -156,18 +171,35 @@ function testTools(url: () => string): void {
     }
   });
 
-  const behind = (start: (upstream: string) => Promise<Nginx>, use: (proxyUrl: string) => Promise<void>) => async () => {
-    const nginx = await start(url());
-    await use(nginx.url).finally(() => nginx.close());
-  };
+  const behind =
+    (start: (upstream: string) => Promise<Nginx>, use: (proxyUrl: string) => Promise<void>) => async () => {
+      const nginx = await start(url());
+      await use(nginx.url).finally(() => nginx.close());
+    };
   const ifNginx = unless(hasNginx, "nginx is not installed");
-  test("grpcurl calls it behind grpc_pass", { ...ifGrpcurl, ...ifNginx }, behind(startGrpcNginx, (proxy) => tryGrpcurl(proxy, "nginx/grpcurl")));
-  test("Python calls it behind grpc_pass", { ...ifPython, ...ifNginx }, behind(startGrpcNginx, (proxy) => tryPython(proxy, "nginx/python")));
-  test("buf curl calls it behind grpc_pass", { timeout, ...ifNginx }, behind(startGrpcNginx, (proxy) => tryBuf(proxy, "grpc", "nginx/buf")));
+  test(
+    "grpcurl calls it behind grpc_pass",
+    { ...ifGrpcurl, ...ifNginx },
+    behind(startGrpcNginx, (proxy) => tryGrpcurl(proxy, "nginx/grpcurl")),
+  );
+  test(
+    "Python calls it behind grpc_pass",
+    { ...ifPython, ...ifNginx },
+    behind(startGrpcNginx, (proxy) => tryPython(proxy, "nginx/python")),
+  );
+  test(
+    "buf curl calls it behind grpc_pass",
+    { timeout, ...ifNginx },
+    behind(startGrpcNginx, (proxy) => tryBuf(proxy, "grpc", "nginx/buf")),
+  );
   for (const protocol of protocols) {
     const isGrpc = protocol.name === "gRPC";
     const start = isGrpc ? startGrpcNginx : (upstream: string) => startNginx(upstream, `HTTP/${protocol.httpVersion}`);
     const name = `${protocol.name}: serves health and reflection behind ${isGrpc ? "grpc_pass" : "proxy_pass"}`;
-    test(name, { timeout, ...ifNginx }, behind(start, (proxy) => tryStandardServices(proxy, protocol)));
+    test(
+      name,
+      { timeout, ...ifNginx },
+      behind(start, (proxy) => tryStandardServices(proxy, protocol)),
+    );
   }
 }

@@ -2,7 +2,14 @@
  * The script of a page that calls a node with stock clients: those of Connect, and Google's for gRPC-Web.
  * @module
  */
-import { create, type DescMessage, fromBinary, type MessageInitShape, type MessageShape, toBinary } from "@bufbuild/protobuf";
+import {
+  create,
+  type DescMessage,
+  fromBinary,
+  type MessageInitShape,
+  type MessageShape,
+  toBinary,
+} from "@bufbuild/protobuf";
 import { ConnectError, createClient } from "@connectrpc/connect";
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { createConnectTransport, createGrpcWebTransport } from "@connectrpc/connect-web";
@@ -42,11 +49,21 @@ async function callUnknown(baseUrl: string) {
 async function appendAndTail(baseUrl: string, stream: string, values: number[][]): Promise<number[][]> {
   const received: number[][] = [];
   const appendNext = () =>
-    googleCall(baseUrl, append, { stream, records: [{ value: Uint8Array.from(values[received.length] ?? []) }] }, "text");
+    googleCall(
+      baseUrl,
+      append,
+      { stream, records: [{ value: Uint8Array.from(values[received.length] ?? []) }] },
+      "text",
+    );
   await appendNext();
   const request = create(tail.input, { streams: [{ stream, start: { at: { case: "earliest", value: true } } }] });
   const url = `${baseUrl}/${LogService.typeName}/Tail`;
-  const frames = new GrpcWebClientBase({}).serverStreaming(url, request, headers, descriptorOf(tail, "server_streaming"));
+  const frames = new GrpcWebClientBase({}).serverStreaming(
+    url,
+    request,
+    headers,
+    descriptorOf(tail, "server_streaming"),
+  );
   return await new Promise((resolve, reject) => {
     frames.on("error", reject).on("data", ({ frame }) => {
       if (frame.case !== "batch") return;
@@ -63,7 +80,12 @@ interface Method<I extends DescMessage, O extends DescMessage> {
   readonly output: O;
 }
 
-async function googleCall<I extends DescMessage>(baseUrl: string, method: Method<I, DescMessage>, request: MessageInitShape<I>, format: string) {
+async function googleCall<I extends DescMessage>(
+  baseUrl: string,
+  method: Method<I, DescMessage>,
+  request: MessageInitShape<I>,
+  format: string,
+) {
   const url = `${baseUrl}/${LogService.typeName}/${method.name}`;
   const client = new GrpcWebClientBase({ format });
   await new Promise((resolve, reject) => {
@@ -74,7 +96,10 @@ async function googleCall<I extends DescMessage>(baseUrl: string, method: Method
   });
 }
 
-function descriptorOf<I extends DescMessage, O extends DescMessage>({ name, input, output }: Method<I, O>, kind: string) {
+function descriptorOf<I extends DescMessage, O extends DescMessage>(
+  { name, input, output }: Method<I, O>,
+  kind: string,
+) {
   // The client never makes messages itself.
   const unused = Object as never;
   const serialize = (request: MessageShape<I>) => toBinary(input, request);

@@ -26,8 +26,18 @@ export const publicServices = [
 export const protocols = [
   { name: "gRPC", create: node.createGrpcTransport, httpVersion: "2", useBinaryFormat: true },
   ...(["1.1", "2"] as const).flatMap((httpVersion) => [
-    { name: `gRPC-Web over HTTP/${httpVersion}`, create: node.createGrpcWebTransport, httpVersion, useBinaryFormat: true },
-    { name: `Connect over HTTP/${httpVersion}`, create: node.createConnectTransport, httpVersion, useBinaryFormat: true },
+    {
+      name: `gRPC-Web over HTTP/${httpVersion}`,
+      create: node.createGrpcWebTransport,
+      httpVersion,
+      useBinaryFormat: true,
+    },
+    {
+      name: `Connect over HTTP/${httpVersion}`,
+      create: node.createConnectTransport,
+      httpVersion,
+      useBinaryFormat: true,
+    },
     { name: `JSON over HTTP/${httpVersion}`, create: node.createConnectTransport, httpVersion, useBinaryFormat: false },
   ]),
 ] as const;
@@ -37,7 +47,7 @@ export const listServices: Question = { case: "listServices", value: "" };
 
 export interface StandardClientOptions {
   /** Left out: gRPC. */
-  readonly protocol?: (typeof protocols)[number];
+  readonly protocol?: (typeof protocols)[number] | undefined;
   readonly tls?: SecureContextOptions;
   readonly headers?: Readonly<Record<string, string>>;
 }
@@ -52,14 +62,18 @@ export class StandardClient {
     const { create, httpVersion, useBinaryFormat } = protocol;
     this.#session = new Http2Session(baseUrl, undefined, tls);
     this.#options = { headers, signal: this.#abort.signal };
-    const version = httpVersion === "2" ? { httpVersion, sessionManager: this.#session } : { httpVersion, nodeOptions: tls };
+    const version =
+      httpVersion === "2" ? { httpVersion, sessionManager: this.#session } : { httpVersion, nodeOptions: tls };
     this.transport = (create as typeof node.createConnectTransport)({ baseUrl, useBinaryFormat, ...version });
   }
 
   /** The status, or the code of the error. */
   check(service = ""): Promise<string> {
     const answer = createClient(Health, this.transport).check({ service }, this.#options);
-    return answer.then(({ status }) => statusName(status), (error) => explain(error).code);
+    return answer.then(
+      ({ status }) => statusName(status),
+      (error) => explain(error).code,
+    );
   }
 
   /** The status of each name. */
@@ -76,7 +90,10 @@ export class StandardClient {
 
   /** Sends all questions in one call. */
   async reflect(questions: readonly Question[], service = ServerReflection.typeName as string) {
-    const method = { ...ServerReflection.method.serverReflectionInfo, parent: { ...ServerReflection, typeName: service } };
+    const method = {
+      ...ServerReflection.method.serverReflectionInfo,
+      parent: { ...ServerReflection, typeName: service },
+    };
     const { signal, headers } = this.#options;
     const { message } = await this.transport.stream(method, signal, undefined, headers, requestsOf(questions));
     const answers: ServerReflectionResponse[] = [];

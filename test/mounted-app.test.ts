@@ -116,6 +116,17 @@ test("options that need a port say so", async () => {
   await assert.rejects(start({ tls: { cert: "a.crt", key: "a.key" } }), /tls is for the node's own port/);
 });
 
+test("a node of a cluster needs no port for clients, if it is told its URL", { timeout: 60_000 }, async () => {
+  const peerListen = { host: "127.0.0.1", port: 0 };
+  const cluster = { peerListen, seeds: [], bootstrapExpect: 1, region: "a", role: "voter", votersWanted: 1 } as const;
+  await assert.rejects(start({ cluster }), /has no port for clients/);
+  const member = await start({ cluster: { ...cluster, advertiseApi: "http://127.0.0.1:1/log" } });
+  await member.ready;
+  assert.equal((await member.app.request("/v1/streams/a/records", text("first"))).status, 200);
+  assert.match(await (await member.app.request("/v1/cluster")).text(), /127\.0\.0\.1:1\/log/);
+  await member.close();
+});
+
 test("a second node in the process has its own streams, and closes alone", { timeout: 30_000 }, async () => {
   const other = await start({ listen: { host: "127.0.0.1", port: 0 } });
   assert.equal((await fetch(`${other.url}/v1/streams/other/records`, text("first"))).status, 200);

@@ -82,6 +82,20 @@ for (const [runtime, command] of Object.entries(runtimes)) {
       await until(async () => (await openCalls(url)) === 0);
     });
 
+    test("sends Server-Sent Events as records arrive", { timeout }, async () => {
+      const leave = new AbortController();
+      const { body } = await fetch(`${url}/log/v1/streams/orders/records?follow=true`, { signal: leave.signal });
+      await (await fetch(`${url}/orders`, { method: "POST", body: "a cup" })).text();
+      const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
+      for (let events = ""; !events.includes("a cup"); ) {
+        const part = await reader?.read();
+        assert.ok(part?.value !== undefined, events);
+        events += part.value;
+      }
+      leave.abort();
+      await until(async () => (await openCalls(url)) === 0);
+    });
+
     test("ends open tails at SIGTERM, and then exits by itself", { timeout }, async () => {
       const frames = tail(url);
       await frames.next();

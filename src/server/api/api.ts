@@ -19,7 +19,7 @@ import { Cursors } from "../../stream/cursors.ts";
 import { Groups } from "../../stream/groups.ts";
 import type { AuditLog } from "../audit/audit-log.ts";
 import { AnswerMemory, readWaitMaxMs } from "./answer-memory.ts";
-import { type ApiApp, createApp } from "./app.ts";
+import { createApp } from "./app.ts";
 import { CallAudit } from "./audit.ts";
 import { BodyMemory } from "./body-memory.ts";
 import { Callers } from "./callers.ts";
@@ -86,8 +86,6 @@ export interface CloseOptions {
 export interface Api {
   /** For mounting in another server. */
   readonly app: Hono;
-  /** The routes that answer what is no RPC. */
-  readonly routes: ApiApp["routes"];
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
   listen(address: { host: string; port: number }): Promise<Address>;
   /** Serves a call that another node forwarded to the peer port. */
@@ -185,7 +183,6 @@ export function createApi(options: ApiOptions): Api {
   });
   return {
     app: mounted.app,
-    routes: app.routes,
     async listen({ host, port: number }) {
       const address = await port.listen(host, number);
       origins.listening(address.addresses, address.port);

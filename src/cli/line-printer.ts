@@ -35,6 +35,7 @@ export class LinePrinter implements RecordPrinter {
   }
 
   add({ payload }: Batch, skip: number, take: number): void {
+    this.#out.stage(payload);
     let position = 0;
     eachRecord(payload, (start, end) => {
       if (position >= skip && position < skip + take) this.#addRecord(payload, start, end);

@@ -6,16 +6,32 @@ export class OutputBuffer {
   #piece: Uint8Array = new Uint8Array(pieceBytes);
   #at = 0;
   #fullBytes = 0;
+  /** Has a copy in the piece from `#stagedAt` on, as far as nothing was added over it. */
+  #staged: Uint8Array | undefined;
+  #stagedAt = 0;
 
   get byteLength(): number {
     return this.#fullBytes + this.#at;
+  }
+
+  /**
+   * Announces that ranges of `source` are added next, in order. They are then moved within the piece, because a copy between two
+   * arrays allocates a view for each range.
+   */
+  stage(source: Uint8Array): void {
+    if (source.length > this.#piece.length - this.#at) this.#next(source.length);
+    this.#piece.set(source, this.#at);
+    this.#staged = source;
+    this.#stagedAt = this.#at;
   }
 
   /** Adds a copy of `source[start, end)`. */
   add(source: Uint8Array, start: number, end: number): void {
     const length = end - start;
     if (length > this.#piece.length - this.#at) this.#next(length);
-    this.#piece.set(source.subarray(start, end), this.#at);
+    const from = this.#stagedAt + start;
+    if (source === this.#staged && from >= this.#at) this.#piece.copyWithin(this.#at, from, from + length);
+    else this.#piece.set(source.subarray(start, end), this.#at);
     this.#at += length;
   }
 
@@ -40,5 +56,6 @@ export class OutputBuffer {
     const left = this.#piece.subarray(this.#at);
     this.#piece = left.length > Math.max(length, pieceBytes / 4) ? left : new Uint8Array(Math.max(length, pieceBytes));
     this.#at = 0;
+    this.#staged = undefined;
   }
 }

@@ -16,6 +16,7 @@ export class RawPrinter implements RecordPrinter {
   }
 
   add({ payload }: Batch, skip: number, take: number): void {
+    this.#out.stage(payload);
     let position = 0;
     eachRecord(payload, (start, end) => {
       if (position >= skip && position < skip + take) this.#addRecord(payload, start, end);

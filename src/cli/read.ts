@@ -21,7 +21,7 @@ import { partsOf, type ReadRange } from "./read-parts.ts";
 import type { RecordPrinter } from "./record-printer.ts";
 import { endOf, startOf } from "./start-position.ts";
 import { exitOnSignals, stopSignal } from "./stop-signal.ts";
-import { formatBytes, formatRecords } from "./units.ts";
+import { formatBytes, formatCount, formatRecords } from "./units.ts";
 
 export interface ReadCommandOptions {
   readonly server: string;
@@ -134,7 +134,7 @@ async function readToFile(
     await file.close();
   }
   const { records = 0 } = file.progress ?? {};
-  const added = earlier ? `, ${formatRecords(records - earlier.records)} of them from this run` : "";
+  const added = earlier ? `, ${formatCount(records - earlier.records)} of them from this run` : "";
   const rest = signal.aborted ? ". Run the same command again to continue" : "";
   if (!options.quiet) notice(`${path} has ${formatRecords(records)} (${formatBytes(file.bytes)})${added}${rest}`);
   return stop.exitCode ?? exitCodes.ok;

@@ -119,7 +119,7 @@ describe("--output", () => {
     fs.appendFileSync(file, "\nd");
     assert.equal(
       (await read(...command)).stderr,
-      `tailrace: ${file} has 4 records (8 B), 2 records of them from this run\n`,
+      `tailrace: ${file} has 4 records (8 B), 2 of them from this run\n`,
     );
     assert.equal(textOf(file), "b\nc\nd\ne\n");
   });

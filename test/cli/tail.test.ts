@@ -1,15 +1,20 @@
 /** The commands that keep watching: `tailrace tail` and `tailrace streams ls --watch`. */
 import assert from "node:assert/strict";
+import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
+import type { Policy } from "../../src/access/policy.ts";
+import { Credentials, startSecuredNode } from "../protocols/support/secured-node.ts";
 import { type CliRun, runCli, startCli } from "../support/cli.ts";
 import { cliCommand } from "../support/node-process.ts";
+import { payloadOf } from "../support/streams.ts";
 import { until } from "../support/until.ts";
 import { inTerminal, restartingNode, temporaryFolder, withTerminal } from "./support.ts";
 
 const timeout = 180_000;
 const onTerminal = { timeout, ...withTerminal() };
-const node = restartingNode(path.join(temporaryFolder(), "data"), ["--tail-max-streams", "3"]);
+const folder = temporaryFolder();
+const node = restartingNode(path.join(folder, "data"), ["--tail-max-streams", "3"]);
 const linesOf = (run: CliRun) => run.stdout().split("\n").slice(0, -1);
 const untilLines = (run: CliRun, count: number) =>
   until(
@@ -103,6 +108,36 @@ describe("tail", () => {
     assert.equal(await shown({ NO_COLOR: "1" }), plain);
     assert.equal(await shown({ NO_COLOR: "" }), plain.replaceAll("hostile", "\u001b[32mhostile\u001b[0m"));
     assert.ok((await shown({}, "--json")).includes('"value":"\\u001b[2Ja\\u009b\\rb'));
+  });
+
+  test("it leaves a stream while it may not read it, and ends when the caller is blocked", { timeout }, async () => {
+    const known = await Credentials.create(folder);
+    const reading = (...streams: string[]): Policy => ({
+      roles: new Map(),
+      rules: [{ subject: "cert:ana", allow: ["read"], streams }],
+    });
+    const secured = await startSecuredNode(known, reading("a", "b"));
+    const append = async (name: string, value: string) =>
+      (await secured.streams.getForAppend(name)).append(payloadOf(value), {});
+    const { ca, cert, key } = (await known.certificate("ana")).tls;
+    const flags = Object.entries({ ca, cert, key }).map(([name, pem]) => {
+      fs.writeFileSync(path.join(folder, `ana-${name}`), String(pem));
+      return `--${name}=${path.join(folder, `ana-${name}`)}`;
+    });
+    for (const name of ["a", "b", "secret"]) await append(name, "1");
+    const run = startCli(secured.url, ["tail", "*", ...flags]);
+    await untilLines(run, 2);
+    secured.permissions.use(reading("a"));
+    await until(() => run.stderr().includes('"b" may no longer be read'), run.stderr);
+    for (const name of ["b", "a"]) await append(name, "2");
+    await untilLines(run, 3);
+    secured.permissions.use(reading("a", "b"));
+    await untilLines(run, 4);
+    secured.permissions.use({ ...reading("a", "b"), blocked: ["cert:ana"] });
+    const { code, stderr } = await run.ended;
+    await secured.close();
+    assert.deepEqual([code, linesOf(run).slice(2)], [1, ["a  2", "b  2"]]);
+    assert.match(stderr, /blocks "cert:ana"/);
   });
 
   test("a wrong pattern and a node that is away are errors", { timeout }, async () => {

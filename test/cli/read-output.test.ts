@@ -117,10 +117,7 @@ describe("--output", () => {
     await node.append("grown", "d", "e", "f");
     await node.client().streams.trimStream({ name: "grown", logStart: 3n });
     fs.appendFileSync(file, "\nd");
-    assert.equal(
-      (await read(...command)).stderr,
-      `tailrace: ${file} has 4 records (8 B), 2 of them from this run\n`,
-    );
+    assert.equal((await read(...command)).stderr, `tailrace: ${file} has 4 records (8 B), 2 of them from this run\n`);
     assert.equal(textOf(file), "b\nc\nd\ne\n");
   });
 

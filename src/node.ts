@@ -25,8 +25,10 @@ import type { TlsOptions } from "./base/tls-options.ts";
 import { version } from "./base/version.ts";
 import { ClusterNode } from "./cluster/cluster-node.ts";
 import { holdProcess, systemClock } from "./host/clock.ts";
+import type { Disk } from "./host/disk.ts";
 import { costlyFileSystem } from "./host/file-system.ts";
 import { systemHash } from "./host/hash.ts";
+import { memoryLimitBytes } from "./host/memory-limit.ts";
 import { nodeDisk } from "./host/node-disk.ts";
 import { systemRandom } from "./host/random.ts";
 import type { Exchange } from "./http/exchange.ts";
@@ -44,10 +46,12 @@ import type { ApiSettings } from "./server/api/settings.ts";
 import { StandaloneCluster } from "./server/api/standalone-cluster.ts";
 import { AuditLog } from "./server/audit/audit-log.ts";
 import { type AuditAppend, AuditStream } from "./server/audit/audit-stream.ts";
+import { registerConsumerMetrics } from "./server/consumer-metrics.ts";
 import type { ServedStream } from "./server/forward/served-stream.ts";
 import { registerLogMetrics } from "./server/log-metrics.ts";
 import { NodeSecurity } from "./server/node-security.ts";
-import { registerAuditMetric, registerProcessMetrics } from "./server/process-metrics.ts";
+import { registerAuditMetric, registerProcessMetrics, registerRuntimeMetrics } from "./server/process-metrics.ts";
+import { Distribution, secondsBuckets } from "./server/scraped-metrics.ts";
 import { checkedSettings, explainStart, fewThreads, openCredentials, openPeerPort } from "./start-checks.ts";
 import { ClockWatch, type LastTime } from "./stream/clock-watch.ts";
 import { metaGroup } from "./stream/meta-log.ts";
@@ -219,6 +223,8 @@ async function startNode(
   const opening = listen ? `Listening at ${url}, opening` : "Opening";
   logger.info({ url, dataFolder }, `${opening} the data folder ${dataFolder}`);
 
+  const syncSeconds = new Distribution(secondsBuckets);
+  const disk = nodeDisk((ms) => syncSeconds.add(ms / 1000));
   let streams: LocalStreams | undefined;
   let served: Streams<ServedStream>;
   try {
@@ -239,7 +245,7 @@ async function startNode(
       cluster = await ClusterNode.listen({ ...place, ...told, limits, createOnAppend, passedOn, denied });
     }
     const onCorruption = (id: number, why: string) => tellDamage(logger, { id, name: nameOf(streams, id) }, why);
-    folder = await openFolder(options, dataFolder, limits, { progress, onCorruption });
+    folder = await openFolder(options, dataFolder, limits, { disk, progress, onCorruption });
     const logs = cluster ? await cluster.join(folder) : new StandaloneReplicas(folder, limits);
     streams = await openStreams({
       ...{ logs, limits, defaults, clock: systemClock, broken },
@@ -277,12 +283,9 @@ async function startNode(
     await folder?.close();
     throw explainStart(error, dataFolder);
   }
-  registerLogMetrics(registry, () => folder.metrics, {
-    count: () => streams.count,
-    max: limits.streamsMax,
-    storedBytes: () => streams.storedBytes,
-    storedMaxBytes: limits.storedMaxBytes,
-  });
+  registerLogMetrics(registry, { folder, streams, limits, syncSeconds });
+  registerConsumerMetrics(registry, { ...api.consumers, local: streams, served, clock: systemClock, logger });
+  const stopMeasuring = registerRuntimeMetrics(registry, systemClock, memoryLimitBytes);
   warnOfFileSystem(dataFolder, logger);
   tellOfStart(folder, streams, logger);
   const clockWatch = new ClockWatch({
@@ -351,6 +354,7 @@ async function startNode(
     isStopping = true;
     clockWatch.stop();
     diskWatch.stop();
+    stopMeasuring();
     security.close();
     credentials.close();
     closing ??= closeNode({ api, audit, streams, folder, cluster, logger, graceMs: options.shutdownGraceMs ?? 25_000 });
@@ -453,12 +457,16 @@ function openFolder(
   { nodeId, log }: NodeOptions,
   dataFolder: string,
   limits: Limits,
-  { progress, onCorruption }: { progress: (text: string) => void; onCorruption: (group: number, why: string) => void },
+  {
+    disk,
+    progress,
+    onCorruption,
+  }: { disk: Disk; progress: (text: string) => void; onCorruption: (group: number, why: string) => void },
 ): Promise<DataFolder> {
   return openDataFolder({
     path: dataFolder,
     ...(nodeId === undefined ? {} : { nodeId }),
-    disk: nodeDisk(),
+    disk,
     clock: systemClock,
     hash: systemHash,
     random: systemRandom,

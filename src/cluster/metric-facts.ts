@@ -5,7 +5,7 @@
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
-import type { ClusterFacts, GroupMetrics, GroupRole } from "../server/cluster-metrics.ts";
+import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "../server/cluster-metrics.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";
 import { behind, followersOf, isLed } from "./group-facts.ts";
@@ -38,6 +38,17 @@ export function metricFacts({ driver, streams, watch, members }: MetricParts): C
       return count;
     },
     counts: () => watch,
+    self: driver.options.node,
+    nodes() {
+      const needed = new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf));
+      const states = new Map<NodeId, NodeState>([...needed].map((id) => [id, "dead"]));
+      for (const { nodes } of streams.stored()) for (const id of nodes) needed.add(id);
+      for (const { id, state } of members()) {
+        if (state !== "left") states.set(id, state);
+        else if (needed.has(id)) states.set(id, "stopped");
+      }
+      return states;
+    },
     members() {
       const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
       const known = members();

@@ -29,6 +29,8 @@ export class ReplicationWatch {
   electionsWon = 0;
   /** Leaders that replicas of this node came to know, themselves among them: one a group and term. */
   leaders = 0;
+  /** Those among them that came after another term of their group: not the first one of a new stream, or after a start. */
+  reelections = 0;
   /** Replicas that were begun anew at a checkpoint, since they were too far behind. */
   restarted = 0;
   /** Replicas whose damaged bytes were replaced in place. */
@@ -98,6 +100,7 @@ export class ReplicationWatch {
   /** A fetch is answered again and again in one term: that is one leader. */
   #led(group: number, term: number): void {
     if (term <= (this.#terms.get(group) ?? -1)) return;
+    if (this.#terms.has(group)) this.reelections += 1;
     this.#terms.set(group, term);
     this.leaders += 1;
     this.#changed();

@@ -2,18 +2,23 @@ import * as fs from "node:fs";
 import { dirname } from "node:path";
 import type { Disk, DiskFile, DiskSpace, FolderOptions } from "./disk.ts";
 import { lockFolder } from "./folder-lock.ts";
-import { NodeFile, openDescriptor } from "./node-file.ts";
+import { NodeFile, openDescriptor, type SyncListener } from "./node-file.ts";
 import { codeOf, diskFailure, syncFailure } from "./system-errors.ts";
 
 /** The machine's file system, by `node:fs`: the same system calls on Bun, Deno and Node. */
-export function nodeDisk(): Disk {
+export function nodeDisk(synced?: SyncListener): Disk {
+  const open: Disk["open"] = (path, options) => openFile(path, options, synced);
   return { open, list, makeFolder, rename, remove, syncFolder, space, lock: lockFolder };
 }
 
-async function open(path: string, options: { readonly create: boolean }): Promise<DiskFile | undefined> {
+async function openFile(
+  path: string,
+  options: { readonly create: boolean },
+  synced: SyncListener | undefined,
+): Promise<DiskFile | undefined> {
   const flags = fs.constants.O_RDWR | (options.create ? fs.constants.O_CREAT : 0);
   try {
-    return new NodeFile(path, await openDescriptor(path, flags));
+    return new NodeFile(path, await openDescriptor(path, flags), synced);
   } catch (error) {
     if (!options.create && codeOf(error) === "ENOENT") return undefined;
     throw diskFailure("Cannot open", path, error);

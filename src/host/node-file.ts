@@ -23,6 +23,9 @@ export function openDescriptor(path: string, flags: number): Promise<number> {
   });
 }
 
+/** Called after each sync of a file, with the time until this thread knew that it had returned. */
+export type SyncListener = (ms: number) => void;
+
 /**
  * One open file by its descriptor.
  * - `close` waits for the calls that are on their way: a descriptor's number is given to the next file at once, and a
@@ -32,11 +35,13 @@ export function openDescriptor(path: string, flags: number): Promise<number> {
 export class NodeFile implements DiskFile {
   readonly #path: string;
   readonly #fd: number;
+  readonly #synced: SyncListener | undefined;
   #inFlight = 0;
   #open = true;
   #onIdle: (() => void) | undefined;
 
-  constructor(path: string, fd: number) {
+  constructor(path: string, fd: number, synced?: SyncListener) {
+    this.#synced = synced;
     this.#path = path;
     this.#fd = fd;
   }
@@ -97,9 +102,11 @@ export class NodeFile implements DiskFile {
   }
 
   async sync(): Promise<void> {
+    const startMs = performance.now();
     await this.#call<void>((done) => fs.fdatasync(this.#fd, done)).catch((error) => {
       throw syncFailure(this.#path, error);
     });
+    this.#synced?.(performance.now() - startMs);
   }
 
   async truncate(size: number): Promise<void> {

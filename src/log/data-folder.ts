@@ -211,6 +211,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       ringBytesUsed: this.#journal.usedBytes,
       ringBytesMax: this.#journal.maxBytes,
       ringWaits: this.#journal.timesWaited,
+      corruptLogs: this.#countCorruptLogs(),
       isFull: this.noRoom !== undefined,
       ...this.#roomWatch.room(this.#unflushedBytes()),
     };
@@ -433,6 +434,12 @@ class OpenFolder implements RepairableFolder, JournalHost {
     let bytes = 0;
     for (const log of this.#logs.values()) bytes += log.state.unflushed.bytes;
     return bytes;
+  }
+
+  #countCorruptLogs(): number {
+    let count = 0;
+    for (const log of this.#logs.values()) if (log.corruption !== undefined) count++;
+    return count;
   }
 
   #failedForGood(error: Error): void {

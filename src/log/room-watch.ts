@@ -60,10 +60,11 @@ export class RoomWatch {
   }
 
   /** The size of the volume, and how much of it appends may still use, as of the last check. */
-  room(unflushedBytes: number): { volumeBytes: number; availableBytes: number } {
+  room(unflushedBytes: number): { volumeBytes: number; reserveBytes: number; availableBytes: number } {
     const { freeBytes = 0, totalBytes = 0 } = this.#space ?? {};
-    const availableBytes = Math.floor(freeBytes - unflushedBytes - reserveBytesOf(totalBytes, this.#reserve));
-    return { volumeBytes: totalBytes, availableBytes: Math.max(availableBytes, 0) };
+    const reserveBytes = Math.ceil(reserveBytesOf(totalBytes, this.#reserve));
+    const availableBytes = freeBytes - unflushedBytes - reserveBytes;
+    return { volumeBytes: totalBytes, reserveBytes, availableBytes: Math.max(availableBytes, 0) };
   }
 
   /** The disk had no room for an append that `rejection` had accepted. */

@@ -377,8 +377,12 @@ export interface LogMetrics {
   readonly ringWaits: number;
   /** Whether the disk has no space for some or all appends. */
   readonly isFull: boolean;
+  /** Logs in which corruption was found, and is not repaired. */
+  readonly corruptLogs: number;
   /** Size of the volume. */
   readonly volumeBytes: number;
+  /** The limit `free_space_reserve`. */
+  readonly reserveBytes: number;
   /** Free space above the reserve: appends are rejected at 0. */
   readonly availableBytes: number;
 }

@@ -7,6 +7,7 @@ const nothing = {
   elections: 0,
   electionsWon: 0,
   leaders: 0,
+  reelections: 0,
   restarted: 0,
   repaired: 0,
   renewed: 0,
@@ -23,6 +24,12 @@ function registered(groups: () => readonly GroupMetrics[], facts: Partial<Cluste
   const registry = new Registry();
   const members = () => ({ alive: 1, suspect: 0, dead: 0, left: 0 });
   const metrics = registerClusterMetrics(registry, {
+    self: "a",
+    nodes: () =>
+      new Map([
+        ["a", "alive"],
+        ["b", "alive"],
+      ]),
     groups,
     counts: () => nothing,
     unreachable: () => 0,
@@ -89,7 +96,9 @@ describe("metrics of a cluster", () => {
     const groups = Array.from({ length: 500 }, (_, at) =>
       group(`s${at}`, { role: "leader", followers: [{ node: `n${at}`, logLag: at, commitLag: at }] }),
     );
-    const { metrics, lines } = registered(() => groups);
+    const { metrics, lines } = registered(() => groups, {
+      nodes: () => new Map(Array.from({ length: 800 }, (_, at) => [`n${at}`, "alive"])),
+    });
     assert.equal((await lines("tailrace_group_term")).length, 20);
     assert.equal((await lines("tailrace_follower_commit_lag_batches{")).length, 20);
     const worst = await lines("tailrace_follower_commit_lag_batches_max");
@@ -106,11 +115,35 @@ describe("metrics of a cluster", () => {
     );
   });
 
+  test("name the catalogue, streams without a leader and those that lag most, and the oldest in the room that is left", async () => {
+    const lagging = (commitLag: number) => ({ followers: [{ node: "b", logLag: commitLag, commitLag }] });
+    const calm = Array.from({ length: 50 }, (_, at) => group(`s${at}`, lagging(at)));
+    const late = [group("slow", lagging(500)), group("slower", { applyLag: 900 }), group("lost", { hasLeader: false })];
+    const { lines } = registered(() => [group("_meta"), ...calm, ...late]);
+    const named = (await lines("tailrace_group_term")).map((line) => line.split('"')[1]);
+    assert.deepEqual(named, ["_meta", "lost", "slower", "slow", ...calm.slice(0, 16).map(({ name }) => name)]);
+  });
+
+  test("count a node's missed heartbeats from 0, and have no series of it after it has departed", async () => {
+    const states = new Map([["b", "alive" as const]]);
+    const missed = new Map<string, number>();
+    const { metrics, lines } = registered(() => [], { nodes: () => states, counts: () => ({ ...nothing, missed }) });
+    assert.deepEqual(await lines("tailrace_beats"), ['tailrace_beats_missed_total{node="b"} 0']);
+    metrics.roundTrip("b", 1);
+    missed.set("b", 3);
+    states.delete("b");
+    assert.deepEqual(
+      (await lines("tailrace_")).filter((line) => line.includes('"b"')),
+      [],
+    );
+  });
+
   test("tell what happened, and how long beats took", async () => {
     const counts = {
       elections: 1,
       electionsWon: 2,
       leaders: 3,
+      reelections: 2,
       restarted: 4,
       repaired: 5,
       renewed: 6,
@@ -125,6 +158,7 @@ describe("metrics of a cluster", () => {
       "tailrace_elections_total 1",
       "tailrace_elections_won_total 2",
       "tailrace_leader_changes_total 3",
+      "tailrace_reelections_total 2",
       "tailrace_replicas_restarted_total 4",
       "tailrace_replicas_repaired_total 5",
       "tailrace_replicas_renewed_total 6",

@@ -1,10 +1,11 @@
 /**
  * Metrics of replication and of the other nodes, read at each scrape. The number of labels is limited: only `_meta` and
- * the first streams by id have metrics of their own.
+ * the streams in the worst state have metrics of their own.
  * @module
  */
-import { Counter, Gauge, Histogram, type Registry } from "prom-client";
-import { ScrapedMetrics } from "./scraped-metrics.ts";
+import { Counter, Gauge, type Registry } from "prom-client";
+import { metaName } from "../stream/meta-log.ts";
+import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
 /** The state of a group on this node. */
 export interface GroupMetrics {
@@ -32,8 +33,15 @@ export interface FollowerMetrics {
   readonly commitLag: number | undefined;
 }
 
+/** `stopped`: it has left gossip with a clean stop, but is still a voter or holds streams. */
+export type NodeState = "alive" | "suspect" | "dead" | "stopped";
+
 /** Source of the metrics, read at each scrape. */
 export interface ClusterFacts {
+  /** Id of this node. */
+  readonly self: string;
+  /** The nodes of the cluster, including this one. Those that have left it for good are absent. */
+  nodes(): ReadonlyMap<string, NodeState>;
   /** All groups of this node, by id: `_meta` first. */
   groups(): Iterable<GroupMetrics>;
   /** Streams without a replica on this node whose nodes are all down. */
@@ -49,6 +57,7 @@ export interface ClusterCounts {
   readonly elections: number;
   readonly electionsWon: number;
   readonly leaders: number;
+  readonly reelections: number;
   readonly restarted: number;
   readonly repaired: number;
   readonly renewed: number;
@@ -58,10 +67,11 @@ export interface ClusterCounts {
 }
 
 /** Streams with metrics of their own, `_meta` included. */
-const streamsMax = 20;
+const streamSeriesMax = 20;
+/** A smaller lag, in batches, doesn't rank a stream: a busy node would name other streams at each scrape. */
+const notableLagBatches = 100;
 /** Nodes with metrics of their own. The others share the name `other`. */
-const nodesMax = 100;
-const roundTripBuckets = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5];
+const nodeSeriesMax = 100;
 const roles: readonly GroupRole[] = ["leader", "follower", "observer", "candidate", "stopped"];
 
 /** Receives measurements as they happen. */
@@ -72,7 +82,17 @@ export interface ClusterMetrics {
 
 /** Registers the metrics of a cluster. */
 export function registerClusterMetrics(registry: Registry, facts: ClusterFacts): ClusterMetrics {
-  const nodes = new Names(nodesMax);
+  const scraped = new ScrapedMetrics(registry);
+  const nodes = new Names(nodeSeriesMax);
+  const roundTrips = new Map<string, Distribution>();
+  const infoHelp = "1, with the id of this node";
+  scraped.gauges("tailrace_node_info", infoHelp, ["node"], () => [[{ node: facts.self }, 1]]);
+  // The library collects metrics in the order of their registration. This one forgets departed nodes for those below.
+  scraped.gauges("tailrace_node_state", "1 for the state of a node, as this node sees it", ["node", "state"], () => {
+    const states = facts.nodes();
+    for (const node of nodes.keepOnly(states)) roundTrips.delete(node);
+    return [...states].map(([node, state]) => [{ node: nodes.known(node), state }, 1]);
+  });
   registerGroups(registry, facts, nodes);
   registerCounts(registry, facts, nodes);
   new Gauge({
@@ -84,14 +104,16 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
       for (const [state, count] of Object.entries(facts.members())) this.set({ state }, count);
     },
   });
-  const roundTrips = new Histogram({
-    name: "tailrace_session_round_trip_seconds",
-    help: "Time from a heartbeat of this node to the response, by follower",
-    labelNames: ["node"],
-    buckets: roundTripBuckets,
-    registers: [registry],
-  });
-  return { roundTrip: (node, ms) => roundTrips.observe({ node: nodes.known(node) }, ms / 1000) };
+  const roundTripHelp = "Time from a heartbeat of this node to the response, by follower";
+  scraped.histogram("tailrace_session_round_trip_seconds", roundTripHelp, "node", roundTrips);
+  return {
+    roundTrip(id, ms) {
+      const node = nodes.known(id);
+      const distribution = roundTrips.get(node) ?? new Distribution(secondsBuckets);
+      roundTrips.set(node, distribution);
+      distribution.add(ms / 1000);
+    },
+  };
 }
 
 function registerGroups(registry: Registry, facts: ClusterFacts, nodes: Names): void {
@@ -131,27 +153,28 @@ function registerGroups(registry: Registry, facts: ClusterFacts, nodes: Names): 
     const byRole = new Map(roles.map((name) => [name, 0]));
     const byNode = new Map<string, { worst: number; lagging: number }>();
     let withoutLeader = 0;
-    let streams = 0;
-    for (const group of facts.groups()) {
-      const { name: stream } = group;
+    const all = [...facts.groups()];
+    for (const group of all) {
       byRole.set(group.role, (byRole.get(group.role) ?? 0) + 1);
       if (!group.hasLeader) withoutLeader += 1;
-      const isNamed = streams < streamsMax;
-      streams += 1;
-      if (isNamed) {
-        term.set({ stream }, group.term);
-        for (const name of roles) role.set({ stream, role: name }, name === group.role ? 1 : 0);
-        apply.set({ stream }, group.applyLag);
-      }
-      for (const { node: id, logLag, commitLag } of group.followers) {
+      for (const { node: id, commitLag } of group.followers) {
         const node = nodes.known(id);
         const of = byNode.get(node) ?? { worst: 0, lagging: 0 };
         of.worst = Math.max(of.worst, commitLag ?? 0);
         // A follower that has not reported its position counts as lagging.
         if (commitLag !== 0) of.lagging += 1;
         byNode.set(node, of);
-        if (isNamed && logLag !== undefined) log.set({ stream, node }, logLag);
-        if (isNamed && commitLag !== undefined) commit.set({ stream, node }, commitLag);
+      }
+    }
+    for (const group of namedGroups(all)) {
+      const { name: stream } = group;
+      term.set({ stream }, group.term);
+      for (const name of roles) role.set({ stream, role: name }, name === group.role ? 1 : 0);
+      apply.set({ stream }, group.applyLag);
+      for (const { node: id, logLag, commitLag } of group.followers) {
+        const node = nodes.known(id);
+        if (logLag !== undefined) log.set({ stream, node }, logLag);
+        if (commitLag !== undefined) commit.set({ stream, node }, commitLag);
       }
     }
     for (const [name, count] of byRole) groups.set({ role: name }, count);
@@ -161,6 +184,18 @@ function registerGroups(registry: Registry, facts: ClusterFacts, nodes: Names): 
       lagging.set({ node }, of.lagging);
     }
   }
+}
+
+/** `_meta`, then the groups without a leader, then those with the largest lag, then the oldest. */
+function namedGroups(groups: readonly GroupMetrics[]): GroupMetrics[] {
+  const rankOf = ({ name, hasLeader, applyLag, followers }: GroupMetrics): number => {
+    if (name === metaName) return Number.MAX_SAFE_INTEGER;
+    if (!hasLeader) return Number.MAX_SAFE_INTEGER - 1;
+    const lag = followers.reduce((most, { commitLag = 0 }) => Math.max(most, commitLag), applyLag);
+    return lag < notableLagBatches ? 0 : lag;
+  };
+  const ranked = groups.map((group) => ({ group, rank: rankOf(group) })).sort((a, b) => b.rank - a.rank);
+  return ranked.slice(0, streamSeriesMax).map(({ group }) => group);
 }
 
 function registerCounts(registry: Registry, facts: ClusterFacts, nodes: Names): void {
@@ -177,6 +212,8 @@ function registerCounts(registry: Registry, facts: ClusterFacts, nodes: Names): 
   counter("tailrace_elections_won_total", "Elections that replicas of this node won", (counts) => counts.electionsWon);
   const leadersHelp = "Leader changes seen by replicas of this node: one for each group and term";
   counter("tailrace_leader_changes_total", leadersHelp, (counts) => counts.leaders);
+  const reelectionsHelp = "Leader changes without the first leader of a group, after its creation or this node's start";
+  counter("tailrace_reelections_total", reelectionsHelp, (counts) => counts.reelections);
   const restartedHelp = "Replicas of this node that lagged too far and restarted from the leader's first checkpoint";
   counter("tailrace_replicas_restarted_total", restartedHelp, (counts) => counts.restarted);
   const repairedHelp = "Replicas of this node whose corrupt bytes were repaired from another replica";
@@ -194,7 +231,10 @@ function registerCounts(registry: Registry, facts: ClusterFacts, nodes: Names): 
     registers,
     collect() {
       this.reset();
-      for (const [node, count] of facts.counts().missed) this.inc({ node: nodes.known(node) }, count);
+      const { missed } = facts.counts();
+      for (const node of facts.nodes().keys()) {
+        if (node !== facts.self) this.inc({ node: nodes.known(node) }, missed.get(node) ?? 0);
+      }
     },
   });
 }
@@ -206,6 +246,13 @@ class Names {
 
   constructor(most: number) {
     this.#most = most;
+  }
+
+  /** Returns the names that it has forgotten. */
+  keepOnly(kept: { has(name: string): boolean }): string[] {
+    const forgotten = [...this.#known].filter((name) => !kept.has(name));
+    for (const name of forgotten) this.#known.delete(name);
+    return forgotten;
   }
 
   known(name: string): string {

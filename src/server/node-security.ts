@@ -15,7 +15,7 @@ import type { TlsFiles } from "../host/tls-files.ts";
 import type { ClusterView, SecurityReport } from "./api/cluster-view.ts";
 import type { Permissions } from "./api/permissions.ts";
 import { NoticeWatch } from "./notice-watch.ts";
-import { registerCertificateMetric, registerExposureMetric, registerKeySetMetric } from "./process-metrics.ts";
+import { registerCertificateMetric, registerExposureMetric, registerKeySetMetrics } from "./process-metrics.ts";
 import {
   callersUnknown,
   certificateNotice,
@@ -55,7 +55,7 @@ export class NodeSecurity {
     const { tokens, clock, logger } = options;
     registerExposureMetric(registry, () => this.#exposures.length);
     registerCertificateMetric(registry, () => this.#certificates);
-    if (tokens !== undefined) registerKeySetMetric(registry, () => tokens.keySetStatus.failures);
+    if (tokens !== undefined) registerKeySetMetrics(registry, () => tokens.keySetStatus);
     const notices = () => [...(this.#isPolicyKnown ? this.#exposures.map(noticeOf) : []), ...this.#notices];
     this.#watch = new NoticeWatch({ clock, logger, notices });
   }

@@ -1,5 +1,6 @@
 import { Gauge, type Registry } from "prom-client";
-import { ScrapedMetrics } from "./scraped-metrics.ts";
+import type { Clock, Timer } from "../host/clock.ts";
+import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
 /** @param count The number of ways in which the node is open to everybody who can reach its ports. */
 export function registerExposureMetric(registry: Registry, count: () => number): void {
@@ -24,10 +25,16 @@ export function registerCertificateMetric(
   });
 }
 
-/** @param failures The number of times that the key set of --jwt-keys could not be read. */
-export function registerKeySetMetric(registry: Registry, failures: () => number): void {
+/** @param status Of the key set of --jwt-keys. */
+export function registerKeySetMetrics(
+  registry: Registry,
+  status: () => { readonly failures: number; readonly failure: string | undefined },
+): void {
+  const scraped = new ScrapedMetrics(registry);
   const help = "Times that the key set of --jwt-keys could not be read or used";
-  new ScrapedMetrics(registry).counter("tailrace_jwt_key_set_failures_total", help, failures);
+  scraped.counter("tailrace_jwt_key_set_failures_total", help, () => status().failures);
+  const failingHelp = "1 if the last read of the key set of --jwt-keys failed; otherwise 0";
+  scraped.gauge("tailrace_jwt_key_set_failing", failingHelp, () => Number(status().failure !== undefined));
 }
 
 /** @param dropped The number of entries that the stream `_audit` lacks. */
@@ -40,4 +47,30 @@ export function registerAuditMetric(registry: Registry, dropped: () => number): 
 export function registerProcessMetrics(registry: Registry, lostLogLines: () => number): void {
   const help = "Lines of the node's own log that could not be written: nobody reads its output, or the disk is full";
   new ScrapedMetrics(registry).counter("tailrace_lost_log_lines_total", help, lostLogLines);
+}
+
+/** Interval of the timer whose delay is measured. A shorter stall may fall between two samples. */
+const delaySampleMs = 50;
+
+/**
+ * Registers what the library's metrics of the process lack. Its own event loop lag starts anew at each scrape, so two scrapers take
+ * each other's samples, and each runtime measures it in its own way.
+ * @returns Ends the measuring.
+ */
+export function registerRuntimeMetrics(registry: Registry, clock: Clock, memoryLimitBytes: () => number): () => void {
+  const scraped = new ScrapedMetrics(registry);
+  const delays = new Distribution(secondsBuckets);
+  scraped.distribution("tailrace_event_loop_delay_seconds", `Delay of a timer of ${delaySampleMs} ms`, delays);
+  const limitHelp = "Memory that the process may use: the limit of its control group, or the machine's memory";
+  scraped.gauge("tailrace_memory_limit_bytes", limitHelp, memoryLimitBytes);
+  let timer: Timer;
+  const sample = () => {
+    const dueMs = clock.monotonicMs() + delaySampleMs;
+    timer = clock.after(delaySampleMs, () => {
+      delays.add(Math.max(clock.monotonicMs() - dueMs, 0) / 1000);
+      sample();
+    });
+  };
+  sample();
+  return () => timer.cancel();
 }

@@ -1,5 +1,13 @@
 import { Counter, Gauge, type Histogram, type Registry } from "prom-client";
 
+/** Bounds of all histograms of time, in seconds. */
+export const secondsBuckets: readonly number[] = [
+  0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30,
+];
+
+/** The labels of a series, and its value. */
+export type Series<Label extends string> = readonly [labels: Record<Label, string>, value: number];
+
 /** Registers metrics whose values are read at each scrape, so that counting costs nothing but the number itself. */
 export class ScrapedMetrics {
   readonly #registers: Registry[];
@@ -31,15 +39,43 @@ export class ScrapedMetrics {
     });
   }
 
+  /** A scrape has exactly the series that `series` returns for it. */
+  gauges<Label extends string>(
+    name: string,
+    help: string,
+    labelNames: readonly Label[],
+    series: () => readonly Series<Label>[] | Promise<readonly Series<Label>[]>,
+  ): void {
+    new Gauge({
+      name,
+      help,
+      labelNames,
+      registers: this.#registers,
+      async collect() {
+        const all = await series();
+        this.reset();
+        for (const [labels, value] of all) this.set(labels, value);
+      },
+    });
+  }
+
   /** @param values By the value of `label`. */
   histogram(name: string, help: string, label: string, values: ReadonlyMap<string, Distribution>): void {
+    this.#histogram(name, help, [label], () =>
+      [...values].flatMap(([value, distribution]) => samplesOf(name, { [label]: value }, distribution)),
+    );
+  }
+
+  /** A histogram without labels. */
+  distribution(name: string, help: string, values: Distribution): void {
+    this.#histogram(name, help, [], () => samplesOf(name, {}, values));
+  }
+
+  #histogram(name: string, help: string, labelNames: string[], samples: () => ReturnType<typeof samplesOf>): void {
     const about = { name, help, type: "histogram", aggregator: "sum" };
-    const get = async () => ({
-      ...about,
-      values: [...values].flatMap(([value, distribution]) => samplesOf(name, { [label]: value }, distribution)),
-    });
+    const get = async () => ({ ...about, values: samples() });
     // The library's histogram can't take counts. Of this one, the registry only calls `get`.
-    const histogram = { ...about, labelNames: [label], get } as unknown as Histogram;
+    const histogram = { ...about, labelNames, get } as unknown as Histogram;
     for (const registry of this.#registers) registry.registerMetric(histogram);
   }
 }

@@ -8,13 +8,15 @@ import { systemClock } from "../../src/host/clock.ts";
 import { ApiMetrics } from "../../src/server/api/metrics.ts";
 import { TlsFailures } from "../../src/server/api/tls-failures.ts";
 import { registerClusterMetrics } from "../../src/server/cluster-metrics.ts";
+import { registerConsumerMetrics } from "../../src/server/consumer-metrics.ts";
 import { registerLogMetrics } from "../../src/server/log-metrics.ts";
 import {
   registerAuditMetric,
   registerCertificateMetric,
   registerExposureMetric,
-  registerKeySetMetric,
+  registerKeySetMetrics,
   registerProcessMetrics,
+  registerRuntimeMetrics,
 } from "../../src/server/process-metrics.ts";
 
 const page = fs.readFileSync(new URL("../../docs/metrics.md", import.meta.url), "utf8");
@@ -24,21 +26,31 @@ function never(): never {
   throw new Error("nobody asks for values");
 }
 
+const unused = {} as never;
+
 test("docs/metrics.md has all metrics, with their labels", () => {
   const registry = new Registry();
-  new ApiMetrics(registry, { calls: never, connections: never });
+  new ApiMetrics(registry, {
+    calls: never,
+    connections: never,
+    connectionsMax: 0,
+    busiestClientConnections: never,
+    clientConnectionsMax: 0,
+  });
   new TlsFailures(registry, systemClock, pino({ enabled: false }));
   registerProcessMetrics(registry, never);
   registerExposureMetric(registry, never);
   registerCertificateMetric(registry, never);
-  registerKeySetMetric(registry, never);
+  registerKeySetMetrics(registry, never);
   registerAuditMetric(registry, never);
-  registerLogMetrics(registry, never, { count: never, max: 0, storedBytes: never, storedMaxBytes: 0 });
-  registerClusterMetrics(registry, { groups: never, unreachable: never, counts: never, members: never });
+  registerLogMetrics(registry, { folder: unused, streams: unused, limits: unused, syncSeconds: unused });
+  registerConsumerMetrics(registry, unused);
+  registerRuntimeMetrics(registry, systemClock, never)();
+  registerClusterMetrics(registry, unused);
   const registered = registry.getMetricsAsArray().map((metric) => {
     const labels = "labelNames" in metric && Array.isArray(metric.labelNames) ? metric.labelNames : [];
     return `${metric.name}${labels.length > 0 ? `{${labels.join(", ")}}` : ""}`;
   });
   const named = [...page.matchAll(/^\| `(tailrace_[^`]*)` \|/gm)].map(([, name]) => name);
-  assert.deepEqual(named, registered);
+  assert.deepEqual(named.sort(), registered.sort());
 });

@@ -2,8 +2,8 @@
  * Checks the user and the limits of this process, which a node that is started in the same way has too.
  * @module
  */
-import * as os from "node:os";
 import { diskAdvice } from "../../base/disk-advice.ts";
+import { memoryLimitBytes } from "../../host/memory-limit.ts";
 import { logSettings } from "../../log/settings.ts";
 import { defaultApiSettings } from "../../server/api/settings.ts";
 import { fewThreads } from "../../start-checks.ts";
@@ -62,7 +62,7 @@ function checkMemory({ appendQueueMaxBytes, answersMaxBytes }: Settings): Findin
   const { arenaBytes, indexMemoryBytes } = logSettings();
   // Reads and tails have `answersMaxBytes` each.
   const neededBytes = appendQueueMaxBytes + 2 * answersMaxBytes + arenaBytes + indexMemoryBytes + otherMemoryBytes;
-  const limitBytes = Math.min(os.totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
+  const limitBytes = memoryLimitBytes();
   const message = `The node has ${formatBytes(limitBytes)}, and needs about ${formatBytes(neededBytes)} with full queues`;
   const finding: Finding = { check: "memory", status: "ok", message, measured: { limitBytes, neededBytes } };
   if (limitBytes >= neededBytes) return finding;

@@ -86,6 +86,8 @@ export interface CloseOptions {
 export interface Api {
   /** For mounting in another server. */
   readonly app: Hono;
+  /** Cursors and groups, as this node has them while it leads `_consumers`. */
+  readonly consumers: Pick<ApiContext, "cursors" | "groups">;
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
   listen(address: { host: string; port: number }): Promise<Address>;
   /** Serves a call that another node forwarded to the peer port. */
@@ -110,7 +112,13 @@ export function createApi(options: ApiOptions): Api {
   const { limits, clock, registry, logger } = options;
   const settings: ApiSettings = { ...defaultApiSettings, ...options.settings };
   const drain = new Drain();
-  const metrics = new ApiMetrics(registry, { calls: () => drain.openCalls, connections: () => port.connections });
+  const metrics = new ApiMetrics(registry, {
+    calls: () => drain.openCalls,
+    connections: () => port.connections,
+    connectionsMax: settings.connectionsMax,
+    busiestClientConnections: () => clients.mostConnections,
+    clientConnectionsMax: limits.clientConnectionsMax,
+  });
   const { permissions = new Permissions(), openCalls = new OpenCalls(clock, permissions) } = options;
   openCalls.accessTokens.follow(() => {
     const state = options.state();
@@ -183,6 +191,7 @@ export function createApi(options: ApiOptions): Api {
   });
   return {
     app: mounted.app,
+    consumers: { cursors: api.cursors, groups: api.groups },
     async listen({ host, port: number }) {
       const address = await port.listen(host, number);
       origins.listening(address.addresses, address.port);

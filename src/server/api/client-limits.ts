@@ -47,6 +47,7 @@ export class ClientLimits {
   readonly #callers: Callers;
   readonly #proxies: TrustedProxies | undefined;
   readonly #clients = new RecentValues<ClientUse>(clientsMax, ({ calls, connections }) => calls + connections > 0);
+  readonly #connected = new Set<ClientUse>();
   /** Networks of addresses. */
   readonly #networks = new RecentValues<string>(clientsMax);
 
@@ -63,12 +64,20 @@ export class ClientLimits {
     const client = this.#at(address);
     const isExcess = this.#isReached("clientConnectionsMax", client.connections);
     client.connections++;
+    this.#connected.add(client);
     return {
       isExcess,
-      closed() {
-        client.connections--;
+      closed: () => {
+        if (--client.connections === 0) this.#connected.delete(client);
       },
     };
+  }
+
+  /** Connections of the client that has the most. */
+  get mostConnections(): number {
+    let most = 0;
+    for (const { connections } of this.#connected) most = Math.max(most, connections);
+    return most;
   }
 
   /** Calls `serve` if the node knows the caller of the request, and the caller is within its limits. */

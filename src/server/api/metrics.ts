@@ -1,11 +1,19 @@
 import { Counter, type Registry } from "prom-client";
 import type { AppendedRange } from "../../wire/append-response.ts";
-import { Distribution, ScrapedMetrics } from "../scraped-metrics.ts";
+import { Distribution, ScrapedMetrics, secondsBuckets } from "../scraped-metrics.ts";
 
 /** Values of the label `protocol`. */
 export type Protocol = "grpc" | "grpc-web" | "connect" | "rest";
 
-const latencyBuckets = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30];
+/** What the port has open, read at each scrape, and the limits for that. */
+export interface OpenCounts {
+  calls(): number;
+  connections(): number;
+  readonly connectionsMax: number;
+  /** Connections of the client that has the most. */
+  busiestClientConnections(): number;
+  readonly clientConnectionsMax: number;
+}
 
 interface CallCount {
   readonly labels: { readonly rpc: string; readonly protocol: string; readonly code: string };
@@ -21,8 +29,7 @@ export class ApiMetrics {
   #tails = 0;
   #connectionsRefused = 0;
 
-  /** @param open Called at each scrape. */
-  constructor(registry: Registry, open: { calls(): number; connections(): number }) {
+  constructor(registry: Registry, open: OpenCounts) {
     const scraped = new ScrapedMetrics(registry);
     const calls = this.#calls;
     new Counter({
@@ -54,6 +61,11 @@ export class ApiMetrics {
     scraped.gauge("tailrace_tails", "Open tails", () => this.#tails);
     scraped.gauge("tailrace_open_calls", "Open calls, tails included", open.calls);
     scraped.gauge("tailrace_connections", "Open connections to the API port", open.connections);
+    scraped.gauge("tailrace_connections_max", "Limit connections_max", () => open.connectionsMax);
+    const busiestHelp = "Open connections of the client address that has the most";
+    scraped.gauge("tailrace_busiest_client_connections", busiestHelp, open.busiestClientConnections);
+    const clientHelp = "Limit client_connections_max; 0: no limit";
+    scraped.gauge("tailrace_client_connections_max", clientHelp, () => open.clientConnectionsMax);
     const refusedHelp = "Connections rejected because of the limits connections_max and client_connections_max";
     scraped.counter("tailrace_connections_refused_total", refusedHelp, () => this.#connectionsRefused);
   }
@@ -67,7 +79,7 @@ export class ApiMetrics {
     if (seconds === undefined) return;
     let distribution = this.#seconds.get(rpc);
     if (distribution === undefined) {
-      distribution = new Distribution(latencyBuckets);
+      distribution = new Distribution(secondsBuckets);
       this.#seconds.set(rpc, distribution);
     }
     distribution.add(seconds);

@@ -1,0 +1,34 @@
+/**
+ * How much memory this process may use. The files of its control group are read here, because the runtimes differ in which versions
+ * and which ancestors `process.constrainedMemory` knows.
+ * @module
+ */
+import * as fs from "node:fs";
+import * as os from "node:os";
+import * as path from "node:path";
+
+/** The lowest limit of the process's control group and of its ancestors, or else the machine's memory. Limits may change at any time. */
+export function memoryLimitBytes(): number {
+  let limit = os.totalmem();
+  for (const [, controllers = "", group = ""] of read("/proc/self/cgroup").matchAll(/^\d+:([^:]*):(\/.*)$/gm)) {
+    const isVersion2 = controllers === "";
+    if (!isVersion2 && !controllers.split(",").includes("memory")) continue;
+    // A container may have its own group at the root of the mount. Then the folders below don't exist.
+    for (let folder = group; ; folder = path.posix.dirname(folder)) {
+      const file = isVersion2 ? `${folder}/memory.max` : `/memory${folder}/memory.limit_in_bytes`;
+      const bytes = Number(read(`/sys/fs/cgroup${file}`));
+      if (bytes > 0) limit = Math.min(limit, bytes);
+      if (folder === "/") break;
+    }
+  }
+  return limit;
+}
+
+/** Empty on systems without the file. */
+function read(file: string): string {
+  try {
+    return fs.readFileSync(file, "utf8");
+  } catch {
+    return "";
+  }
+}

@@ -14,7 +14,7 @@ export function addDoctor(program: Command, ended: Ended): void {
   addSettingFlags(command);
   command.addHelpText("after", examples).action(async (options: DoctorOptions) => {
     const { doctor } = await import("./doctor/doctor.ts");
-    ended(await doctor(await settingsOf(command), options));
+    ended(await doctor(() => settingsOf(command), options));
   });
 }
 

@@ -7,7 +7,7 @@ import type { NodeOptions } from "../../node.ts";
 import { checkedSettings } from "../../start-checks.ts";
 import { peerTls } from "../access-flags.ts";
 import { clusterOptions, clusterWarnings } from "../cluster-flags.ts";
-import { exitCodes, OutputClosedError } from "../exit.ts";
+import { CommandError, exitCodes, OutputClosedError } from "../exit.ts";
 import { sentences } from "../failure.ts";
 import { standardOutput } from "../output.ts";
 import { nodeOptions } from "../serve.ts";
@@ -28,8 +28,17 @@ export interface DoctorOptions {
 }
 
 /** Runs the command; resolves with the exit code. */
-export async function doctor(settings: ResolvedSettings, options: DoctorOptions): Promise<number> {
-  checkCombination(settings);
+export async function doctor(resolve: () => Promise<ResolvedSettings>, options: DoctorOptions): Promise<number> {
+  let settings: ResolvedSettings;
+  try {
+    settings = await resolve();
+    checkCombination(settings);
+  } catch (error) {
+    // A number out of range is a finding. Other mistakes are errors of usage, as for each command.
+    if (!(error instanceof CommandError) || error.exitCode === exitCodes.usage) throw error;
+    const message = error.message.replace(/\.$/, "");
+    return await printReport([{ check: "settings", status: "problem", message }], options);
+  }
   const { values, warnings } = settings;
   const cluster = clusterOptions(values, peerTls(values));
   const node = nodeOptions(values, cluster, pino({ enabled: false }));
@@ -50,6 +59,11 @@ export async function doctor(settings: ResolvedSettings, options: DoctorOptions)
     ...seeds.findings,
     ...checkClock(seeds.clocks),
   ];
+  return await printReport(findings, options);
+}
+
+/** Resolves with the exit code. */
+async function printReport(findings: readonly Finding[], options: DoctorOptions): Promise<number> {
   const count = (status: Finding["status"]) => findings.filter((finding) => finding.status === status).length;
   const report = { problems: count("problem"), warnings: count("warning"), findings };
   await standardOutput()

@@ -7,8 +7,12 @@ import { assert } from "./assert.ts";
 import { recordsTag } from "./records.ts";
 import { varintBytes, writeVarint } from "./varint.ts";
 
+const keyTag = 0x0a;
 const headersTag = 0x12;
 const valueTag = 0x1a;
+const timeTag = 0x22;
+const secondsTag = 0x08;
+const nanosTag = 0x10;
 const headerNameTag = 0x0a;
 const headerValueTag = 0x12;
 
@@ -28,6 +32,12 @@ export class RecordsWriter {
     this.#bytes = new Uint8Array(capacity);
   }
 
+  /** By how much `add` grows the payload. */
+  static addedBytes(valueLength: number, fieldsLength: number): number {
+    const recordLength = fieldsLength + valueFieldBytes(valueLength);
+    return 1 + varintBytes(recordLength) + recordLength;
+  }
+
   /** Records so far. */
   get count(): number {
     return this.#count;
@@ -45,9 +55,7 @@ export class RecordsWriter {
   add(source: Uint8Array, start = 0, end = source.length, fields: Uint8Array = noBytes): void {
     assert(start <= end && end <= source.length, "the value lies within its source");
     const valueLength = end - start;
-    // An empty value is not written, as protobuf has it.
-    const valueField = valueLength === 0 ? 0 : 1 + varintBytes(valueLength) + valueLength;
-    const recordLength = fields.length + valueField;
+    const recordLength = fields.length + valueFieldBytes(valueLength);
     this.#reserve(1 + varintBytes(recordLength) + recordLength);
     const bytes = this.#bytes;
     let at = this.#at;
@@ -94,12 +102,16 @@ export class RecordsWriter {
   }
 }
 
+/** An empty value is not written, as protobuf has it. */
+function valueFieldBytes(valueLength: number): number {
+  return valueLength === 0 ? 0 : 1 + varintBytes(valueLength) + valueLength;
+}
+
 /** The bytes of one header as a field of a record. */
 export function encodeHeader(name: string, value: Uint8Array): Uint8Array {
   const nameBytes = new TextEncoder().encode(name);
   const nameField = 1 + varintBytes(nameBytes.length) + nameBytes.length;
-  const valueField = value.length === 0 ? 0 : 1 + varintBytes(value.length) + value.length;
-  const length = nameField + valueField;
+  const length = nameField + valueFieldBytes(value.length);
   const field = new Uint8Array(1 + varintBytes(length) + length);
   field[0] = headersTag;
   let at = writeVarint(length, field, 1);
@@ -112,4 +124,33 @@ export function encodeHeader(name: string, value: Uint8Array): Uint8Array {
   at = writeVarint(value.length, field, at);
   field.set(value, at);
   return field;
+}
+
+/** The bytes of a key as a field of a record. */
+export function encodeKey(key: Uint8Array): Uint8Array {
+  const field = new Uint8Array(1 + varintBytes(key.length) + key.length);
+  field[0] = keyTag;
+  field.set(key, writeVarint(key.length, field, 1));
+  return field;
+}
+
+/** As in `google.protobuf.Timestamp`: seconds since 1970, and 0 to 999,999,999 nanoseconds after them. */
+export interface RecordTime {
+  readonly seconds: number;
+  readonly nanos: number;
+}
+
+/** The bytes of a time as a field of a record. */
+export function encodeTime({ seconds, nanos }: RecordTime): Uint8Array {
+  const bytes = [timeTag, 0];
+  for (const [tag, value] of [[secondsTag, seconds] as const, [nanosTag, nanos] as const]) {
+    if (value === 0) continue;
+    bytes.push(tag);
+    // A negative number takes all 64 bits.
+    let rest = BigInt.asUintN(64, BigInt(value));
+    for (; rest > 0x7fn; rest >>= 7n) bytes.push(Number(rest & 0x7fn) | 0x80);
+    bytes.push(Number(rest));
+  }
+  bytes[1] = bytes.length - 2;
+  return Uint8Array.from(bytes);
 }

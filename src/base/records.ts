@@ -19,8 +19,8 @@ export const recordsTag = 0x0a;
 /** Longest name of a header, bytes. */
 const headerNameMaxBytes = 255;
 /** Seconds of 0001-01-01T00:00:00Z and 9999-12-31T23:59:59Z: protobuf's times. */
-const timeMinSeconds = -62135596800;
-const timeMaxSeconds = 253402300799;
+export const timeMinSeconds = -62135596800;
+export const timeMaxSeconds = 253402300799;
 
 /**
  * Checks a payload before it is taken: well-formed, at least one record, within the limits.

@@ -1,0 +1,104 @@
+/**
+ * Finds a field in the bytes of a JSON object. `JSON.parse` would round numbers beyond 2^53, and build all other fields.
+ * Only the structure is checked: strings end, and brackets are balanced.
+ * @module
+ */
+
+export const quote = 0x22;
+export const backslash = 0x5c;
+export const comma = 0x2c;
+export const openBracket = 0x5b;
+export const closeBracket = 0x5d;
+export const openBrace = 0x7b;
+export const closeBrace = 0x7d;
+const colon = 0x3a;
+const dot = 0x2e;
+
+export const byteOrderMark = Uint8Array.of(0xef, 0xbb, 0xbf);
+
+const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/**
+ * The value of a field as it is written, with the quotes of a string. Undefined if `json` is no object or lacks the field.
+ * @param path UTF-8. `a.b` is the field `b` of the object `a`, or a field with the name `a.b`. Of several matches the last one counts.
+ */
+export function jsonField(json: Uint8Array, path: Uint8Array): Uint8Array | undefined {
+  let at = skipSpace(json, startsWith(json, byteOrderMark) ? byteOrderMark.length : 0);
+  if (json[at] !== openBrace) return undefined;
+  let found: Uint8Array | undefined;
+  do {
+    const nameStart = skipSpace(json, at + 1);
+    const nameEnd = json[nameStart] === quote ? stringEnd(json, nameStart) : -1;
+    if (nameEnd < 0) return undefined;
+    at = skipSpace(json, nameEnd);
+    if (json[at] !== colon) return undefined;
+    const start = skipSpace(json, at + 1);
+    const end = valueEnd(json, start);
+    if (end <= start) return undefined;
+    const matched = matchedBytes(json, nameStart, nameEnd, path);
+    if (matched === path.length) found = json.subarray(start, end);
+    else if (path[matched] === dot) found = jsonField(json.subarray(start, end), path.subarray(matched + 1)) ?? found;
+    at = skipSpace(json, end);
+  } while (json[at] === comma);
+  return json[at] === closeBrace && skipSpace(json, at + 1) === json.length ? found : undefined;
+}
+
+/** The bytes that a JSON string stands for. Undefined if it has escapes, and they or its other bytes are not valid Unicode. */
+export function jsonStringBytes(written: Uint8Array): Uint8Array | undefined {
+  if (!written.includes(backslash)) return written.subarray(1, -1);
+  try {
+    const text: string = JSON.parse(strictUtf8.decode(written));
+    return /\p{Surrogate}/u.test(text) ? undefined : new TextEncoder().encode(text);
+  } catch {
+    return undefined;
+  }
+}
+
+export function isJsonSpace(byte: number | undefined): boolean {
+  return byte === 0x20 || byte === 0x0a || byte === 0x0d || byte === 0x09;
+}
+
+/** The length of the name in `json[start, end)` if `path` begins with it, or else -1. */
+function matchedBytes(json: Uint8Array, start: number, end: number, path: Uint8Array): number {
+  for (let at = start + 1; at < end - 1; at++) {
+    if (json[at] === backslash) {
+      const name = jsonStringBytes(json.subarray(start, end));
+      return name !== undefined && startsWith(path, name) ? name.length : -1;
+    }
+    if (json[at] !== path[at - start - 1]) return -1;
+  }
+  return end - start - 2;
+}
+
+function startsWith(bytes: Uint8Array, prefix: Uint8Array): boolean {
+  return prefix.every((byte, at) => bytes[at] === byte);
+}
+
+function skipSpace(json: Uint8Array, start: number): number {
+  let at = start;
+  while (isJsonSpace(json[at])) at++;
+  return at;
+}
+
+/** The position after the closing quote, or -1. */
+function stringEnd(json: Uint8Array, start: number): number {
+  for (let at = start + 1; at < json.length; at++) {
+    if (json[at] === quote) return at + 1;
+    if (json[at] === backslash) at++;
+  }
+  return -1;
+}
+
+/** The position after the value of an object's field, or -1. */
+function valueEnd(json: Uint8Array, start: number): number {
+  let depth = 0;
+  for (let at = start; at >= 0 && at < json.length; ) {
+    const byte = json[at];
+    if (depth === 0 && (byte === comma || byte === closeBrace || isJsonSpace(byte))) return at;
+    if (byte === openBrace || byte === openBracket) depth++;
+    else if (byte === closeBrace || byte === closeBracket) depth--;
+    at = byte === quote ? stringEnd(json, at) : at + 1;
+    if (depth === 0 && (byte === quote || byte === closeBrace || byte === closeBracket)) return at;
+  }
+  return -1;
+}

@@ -1,0 +1,110 @@
+/**
+ * Takes the key and the time of a record from fields of its JSON value: `--key-field` and `--time-field` of the command line,
+ * `key_field` and `time_field` of REST. A value without a usable field is no error, because a log shipper would drop all lines of
+ * the request. Its record has no key or no time, and is counted.
+ * @module
+ */
+import { joinBytes } from "./bytes.ts";
+import { jsonField, jsonStringBytes, quote } from "./json-field.ts";
+import { timeMaxSeconds, timeMinSeconds } from "./records.ts";
+import { encodeKey, encodeTime, type RecordTime } from "./records-writer.ts";
+import { parseWrittenTime } from "./written-time.ts";
+
+/** A longer field is not used as a key: its copy could make the record too large. */
+const keyMaxBytes = 4096;
+/** A longer field is no time. */
+const timeMaxBytes = 64;
+const nanosPerSecond = 1_000_000_000n;
+
+const utf8 = new TextDecoder();
+const scalar = /^(true|false|-?\d+(\.\d+)?([eE][+-]?\d+)?)$/;
+
+/** Paths of fields, such as `user.id`. */
+export interface FieldPaths {
+  readonly keyField?: string | undefined;
+  readonly timeField?: string | undefined;
+}
+
+/** How many values had no usable field. A count is absent if its field was not asked for. */
+export interface MissingFields {
+  readonly withoutKey?: number;
+  readonly withoutTime?: number;
+}
+
+export class RecordFields {
+  readonly #keyPath: Uint8Array | undefined;
+  readonly #timePath: Uint8Array | undefined;
+  #withoutKey = 0;
+  #withoutTime = 0;
+
+  /** Undefined if no field is named. */
+  static of(paths: FieldPaths): RecordFields | undefined {
+    return paths.keyField === undefined && paths.timeField === undefined ? undefined : new RecordFields(paths);
+  }
+
+  private constructor({ keyField, timeField }: FieldPaths) {
+    this.#keyPath = keyField === undefined ? undefined : new TextEncoder().encode(keyField);
+    this.#timePath = timeField === undefined ? undefined : new TextEncoder().encode(timeField);
+  }
+
+  get missing(): MissingFields {
+    return {
+      ...(this.#keyPath && { withoutKey: this.#withoutKey }),
+      ...(this.#timePath && { withoutTime: this.#withoutTime }),
+    };
+  }
+
+  /** The key and the time of the record with this value, serialized for `RecordsWriter.add`. */
+  encode(value: Uint8Array): Uint8Array {
+    const fields: Uint8Array[] = [];
+    if (this.#keyPath !== undefined) {
+      const key = keyOf(jsonField(value, this.#keyPath));
+      if (key === undefined) this.#withoutKey++;
+      else fields.push(encodeKey(key));
+    }
+    if (this.#timePath !== undefined) {
+      const time = timeOf(jsonField(value, this.#timePath));
+      if (time === undefined) this.#withoutTime++;
+      else fields.push(encodeTime(time));
+    }
+    return joinBytes(fields);
+  }
+}
+
+/** The content of a string, or a number or boolean as it is written. */
+function keyOf(field: Uint8Array | undefined): Uint8Array | undefined {
+  if (field === undefined) return undefined;
+  const isString = field[0] === quote;
+  const key = isString ? jsonStringBytes(field) : field;
+  if (key === undefined || key.length > keyMaxBytes) return undefined;
+  return isString || scalar.test(utf8.decode(key)) ? key : undefined;
+}
+
+function timeOf(field: Uint8Array | undefined): RecordTime | undefined {
+  if (field === undefined || field.length > timeMaxBytes) return undefined;
+  const text = utf8.decode(field[0] === quote ? jsonStringBytes(field) : field);
+  const time = unixTime(text) ?? writtenTime(text);
+  return time !== undefined && time.seconds >= timeMinSeconds && time.seconds <= timeMaxSeconds ? time : undefined;
+}
+
+/** Seconds, milliseconds, microseconds or nanoseconds since 1970. The size tells the unit, for all times from 1974 to 5138. */
+function unixTime(text: string): RecordTime | undefined {
+  const [, whole, fraction = "", exponent = "0"] = /^(-?\d+)(?:\.(\d+))?(?:[eE]([+-]?\d\d?))?$/.exec(text) ?? [];
+  if (whole === undefined) return undefined;
+  const size = Math.abs(Number(text));
+  const unitDigits = size < 1e11 ? 9 : size < 1e14 ? 6 : size < 1e17 ? 3 : 0;
+  const shift = unitDigits + Number(exponent) - fraction.length;
+  const digits = BigInt(whole + fraction);
+  const total = shift >= 0 ? digits * 10n ** BigInt(shift) : digits / 10n ** BigInt(-shift);
+  const nanos = ((total % nanosPerSecond) + nanosPerSecond) % nanosPerSecond;
+  return { seconds: Number((total - nanos) / nanosPerSecond), nanos: Number(nanos) };
+}
+
+/** RFC 3339. A time without a zone is not used: it would depend on the machine that reads it. */
+function writtenTime(text: string): RecordTime | undefined {
+  // `parseWrittenTime` rounds to microseconds.
+  const [, before = text, fraction = "", zone = ""] = /^(.*:\d\d:\d\d)[.,](\d+)(.*)$/.exec(text) ?? [];
+  const time = parseWrittenTime(before + zone);
+  if (time === undefined || time.fault !== undefined || !time.hasZone) return undefined;
+  return { seconds: Math.round(time.micros / 1e6), nanos: Number(fraction.slice(0, 9).padEnd(9, "0")) };
+}

@@ -29,6 +29,7 @@ export class NodeExchange extends Exchange {
   #reader: BodyReader | undefined;
   /** Given to a paced reader that has not processed it yet. */
   #heldBytes = 0;
+  #isSocketPaused = false;
 
   constructor(incoming: Incoming, outgoing: Outgoing, options: NodeExchangeOptions) {
     super(options);
@@ -42,6 +43,8 @@ export class NodeExchange extends Exchange {
     incoming.on("error", () => {});
     outgoing.on("error", () => {});
     const onClose = () => {
+      // The connection may carry another request.
+      this.#resumeSocket();
       this.closed(outgoing.writableEnded);
       if (!incoming.complete) this.#reader?.gone?.();
     };
@@ -88,7 +91,7 @@ export class NodeExchange extends Exchange {
     this.#incoming.on("data", (chunk: Uint8Array) => {
       if (this.#reader?.isPaced) {
         this.#heldBytes += chunk.length;
-        if (this.#heldBytes >= aheadMaxBytes) this.#incoming.pause();
+        if (this.#heldBytes >= aheadMaxBytes) this.#pause();
       }
       this.#reader?.data(plainBytes(chunk));
     });
@@ -97,7 +100,23 @@ export class NodeExchange extends Exchange {
 
   taken(bytes: number): void {
     this.#heldBytes -= bytes;
-    if (this.#heldBytes < aheadMaxBytes && this.#incoming.isPaused()) this.#incoming.resume();
+    if (this.#heldBytes >= aheadMaxBytes) return;
+    if (this.#incoming.isPaused()) this.#incoming.resume();
+    this.#resumeSocket();
+  }
+
+  /** On Bun (1.4), a paused request goes on reading its socket, and buffers the whole body. */
+  #pause(): void {
+    this.#incoming.pause();
+    if (this.isHttp2 || this.isReceived || !("Bun" in globalThis)) return;
+    this.#isSocketPaused = true;
+    this.#incoming.socket.pause();
+  }
+
+  #resumeSocket(): void {
+    if (!this.#isSocketPaused) return;
+    this.#isSocketPaused = false;
+    this.#incoming.socket.resume();
   }
 
   protected sendHead(status: number, headers: AnswerHeaders, extra: AnswerHeaders | undefined): void {

@@ -2,10 +2,12 @@
  * `tailrace append`: its flags and help. The implementation is imported when the command runs.
  * @module
  */
-import { type Command, Option } from "commander";
+import { type Command, InvalidArgumentError, Option } from "commander";
 import type { AppendCommandOptions } from "./append.ts";
+import type { Rate } from "./append-rate.ts";
 import { type Ended, exitCodeHelp, parseEpoch, parseFence, parseOffset, serverOption } from "./options.ts";
 import { parseProducerId } from "./producer.ts";
+import { parseBytes } from "./units.ts";
 
 /** Adds `append`. */
 export function addAppend(program: Command, ended: Ended): void {
@@ -26,6 +28,10 @@ export function addAppend(program: Command, ended: Ended): void {
     .argument("<stream>", "name of the stream, created if it does not exist and the node allows it")
     .argument("[file...]", "files to append, in this order; - or no file: standard input")
     .addOption(serverOption())
+    .addOption(new Option("--whole", "append each file as one record, not line by line").conflicts("producer"))
+    .option("--key-field <path>", "take each record's key from this field of its JSON (see below)", parseField)
+    .option("--time-field <path>", "take each record's time from this field of its JSON (see below)", parseField)
+    .option("--rate <rate>", "append at most so many records a second (500), or bytes (2MB)", parseRate)
     .option("--producer <id>", "append only what is new when the command runs again (see below)", parseProducerId)
     .option(
       "--epoch <n>",
@@ -45,6 +51,11 @@ export function addAppend(program: Command, ended: Ended): void {
     .addHelpText(
       "after",
       `
+Fields are named like user.id. The value of the record stays as it is.
+  - A key is a string, or a number or boolean as it is written, up to 4096 bytes.
+  - A time is RFC 3339 with a zone, or a number of seconds, milliseconds, microseconds or nanoseconds since 1970.
+  - A line that is not a JSON object, or has no such field, is appended without a key or time, and counted at the end.
+
 With --producer the same command can run again, after a crash or when the input has grown: it appends only what the
 stream does not have yet. If the connection breaks, it connects again and sends the unanswered batches again.
   - The id is a UUID, 32 hexadecimal digits, or any text: its SHA-256 gives the id.
@@ -52,8 +63,8 @@ stream does not have yet. If the connection breaks, it connects again and sends 
     appended. For a rotated file: append the old file once more with this id, then the new file with another id.
   - A line whose beginning was appended before it had its newline goes on in a record of its own.
   - Batches are sent when they are full (256 KiB or 10,000 records) and at the end of the input. Lines from a pipe wait
-    until then, or until Ctrl-C.
-  - Give the same --fence each time, and the same --expected-offset.
+    until then, or until Ctrl-C. So --rate limits only the average.
+  - Give the same --fence, --expected-offset, --key-field and --time-field each time.
   - A stream remembers 10,000 producers, each for 7 days after its last append. Later the same command
     may append the whole input again.
 
@@ -61,6 +72,8 @@ Examples:
   tailrace append app.log /var/log/app.log
   tailrace append app.log /var/log/app.log --producer host7
   tailrace append accounts day.csv --expected-offset 1200
+  tailrace append orders orders.ndjson --key-field customer.id --time-field created --rate 500
+  tailrace append photos --whole a.jpg b.jpg
   tail -F /var/log/app.log | tailrace append app.log
   echo hello | tailrace append greetings
 ${exitCodeHelp}`,
@@ -69,4 +82,22 @@ ${exitCodeHelp}`,
       const { append } = await import("./append.ts");
       ended(await append(stream, files, options));
     });
+}
+
+function parseField(text: string): string {
+  if (text === "") throw new InvalidArgumentError("Give the name of a field, such as id or user.id.");
+  return text;
+}
+
+/** The lowest rate of records: about one a day. Far lower ones would overflow a timer. */
+const recordsMinPerSecond = 0.00001;
+
+function parseRate(text: string): Rate {
+  const amount = text.replace(/\/s$/, "");
+  const isRecords = /^\d+(\.\d+)?$/.test(amount);
+  const perSecond = isRecords ? Number(amount) : (parseBytes(amount) ?? 0);
+  if (perSecond < recordsMinPerSecond) {
+    throw new InvalidArgumentError("Give records a second, such as 500 or 0.5, or bytes a second, such as 2MB.");
+  }
+  return { unit: isRecords ? "records" : "bytes", perSecond };
 }

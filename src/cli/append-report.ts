@@ -3,6 +3,7 @@
  * @module
  */
 import { Code } from "@connectrpc/connect";
+import type { FieldPaths, MissingFields } from "../base/record-fields.ts";
 import type { AppendError, RequestError } from "../client/index.ts";
 import type { AppendResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../wire/position.ts";
@@ -100,6 +101,20 @@ export class Tally {
   #before(): string {
     return `${formatCount(this.recordsBefore)} ${this.recordsBefore === 1 ? "was" : "were"} there already`;
   }
+}
+
+/** Reports the records whose value had no usable field for `--key-field` or `--time-field`. */
+export function missingNotices(missing: MissingFields, { keyField, timeField }: FieldPaths): string[] {
+  const fields = [
+    { name: "key", path: keyField, count: missing.withoutKey ?? 0 },
+    { name: "time", path: timeField, count: missing.withoutTime ?? 0 },
+  ];
+  return fields
+    .filter(({ count }) => count > 0)
+    .map(({ name, path, count }) => {
+      const why = `the value is not a JSON object, or has no usable field ${JSON.stringify(path)}`;
+      return `${formatRecords(count)} got no ${name}: ${why}.`;
+    });
 }
 
 /**

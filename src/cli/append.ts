@@ -3,9 +3,11 @@
  * @module
  */
 import { TailraceError } from "../base/errors.ts";
+import { type FieldPaths, RecordFields } from "../base/record-fields.ts";
 import { checkStreamName, isSystemName } from "../base/stream-name.ts";
 import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestError } from "../client/index.ts";
-import { cutShort, refused, Tally } from "./append-report.ts";
+import type { Rate } from "./append-rate.ts";
+import { cutShort, missingNotices, refused, Tally } from "./append-report.ts";
 import { connectTo } from "./connection.ts";
 import { connectionNotices } from "./connection-notices.ts";
 import { type EarlierRun, findEarlierRun, OtherInputError } from "./earlier-run.ts";
@@ -19,8 +21,11 @@ import { standardOutput } from "./output.ts";
 import { openProgress } from "./progress.ts";
 import { stopSignal } from "./stop-signal.ts";
 
-export interface AppendCommandOptions {
+export interface AppendCommandOptions extends FieldPaths {
   readonly server: string;
+  /** Each input is one record. */
+  readonly whole?: boolean;
+  readonly rate?: Rate;
   /** 16 bytes; absent: nothing is sent twice. */
   readonly producer?: Uint8Array;
   /** Of the producer. */
@@ -49,11 +54,14 @@ export async function append(stream: string, files: readonly string[], options: 
   let feed: LineFeed | undefined;
   const { fence, expectedOffset, retries = retriesByDefault } = options;
   const triesMax = 1 + retries;
+  const fields = RecordFields.of(options);
   try {
     const earlier = await earlierRun(connection.client, stream, triesMax, options);
     feed = new LineFeed(connection.client, {
       ...{ stream, earlier, fence, expectedOffset, triesMax, refuseElsewhere: options.routing === "refuse" },
       ...(options.quiet ? {} : connectionNotices()),
+      format: { isWhole: options.whole, fields },
+      rate: options.rate,
       hasNewCredential: connection.hasNewCredential,
       onAppended: (batch, appended, wasThere) => {
         tally.add(batch, appended, wasThere);
@@ -85,13 +93,17 @@ export async function append(stream: string, files: readonly string[], options: 
     connection.close();
   }
   if (inputError instanceof LongLineError)
-    throw new CommandError(sentences(inputError.message, splitHint(tally), tally.soFar()));
+    throw new CommandError(sentences(inputError.message, splitHint(options), tally.soFar()));
   if (inputError !== undefined) throw new CommandError(sentences(inputError.message, tally.soFar()));
   // Without input nothing was sent, so no node has checked it.
   if (tally.records === 0) checkName(stream);
   const elapsedMs = performance.now() - startedMs;
-  if (options.json) await standardOutput().write(`${JSON.stringify(tally.receipt(elapsedMs))}\n`);
-  else if (!options.quiet) await standardOutput().write(`${tally.summary(elapsedMs)}\n`);
+  const missing = fields?.missing ?? {};
+  if (options.json) await standardOutput().write(`${JSON.stringify({ ...tally.receipt(elapsedMs), ...missing })}\n`);
+  else if (!options.quiet) {
+    await standardOutput().write(`${tally.summary(elapsedMs)}\n`);
+    for (const text of missingNotices(missing, options)) notice(text);
+  }
   if (tally.hasProducer && feed?.isCutShort && !options.quiet) {
     notice("stopped before the end of the input. Run the same command again to append the rest.");
   }
@@ -107,8 +119,9 @@ function checkName(stream: string): void {
   }
 }
 
-function splitHint({ hasProducer }: Tally): string {
-  if (hasProducer) return "Split it, then run the same command again";
+function splitHint({ producer, whole }: AppendCommandOptions): string {
+  if (whole) return "Split it, or leave out --whole for a record for each line";
+  if (producer !== undefined) return "Split it, then run the same command again";
   return "Split it, then append the input from this line on";
 }
 

@@ -4,10 +4,13 @@
  * - A last line without `\n` gets a header that says so, for `read` to give back the very same bytes.
  * - Batches are cut by bytes and records alone, the same from the same inputs, whatever pieces they come in: a producer's
  *   batch is known by its number, so another cut of one that was appended would lose lines or store them twice.
+ * - With `isWhole`, each input is one such line, whatever newlines it has.
  * Elsewhere: when a batch is sent (`line-feed.ts`).
  * @module
  */
+import { joinBytes } from "../base/bytes.ts";
 import { defaultLimits } from "../base/limits.ts";
+import type { RecordFields } from "../base/record-fields.ts";
 import { encodeHeader, RecordsWriter } from "../base/records-writer.ts";
 import { varintBytes } from "../base/varint.ts";
 import type { AppendBatch } from "../client/index.ts";
@@ -56,12 +59,22 @@ export interface LineBatch extends AppendBatch {
 interface LineOrigin {
   readonly record: number;
   readonly source: string;
-  readonly line: number;
+  /** Undefined if the record is the whole input. */
+  readonly line: number | undefined;
+}
+
+/** How an input becomes records. */
+export interface RecordFormat {
+  /** Each input is one record. */
+  readonly isWhole?: boolean | undefined;
+  readonly fields?: RecordFields | undefined;
 }
 
 /** See the module's description. */
 export class LineBatcher {
   readonly #records = new RecordsWriter(batchFullBytes + (64 << 10));
+  readonly #isWhole: boolean;
+  readonly #fields: RecordFields | undefined;
   #source = "";
   /** Number of the line that comes next, from 1. */
   #line = 1;
@@ -76,6 +89,11 @@ export class LineBatcher {
   #tellsPosition = false;
   /** The next bytes are the rest of a line whose beginning was appended. */
   #isRest = false;
+
+  constructor({ isWhole = false, fields }: RecordFormat = {}) {
+    this.#isWhole = isWhole;
+    this.#fields = fields;
+  }
 
   /** Another input begins, of this name. */
   begin(source: string): void {
@@ -114,7 +132,7 @@ export class LineBatcher {
   take(chunk: Uint8Array, start: number): number {
     let at = start;
     while (at < chunk.length && !this.isFull) {
-      const end = chunk.indexOf(newline, at);
+      const end = this.#isWhole ? -1 : chunk.indexOf(newline, at);
       if (end < 0) {
         this.#keep(new Uint8Array(chunk.subarray(at)));
         return chunk.length;
@@ -129,7 +147,7 @@ export class LineBatcher {
 
   /** The input has ended: what has no newline is its last line. The batch must not be full. */
   end(): void {
-    if (this.#restBytes === 0) return;
+    if (this.#restBytes === 0 && !this.#isWhole) return;
     const line = this.#joinRest();
     this.#add(line, 0, line.length, noNewline);
   }
@@ -146,11 +164,14 @@ export class LineBatcher {
 
   #add(bytes: Uint8Array, start: number, end: number, ownHeaders?: Uint8Array): void {
     const headers = this.isEmpty && this.#tellsPosition ? this.#withPosition(ownHeaders) : ownHeaders;
-    this.#checkLength(end - start + (headers?.length ?? 0));
+    let fields = this.#fields?.encode(bytes.subarray(start, end));
+    if (headers !== undefined) fields = fields === undefined ? headers : joinBytes([fields, headers]);
+    this.#checkLength(end - start + (fields?.length ?? 0));
     if (this.isEmpty || this.#line === 1) {
-      this.#origins.push({ record: this.#records.count, source: this.#source, line: this.#line });
+      const line = this.#isWhole ? undefined : this.#line;
+      this.#origins.push({ record: this.#records.count, source: this.#source, line });
     }
-    this.#records.add(bytes, start, end, headers);
+    this.#records.add(bytes, start, end, fields);
     this.#inputBytes += end - start;
     this.#line++;
   }
@@ -190,6 +211,6 @@ export class LineBatcher {
 
   /** Place of the line that comes next. */
   get nextPlace(): string {
-    return `${this.#source}, line ${this.#line}`;
+    return this.#isWhole ? this.#source : `${this.#source}, line ${this.#line}`;
   }
 }

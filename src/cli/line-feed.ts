@@ -9,9 +9,10 @@
 import { wideEncoding } from "../base/text-file.ts";
 import { Appender, type AppenderOptions, type TailraceClient } from "../client/index.ts";
 import type { AppendResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
+import { type Amount, Pacer, type Rate } from "./append-rate.ts";
 import { type EarlierRun, lastLinesGone, otherInput } from "./earlier-run.ts";
 import { CommandError } from "./exit.ts";
-import { type LineBatch, LineBatcher } from "./line-batcher.ts";
+import { type LineBatch, LineBatcher, type RecordFormat } from "./line-batcher.ts";
 import type { LineSource } from "./line-source.ts";
 import { PassedInput } from "./passed-input.ts";
 
@@ -20,6 +21,9 @@ const newline = 0x0a;
 const lineMaxWaitMs = 5;
 
 export interface LineFeedOptions extends Omit<AppenderOptions<LineBatch>, "producer" | "onAppended"> {
+  readonly format: RecordFormat;
+  /** Left out: as fast as the node takes it. */
+  readonly rate?: Rate | undefined;
   /** With a producer: what an earlier run of it has appended. */
   readonly earlier?: EarlierRun | undefined;
   /** Append only if this is the stream's next offset; each batch has to follow the one before it. */
@@ -46,7 +50,9 @@ function wideInput(name: string, encoding: string): CommandError {
 
 /** See the module's description. */
 export class LineFeed {
-  readonly #batcher = new LineBatcher();
+  readonly #batcher: LineBatcher;
+  readonly #isWhole: boolean;
+  readonly #pacer: Pacer | undefined;
   readonly #appender: Appender<LineBatch>;
   readonly #earlier: EarlierRun | undefined;
   readonly #onAppended: LineFeedOptions["onAppended"];
@@ -72,7 +78,13 @@ export class LineFeed {
   /** Ends the wait for a chunk. */
   #interrupt: (() => void) | undefined;
 
-  constructor(client: TailraceClient, { earlier, expectedOffset, onAppended, ...options }: LineFeedOptions) {
+  constructor(
+    client: TailraceClient,
+    { format, rate, earlier, expectedOffset, onAppended, ...options }: LineFeedOptions,
+  ) {
+    this.#batcher = new LineBatcher(format);
+    this.#isWhole = format.isWhole === true;
+    this.#pacer = rate && new Pacer(rate);
     this.#earlier = earlier;
     this.#beginLastBatch();
     this.#expectedOffset = expectedOffset;
@@ -113,7 +125,7 @@ export class LineFeed {
     this.#batcher.begin(source.name);
     this.#isInLine = false;
     this.#hasOnlyNewline = false;
-    let [isWhole, isFirst] = [false, true];
+    let [isComplete, isFirst] = [false, true];
     const stop = () => this.#interrupt?.();
     signal.addEventListener("abort", stop);
     try {
@@ -122,18 +134,22 @@ export class LineFeed {
         const chunk = await this.#untilInterrupted(chunks.next());
         if (chunk === undefined) break;
         if (chunk.done) {
+          if (this.#isWhole && !(await this.#awaitTurn({ records: 1, bytes: 0 }, signal))) break;
           if (this.#hasOnlyNewline) this.#appendNewline();
           this.#batcher.end();
-          isWhole = true;
+          isComplete = true;
+          if (this.#batcher.isFull) await this.#send();
+          else this.#sendSoon();
           break;
         }
-        const encoding = isFirst ? wideEncoding(chunk.value) : undefined;
+        const encoding = isFirst && !this.#isWhole ? wideEncoding(chunk.value) : undefined;
         if (encoding) throw wideInput(source.name, encoding);
         isFirst = false;
-        await this.#takeChunk(chunk.value);
+        if (this.#pacer === undefined) await this.#takeChunk(chunk.value);
+        else await this.#takePaced(chunk.value, this.#pacer, signal);
       }
     } finally {
-      if (!isWhole) this.#isCutShort = true;
+      if (!isComplete) this.#isCutShort = true;
       signal.removeEventListener("abort", stop);
     }
   }
@@ -155,7 +171,25 @@ export class LineFeed {
   /** Gives up what is not durable, if anything; the appender would connect again. */
   close(): void {
     clearTimeout(this.#timer);
+    this.#pacer?.close();
     this.#appender.close();
+  }
+
+  async #takePaced(chunk: Uint8Array, pacer: Pacer, signal: AbortSignal): Promise<void> {
+    for (let at = 0; at < chunk.length; ) {
+      const slice = this.#isWhole ? { records: 0, bytes: chunk.length } : pacer.slice(chunk, at);
+      if (!(await this.#awaitTurn(slice, signal))) return;
+      await this.#takeChunk(chunk.subarray(at, at + slice.bytes));
+      at += slice.bytes;
+    }
+  }
+
+  /** Waits as long as the rate demands; lines that an earlier run appended take no time. Returns false if the feed must stop. */
+  async #awaitTurn(amount: Amount, signal: AbortSignal): Promise<boolean> {
+    const isStopped = () => signal.aborted || this.#hasEnded;
+    const isNew = this.#batches >= (this.#earlier?.batches ?? 0);
+    if (this.#pacer !== undefined && isNew && !isStopped()) await this.#untilInterrupted(this.#pacer.wait(amount));
+    return !isStopped();
   }
 
   async #takeChunk(chunk: Uint8Array): Promise<void> {
@@ -169,6 +203,10 @@ export class LineFeed {
       }
       if (this.#batcher.isFull) await this.#send();
     }
+    this.#sendSoon();
+  }
+
+  #sendSoon(): void {
     if (this.#earlier !== undefined) return;
     if (this.#batcher.isEmpty || this.#timer !== undefined || this.#isDue) return;
     this.#timer = setTimeout(() => this.#sendDue(), lineMaxWaitMs);

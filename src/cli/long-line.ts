@@ -41,5 +41,6 @@ export function findLongLine({ cause }: AppendError, batch: LineBatch): LongLine
 /** The line of a record: `app.log, line 17`. */
 export function placeOf({ origins }: LineBatch, record: number): string {
   const origin = origins.findLast((begin) => begin.record <= record);
-  return origin === undefined ? "the input" : `${origin.source}, line ${origin.line + record - origin.record}`;
+  if (origin?.line === undefined) return origin?.source ?? "the input";
+  return `${origin.source}, line ${origin.line + record - origin.record}`;
 }

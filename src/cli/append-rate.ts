@@ -1,0 +1,62 @@
+/**
+ * `--rate` of `append`: spreads an input over time.
+ * @module
+ */
+
+export interface Rate {
+  readonly unit: "records" | "bytes";
+  readonly perSecond: number;
+}
+
+/** A part of the input. */
+export interface Amount {
+  readonly records: number;
+  readonly bytes: number;
+}
+
+const newline = 0x0a;
+/** Lines that are due within this time are taken together. */
+const sliceMs = 10;
+/** After a delay, the pacer catches up with at most this much time: a pause of the input doesn't cause a burst. */
+const catchUpMaxMs = 100;
+
+export class Pacer {
+  readonly #rate: Rate;
+  /** When the next part may be taken. Undefined before the first one. */
+  #dueMs: number | undefined;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+
+  constructor(rate: Rate) {
+    this.#rate = rate;
+  }
+
+  /** The lines from `start` on that are taken together: at least one, or the rest of the chunk. */
+  slice(chunk: Uint8Array, start: number): Amount {
+    const { unit, perSecond } = this.#rate;
+    const amount = { records: 0, bytes: 0 };
+    while (amount[unit] < (perSecond * sliceMs) / 1000) {
+      const end = chunk.indexOf(newline, start + amount.bytes);
+      if (end < 0) return { records: amount.records, bytes: chunk.length - start };
+      amount.records++;
+      amount.bytes = end + 1 - start;
+    }
+    return amount;
+  }
+
+  /** Resolves when it is the turn of this part. Its size delays the next one. */
+  async wait(amount: Amount): Promise<void> {
+    const { unit, perSecond } = this.#rate;
+    const nowMs = performance.now();
+    const dueMs = Math.max(this.#dueMs ?? nowMs, nowMs - catchUpMaxMs);
+    this.#dueMs = dueMs + (amount[unit] * 1000) / perSecond;
+    if (dueMs <= nowMs) return;
+    await new Promise((resolve) => {
+      this.#timer = setTimeout(resolve, dueMs - nowMs);
+    });
+  }
+
+  /** A wait that has begun never ends. */
+  close(): void {
+    clearTimeout(this.#timer);
+  }
+}

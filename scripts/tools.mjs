@@ -18,11 +18,14 @@ const packages = {
   "update-ca-certificates": "ca-certificates", // the authorities of the image
   zsh: "zsh", // runs its completion script
   fish: "fish", // the same
+  curl: "curl", // runs the examples of docs/ingest.md
   promtool: "prometheus", // evaluates the alerts of docs/metrics.md
 };
 
 /** Installing one of these would also start it as a service, unless the machine forbids that, as containers do. */
-const services = existsSync("/usr/sbin/policy-rc.d") ? { nginx: "nginx", "systemd-analyze": "systemd" } : {};
+const services = existsSync("/usr/sbin/policy-rc.d")
+  ? { nginx: "nginx", "syslog-ng": "syslog-ng-mod-http", "systemd-analyze": "systemd" }
+  : {};
 
 /** Commands that Debian lacks or has too old, and their packages of conda-forge. */
 const condaPackages = {

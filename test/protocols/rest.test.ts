@@ -357,8 +357,12 @@ describe("REST: refusals", () => {
       detail: { field: "body", reason: "REASON_LIMIT" },
     },
     {
-      name: "too many lines",
-      ask: () => post("one", "x\n".repeat(101), { "content-type": "application/x-ndjson" }),
+      name: "too many lines for one batch of a producer",
+      ask: () =>
+        fetch(`${node.url}/v1/streams/one/records?split=lines&producer_id=${"1".repeat(32)}&producer_sequence=0`, {
+          method: "POST",
+          body: "x\n".repeat(101),
+        }),
       status: 413,
       code: "resource_exhausted",
       detail: { field: "body", reason: "REASON_LIMIT" },

@@ -54,7 +54,7 @@ export async function serveByConnect(
   call.onEnd((reason) => abort.abort(explain(reason)));
   const body = new RequestBody(exchange, call, {
     memory: api.bodyMemory,
-    isOneMessage,
+    framing: isOneMessage ? "one message" : "prefixed",
     timeout: { clock: api.clock, timeoutMs: api.bodyTimeoutMs },
     explain,
   });

@@ -175,11 +175,19 @@ export class Callers {
   }
 }
 
-/** The header `authorization`, or what it would be with the token of the session. */
+/** The header `authorization`, or what it would be with the token of the session or of basic authentication. */
 function authorizationOf(credentials: Credentials): string | undefined {
   const header = credentials.header("authorization");
-  const session = header === undefined ? sessionToken(credentials) : undefined;
-  return session === undefined ? header : `Bearer ${session}`;
+  const token = header === undefined ? sessionToken(credentials) : passwordToken(header);
+  return token === undefined ? header : `Bearer ${token}`;
+}
+
+/** The password of basic authentication, if it is an access token: some log shippers can send nothing else. */
+function passwordToken(header: string): string | undefined {
+  const [, encoded] = /^basic +([\w+/]+=*)$/i.exec(header) ?? [];
+  if (encoded === undefined) return undefined;
+  const [, password = ""] = /^[^:]*:(.*)$/.exec(Buffer.from(encoded, "base64").toString()) ?? [];
+  return isAccessToken(password) ? password : undefined;
 }
 
 /**

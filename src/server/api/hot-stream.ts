@@ -48,7 +48,7 @@ export async function serveHotStream(
 ): Promise<string> {
   const body = new RequestBody(exchange, call, {
     memory: api.bodyMemory,
-    isOneMessage: false,
+    framing: "prefixed",
     timeout: { clock: api.clock, timeoutMs: api.bodyTimeoutMs },
     explain: (reason) => reason,
   });

@@ -1,6 +1,6 @@
 /**
  * Decompresses request bodies (`content-encoding`, `grpc-encoding`), and compresses the answers of connect's handlers.
- * - Memory is bounded: decompression stops at `request_max_bytes`.
+ * - Memory is bounded: decompression of a whole body stops at `request_max_bytes`, and that of chunks waits for their reader.
  * - Truncated and corrupt bodies are rejected, and so are those with trailing bytes.
  * @module
  */
@@ -8,10 +8,11 @@ import { promisify } from "node:util";
 import * as zlib from "node:zlib";
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { Compression } from "@connectrpc/connect/protocol";
-import { plainBytes } from "../../base/bytes.ts";
+import { joinBytes, plainBytes } from "../../base/bytes.ts";
 import { invalidField, TailraceError } from "../../base/errors.ts";
 import { type ErrorDetail, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import type { BodyMemory } from "./body-memory.ts";
+import { ChunkDecoder, type Decoder } from "./chunk-decoder.ts";
 import { tooLarge } from "./message-body.ts";
 import { zstdFrameBytes } from "./zstd-frame.ts";
 
@@ -28,7 +29,18 @@ interface Encoding {
   readonly isRepeatable: boolean;
   /** Decompresses the first body in `packed`, and resolves with its compressed size. */
   readonly unpack: (packed: Uint8Array, output: Output) => Promise<number>;
+  /** Undefined if this runtime can't decompress it chunk by chunk. */
+  readonly streaming: Streaming | undefined;
   readonly pack: (bytes: Uint8Array, done: (error: Error | null, packed: Uint8Array) => void) => void;
+}
+
+interface Streaming {
+  /** @param head The first bytes of the body. */
+  readonly create: (head: Uint8Array) => Decoder;
+  /** Most output that a decoder remembers. */
+  readonly windowBytes: number;
+  /** Ends the input of a decoder. */
+  readonly isComplete: (decoder: ChunkDecoder) => Promise<boolean>;
 }
 
 /** Receives the decompressed bytes. */
@@ -52,21 +64,22 @@ const encodings: Encoding[] = [
   {
     name: "gzip",
     isRepeatable: true,
-    unpack: decodedBy(() => zlib.createGunzip(options)),
+    ...decodedBy(() => zlib.createGunzip(options), 32 << 10),
     pack: (bytes, done) => zlib.gzip(bytes, fastest, done),
   },
   {
     name: "deflate",
     isRepeatable: false,
-    unpack: decodedBy((packed) =>
-      hasZlibHeader(packed) ? zlib.createInflate(options) : zlib.createInflateRaw(options),
+    ...decodedBy(
+      (head) => (hasZlibHeader(head) ? zlib.createInflate(options) : zlib.createInflateRaw(options)),
+      32 << 10,
     ),
     pack: (bytes, done) => zlib.deflate(bytes, fastest, done),
   },
   {
     name: "br",
     isRepeatable: false,
-    unpack: decodedBy(() => zlib.createBrotliDecompress(options)),
+    ...decodedBy(() => zlib.createBrotliDecompress(options), 16 << 20),
     pack: (bytes, done) => zlib.brotliCompress(bytes, fastestBrotli, done),
   },
 ];
@@ -75,15 +88,25 @@ const encodings: Encoding[] = [
 interface Zstd {
   readonly zstdDecompressSync: (packed: Uint8Array, options: zlib.ZlibOptions) => Uint8Array;
   readonly zstdCompress: Encoding["pack"];
+  readonly createZstdDecompress: (options: zlib.BrotliOptions) => Decoder;
 }
 
-const { zstdDecompressSync, zstdCompress }: Partial<Zstd> & Pick<typeof zlib, "constants"> = zlib;
+const { zstdDecompressSync, zstdCompress, createZstdDecompress }: Partial<Zstd> & Pick<typeof zlib, "constants"> = zlib;
 
-if (zstdDecompressSync !== undefined && zstdCompress !== undefined) {
+/** `ZSTD_d_windowLogMax`: HTTP allows a window of 8 MiB (RFC 9659). */
+const zstdWindowLog = { parameter: 100, max: 23 };
+
+if (zstdDecompressSync !== undefined && zstdCompress !== undefined && createZstdDecompress !== undefined) {
+  const streaming: Streaming = {
+    create: () => createZstdDecompress({ ...options, params: { [zstdWindowLog.parameter]: zstdWindowLog.max } }),
+    windowBytes: 2 ** zstdWindowLog.max,
+    isComplete: isBetweenFrames,
+  };
   encodings.push({
     name: "zstd",
     isRepeatable: true,
-    // Not as a stream: on Deno (2.9) an error after the first chunk can't be caught.
+    // On Deno (2.9), a stream's error after the first chunk can't be caught.
+    streaming: "Deno" in globalThis ? undefined : streaming,
     async unpack(packed, output) {
       const bytes = zstdFrameBytes(packed);
       if (bytes === undefined) throw new Error("it is cut off, or no zstd frame");
@@ -94,6 +117,21 @@ if (zstdDecompressSync !== undefined && zstdCompress !== undefined) {
     },
     pack: zstdCompress,
   });
+}
+
+/** A zstd frame whose content is its last byte. */
+const probeFrame = Uint8Array.of(0x28, 0xb5, 0x2f, 0xfd, 0x20, 1, 9, 0, 0, 0x78);
+
+/** A zstd decoder reports no error if its input is truncated. But then it can't decode another frame. */
+async function isBetweenFrames(decoder: ChunkDecoder): Promise<boolean> {
+  // In two parts: a whole frame would be decoded even after half of another frame's header.
+  for await (const _ of decoder.write(probeFrame.subarray(0, 1))) return false;
+  let isFound = false;
+  for await (const output of decoder.end(probeFrame.subarray(1))) {
+    if (isFound || output.length !== 1 || output[0] !== probeFrame.at(-1)) return false;
+    isFound = true;
+  }
+  return isFound;
 }
 
 function decompressed(unpack: () => Uint8Array, { maxBytes }: Output): Uint8Array {
@@ -115,8 +153,12 @@ const beyondEnd = Uint8Array.of(0);
  * Decompresses with a stream of the runtime. On Deno, the `br` decoder reports no error if its input is truncated. So
  * each decoder gets one extra byte. If it consumes that byte, the input was truncated.
  */
-function decodedBy(create: (packed: Uint8Array) => zlib.Gunzip | zlib.BrotliDecompress): Encoding["unpack"] {
-  return (packed, output) =>
+function decodedBy(create: Streaming["create"], windowBytes: number): Pick<Encoding, "unpack" | "streaming"> {
+  const isComplete = async (decoder: ChunkDecoder) => {
+    for await (const _ of decoder.end(beyondEnd)) return false;
+    return decoder.unusedBytes === beyondEnd.length;
+  };
+  const unpack: Encoding["unpack"] = (packed, output) =>
     new Promise((resolve, reject) => {
       const decoder = create(packed);
       decoder.on("data", (chunk: Uint8Array) => {
@@ -136,6 +178,7 @@ function decodedBy(create: (packed: Uint8Array) => zlib.Gunzip | zlib.BrotliDeco
       decoder.write(packed);
       decoder.end(beyondEnd);
     });
+  return { unpack, streaming: { create, windowBytes, isComplete } };
 }
 
 /** Some clients send `deflate` without the header that the standard requires. */
@@ -221,12 +264,101 @@ async function unpackOnce(
     if (at < packed.length) throw new Error(`it ends at byte ${at} of ${packed.length}`);
     return plainBytes(Buffer.concat(chunks, bytes));
   } catch (error) {
-    if (error instanceof TailraceError) throw error;
-    const todo = "Send the whole output of the compressor, or leave out the header content-encoding";
-    const why = error instanceof Error ? error.message : String(error);
-    throw invalidField("body", `it is not valid ${name}: ${why}`, todo);
+    throw corrupt(name, error);
   } finally {
     memory?.giveBack(heldBytes);
+  }
+}
+
+function corrupt(name: string, error: unknown): TailraceError {
+  if (error instanceof TailraceError) return error;
+  const todo = "Send the whole output of the compressor, or leave out the header content-encoding";
+  const why = error instanceof Error ? error.message : String(error);
+  return invalidField("body", `it is not valid ${name}: ${why}`, todo);
+}
+
+interface ChunkLimits {
+  /** Applies only to an encoding that this runtime has to decompress at once. */
+  readonly maxBytes: number;
+  readonly memory: BodyMemory;
+}
+
+/**
+ * Decompresses a body of any size while it arrives. Fails like `unpack`.
+ * @param names As `encodingsIn` returns them.
+ */
+export function unpackChunks(
+  body: AsyncIterableIterator<Uint8Array>,
+  names: readonly string[],
+  limits: ChunkLimits,
+): AsyncIterableIterator<Uint8Array> {
+  let chunks = body;
+  for (const encoding of names.toReversed().map(encodingOf)) {
+    const { streaming } = encoding;
+    chunks = streaming ? streamed(chunks, encoding, streaming, limits.memory) : buffered(chunks, encoding, limits);
+  }
+  return chunks;
+}
+
+/** Enough to choose a decoder. */
+const headBytes = 2;
+
+async function* streamed(
+  chunks: AsyncIterable<Uint8Array>,
+  { name, isRepeatable }: Encoding,
+  { create, windowBytes, isComplete }: Streaming,
+  memory: BodyMemory,
+): AsyncGenerator<Uint8Array, void> {
+  let decoder: ChunkDecoder | undefined;
+  let packed: Uint8Array = new Uint8Array(0);
+  let heldBytes = 0;
+  try {
+    for await (const chunk of chunks) {
+      packed = packed.length === 0 ? chunk : joinBytes([packed, chunk]);
+      try {
+        while (packed.length >= (decoder === undefined ? headBytes : 1)) {
+          decoder ??= new ChunkDecoder(create(packed));
+          for await (const output of decoder.write(packed)) {
+            const grownBytes = Math.min(output.length, windowBytes - heldBytes);
+            memory.take(grownBytes);
+            heldBytes += grownBytes;
+            yield output;
+          }
+          packed = packed.subarray(packed.length - decoder.unusedBytes);
+          if (packed.length === 0) break;
+          if (!isRepeatable) throw new Error("there is more after its end");
+          decoder.close();
+          decoder = undefined;
+        }
+      } catch (error) {
+        throw corrupt(name, error);
+      }
+    }
+    const isWhole = decoder !== undefined && (await isComplete(decoder).catch(() => false));
+    if (!isWhole) throw corrupt(name, "it is cut off");
+  } finally {
+    decoder?.close();
+    memory.giveBack(heldBytes);
+  }
+}
+
+async function* buffered(
+  chunks: AsyncIterable<Uint8Array>,
+  encoding: Encoding,
+  { maxBytes, memory }: ChunkLimits,
+): AsyncGenerator<Uint8Array, void> {
+  const packed: Uint8Array[] = [];
+  let heldBytes = 0;
+  try {
+    for await (const chunk of chunks) {
+      if (heldBytes + chunk.length > maxBytes) throw tooLarge(maxBytes);
+      memory.take(chunk.length);
+      heldBytes += chunk.length;
+      packed.push(chunk);
+    }
+    yield await unpackOnce(joinBytes(packed), encoding, maxBytes, memory);
+  } finally {
+    memory.giveBack(heldBytes);
   }
 }
 

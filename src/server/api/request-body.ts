@@ -4,10 +4,15 @@ import type { BodyMemory } from "./body-memory.ts";
 import type { Call } from "./call.ts";
 import { prefixBytes, tooSlow } from "./message-body.ts";
 
+/**
+ * A body is one message, or a stream of messages, each with a prefix. With `none`, the reader itself reserves memory for what it
+ * keeps, and limits the time.
+ */
+export type Framing = "one message" | "prefixed" | "none";
+
 export interface RequestBodyOptions {
   readonly memory: BodyMemory;
-  /** The body is one message. Otherwise it is a stream of messages, each with a prefix. */
-  readonly isOneMessage: boolean;
+  readonly framing: Framing;
   /** How long a message may take that has begun. Left out: any time. */
   readonly timeout?: { readonly clock: Clock; readonly timeoutMs: number };
   /** Converts a failure to the error that the reader gets. */
@@ -39,12 +44,12 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
     this.#exchange = exchange;
     this.#memory = options.memory;
     this.#timeout = options.timeout;
-    this.#message = new Incomplete(options.isOneMessage);
+    this.#message = new Incomplete(options.framing);
     this.#explain = options.explain;
     this.#stop = call.onEnd((reason) => this.fail(reason));
     // Data that has already arrived is delivered within this call.
     exchange.read({ isPaced: true, data: (chunk) => this.#push(chunk), end: () => this.#end() });
-    if (options.isOneMessage && !this.#hasEnded) this.#limitTime();
+    if (options.framing === "one message" && !this.#hasEnded) this.#limitTime();
   }
 
   [Symbol.asyncIterator](): this {
@@ -172,16 +177,16 @@ class Incomplete {
   bytes = 0;
   /** When the reader began to wait for the rest. */
   sinceMs: number | undefined;
-  readonly #isOnly: boolean;
+  readonly #framing: Framing;
   #length = 0;
 
-  /** @param isOnly The message is the whole body, and ends with it. */
-  constructor(isOnly: boolean) {
-    this.#isOnly = isOnly;
+  constructor(framing: Framing) {
+    this.#framing = framing;
   }
 
   add(chunk: Uint8Array): void {
-    if (this.#isOnly) {
+    if (this.#framing === "none") return;
+    if (this.#framing === "one message") {
       this.bytes += chunk.length;
       return;
     }

@@ -1,73 +1,131 @@
 /**
- * Appends by plain HTTP:
+ * Appends by plain HTTP: `POST` and `PUT /v1/streams/NAME/records`. docs/ingest.md is the reference.
  *
- *     POST /v1/streams/NAME/records?stream_id=&producer_id=&producer_epoch=&producer_sequence=&fence=&expected_offset=
- *                                        &routing=
- *
- * The body is the value of one record, whatever its content type, even JSON. Exceptions: in newline-delimited JSON
- * (`application/x-ndjson`) each line is a record, and all lines are one batch. Form content types are rejected: they
- * are the default of `curl -d`, which also drops line breaks.
+ * The body is the value of one record, whatever its content type, unless it is split into lines or the elements of an array.
+ * Such a body may have any size, and is stored while it arrives (`body-batches.ts`, `body-upload.ts`).
  * @module
  */
-import { fromBinary, toJsonString } from "@bufbuild/protobuf";
+import { fromBinary, type JsonObject, toJson } from "@bufbuild/protobuf";
 import type { Context } from "hono";
 import { invalidField } from "../../base/errors.ts";
+import { RecordFields } from "../../base/record-fields.ts";
 import { RecordsWriter } from "../../base/records-writer.ts";
-import { wideEncoding } from "../../base/text-file.ts";
-import { AppendResponseSchema, Routing } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { type AppendResponse, AppendResponseSchema, Routing } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { ApiEnv } from "./app.ts";
 import { append } from "./append.ts";
+import { type BodyFormat, bodyBatches, type Pace, wholePayload } from "./body-batches.ts";
+import type { SplitFormat } from "./body-splitters.ts";
+import { BodyUpload, type UploadTarget } from "./body-upload.ts";
 import type { Call } from "./call.ts";
 import type { ApiContext } from "./context.ts";
+import { encodingHeader, encodingsIn, unpackChunks } from "./packed-body.ts";
+import { RequestBody } from "./request-body.ts";
 import { conditionNames, conditionsIn, routingOf } from "./rest-query.ts";
 import { allFields, bodyOf, idOf, json, queryOf, streamOf } from "./rest-request.ts";
 
+const parameters = ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames];
+
 /** Content types of newline-delimited JSON. */
 const jsonLinesType = /^application\/(x-)?(ndjson|jsonl|jsonlines|json-lines)$/;
-const formType = /^(application\/x-www-form-urlencoded|multipart\/.*)$/;
-const newline = 0x0a;
-const carriageReturn = 0x0d;
 
 export async function appendBody(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
   call.fate = "nothing_written";
   const stream = streamOf(c);
-  const query = queryOf(c, ["stream_id", "routing", ...conditionNames]);
-  const type = contentType(c.req.header("content-type"));
-  const body = await bodyOf(c, api, call);
-  const payload = jsonLinesType.test(type) ? recordForEachLine(body) : oneRecord(body);
+  const query = queryOf(c, parameters);
+  const split = splitOf(c, query);
+  const fields = RecordFields.of({ keyField: pathOf(query, "key_field"), timeField: pathOf(query, "time_field") });
   const options = { ...conditionsIn(query), field: "body" };
-  const isRefusedElsewhere = routingOf(query) === Routing.REFUSE;
-  const command = () => ({ stream, ...idOf(query), payload, isRefusedElsewhere, options });
-  const response = fromBinary(AppendResponseSchema, await append(api, command, call));
-  return json(toJsonString(AppendResponseSchema, response, allFields), {});
-}
-
-/** The type without its parameters. @throws {TailraceError} `invalid_field`: it is a form's. */
-function contentType(header = ""): string {
-  const type = (header.split(";", 1)[0] ?? "").trim().toLowerCase();
-  if (!formType.test(type)) return type;
-  const todo = "Name the type of the record: with curl, add -H 'content-type: text/plain' and use --data-binary @FILE";
-  throw invalidField("content-type", `a form (${type.slice(0, 80)}) is not a record`, todo);
-}
-
-function oneRecord(value: Uint8Array): Uint8Array {
-  const writer = new RecordsWriter(value.length + 16);
-  writer.add(value);
-  return writer.take();
-}
-
-/** Empty lines are left out. @throws {TailraceError} `invalid_field`: lines of UTF-16 and UTF-32 text don't end with one byte. */
-function recordForEachLine(body: Uint8Array): Uint8Array {
-  const encoding = wideEncoding(body);
-  if (encoding) throw invalidField("body", `it is ${encoding} text`, "Send newline-delimited JSON as UTF-8");
-  const writer = new RecordsWriter(body.length + 16);
-  for (let start = 0; start < body.length; ) {
-    const found = body.indexOf(newline, start);
-    const next = found < 0 ? body.length : found + 1;
-    let end = found < 0 ? body.length : found;
-    if (end > start && body[end - 1] === carriageReturn) end--;
-    if (end > start) writer.add(body, start, end);
-    start = next;
+  const target = { stream, ...idOf(query), isRefusedElsewhere: routingOf(query) === Routing.REFUSE, options };
+  // A sequence number names one batch. If a body used several, its client's next request would be dropped as a duplicate.
+  if (split !== undefined && options.producer === undefined) {
+    const upload = await appendStreamed(c, api, call, target, { split, fields }, paceOf(c, api, query));
+    const { receipt, recordCount, batchCount } = upload;
+    if (receipt === undefined) throw invalidField("body", "it holds no record", "Send 1 record or more");
+    return answer(receipt, { ...(batchCount > 1 && { recordCount, batchCount }), ...fields?.missing });
   }
+  const body = await bodyOf(c, api, call);
+  const payload = split === undefined ? oneRecord(body, fields) : wholePayload(body, { split, fields });
+  const receipt = fromBinary(AppendResponseSchema, await append(api, () => ({ ...target, payload }), call));
+  return answer(receipt, { ...fields?.missing });
+}
+
+/** Undefined if the body is one record. @throws {TailraceError} `invalid_field`. */
+function splitOf(c: Context<ApiEnv>, query: Map<string, string>): SplitFormat | undefined {
+  const type = (c.req.header("content-type")?.split(";", 1)[0] ?? "").trim().toLowerCase();
+  const split = query.get("split");
+  if (split !== undefined && split !== "lines" && split !== "array") {
+    throw invalidField("split", `${JSON.stringify(split.slice(0, 40))} is not a known value`, "Use lines or array");
+  }
+  // The default type of libcurl, and so of syslog-ng. Without `split` it is likely from `curl -d`, which drops line breaks.
+  const isForm = type === "application/x-www-form-urlencoded" && split === undefined;
+  if (isForm || type.startsWith("multipart/")) {
+    const todo =
+      "Name the type of the record: with curl, add -H 'content-type: text/plain' and use --data-binary @FILE";
+    throw invalidField("content-type", `a form (${type.slice(0, 80)}) is not a record`, todo);
+  }
+  if (split !== "array" && jsonLinesType.test(type)) return "ndjson";
+  const isCurlUpload = c.req.method === "PUT" && type === "";
+  return split ?? (isCurlUpload ? "lines" : undefined);
+}
+
+function pathOf(query: Map<string, string>, name: string): string | undefined {
+  const path = query.get(name);
+  if (path === "") throw invalidField(name, "it is empty", "Name a field of the JSON, such as id or user.id");
+  return path;
+}
+
+/** A plain POST of NDJSON that fits into a batch is atomic even if it is chunked and slow, so a live body has to identify itself. */
+function paceOf(c: Context<ApiEnv>, api: ApiContext, query: Map<string, string>): Pace {
+  if (Number(c.req.header("content-length")) <= api.limits.requestMaxBytes) return "sized";
+  return c.req.method === "PUT" || query.get("split") === "lines" ? "live" : "patient";
+}
+
+async function appendStreamed(
+  c: Context<ApiEnv>,
+  api: ApiContext,
+  call: Call,
+  target: UploadTarget,
+  format: BodyFormat,
+  pace: Pace,
+): Promise<BodyUpload> {
+  const encodings = encodingsIn(c.req.header(encodingHeader));
+  await api.openCalls.follow(call, "append", target.stream);
+  const received = receivedChunks(c, api, call);
+  const chunks = unpackChunks(received, encodings, { maxBytes: api.limits.requestMaxBytes, memory: api.bodyMemory });
+  const upload = new BodyUpload(api, call, target);
+  try {
+    for await (const batch of bodyBatches(api, chunks, format, pace)) await upload.append(batch);
+    return upload;
+  } catch (error) {
+    throw upload.explain(error);
+  } finally {
+    // A decoder can't end while it waits for input.
+    for (const iterator of [received, chunks]) iterator.return?.().catch(() => {});
+  }
+}
+
+function receivedChunks(c: Context<ApiEnv>, api: ApiContext, call: Call): AsyncIterableIterator<Uint8Array> {
+  const exchange = c.env?.exchange;
+  if (exchange === undefined) return mountedChunks(c.req.raw);
+  return new RequestBody(exchange, call, { memory: api.bodyMemory, framing: "none", explain: (reason) => reason });
+}
+
+/** The body of a request if the app is mounted in another server. */
+async function* mountedChunks({ body }: Request): AsyncGenerator<Uint8Array, void> {
+  const reader = body?.getReader();
+  if (reader === undefined) return;
+  for (let part = await reader.read(); !part.done; part = await reader.read()) yield part.value;
+}
+
+function oneRecord(value: Uint8Array, fields: RecordFields | undefined): Uint8Array {
+  const writer = new RecordsWriter(value.length + 16);
+  writer.add(value, 0, value.length, fields?.encode(value));
   return writer.take();
+}
+
+/** Counts are strings of digits, like the offsets. */
+function answer(receipt: AppendResponse, counts: Readonly<Record<string, number>>): Response {
+  const body = toJson(AppendResponseSchema, receipt, allFields) as JsonObject;
+  for (const [name, count] of Object.entries(counts)) body[name] = String(count);
+  return json(JSON.stringify(body), {});
 }

@@ -284,7 +284,7 @@ async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions
     return () => {};
   };
   onEnd((reason) => abort.abort(reason));
-  const body = new RequestBody(exchange, { onEnd }, { memory, isOneMessage: false, explain: (reason) => reason });
+  const body = new RequestBody(exchange, { onEnd }, { memory, framing: "prefixed", explain: (reason) => reason });
   try {
     await answer(exchange, { body, signal: abort.signal, call });
   } catch (error) {

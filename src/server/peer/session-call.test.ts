@@ -17,7 +17,7 @@ describe("a session between two nodes", () => {
   let answer: (exchange: Exchange) => void;
   const serveIt = (exchange: Exchange) => {
     const memory = new BodyMemory(Number.POSITIVE_INFINITY);
-    const options = { memory, isOneMessage: false, explain: (reason: unknown) => reason };
+    const options = { memory, framing: "prefixed" as const, explain: (reason: unknown) => reason };
     const body = new RequestBody(exchange, { onEnd: () => () => {} }, options);
     void serveSession(exchange, body, handler).finally(() => exchange.over());
   };

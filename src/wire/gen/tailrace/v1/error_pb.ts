@@ -16,7 +16,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/v1/error.proto.
  */
 export const file_tailrace_v1_error: GenFile = /*@__PURE__*/
-  fileDesc("Chd0YWlscmFjZS92MS9lcnJvci5wcm90bxILdGFpbHJhY2UudjEi4QQKC0Vycm9yRGV0YWlsEiMKBnJlYXNvbhgBIAEoDjITLnRhaWxyYWNlLnYxLlJlYXNvbhIMCgR0b2RvGAIgASgJEg4KBnN0cmVhbRgDIAEoCRIWCglzdHJlYW1faWQYBCABKARIAIgBARIWCglsb2dfc3RhcnQYBSABKARIAYgBARIYCgtuZXh0X29mZnNldBgGIAEoBEgCiAEBEg0KBWZpZWxkGAcgASgJEiEKBWxpbWl0GAggASgLMhIudGFpbHJhY2UudjEuTGltaXQSGwoOcmV0cnlfYWZ0ZXJfbXMYCSABKA1IA4gBARIoCgZsZWFkZXIYCiABKAsyGC50YWlscmFjZS52MS5Ob2RlQWRkcmVzcxIfCgRmYXRlGAsgASgOMhEudGFpbHJhY2UudjEuRmF0ZRIbCg5yZXF1ZXN0X251bWJlchgMIAEoBEgEiAEBEicKCHByb2R1Y2VyGA0gASgLMhUudGFpbHJhY2UudjEuUHJvZHVjZXISEgoKcmVxdWVzdF9pZBgOIAEoCRISCgVmZW5jZRgPIAEoDEgFiAEBEh0KEHNldHRpbmdzX3ZlcnNpb24YECABKARIBogBARItCghzZXR0aW5ncxgRIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzQgwKCl9zdHJlYW1faWRCDAoKX2xvZ19zdGFydEIOCgxfbmV4dF9vZmZzZXRCEQoPX3JldHJ5X2FmdGVyX21zQhEKD19yZXF1ZXN0X251bWJlckIICgZfZmVuY2VCEwoRX3NldHRpbmdzX3ZlcnNpb24iRAoFTGltaXQSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoBBITCgZhY3R1YWwYAyABKARIAIgBAUIJCgdfYWN0dWFsIisKC05vZGVBZGRyZXNzEg8KB25vZGVfaWQYASABKAkSCwoDdXJsGAIgASgJKtMECgZSZWFzb24SFgoSUkVBU09OX1VOU1BFQ0lGSUVEEAASGAoUUkVBU09OX0lOVkFMSURfRklFTEQQARIbChdSRUFTT05fU1RSRUFNX05PVF9GT1VORBACEhoKFlJFQVNPTl9TVFJFQU1fUkVQTEFDRUQQAxIYChRSRUFTT05fU1RSRUFNX0VYSVNUUxAEEhoKFlJFQVNPTl9CRUxPV19MT0dfU1RBUlQQBRITCg9SRUFTT05fUEFTVF9FTkQQBhIQCgxSRUFTT05fTElNSVQQBxIUChBSRUFTT05fRElTS19GVUxMEAgSFwoTUkVBU09OX09GRlNFVF9UQUtFThAJEhEKDVJFQVNPTl9GRU5DRUQQChIWChJSRUFTT05fU1RBTEVfRVBPQ0gQCxIXChNSRUFTT05fU0VRVUVOQ0VfR0FQEAwSGwoXUkVBU09OX1VOS05PV05fUFJPRFVDRVIQDRIVChFSRUFTT05fTk9UX0xFQURFUhAOEhQKEFJFQVNPTl9OT1RfUkVBRFkQDxISCg5SRUFTT05fREFNQUdFRBAQEhQKEFJFQVNPTl9OT1RfQlVJTFQQERIbChdSRUFTT05fU0VUVElOR1NfQ0hBTkdFRBASEhcKE1JFQVNPTl9GQVRFX1VOS05PV04QExIaChZSRUFTT05fQ0xVU1RFUl9SRUZVU0VEEBQSGQoVUkVBU09OX1BPTElDWV9DSEFOR0VEEBUSGgoWUkVBU09OX1VOQVVUSEVOVElDQVRFRBAWEhEKDVJFQVNPTl9ERU5JRUQQFypICgRGYXRlEhQKEEZBVEVfVU5TUEVDSUZJRUQQABIYChRGQVRFX05PVEhJTkdfV1JJVFRFThABEhAKDEZBVEVfVU5LTk9XThACQjcKD2NvbS50YWlscmFjZS52MUIKRXJyb3JQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_tailrace_v1_log, file_tailrace_v1_stream]);
+  fileDesc("Chd0YWlscmFjZS92MS9lcnJvci5wcm90bxILdGFpbHJhY2UudjEijgUKC0Vycm9yRGV0YWlsEiMKBnJlYXNvbhgBIAEoDjITLnRhaWxyYWNlLnYxLlJlYXNvbhIMCgR0b2RvGAIgASgJEg4KBnN0cmVhbRgDIAEoCRIWCglzdHJlYW1faWQYBCABKARIAIgBARIWCglsb2dfc3RhcnQYBSABKARIAYgBARIYCgtuZXh0X29mZnNldBgGIAEoBEgCiAEBEg0KBWZpZWxkGAcgASgJEiEKBWxpbWl0GAggASgLMhIudGFpbHJhY2UudjEuTGltaXQSGwoOcmV0cnlfYWZ0ZXJfbXMYCSABKA1IA4gBARIoCgZsZWFkZXIYCiABKAsyGC50YWlscmFjZS52MS5Ob2RlQWRkcmVzcxIfCgRmYXRlGAsgASgOMhEudGFpbHJhY2UudjEuRmF0ZRIbCg5yZXF1ZXN0X251bWJlchgMIAEoBEgEiAEBEicKCHByb2R1Y2VyGA0gASgLMhUudGFpbHJhY2UudjEuUHJvZHVjZXISEgoKcmVxdWVzdF9pZBgOIAEoCRISCgVmZW5jZRgPIAEoDEgFiAEBEh0KEHNldHRpbmdzX3ZlcnNpb24YECABKARIBogBARItCghzZXR0aW5ncxgRIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEisKCGFwcGVuZGVkGBIgASgLMhkudGFpbHJhY2UudjEuQXBwZW5kZWRQYXJ0QgwKCl9zdHJlYW1faWRCDAoKX2xvZ19zdGFydEIOCgxfbmV4dF9vZmZzZXRCEQoPX3JldHJ5X2FmdGVyX21zQhEKD19yZXF1ZXN0X251bWJlckIICgZfZmVuY2VCEwoRX3NldHRpbmdzX3ZlcnNpb24i6gEKDEFwcGVuZGVkUGFydBIZCgxyZWNvcmRfY291bnQYASABKARIAIgBARIXCgpib2R5X2J5dGVzGAIgASgESAGIAQESGQoMc3RhcnRfb2Zmc2V0GAMgASgESAKIAQESGAoLbmV4dF9vZmZzZXQYBCABKARIA4gBARIcCg91bmNlcnRhaW5fY291bnQYBSABKARIBIgBAUIPCg1fcmVjb3JkX2NvdW50Qg0KC19ib2R5X2J5dGVzQg8KDV9zdGFydF9vZmZzZXRCDgoMX25leHRfb2Zmc2V0QhIKEF91bmNlcnRhaW5fY291bnQiRAoFTGltaXQSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoBBITCgZhY3R1YWwYAyABKARIAIgBAUIJCgdfYWN0dWFsIisKC05vZGVBZGRyZXNzEg8KB25vZGVfaWQYASABKAkSCwoDdXJsGAIgASgJKtMECgZSZWFzb24SFgoSUkVBU09OX1VOU1BFQ0lGSUVEEAASGAoUUkVBU09OX0lOVkFMSURfRklFTEQQARIbChdSRUFTT05fU1RSRUFNX05PVF9GT1VORBACEhoKFlJFQVNPTl9TVFJFQU1fUkVQTEFDRUQQAxIYChRSRUFTT05fU1RSRUFNX0VYSVNUUxAEEhoKFlJFQVNPTl9CRUxPV19MT0dfU1RBUlQQBRITCg9SRUFTT05fUEFTVF9FTkQQBhIQCgxSRUFTT05fTElNSVQQBxIUChBSRUFTT05fRElTS19GVUxMEAgSFwoTUkVBU09OX09GRlNFVF9UQUtFThAJEhEKDVJFQVNPTl9GRU5DRUQQChIWChJSRUFTT05fU1RBTEVfRVBPQ0gQCxIXChNSRUFTT05fU0VRVUVOQ0VfR0FQEAwSGwoXUkVBU09OX1VOS05PV05fUFJPRFVDRVIQDRIVChFSRUFTT05fTk9UX0xFQURFUhAOEhQKEFJFQVNPTl9OT1RfUkVBRFkQDxISCg5SRUFTT05fREFNQUdFRBAQEhQKEFJFQVNPTl9OT1RfQlVJTFQQERIbChdSRUFTT05fU0VUVElOR1NfQ0hBTkdFRBASEhcKE1JFQVNPTl9GQVRFX1VOS05PV04QExIaChZSRUFTT05fQ0xVU1RFUl9SRUZVU0VEEBQSGQoVUkVBU09OX1BPTElDWV9DSEFOR0VEEBUSGgoWUkVBU09OX1VOQVVUSEVOVElDQVRFRBAWEhEKDVJFQVNPTl9ERU5JRUQQFypICgRGYXRlEhQKEEZBVEVfVU5TUEVDSUZJRUQQABIYChRGQVRFX05PVEhJTkdfV1JJVFRFThABEhAKDEZBVEVfVU5LTk9XThACQjcKD2NvbS50YWlscmFjZS52MUIKRXJyb3JQcm90b1ABWhZ0YWlscmFjZS92MTt0YWlscmFjZXYxYgZwcm90bzM", [file_tailrace_v1_log, file_tailrace_v1_stream]);
 
 /**
  * The detail of every error that the API returns. Fields that the reason does not need are absent.
@@ -142,6 +142,13 @@ export type ErrorDetail = Message<"tailrace.v1.ErrorDetail"> & {
    * @generated from field: tailrace.v1.StreamSettings settings = 17;
    */
   settings?: StreamSettings | undefined;
+
+  /**
+   * The stored part of a REST request whose body has several batches. `fate` is then FATE_UNKNOWN.
+   *
+   * @generated from field: tailrace.v1.AppendedPart appended = 18;
+   */
+  appended?: AppendedPart | undefined;
 };
 
 /**
@@ -150,6 +157,55 @@ export type ErrorDetail = Message<"tailrace.v1.ErrorDetail"> & {
  */
 export const ErrorDetailSchema: GenMessage<ErrorDetail> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_error, 0);
+
+/**
+ * The beginning of a request body that was stored before the request failed.
+ *
+ * @generated from message tailrace.v1.AppendedPart
+ */
+export type AppendedPart = Message<"tailrace.v1.AppendedPart"> & {
+  /**
+   * How many of the body's first records are stored.
+   *
+   * @generated from field: optional uint64 record_count = 1;
+   */
+  recordCount?: bigint | undefined;
+
+  /**
+   * The length of these records in the decompressed body, with their delimiters: where to continue.
+   *
+   * @generated from field: optional uint64 body_bytes = 2;
+   */
+  bodyBytes?: bigint | undefined;
+
+  /**
+   * Offset of the first one. Absent if there is none.
+   *
+   * @generated from field: optional uint64 start_offset = 3;
+   */
+  startOffset?: bigint | undefined;
+
+  /**
+   * Offset after the last one. Records of other writers may be in between.
+   *
+   * @generated from field: optional uint64 next_offset = 4;
+   */
+  nextOffset?: bigint | undefined;
+
+  /**
+   * So many records after them may be stored too, all or none. No later one is.
+   *
+   * @generated from field: optional uint64 uncertain_count = 5;
+   */
+  uncertainCount?: bigint | undefined;
+};
+
+/**
+ * Describes the message tailrace.v1.AppendedPart.
+ * Use `create(AppendedPartSchema)` to create a new message.
+ */
+export const AppendedPartSchema: GenMessage<AppendedPart> = /*@__PURE__*/
+  messageDesc(file_tailrace_v1_error, 1);
 
 /**
  * An exceeded limit.
@@ -184,7 +240,7 @@ export type Limit = Message<"tailrace.v1.Limit"> & {
  * Use `create(LimitSchema)` to create a new message.
  */
 export const LimitSchema: GenMessage<Limit> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_error, 1);
+  messageDesc(file_tailrace_v1_error, 2);
 
 /**
  * The address of a node.
@@ -212,7 +268,7 @@ export type NodeAddress = Message<"tailrace.v1.NodeAddress"> & {
  * Use `create(NodeAddressSchema)` to create a new message.
  */
 export const NodeAddressSchema: GenMessage<NodeAddress> = /*@__PURE__*/
-  messageDesc(file_tailrace_v1_error, 2);
+  messageDesc(file_tailrace_v1_error, 3);
 
 /**
  * Why a request failed, in more detail than its code. Each comment begins with the code.

@@ -1,0 +1,173 @@
+/**
+ * Turns a request body of any size into batches, in bounded memory.
+ * - A batch is cut only when the next record doesn't fit, or when its records have waited too long. So a body that fits into one
+ *   batch and arrives in time is one batch, which is yielded after the whole body was found valid.
+ * - The body is not read while the consumer works on a batch, which slows down the client.
+ * @module
+ */
+import type { RecordFields } from "../../base/record-fields.ts";
+import { RecordsWriter } from "../../base/records-writer.ts";
+import { type OnValue, type SplitFormat, splitterFor } from "./body-splitters.ts";
+import { type ApiContext, openStreams } from "./context.ts";
+import { tooSlow } from "./message-body.ts";
+
+/** How long the records of a live body wait for more. */
+const lingerMs = 100;
+/** A body may pause for any time within a line up to this size: a program that buffers its log writes parts of lines. */
+const idlePartialMaxBytes = 16 << 10;
+const writerStartBytes = 4 << 10;
+
+export interface BodyBatch {
+  readonly payload: Uint8Array;
+  /** For each record, where it ends in the decompressed body. */
+  readonly bodyEnds: readonly number[];
+  /** The body is known to end with this batch. */
+  readonly isLast: boolean;
+}
+
+export interface BodyFormat {
+  readonly split: SplitFormat;
+  readonly fields: RecordFields | undefined;
+}
+
+/**
+ * What happens to records whose batch is not full while the body is slow.
+ * - `sized`: they wait for the rest of the body. After `body_timeout_ms` the request fails.
+ * - `patient`: the first batch is cut after `body_timeout_ms`, and then the body is `live`.
+ * - `live`: they are a batch after `lingerMs`.
+ */
+export type Pace = "sized" | "patient" | "live";
+
+/** All records of a body as one payload. The stream checks its limits. */
+export function wholePayload(body: Uint8Array, { split, fields }: BodyFormat): Uint8Array {
+  const writer = new RecordsWriter(body.length + 16);
+  const splitter = splitterFor(split, Number.POSITIVE_INFINITY, (bytes, start, end) =>
+    writer.add(bytes, start, end, fields?.encode(bytes.subarray(start, end))),
+  );
+  splitter.add(body);
+  splitter.finish();
+  return writer.take();
+}
+
+/**
+ * The batches of a body, in order; none if it has no record.
+ * @throws {TailraceError} The body is invalid or too slow, there is no memory for it, or the node stops.
+ */
+export async function* bodyBatches(
+  api: ApiContext,
+  chunks: AsyncIterator<Uint8Array>,
+  format: BodyFormat,
+  pace: Pace,
+): AsyncGenerator<BodyBatch, void> {
+  const { clock, bodyMemory, bodyTimeoutMs } = api;
+  const batcher = new Batcher(api, format.fields);
+  const splitter = splitterFor(format.split, api.limits.recordMaxBytes, batcher.add);
+  let waitMaxMs = pace === "live" ? lingerMs : bodyTimeoutMs;
+  let heldBytes = 0;
+  const reserve = () => {
+    const bytes = batcher.bytes + splitter.partialBytes;
+    if (bytes > heldBytes) bodyMemory.take(bytes - heldBytes);
+    else bodyMemory.giveBack(heldBytes - bytes);
+    heldBytes = bytes;
+  };
+  /** When the request fails unless a batch is cut before. */
+  let timeoutAtMs = never;
+  let next = chunks.next();
+  try {
+    for (;;) {
+      const isLimited = pace === "sized" || splitter.partialBytes > idlePartialMaxBytes;
+      timeoutAtMs = isLimited ? Math.min(timeoutAtMs, clock.monotonicMs() + bodyTimeoutMs) : never;
+      const cutAtMs = pace === "sized" ? never : batcher.firstRecordAtMs + waitMaxMs;
+      const chunk = await before(Math.min(cutAtMs, timeoutAtMs), next, api);
+      if (chunk?.done) break;
+      if (chunk !== undefined) splitter.add(chunk.value);
+      else if (cutAtMs === never) throw tooSlow(bodyTimeoutMs);
+      else batcher.cut(false);
+      reserve();
+      for (const batch of batcher.takeAll()) {
+        yield batch;
+        reserve();
+        waitMaxMs = lingerMs;
+        timeoutAtMs = never;
+      }
+      if (chunk !== undefined) next = chunks.next();
+    }
+    splitter.finish();
+    batcher.cut(true);
+    yield* batcher.takeAll();
+  } catch (error) {
+    // Full batches before an invalid line are stored, whether or not they came in the same chunk.
+    yield* batcher.takeAll();
+    throw error;
+  } finally {
+    bodyMemory.giveBack(heldBytes);
+  }
+}
+
+const never = Number.POSITIVE_INFINITY;
+
+/**
+ * Resolves with the outcome of `work`, or with undefined at `endMs`.
+ * @throws {TailraceError} `not_ready`: the node stops, and can't wait for a body that may never end.
+ */
+async function before<T>(endMs: number, work: Promise<T>, api: ApiContext): Promise<T | undefined> {
+  const stops: (() => void)[] = [];
+  try {
+    const outcome = await new Promise<T | undefined>((resolve, reject) => {
+      work.then(resolve, reject);
+      stops.push(api.drain.onDrain(() => resolve(undefined)));
+      if (endMs === never) return;
+      const timer = api.clock.after(Math.max(0, endMs - api.clock.monotonicMs()), () => resolve(undefined));
+      stops.push(() => timer.cancel());
+    });
+    if (api.drain.isDraining) openStreams(api);
+    return outcome;
+  } finally {
+    for (const stop of stops) stop();
+  }
+}
+
+/** Gathers values in batches that are within the node's limits. */
+class Batcher {
+  /** When the open batch got its first record. */
+  firstRecordAtMs = never;
+  readonly #api: ApiContext;
+  readonly #fields: RecordFields | undefined;
+  readonly #cut: BodyBatch[] = [];
+  #writer = new RecordsWriter(writerStartBytes);
+  #bodyEnds: number[] = [];
+
+  constructor(api: ApiContext, fields: RecordFields | undefined) {
+    this.#api = api;
+    this.#fields = fields;
+  }
+
+  get bytes(): number {
+    return this.#cut.reduce((sum, { payload }) => sum + payload.length, this.#writer.byteLength);
+  }
+
+  readonly add: OnValue = (bytes, start, end, bodyBytes) => {
+    const { batchMaxBytes, batchMaxRecords } = this.#api.limits;
+    const fields = this.#fields?.encode(bytes.subarray(start, end));
+    const batchBytes = this.#writer.byteLength + RecordsWriter.addedBytes(end - start, fields?.length ?? 0);
+    if (this.#writer.count === batchMaxRecords || batchBytes > batchMaxBytes) this.cut(false);
+    if (this.#writer.count === 0) this.firstRecordAtMs = this.#api.clock.monotonicMs();
+    this.#writer.add(bytes, start, end, fields);
+    this.#bodyEnds.push(bodyBytes);
+  };
+
+  /** Ends the open batch, unless it is empty. */
+  cut(isLast: boolean): void {
+    if (this.#writer.count === 0) return;
+    this.#cut.push({ payload: this.#writer.take(), bodyEnds: this.#bodyEnds, isLast });
+    this.#bodyEnds = [];
+    // An idle request must not keep a large buffer.
+    this.#writer = new RecordsWriter(writerStartBytes);
+    this.firstRecordAtMs = never;
+  }
+
+  /** The batches that are cut, oldest first. Each one counts in `bytes` until it is taken. */
+  *takeAll(): Generator<BodyBatch, void> {
+    for (let batch = this.#cut.shift(); batch !== undefined; batch = this.#cut.shift()) yield batch;
+  }
+}

@@ -1,0 +1,132 @@
+/**
+ * Appends the batches of one request body, one after the other, and knows at each moment which part of the body is stored.
+ * - All batches go to the stream that got the first one, even if another stream has its name by then.
+ * - With an expected offset, each batch must follow the one before it.
+ * - A stream may have a lower `batch_max_bytes` than the node. Its rejection says so, and batches are divided from then on.
+ * @module
+ */
+import { clone, create, fromBinary } from "@bufbuild/protobuf";
+import type { ConnectError } from "@connectrpc/connect";
+import { present } from "../../base/assert.ts";
+import { recordsWithin } from "../../base/records.ts";
+import { AppendedPartSchema, ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
+import { type AppendResponse, AppendResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { append } from "./append.ts";
+import type { BodyBatch } from "./body-batches.ts";
+import type { Call } from "./call.ts";
+import type { ApiContext } from "./context.ts";
+import { detailOf, withDetail } from "./errors.ts";
+import type { AppendCommand } from "./requests.ts";
+
+/** Where a body goes, and under which conditions. */
+export type UploadTarget = Omit<AppendCommand, "payload">;
+
+export class BodyUpload {
+  recordCount = 0;
+  batchCount = 0;
+  /** The receipt of the last batch, with the start offset of the first one. */
+  receipt: AppendResponse | undefined;
+  readonly #api: ApiContext;
+  readonly #call: Call;
+  readonly #target: UploadTarget;
+  #bodyBytes = 0;
+  #batchMaxBytes = Number.POSITIVE_INFINITY;
+  /** A batch that failed, but may be stored. */
+  #uncertain: BodyBatch | undefined;
+
+  constructor(api: ApiContext, call: Call, target: UploadTarget) {
+    this.#api = api;
+    this.#call = call;
+    this.#target = target;
+  }
+
+  /** Resolves when the batch is durable. After a failure only `explain` may be called. */
+  async append(batch: BodyBatch): Promise<void> {
+    for (let rest: BodyBatch | undefined = batch; rest !== undefined; ) {
+      const [first, later] = divide(rest, this.#batchMaxBytes);
+      try {
+        this.#count(first, fromBinary(AppendResponseSchema, await this.#appendThrottled(first)));
+        rest = later;
+      } catch (error) {
+        const limit = detailOf(this.#api.mapError(error, this.#call.context))?.limit;
+        const isLower = limit?.name === "batch_max_bytes" && limit.value < this.#batchMaxBytes;
+        if (!isLower || this.#uncertain !== undefined) throw error;
+        this.#batchMaxBytes = Number(limit.value);
+      }
+    }
+  }
+
+  /** The error for the client. If the body has several batches, it says which part is stored. */
+  explain(error: unknown): ConnectError {
+    const failure = this.#api.mapError(error, this.#call.context);
+    const { receipt, recordCount } = this;
+    if (receipt === undefined && this.#uncertain === undefined) return failure;
+    const detail = clone(ErrorDetailSchema, present(detailOf(failure), "a mapped error has a detail"));
+    // A client that knows only this field must not conclude that it can send the body again.
+    detail.fate = Fate.UNKNOWN;
+    if (receipt === undefined && this.#uncertain?.isLast) return withDetail(failure.code, failure.rawMessage, detail);
+    const uncertainCount = this.#uncertain?.bodyEnds.length ?? 0;
+    detail.appended = create(AppendedPartSchema, {
+      recordCount: BigInt(recordCount),
+      bodyBytes: BigInt(this.#bodyBytes),
+      uncertainCount: BigInt(uncertainCount),
+      ...(receipt && { startOffset: receipt.startOffset, nextOffset: receipt.nextOffset }),
+    });
+    const stored = `Records stored: ${recordCount}, from the first ${this.#bodyBytes} bytes of the body`;
+    const rest = uncertainCount === 0 ? "The rest is not stored" : `The next ${uncertainCount} may be stored too`;
+    return withDetail(failure.code, `${failure.rawMessage}. ${stored}. ${rest}`, detail);
+  }
+
+  /** A limit that passes with time slows down a body of several batches: its client could not simply send it again. */
+  async #appendThrottled(batch: BodyBatch): Promise<Uint8Array> {
+    const api = this.#api;
+    const call = this.#call;
+    const isOnly = batch.isLast && this.batchCount === 0;
+    const endMs = api.clock.monotonicMs() + api.bodyTimeoutMs;
+    for (;;) {
+      api.openCalls.requireCaller(call);
+      try {
+        return await append(api, () => this.#command(batch.payload), call);
+      } catch (error) {
+        const detail = detailOf(api.mapError(error, call.context));
+        // If the call ended meanwhile, the error is not the stream's answer.
+        const isAbandoned = call.ended !== undefined && call.fate === "unknown";
+        if (detail?.fate !== Fate.NOTHING_WRITTEN || isAbandoned) this.#uncertain = batch;
+        const waitMs = detail?.reason === Reason.LIMIT && !this.#uncertain ? detail.retryAfterMs : undefined;
+        if (isOnly || waitMs === undefined || api.clock.monotonicMs() + waitMs > endMs) throw error;
+        await call.race(new Promise<void>((resolve) => api.clock.after(waitMs, resolve)));
+      } finally {
+        call.fate = "nothing_written";
+      }
+    }
+  }
+
+  #count({ bodyEnds }: BodyBatch, receipt: AppendResponse): void {
+    this.receipt = {
+      ...receipt,
+      startOffset: present((this.receipt ?? receipt).startOffset, "a new batch has an offset"),
+    };
+    this.recordCount += bodyEnds.length;
+    this.batchCount++;
+    this.#bodyBytes = present(bodyEnds.at(-1), "a batch has a record");
+  }
+
+  #command(payload: Uint8Array): AppendCommand {
+    const command = { ...this.#target, payload };
+    if (this.receipt === undefined) return command;
+    const { options } = command;
+    const follows = options.expectedOffset === undefined ? {} : { expectedOffset: Number(this.receipt.nextOffset) };
+    return { ...command, streamId: Number(this.receipt.streamId), options: { ...options, ...follows } };
+  }
+}
+
+/** The first records that are within `maxBytes`, at least one, and the rest if there is any. */
+function divide(batch: BodyBatch, maxBytes: number): [BodyBatch, BodyBatch | undefined] {
+  const { payload, bodyEnds, isLast } = batch;
+  if (payload.length <= maxBytes || bodyEnds.length === 1) return [batch, undefined];
+  const { records, bytes } = recordsWithin(payload, maxBytes);
+  return [
+    { payload: payload.subarray(0, bytes), bodyEnds: bodyEnds.slice(0, records), isLast: false },
+    { payload: payload.subarray(bytes), bodyEnds: bodyEnds.slice(records), isLast },
+  ];
+}

@@ -13,6 +13,7 @@ import { standardOutput } from "../output.ts";
 import { nodeOptions } from "../serve.ts";
 import { checkCombination } from "../settings/combination.ts";
 import type { ResolvedSettings } from "../settings/resolve.ts";
+import { InvalidValue } from "../settings/values.ts";
 import { stopSignal } from "../stop-signal.ts";
 import { checkClock } from "./clock.ts";
 import { checkDataFolder } from "./data-folder.ts";
@@ -36,8 +37,11 @@ export async function doctor(resolve: () => Promise<ResolvedSettings>, options: 
   } catch (error) {
     // A number out of range is a finding. Other mistakes are errors of usage, as for each command.
     if (!(error instanceof CommandError) || error.exitCode === exitCodes.usage) throw error;
-    const message = error.message.replace(/\.$/, "");
-    return await printReport([{ check: "settings", status: "problem", message }], options);
+    const words =
+      error instanceof InvalidValue
+        ? { message: error.what, hint: error.hint.replace(/\.$/, "") }
+        : { message: error.message };
+    return await printReport([{ check: "settings", status: "problem", ...words }], options);
   }
   const { values, warnings } = settings;
   const cluster = clusterOptions(values, peerTls(values));

@@ -26,6 +26,19 @@ export interface Given {
   readonly source: Source;
 }
 
+/** A value that its setting can't have. */
+export class InvalidValue extends CommandError {
+  /** Names the place. */
+  readonly what: string;
+  readonly hint: string;
+
+  constructor({ what, hint }: { what: string; hint: string }, exitCode: number) {
+    super(`${what}. ${hint}`, exitCode);
+    this.what = what;
+    this.hint = hint;
+  }
+}
+
 const hidden = "***";
 const quotedMaxChars = 200;
 
@@ -73,12 +86,18 @@ function invalid(setting: Setting, { text, source }: Given, hint: string, exitCo
     case "flag": {
       // As Commander words it for the flags of other commands.
       const what = `option '${flagOf(setting)}' argument '${shown}' is invalid`;
-      return new CommandError(`${what}. ${safeHint} Add --help to see what there is.`, exitCode);
+      return new InvalidValue({ what, hint: `${safeHint} Add --help to see what there is.` }, exitCode);
     }
     case "variable":
-      return new CommandError(`the variable ${setting.variable} can't be '${shown}'. ${safeHint}`, exitCode);
+      return new InvalidValue(
+        { what: `the variable ${setting.variable} can't be '${shown}'`, hint: safeHint },
+        exitCode,
+      );
     case "file":
-      return new CommandError(`${placeText(source.place)}: ${setting.name} can't be '${shown}'. ${safeHint}`, exitCode);
+      return new InvalidValue(
+        { what: `${placeText(source.place)}: ${setting.name} can't be '${shown}'`, hint: safeHint },
+        exitCode,
+      );
     case "default":
       return new Error(`The default of ${setting.name} is invalid. ${hint}`);
   }

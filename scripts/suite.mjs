@@ -23,6 +23,9 @@ export const long = [
     "syncs",
   ]),
   ...names("test/deploy/", ["image-build", "image-runtimes", "release-build"]),
+  "test/browser/protocols.test.ts",
+  "test/cluster/deadlines.test.ts",
+  "test/protocols/declared-length.test.ts",
   "test/offline/repair-flips.test.ts",
   ...names("test/project/", ["install"]),
   // `npm test` has the first half of these random runs.

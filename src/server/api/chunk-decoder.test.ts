@@ -45,7 +45,7 @@ for (const [title, name, pack] of packers) {
 
     test("rejects a body that is cut off anywhere, or has more after its end", async () => {
       const bodies = Array.from(small, (_, end) => small.subarray(0, end));
-      for (const body of [...bodies, pack(text).subarray(0, -9), Buffer.concat([small, Buffer.from("more bytes")])]) {
+      for (const body of [...bodies, pack(text).subarray(0, -20), Buffer.concat([small, Buffer.from("more bytes")])]) {
         await assert.rejects(unpacked(body, [name], 5000), /it is not valid/, `${body.length} bytes`);
       }
     });

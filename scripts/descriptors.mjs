@@ -18,7 +18,7 @@ function plain(part) {
   const isMethod = part.$typeName === "google.protobuf.MethodDescriptorProto";
   const fields = Object.entries(part).filter(([name, value]) => {
     if (name === "$typeName" || name === "$unknown" || name === "dependency" || value === undefined) return false;
-    if (name === "options") return isMethod;
+    if (name === "options") return isMethod || value.mapEntry === true;
     return !Array.isArray(value) || value.length > 0 || lists.has(name);
   });
   return Object.fromEntries(fields.map(([name, value]) => [name, plain(value)]));

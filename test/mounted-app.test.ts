@@ -136,3 +136,8 @@ test("a second node in the process has its own streams, and closes alone", { tim
   assert.equal((await node.app.request("/v1/streams/other/records")).status, 404);
   assert.deepEqual([node.url, node.addresses], ["", []]);
 });
+
+test("any other server streams a body of several batches", { timeout: 30_000 }, async () => {
+  const request = new Request("http://localhost/v1/streams/c/records?split=lines", text("x\n".repeat(10_001)));
+  assert.match(await (await node.app.fetch(request)).text(), /"recordCount":"10001"/);
+});

@@ -27,6 +27,7 @@ export const long = [
   "test/cluster/deadlines.test.ts",
   "test/protocols/declared-length.test.ts",
   "test/offline/repair-flips.test.ts",
+  ...names("test/trace/", ["collector", "mixed-cluster"]),
   ...names("test/project/", ["install"]),
   // `npm test` has the first half of these random runs.
   ...names("test/sim/", ["cluster-2", "runs-2"]),
@@ -53,6 +54,7 @@ export const heavy = [
   ...names("test/client/", ["cluster", "leader-changes"]),
   ...names("test/deploy/", ["image-build", "image-runtimes", "release-build"]),
   "test/durability/",
+  ...names("test/trace/", ["cluster", "collector", "mixed-cluster"]),
   ...names("test/project/", ["package", "install"]),
   "test/real-input.test.ts",
   ...names("test/sim/", ["rules", "cluster-rules", "gossip-rules"]),

@@ -22,6 +22,7 @@ import type { Limits } from "./base/limits.ts";
 import { isOutOfMemory, outOfMemoryMessage } from "./base/out-of-memory.ts";
 import type { StreamSettings } from "./base/stream-settings.ts";
 import type { TlsOptions } from "./base/tls-options.ts";
+import type { TracingOptions } from "./base/trace.ts";
 import { version } from "./base/version.ts";
 import { ClusterNode } from "./cluster/cluster-node.ts";
 import { holdProcess, systemClock } from "./host/clock.ts";
@@ -57,6 +58,7 @@ import { ClockWatch, type LastTime } from "./stream/clock-watch.ts";
 import { metaGroup } from "./stream/meta-log.ts";
 import { type LocalStreams, openStreams } from "./stream/streams.ts";
 import type { Streams } from "./stream/types.ts";
+import type { NodeTracer } from "./trace/tracer.ts";
 
 export { StartError } from "./start-checks.ts";
 
@@ -79,6 +81,8 @@ export interface NodeOptions {
   readonly insecure?: AcceptedExposure;
   /** Left out: warnings and errors go to standard error, as lines of JSON. */
   readonly logger?: Logger;
+  /** Where it sends OpenTelemetry traces. Left out: it records none, and loads no library for them. */
+  readonly tracing?: TracingOptions | undefined;
   /** How many lines of the log were lost, for `/metrics`; left out: nobody counts them. */
   readonly lostLogLines?: () => number;
   /** Its name among others, given at the first start of its data folder and the same ever after; left out: the folder's. */
@@ -168,6 +172,7 @@ async function startNode(
   let folder: DataFolder | undefined;
   let closing: Promise<void> | undefined;
   let isStopping = false;
+  const tracer = await openTracer(options, logger);
   const credentials = await openCredentials(options);
   const { tls, peerTls, tokens } = credentials;
   const permissions = new Permissions({
@@ -201,6 +206,7 @@ async function startNode(
     openCalls,
     proxies,
     audit: audit.log,
+    tracer,
   });
   // First of all, so that a port in use is found before the data folder is touched.
   const { url, host, port, addresses } =
@@ -242,10 +248,12 @@ async function startNode(
       renewals.askOthers = async (names) => (await cluster?.latestCallers(names)) ?? [];
       const latestCallers = (names: readonly string[]) => renewals.latest(names);
       const told = { tls: peerTls, isBlocked, latestCallers, logger, registry, progress, broken, health };
-      cluster = await ClusterNode.listen({ ...place, ...told, limits, createOnAppend, passedOn, denied });
+      const traces = tracer?.replication;
+      cluster = await ClusterNode.listen({ ...place, ...told, traces, limits, createOnAppend, passedOn, denied });
     }
     const onCorruption = (id: number, why: string) => tellDamage(logger, { id, name: nameOf(streams, id) }, why);
     folder = await openFolder(options, dataFolder, limits, { disk, progress, onCorruption });
+    tracer?.start(folder.nodeId);
     const logs = cluster ? await cluster.join(folder) : new StandaloneReplicas(folder, limits);
     streams = await openStreams({
       ...{ logs, limits, defaults, clock: systemClock, broken },
@@ -281,6 +289,7 @@ async function startNode(
     await audit.close(0);
     await cluster?.close(failedLeaveMaxMs);
     await folder?.close();
+    await tracer?.close(0);
     throw explainStart(error, dataFolder);
   }
   registerLogMetrics(registry, { folder, streams, limits, syncSeconds });
@@ -357,7 +366,16 @@ async function startNode(
     stopMeasuring();
     security.close();
     credentials.close();
-    closing ??= closeNode({ api, audit, streams, folder, cluster, logger, graceMs: options.shutdownGraceMs ?? 25_000 });
+    closing ??= closeNode({
+      api,
+      audit,
+      tracer,
+      streams,
+      folder,
+      cluster,
+      logger,
+      graceMs: options.shutdownGraceMs ?? 25_000,
+    });
     return closing;
   };
   return { app: api.app, url, addresses, dataFolder, ready, failed, prepareToStop, close };
@@ -366,13 +384,14 @@ async function startNode(
 async function closeNode(node: {
   api: Api;
   audit: NodeAudit;
+  tracer: NodeTracer | undefined;
   streams: LocalStreams;
   folder: DataFolder;
   cluster: ClusterNode | undefined;
   logger: Logger;
   graceMs: number;
 }): Promise<void> {
-  const { api, audit, streams, folder, cluster, logger, graceMs } = node;
+  const { api, audit, tracer, streams, folder, cluster, logger, graceMs } = node;
   logger.info("Stopping: open calls can finish, new ones are rejected");
   const endMs = systemClock.monotonicMs() + graceMs;
   const leftMs = (share: number) => Math.max(endMs - share * graceMs - systemClock.monotonicMs(), 0);
@@ -389,7 +408,14 @@ async function closeNode(node: {
   streams.stop();
   await cluster?.close(leftMs(stopping.left));
   await folder.close();
+  await tracer?.close(leftMs(stopping.exported));
   logger.info("Stopped");
+}
+
+async function openTracer({ tracing, cluster }: NodeOptions, logger: Logger): Promise<NodeTracer | undefined> {
+  if (tracing === undefined) return undefined;
+  const { NodeTracer } = await import("./trace/tracer.ts");
+  return new NodeTracer({ ...tracing, clock: systemClock, logger, isInCluster: cluster !== undefined });
 }
 
 /** How long the last entries of the audit may take when the node stops, milliseconds. */
@@ -451,7 +477,7 @@ function followPolicy(streams: LocalStreams, permissions: Permissions, logger: L
 const failedLeaveMaxMs = 1_000;
 
 /** The share of the time for stopping that must be left after each step. The last part is for closing the log. */
-const stopping = { handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15 };
+const stopping = { handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15, exported: 0.05 };
 
 function openFolder(
   { nodeId, log }: NodeOptions,

@@ -2,6 +2,7 @@
  * What a node checks before it opens its ports and its data folder. `tailrace doctor` runs the same checks.
  * @module
  */
+
 import type { Logger } from "pino";
 import { type JwtSettings, JwtVerifier } from "./access/jwt.ts";
 import { diskAdvice } from "./base/disk-advice.ts";
@@ -9,6 +10,7 @@ import { DiskError, NoRoomError } from "./base/disk-errors.ts";
 import { defaultLimits, type Limits, limitName, limitsAtMost, optionalLimits } from "./base/limits.ts";
 import type { StreamSettings } from "./base/stream-settings.ts";
 import type { TlsOptions } from "./base/tls-options.ts";
+import type { TracingOptions } from "./base/trace.ts";
 import { systemClock } from "./host/clock.ts";
 import { lookupToConnect } from "./host/name-lookup.ts";
 import { type CertificateUse, type TlsFileError, TlsFiles } from "./host/tls-files.ts";
@@ -53,6 +55,7 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   const hasOpenPeerPort = options.cluster !== undefined && options.cluster.peerTls === undefined;
   const isMeant = options.insecure?.noTls && options.insecure.noAuthentication;
   if (knowsCallers && hasOpenPeerPort && !isMeant) throw openPeerPort("serve only callers that it knows");
+  if (options.tracing !== undefined) checkTracing(options.tracing);
   const limits = checkedLimits(options.limits ?? {});
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
   return { limits, defaults, proxies: options.trustedProxies && openProxies(options.trustedProxies) };
@@ -67,6 +70,23 @@ function checkWithoutPort({ tls, cluster }: NodeOptions): void {
       "The other nodes can't tell clients where this node is, because it has no port for clients",
       "Add listen, or set cluster.advertiseApi to the URL at which your server mounts it",
     );
+  }
+}
+
+function checkTracing({ endpoint, sampleRatio = 0, callerMaxPerS = 0, headers = {} }: TracingOptions): void {
+  if (!URL.canParse(endpoint) || !/^https?:$/.test(new URL(endpoint).protocol)) {
+    throw new StartError("tracing.endpoint is not an HTTP URL", "Give one such as http://collector:4318");
+  }
+  if (!(sampleRatio >= 0 && sampleRatio <= 1)) {
+    throw new StartError(`tracing.sampleRatio can't be ${sampleRatio}`, "Use a number from 0 to 1");
+  }
+  if (!Number.isInteger(callerMaxPerS) || callerMaxPerS < 0) {
+    throw new StartError(`tracing.callerMaxPerS can't be ${callerMaxPerS}`, "Use a whole number, 0 or more");
+  }
+  try {
+    new Headers(headers);
+  } catch {
+    throw new StartError("tracing.headers has an invalid name or value", "Use names and values that HTTP allows");
   }
 }
 

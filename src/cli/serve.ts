@@ -2,6 +2,7 @@
  * `tailrace serve`: runs a node until it is told to stop, or can't go on.
  * @module
  */
+
 import type { Logger } from "pino";
 import { present } from "../base/assert.ts";
 import type { ClusterOptions } from "../base/cluster-options.ts";
@@ -17,6 +18,7 @@ import { greet } from "./greeting.ts";
 import { parseAddress } from "./listen-address.ts";
 import { createLogger } from "./logger.ts";
 import { checkCombination } from "./settings/combination.ts";
+import { parseHeader } from "./settings/kinds.ts";
 import type { ResolvedSettings } from "./settings/resolve.ts";
 import type { Settings } from "./settings/schema.ts";
 import { stopSignal } from "./stop-signal.ts";
@@ -92,8 +94,16 @@ export function nodeOptions(options: Settings, cluster: ClusterOptions | undefin
     ...(trustedProxies === undefined ? {} : { trustedProxies }),
     ...(nodeId === undefined ? {} : { nodeId }),
     api: { corsOrigins },
+    tracing: tracingOf(options),
     ...(cluster === undefined ? {} : { cluster }),
   };
+}
+
+function tracingOf(options: Settings): NodeOptions["tracing"] {
+  const { traceEndpoint: endpoint, traceSampleRatio: sampleRatio, traceCallerMaxPerS: callerMaxPerS } = options;
+  if (endpoint === undefined) return undefined;
+  const headers = Object.fromEntries(options.traceHeaders?.map(parseHeader) ?? []);
+  return { endpoint, sampleRatio, callerMaxPerS, headers };
 }
 
 /** Each limit is a setting of its own name, among the others. */

@@ -4,6 +4,7 @@
  * Elsewhere: streams and the api port (`node.ts`).
  * @module
  */
+
 import type { Transport } from "@connectrpc/connect";
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
@@ -13,6 +14,7 @@ import { newClusterId } from "../base/cluster-id.ts";
 import type { ClusterOptions } from "../base/cluster-options.ts";
 import { isRefused, neverLeft } from "../base/http2-errors.ts";
 import type { Limits } from "../base/limits.ts";
+import type { ReplicationTraces } from "../base/trace.ts";
 import { machineAddresses } from "../host/addresses.ts";
 import { systemClock, type Timer } from "../host/clock.ts";
 import { systemHash } from "../host/hash.ts";
@@ -80,6 +82,8 @@ export interface ClusterNodeOptions {
   /** The latest callers with these names that a token has identified here. */
   readonly latestCallers: (subjects: readonly string[]) => readonly Caller[];
   readonly logger: Logger;
+  /** Left out: tracing is off. */
+  readonly traces?: ReplicationTraces | undefined;
   /** Where the metrics of the cluster are registered. */
   readonly registry: Registry;
   /** Serves a client's call that another node passed on. */
@@ -582,13 +586,14 @@ export class ClusterNode {
     { clusterId, isOld }: { clusterId: string; isOld: boolean },
     membership: Membership,
   ): ClusterReplicas {
-    const { cluster, logger, broken } = this.#options;
+    const { cluster, logger, broken, traces } = this.#options;
     const network = new PeerNetwork(
       {
         ...{ clusterId, node: folder.nodeId, hash: systemHash },
         addressOf: (node) => membership.addressOf(node),
         connect: (url, node) => this.#connect(url, { node }),
         isRefused,
+        traces,
         isLost: (replica) => this.#isLost(diskOf(replica)),
         endLog: (group) => this.#parts?.logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null)),
         strange: (node, error) => {
@@ -602,6 +607,7 @@ export class ClusterNode {
     const driver: RaftDriver = new RaftDriver({
       ...{ node: folder.nodeId, disk: hexOf(folder.diskId), incarnation: folder.incarnation, folder, net: network },
       ...{ clock: systemClock, hash: systemHash, random: fraction, settings: lanSettings, broken },
+      traces,
       stepped: (input, effects) => {
         this.#telling.watch.stepped(input, effects);
         tellEvents(effects, logger, (id) => this.#shown(id));

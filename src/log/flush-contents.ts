@@ -20,6 +20,8 @@ export interface DirectWrite {
   readonly batches: number;
   /** The batches are durable. */
   written(): void;
+  /** The batches are written, and their sync begins. */
+  syncing(): void;
 }
 
 /** The contents of one flush. */

@@ -29,6 +29,8 @@ export interface Contributor {
   readonly repeats?: boolean;
   /** Adds as many records as fit. Returns false if some are left: then it is called again for the next frame. */
   contribute(frame: FrameBuilder): boolean;
+  /** The records that were added last are written, and their sync begins. */
+  syncing?(): void;
   /** The records that were added last are durable. */
   written(): void;
   /** The disk or the journal is full. The records that were added last, or that wait, are not written. */
@@ -303,7 +305,9 @@ export class Journal {
       if (this.#isReady) await this.#nextFile();
       return;
     }
-    await this.#write(frame, settings.reservedBytes);
+    await this.#write(frame, settings.reservedBytes, () => {
+      for (const contributor of contributors) contributor.syncing?.();
+    });
     for (const contributor of contributors) contributor.written();
     this.#positionsWritten();
     this.#positionsDue = false;
@@ -369,10 +373,10 @@ export class Journal {
     return contributors;
   }
 
-  async #write(frame: FrameBuilder, reserveBytes: number): Promise<void> {
+  async #write(frame: FrameBuilder, reserveBytes: number, onSync?: () => void): Promise<void> {
     const bytes = this.#finish(frame, FrameKind.frame);
     const freed = this.#freed;
-    await this.#ring.append(bytes, reserveBytes);
+    await this.#ring.append(bytes, reserveBytes, onSync);
     this.#ring.release(freed);
     this.#arena.end(bytes.length);
     this.#count(bytes);

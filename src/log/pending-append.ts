@@ -57,9 +57,9 @@ export function proposedAppend(batch: Proposal, made?: RequestedAppend["made"]):
 }
 
 /** A batch from the leader, on a follower. */
-export function replicatedAppend(stored: VerifiedBatch, { note }: StoredAppendOptions): RequestedAppend {
+export function replicatedAppend(stored: VerifiedBatch, { note, trace }: StoredAppendOptions): RequestedAppend {
   const { kind, payload, recordCount } = stored.batch;
-  const batch: Proposal = { kind, payload, recordCount, ...(note ? { note } : {}) };
+  const batch: Proposal = { kind, payload, recordCount, trace, ...(note ? { note } : {}) };
   const bytes = batchHeaderBytes + payload.length;
   return { batch, stored, bytes, journaled: note !== undefined, made: undefined, isDueCheckpoint: false };
 }

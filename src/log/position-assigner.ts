@@ -98,6 +98,7 @@ export class PositionAssigner {
     state.assigned = stored?.end ?? { index: index + 1, offset: nextOffset, appendTimeMicros, term, digest };
     pending.appended = { index, baseOffset, nextOffset, appendTimeMicros, term, digest };
     pending.positioned = positioned;
+    batch.trace?.writing(state.group, pending.appended);
     this.#rolling.assigned(positioned, pending.bytes);
     state.machine.apply(positioned, batch.payload, !stored && !pending.made);
   }

@@ -175,11 +175,11 @@ export class Ring {
    * the disk is full.
    * @throws {NoRoomError} The frame doesn't count.
    */
-  async append(frame: Uint8Array, reserveBytes: number): Promise<void> {
+  async append(frame: Uint8Array, reserveBytes: number, onSync?: () => void): Promise<void> {
     const end = this.#head + frame.length;
     // rule reserve-journal-space
     await this.#fill(this.#current, Math.min(end + reserveBytes, this.#context.settings.journalFileBytes));
-    await this.#write(this.#current, frame, this.#head);
+    await this.#write(this.#current, frame, this.#head, onSync);
     this.#head = end;
   }
 
@@ -244,7 +244,7 @@ export class Ring {
     for (let slot = 0; ; slot++) if (!taken.has(slot)) return slot;
   }
 
-  async #write(file: RingFile, frame: Uint8Array, position: number): Promise<void> {
+  async #write(file: RingFile, frame: Uint8Array, position: number, onSync?: () => void): Promise<void> {
     const end = position + frame.length;
     assert(end <= this.#context.settings.journalFileBytes, "a frame reaches beyond its file");
     try {
@@ -256,6 +256,7 @@ export class Ring {
     }
     const filledBytes = await this.#zeroAhead(file, end, Math.max(frame.length, zeros.length));
     this.#context.syncs.journal += 1;
+    onSync?.();
     // rule acknowledge-after-journal-sync
     await file.file.sync();
     file.filledBytes = filledBytes;

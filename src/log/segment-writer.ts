@@ -66,6 +66,7 @@ export class SegmentWriter {
         await existing(file, path).write(taken.parts, taken.position);
         if (!(await syncTurn())) return false;
         counters.syncs.flush += 1;
+        taken.direct?.syncing();
         // rule acknowledge-after-flush-sync
         await file?.sync();
         if (!isNew) this.#unsynced -= 1;

@@ -4,8 +4,10 @@
  * Indexes and offsets are numbers below 2^53. Ends are exclusive. Times are microseconds since 1970.
  * @module
  */
+
 import type { BatchHeader, BatchKind, ProducerStamp, StoredBatch } from "../base/batch.ts";
 import type { NoRoomError } from "../base/disk-errors.ts";
+import type { WriteTrace } from "../base/trace.ts";
 import type { VerifiedBatch } from "./stored-batch.ts";
 
 /** A copy of a group's log on one disk. */
@@ -75,6 +77,8 @@ export interface Proposal {
   readonly note?: Uint8Array;
   /** Called at once if the log rejects the append before it is queued. The promise tells that only after later appends. */
   readonly notQueued?: () => void;
+  /** Set if the append is traced. */
+  readonly trace?: WriteTrace | undefined;
 }
 
 /**
@@ -108,6 +112,7 @@ export interface StateMachine {
 export interface StoredAppendOptions {
   /** As in `Proposal`. */
   readonly note?: Uint8Array;
+  readonly trace?: WriteTrace | undefined;
 }
 
 /** The position that a batch was assigned. */

@@ -213,6 +213,10 @@ export class WriteQueue implements Contributor, FlushSource {
     }
   }
 
+  syncing(): void {
+    traceSync(this.#journaling);
+  }
+
   written(): void {
     const { unflushed } = this.#state;
     const written = this.#journaling;
@@ -254,7 +258,13 @@ export class WriteQueue implements Contributor, FlushSource {
       this.#flushing.push(next);
     }
     if (taken.length === 0) return undefined;
-    return { parts, bytes, batches: taken.length, written: () => this.#directWriteDone(taken) };
+    return {
+      parts,
+      bytes,
+      batches: taken.length,
+      syncing: () => traceSync(taken),
+      written: () => this.#directWriteDone(taken),
+    };
   }
 
   nextIsCheckpoint(): boolean {
@@ -291,6 +301,7 @@ export class WriteQueue implements Contributor, FlushSource {
       counters.appendedBytes += bytes;
       if (!appended) continue;
       this.rolling.durable(batch.kind, appended.appendTimeMicros);
+      batch.trace?.durable();
       resolve(appended);
     }
   }
@@ -343,10 +354,11 @@ export class WriteQueue implements Contributor, FlushSource {
     return this.#closedBy ?? appendRejection(this.#state, this.#context, { bytes, journaled, reserveUsable });
   }
 
-  #enqueue(batch: RequestedAppend): Promise<AppendedBatch> {
+  #enqueue(append: RequestedAppend): Promise<AppendedBatch> {
     return new Promise((resolve, reject) => {
-      this.#queued.add(new PendingAppend(batch, resolve, reject));
-      this.#context.counters.queuedBytes += batch.bytes;
+      this.#queued.add(new PendingAppend(append, resolve, reject));
+      append.batch.trace?.queued();
+      this.#context.counters.queuedBytes += append.bytes;
       this.#schedule();
     });
   }
@@ -431,4 +443,8 @@ export class WriteQueue implements Contributor, FlushSource {
       this.#reject([pending], this.#positions.mismatch(pending.stored, assigned) ?? behind);
     }
   }
+}
+
+function traceSync(appends: readonly PendingAppend[]): void {
+  for (const { batch } of appends) batch.trace?.syncing();
 }

@@ -157,8 +157,9 @@ function write(driver: RaftDriver, replica: ReplicaGroup, effect: Extract<LogEff
     // A checkpoint names the same voters as the batches before it, and may be too large for a frame, which a note requires.
     const changes = batch.kind === BatchKind.voters ? batch.voters : undefined;
     const note = changes ? { note: encodeVoters(changes.map(replicaOf)) } : {};
+    const trace = driver.options.traces?.take(group, batch.index);
     log
-      .appendStored(batch.verified, note)
+      .appendStored(batch.verified, trace ? { ...note, trace } : note)
       .catch((error: unknown) => notTaken(driver, group, error, { kind: "writeRejected", generation }));
   }
 }

@@ -7,6 +7,7 @@
 import { joinBytes } from "../base/bytes.ts";
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
+import type { ReplicationTraces } from "../base/trace.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
 import type { DataFolder, GroupLog } from "../log/types.ts";
@@ -42,6 +43,8 @@ export interface RaftDriverOptions {
   readonly settings: RaftSettings;
   /** Called after each step, before its effects run: for logs and metrics. */
   readonly stepped?: (input: Input, effects: readonly Effect[]) => void;
+  /** Left out: tracing is off. */
+  readonly traces?: Pick<ReplicationTraces, "take"> | undefined;
   /** Gets bugs, with which the process must end. By default they are thrown, and end it. */
   readonly broken?: (error: unknown) => void;
 }

@@ -1,6 +1,7 @@
 import { BatchKind, type ProducerStamp } from "../base/batch.ts";
 import type { TailraceError } from "../base/errors.ts";
 import type { Limits } from "../base/limits.ts";
+import type { WriteTrace } from "../base/trace.ts";
 import type { Proposal } from "../replica/types.ts";
 import type { Judgement } from "./stream-machine.ts";
 import type { AppendOptions, PipelineState } from "./types.ts";
@@ -37,6 +38,10 @@ export class RecordsProposal implements Proposal {
     this.rejection = rejection;
     // It is judged on a full disk, too.
     this.freesSpace = rejection !== undefined;
+  }
+
+  get trace(): WriteTrace | undefined {
+    return this.conditions.trace;
   }
 
   notQueued(): void {

@@ -6,6 +6,7 @@
 
 import type { ProducerStamp, StoredBatch } from "../base/batch.ts";
 import type { StreamSettings, VersionedSettings } from "../base/stream-settings.ts";
+import type { Span, WriteTrace } from "../base/trace.ts";
 import type { CatalogueEvent } from "./catalogue.ts";
 
 /** The answer to an append that is committed. */
@@ -59,6 +60,8 @@ export interface AppendOptions {
   readonly bySystem?: true;
   /** `stored_max_bytes` doesn't count: the log keeps itself small, and others wait for it. */
   readonly isUnlimited?: true;
+  /** Set if the append is traced. */
+  readonly trace?: WriteTrace | undefined;
 }
 
 /** The requested records of a stored batch. */
@@ -215,6 +218,10 @@ export interface Client {
   readonly identity?: string | undefined;
   /** Its headers of W3C Trace Context, for the node that executes the request. */
   readonly trace?: Readonly<Record<string, string>> | undefined;
+  /** The id of its request, which the node that executes the request uses, too. */
+  readonly requestId?: string | undefined;
+  /** Set if its request is traced. */
+  readonly span?: Span | undefined;
   /** `pass_on` by default. */
   readonly routing?: Routing;
   /** The rest of its deadline, in milliseconds. */

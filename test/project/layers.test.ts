@@ -32,6 +32,8 @@ const layers: readonly Layer[] = [
   { part: "certs/identity", imports: [] },
   { part: "certs", imports: ["certs/identity", "base"], packages: ["@peculiar/x509", "reflect-metadata"] },
   { part: "log", imports: ["base"], typesOf: ["host"] },
+  // Its sampler draws random numbers.
+  { part: "trace", imports: ["base"], typesOf: ["host"], packages: ["@opentelemetry/*", "pino"], touchesWorld: true },
   { part: "raft", imports: ["base"] },
   { part: "gossip", imports: ["base"] },
   { part: "placement", imports: ["raft", "base"] },

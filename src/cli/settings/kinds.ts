@@ -47,6 +47,9 @@ export const kinds = {
   address: { placeholder: "host:port", parse: checkAddress },
   reachableAddress: { placeholder: "host:port", parse: checkReachable },
   reachableUrl: { placeholder: "url", parse: checkReachableUrl },
+  url: { placeholder: "url", parse: checkUrl },
+  ratio: { placeholder: "ratio", parse: parseRatio },
+  headers: { placeholder: "list", isList: true, parse: checkHeader },
   list: { placeholder: "list", isList: true, parse: checkItem },
   seeds: { placeholder: "list", isList: true, parse: checkSeed },
   origins: { placeholder: "list", isList: true, keepsEmpty: true, parse: parseOrigin },
@@ -117,6 +120,36 @@ function checkReachableUrl(text: string): string {
     throw new InvalidArgumentError("Give a URL as clients can reach it, such as http://10.0.0.1:8400.");
   }
   return text.replace(/\/+$/, "");
+}
+
+function checkUrl(text: string): string {
+  if (URL.canParse(text) && /^https?:$/.test(new URL(text).protocol)) return text;
+  throw new InvalidArgumentError("Give a URL that begins with http:// or https://.");
+}
+
+function parseRatio(text: string): number {
+  const ratio = /^[\d.]+(e-?\d+)?$/i.test(text) ? Number(text) : Number.NaN;
+  if (ratio <= 1) return ratio;
+  throw new InvalidArgumentError("Give a number from 0 to 1, such as 0.01 for one in a hundred.");
+}
+
+function checkHeader(text: string): string {
+  parseHeader(text);
+  return text;
+}
+
+/** Reads `NAME=VALUE` as in `OTEL_EXPORTER_OTLP_HEADERS`. @throws {InvalidArgumentError} */
+export function parseHeader(text: string): [name: string, value: string] {
+  const [, name = "", value = ""] = /^(.*?)\s*=\s*(.*)$/.exec(text) ?? [];
+  try {
+    const header: [string, string] = [name, decodeURIComponent(value)];
+    new Headers([header]);
+    return header;
+  } catch {
+    throw new InvalidArgumentError(
+      "Give NAME=VALUE, separated by commas. In a value, write a comma as %2C and % as %25.",
+    );
+  }
 }
 
 /** A node can listen on these, but nobody can connect to them. */

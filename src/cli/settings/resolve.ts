@@ -2,10 +2,12 @@
  * Decides which value of each setting is in force: that of a flag, of a variable, of the file, or the default.
  * @module
  */
+
 import { CommandError } from "../exit.ts";
 import type { FileEntry } from "./file.ts";
 import type { Value } from "./kinds.ts";
 import { type Setting, type SettingKey, type Settings, settings } from "./schema.ts";
+import { fromStandardVariables } from "./standard-variables.ts";
 import { parseValue, type Source } from "./values.ts";
 
 /** All that a command was given. */
@@ -48,7 +50,8 @@ export async function resolveSettings(input: SettingsInput): Promise<ResolvedSet
     }
     // Checked even if it is overridden: the mistake would stop a later start.
     const file = fromFile(setting, inFile.get(setting));
-    const found = flag ?? variable ?? file ?? fromText(setting, setting.default, "default");
+    const standard = () => fromStandardVariables(setting, input.environment, (warning) => warnings.push(warning));
+    const found = flag ?? variable ?? file ?? standard() ?? fromText(setting, setting.default, "default");
     if (found !== undefined) values[setting.key] = found.value;
     sources[setting.key] = found?.source ?? { kind: "default" };
   }

@@ -14,6 +14,7 @@ export const groups = {
   certificates: "Certificates, in PEM files that are read again when they change",
   open: "For a node that is meant to be open, on a port that other machines can reach",
   tokens: "Tokens (JWT) of an identity provider, as callers send them in the header authorization",
+  traces: "Traces (OpenTelemetry), off without an endpoint",
   limits: "Limits, named in the errors that clients get",
 } as const;
 
@@ -218,6 +219,26 @@ const entries = {
     kind: "text",
     placeholder: "name",
     help: "claim with the caller's roles, for role:NAME in the access policy",
+  },
+
+  traceEndpoint: {
+    group: "traces",
+    kind: "url",
+    help: "OTLP/HTTP receiver, such as http://collector:4318",
+    docs: "OTLP/HTTP receiver of [traces](tracing.md), such as `http://collector:4318`; a URL without a path gets `/v1/traces`",
+  },
+  traceSampleRatio: { group: "traces", kind: "ratio", default: "0.01", help: "share of calls that are traced, 0 to 1" },
+  traceCallerMaxPerS: {
+    group: "traces",
+    kind: "count",
+    default: "100",
+    help: "most calls in a second that are traced because the caller asks; 0: ignore callers' decisions",
+  },
+  traceHeaders: {
+    group: "traces",
+    kind: "headers",
+    isSecret: true,
+    help: "headers for the receiver: NAME=VALUE,... with percent-encoded values",
   },
 
   ...limitEntries({

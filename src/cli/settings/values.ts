@@ -16,8 +16,9 @@ export interface FilePlace {
   readonly column: number;
 }
 
+/** `name` is that of a variable that is not the setting's own. */
 export type Source =
-  | { readonly kind: "flag" | "variable" | "default" }
+  | { readonly kind: "flag" | "variable" | "default"; readonly name?: string }
   | { readonly kind: "file"; readonly place: FilePlace };
 
 /** Text that a user gave for a setting, or for one item of a list. */
@@ -90,7 +91,7 @@ function invalid(setting: Setting, { text, source }: Given, hint: string, exitCo
     }
     case "variable":
       return new InvalidValue(
-        { what: `the variable ${setting.variable} can't be '${shown}'`, hint: safeHint },
+        { what: `the variable ${sourceText(setting, source)} can't be '${shown}'`, hint: safeHint },
         exitCode,
       );
     case "file":
@@ -135,7 +136,7 @@ export function sourceText(setting: Setting, source: Source): string {
     case "flag":
       return `--${setting.name}`;
     case "variable":
-      return setting.variable;
+      return source.name ?? setting.variable;
     case "file":
       return placeText(source.place);
     case "default":

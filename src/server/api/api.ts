@@ -2,6 +2,7 @@
  * The api port: one Hono app for gRPC, gRPC-Web, Connect, REST and the pages, and the port that feeds it.
  * @module
  */
+
 import type { ConnectError } from "@connectrpc/connect";
 import type { Hono } from "hono";
 import type { Logger } from "pino";
@@ -9,6 +10,7 @@ import type { Registry } from "prom-client";
 import type { JwtVerifier } from "../../access/jwt.ts";
 import type { Limits } from "../../base/limits.ts";
 import type { StreamSettings } from "../../base/stream-settings.ts";
+import type { Tracer } from "../../base/trace.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import { EventLoopTurns } from "../../http/event-loop-turns.ts";
@@ -22,6 +24,8 @@ import { AnswerMemory, readWaitMaxMs } from "./answer-memory.ts";
 import { createApp } from "./app.ts";
 import { CallAudit } from "./audit.ts";
 import { BodyMemory } from "./body-memory.ts";
+import { forwardedIdHeader } from "./call.ts";
+import { CallReports } from "./call-reports.ts";
 import { Callers } from "./callers.ts";
 import { ClientLimits } from "./client-limits.ts";
 import type { ApiContext, NodeState } from "./context.ts";
@@ -66,6 +70,8 @@ export interface ApiOptions {
   readonly expectsPolicy?: boolean;
   /** Left out: calls are not recorded. */
   readonly audit?: AuditLog;
+  /** Left out: tracing is off. */
+  readonly tracer?: Tracer | undefined;
   /** URL of another node, for clients when this one stops. Empty if none is known. */
   readonly elsewhere?: () => string;
 }
@@ -166,6 +172,7 @@ export function createApi(options: ApiOptions): Api {
     turns: new EventLoopTurns(),
     answerStallMaxMs: limits.answerStallMaxMs,
     nextCallId: callIds(clock),
+    reports: new CallReports(logger, options.tracer),
   };
   const origins = new PageOrigins(settings.corsOrigins);
   const cors = createCors(origins);
@@ -225,8 +232,13 @@ function passed(clock: Clock, delayMs: number): Promise<void> {
 }
 
 /** Call ids: the start time, so that no two runs share one, and a counter. */
-function callIds(clock: Clock): () => string {
+function callIds(clock: Clock): ApiContext["nextCallId"] {
   const start = Math.floor(clock.nowMicros() / 1000).toString(36);
   let count = 0;
-  return () => `${start}-${(count++).toString(36)}`;
+  return (exchange) => {
+    const forwarded = exchange?.isPassedOn ? exchange.header(forwardedIdHeader) : undefined;
+    return forwarded !== undefined && /^[\w-]{1,64}$/.test(forwarded)
+      ? forwarded
+      : `${start}-${(count++).toString(36)}`;
+  };
 }

@@ -9,6 +9,8 @@ import { type ClusterOperation, pageOperations } from "../../access/operations.t
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { type Incoming, NodeExchange, type Outgoing } from "../../http/node-exchange.ts";
+import { Call, traceIdOf } from "./call.ts";
+import { requestIdHeader } from "./call-reports.ts";
 import type { Credentials } from "./callers.ts";
 import type { ApiContext } from "./context.ts";
 import type { Cors } from "./cors.ts";
@@ -65,9 +67,9 @@ export function createApp(api: ApiContext, { rpcs, cors, registry, version, logg
     const message = `There is nothing at ${withoutTokenSecrets(path).slice(0, 200)}`;
     return restError(withDetail(Code.NotFound, message, { requestId, todo: "See /openapi.json for all paths" }));
   });
-  app.onError((error) => {
+  app.onError((error, c) => {
     const id = api.nextCallId();
-    logger.error({ err: error, callId: id }, "Internal error in a request");
+    logger.error({ err: error, requestId: id, traceId: traceIdOf(c.req), callId: id }, "Internal error in a request");
     const detail = { requestId: id, todo: "Give the id of the call to the operator of the node" };
     const message = `Internal error in call ${id}: see the log of the node`;
     return restError(withDetail(Code.Internal, message, detail));
@@ -102,11 +104,18 @@ async function permitted(
 
 function rejection(c: Context<ApiEnv>, api: ApiContext, error: unknown): Response {
   const fate = rejectedFate(c.req.method, c.req.path);
-  const failure = api.mapError(error, { callId: api.nextCallId(), rpc: "rest", fate });
-  const caller = api.callers.identified(credentialsOf(c, api));
+  const credentials = credentialsOf(c, api);
   // The path itself may have secrets in it.
-  api.audit.ended({ rpc: routePath(c, -1), exchange: exchangeOf(c, api), caller, failure }, codeToString(failure.code));
-  return eventRejection(c, failure) ?? restError(failure);
+  const call = new Call(api.nextCallId(), routePath(c, -1), exchangeOf(c, api), api.callers.identified(credentials));
+  call.request = credentials;
+  const failure = api.mapError(error, { ...call.context, rpc: "rest", fate });
+  call.failure = failure;
+  const code = codeToString(failure.code);
+  api.audit.ended(call, code);
+  api.reports.ended(call, "rest", code, 0);
+  const response = eventRejection(c, failure) ?? restError(failure);
+  response.headers.set(requestIdHeader, call.id);
+  return response;
 }
 
 /** Of requests to an app that is mounted in another server. */

@@ -5,8 +5,10 @@
  * - When the node stops, it accepts no more requests, and the call ends after the last answer.
  * @module
  */
+
 import { invalidField, TailraceError } from "../../base/errors.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
+import type { Span } from "../../base/trace.ts";
 import type { AppendAnswer, PipelineState } from "../../stream/types.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import type { Call } from "./call.ts";
@@ -177,7 +179,12 @@ class Intake {
     const stream = await this.#streamOf(command);
     if (this.#isStopped) return;
     this.#call.fate = "unknown";
-    const outcome = stream.append(command.payload, { ...command.options, pipeline: this.#series });
+    this.#call.stream = stream.name;
+    const span = this.#call.span?.nextAppend();
+    span?.set({ "tailrace.stream": stream.name, "tailrace.bytes": command.payload.length });
+    const options = { ...command.options, pipeline: this.#series };
+    const outcome = stream.append(command.payload, span ? { ...options, trace: span } : options);
+    if (span) endWith(span, outcome);
     // A rejection ends the intake. `next` reports it to the client in order.
     outcome.catch(this.stop);
     this.#unanswered++;
@@ -207,6 +214,16 @@ class Intake {
     }
     return known;
   }
+}
+
+function endWith(span: Span, outcome: Promise<AppendAnswer>): void {
+  outcome.then(
+    (answer) => {
+      span.appended(answer);
+      span.end();
+    },
+    (error: unknown) => span.end(error),
+  );
 }
 
 function anotherHasName(name: string): TailraceError {

@@ -20,10 +20,14 @@ type Appended = AppendAnswer | Uint8Array;
 export async function append(api: ApiContext, request: () => AppendCommand, call: Call): Promise<Uint8Array> {
   try {
     const command = request();
-    const { payload, options, streamId } = command;
+    const { payload, streamId } = command;
+    const { span } = call;
+    const options = span ? { ...command.options, trace: span } : command.options;
+    span?.set({ "tailrace.bytes": payload.length });
     if (command.isRefusedElsewhere) call.refuseElsewhere();
     api.clients.appending(call, payload.length);
     let stream = knownStream(api, command, call) ?? (await call.raceDeadline(streamForAppend(api, command, call)));
+    call.stream = command.stream;
     call.fate = "unknown";
     const appending: LeaderRequest<Appended> = {
       verb: "append to stream",
@@ -39,7 +43,9 @@ export async function append(api: ApiContext, request: () => AppendCommand, call
       try {
         const appended = await call.raceDeadline(atLeader(stream, appending));
         const isResponse = appended instanceof Uint8Array;
-        api.metrics.appended(isResponse ? appendedRange(appended) : appended, payload.length);
+        const range = isResponse ? appendedRange(appended) : appended;
+        api.metrics.appended(range, payload.length);
+        span?.appended(range);
         return isResponse ? appended : appendResponseBytes(appended);
       } catch (error) {
         if (isLast) throw error;

@@ -10,14 +10,14 @@ import { pageOperations, restRpcs, rpcRequirements } from "../../access/operatio
 import { anonymous } from "../../access/subject.ts";
 import { networkOf } from "../../base/client-address.ts";
 import type { Exchange } from "../../http/exchange.ts";
-import type { AuditLog } from "../audit/audit-log.ts";
+import type { AuditLog, RequestIds } from "../audit/audit-log.ts";
 import type { Caller } from "./caller.ts";
 import { type Callers, subjectOf, unverifiedNames } from "./callers.ts";
 import { detailOf, reasonOf } from "./errors.ts";
 import { apiServices } from "./public-services.ts";
 
 /** A call that has ended. */
-export interface EndedCall {
+export interface EndedCall extends RequestIds {
   /** The RPC, the REST route or the path's pattern. */
   readonly rpc: string;
   /** Undefined if the app is mounted in another server. */
@@ -83,7 +83,8 @@ export class CallAudit {
   }
 
   /** @param code The Connect code of the outcome, or `ok`. */
-  ended({ rpc, exchange, caller, stream, target, failure }: EndedCall, code: string): void {
+  ended(call: EndedCall, code: string): void {
+    const { rpc, exchange, caller, stream, target, failure } = call;
     // After too many failed logins, the node doesn't check who calls.
     const isLoginLimited = failure?.code === Code.ResourceExhausted && caller === undefined && !exchange?.isExcess;
     const isDenied =
@@ -108,6 +109,7 @@ export class CallAudit {
       why: failure?.code === Code.Unauthenticated ? failure.rawMessage.replace(/^[^:]*: /, "") : "",
       requestId: detail?.requestId ?? "",
     };
-    this.#log.add(facts, subject === "" || subject === anonymous.name ? network : subject);
+    const ids = { requestId: call.requestId, traceId: call.traceId };
+    this.#log.add(facts, subject === "" || subject === anonymous.name ? network : subject, ids);
   }
 }

@@ -1,6 +1,8 @@
 import type { ConnectError } from "@connectrpc/connect";
 import { clientOf } from "../../access/subject.ts";
 import { networkOf } from "../../base/client-address.ts";
+import type { Span, TracedRequest } from "../../base/trace.ts";
+import { parseTraceparent } from "../../base/traceparent.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { Client, Routing } from "../../stream/types.ts";
@@ -18,6 +20,11 @@ export const forwardedForHeader = "tailrace-forwarded-for";
 /** Header of a forwarded request: its caller, as `encodeCaller` writes it. Absent if anybody may call that node. */
 export const forwardedCallerHeader = "tailrace-forwarded-caller";
 
+/** Header of a forwarded request: its id at the node that forwarded it. */
+export const forwardedIdHeader = "tailrace-forwarded-request-id";
+/** Header of a forwarded request that the forwarding node traces. Its `traceparent` alone may be that of the client. */
+export const forwardedSampledHeader = "tailrace-forwarded-sampled";
+
 /** Values of `traceparent` and `tracestate` that are forwarded. */
 const traceValue = /^[\x20-\x7e]{1,512}$/;
 
@@ -32,12 +39,16 @@ export class Call implements Client {
    * before the append is passed to the stream.
    */
   fate: "nothing_written" | "unknown" | undefined;
-  /** The stream that the call changes. Undefined for appends and reads. */
+  /** The stream that the call changes, appends to or reads. */
   stream: string | undefined;
   /** The access token or the policy that the call changes, for the audit. Never has a secret. */
   target: string | undefined;
   /** The error that the client got. */
   failure: ConnectError | undefined;
+  /** Set if the call is traced. */
+  span: Span | undefined;
+  /** Its headers, also if the app is mounted in another server. */
+  request: TracedRequest | undefined;
   #routing: Routing;
   /** The request. `undefined` if the app is mounted in another server. */
   readonly exchange: Exchange | undefined;
@@ -52,6 +63,7 @@ export class Call implements Client {
     this.id = id;
     this.rpc = rpc;
     this.exchange = exchange;
+    this.request = exchange;
     this.#caller = caller;
     this.#routing = exchange?.isPassedOn === true ? "forwarded" : "pass_on";
   }
@@ -68,7 +80,16 @@ export class Call implements Client {
 
   /** The context for errors of this call. */
   get context(): ErrorContext {
-    return { callId: this.id, rpc: this.rpc, fate: this.fate };
+    return { callId: this.id, traceId: this.traceId, rpc: this.rpc, fate: this.fate };
+  }
+
+  get requestId(): string {
+    return this.id;
+  }
+
+  /** That of its span, or else of its `traceparent`: the caller may have spans although the node has none. */
+  get traceId(): string | undefined {
+    return this.span?.traceId ?? traceIdOf(this.request);
   }
 
   /** Whether the call may be forwarded to another node. */
@@ -176,4 +197,9 @@ export class Call implements Client {
       );
     });
   }
+}
+
+/** The trace id in the `traceparent` of a request. */
+export function traceIdOf(request: TracedRequest | undefined): string | undefined {
+  return parseTraceparent(request?.header("traceparent"))?.traceId;
 }

@@ -239,6 +239,8 @@ export function pageClient({ clock, limits }: ApiContext, call: Call): Client {
     address: call.address,
     identity: call.identity,
     trace: call.trace,
+    requestId: call.id,
+    span: call.span,
     routing: call.routing,
     get remainingMs() {
       const leftMs = Math.max(endMs - clock.monotonicMs(), lateStreamMs);

@@ -4,6 +4,7 @@ import type { StreamSettings } from "../../base/stream-settings.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
 import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
+import type { Exchange } from "../../http/exchange.ts";
 import type { Cursors } from "../../stream/cursors.ts";
 import type { Groups } from "../../stream/groups.ts";
 import type { Streams } from "../../stream/types.ts";
@@ -11,6 +12,7 @@ import type { ServedStream } from "../forward/served-stream.ts";
 import type { AnswerMemory } from "./answer-memory.ts";
 import type { CallAudit } from "./audit.ts";
 import type { BodyMemory } from "./body-memory.ts";
+import type { CallReports } from "./call-reports.ts";
 import type { Callers } from "./callers.ts";
 import type { ClientLimits } from "./client-limits.ts";
 import type { ClusterView } from "./cluster-view.ts";
@@ -69,8 +71,9 @@ export interface ApiContext {
   readonly turns: EventLoopTurns;
   /** A client that reads nothing of a complete answer for this long is disconnected. */
   readonly answerStallMaxMs: number;
-  /** Returns a new call id. */
-  readonly nextCallId: () => string;
+  /** Returns a new call id. A forwarded request keeps the one that it has. */
+  readonly nextCallId: (exchange?: Exchange) => string;
+  readonly reports: CallReports;
 }
 
 /** When a client should retry while a node starts or stops. */

@@ -9,8 +9,10 @@ const preflightMaxAgeS = 7200;
 
 const exposedHeaders = [
   ...connectCors.exposedHeaders,
-  ...["retry-after", "accept-encoding", "allow", "etag", "link"],
-  ...["stream-id", "first-offset", "next-offset", "high-watermark", "lag-ms"].map((name) => `tailrace-${name}`),
+  ...["retry-after", "accept-encoding", "allow", "etag", "link", "traceresponse"],
+  ...["stream-id", "first-offset", "next-offset", "high-watermark", "lag-ms", "request-id"].map(
+    (name) => `tailrace-${name}`,
+  ),
 ].join(",");
 const preflightHeaders = {
   "access-control-allow-methods": "GET,HEAD,POST,PUT,PATCH,DELETE,OPTIONS",

@@ -33,6 +33,7 @@ export class CallEndedError extends Error {
 export interface ErrorContext {
   /** Id of the call. */
   readonly callId: string;
+  readonly traceId?: string | undefined;
   readonly rpc: string;
   /** The outcome of the failed append. Absent if the request is no append. */
   readonly fate?: "nothing_written" | "unknown" | undefined;
@@ -65,7 +66,8 @@ export function errorMapper(logger: Logger, requestMaxBytes: number): ErrorMappe
     if (error instanceof TailraceError) return fromTailraceError(error, context);
     if (error instanceof CallEndedError) return fromCallEnded(error, context);
     if (error instanceof DiskError) return fromDiskError(context);
-    logger.error({ err: error, callId: context.callId, rpc: context.rpc }, "Internal error in a call");
+    const { callId, traceId, rpc } = context;
+    logger.error({ err: error, requestId: callId, traceId, callId, rpc }, "Internal error in a call");
     const message = `Internal error in call ${context.callId}: see the log of the node`;
     const todo = "Give the id of the call to the operator of the node";
     return withDetail(Code.Internal, message, { ...common(context), todo, fate: fates[context.fate ?? "none"] });

@@ -36,6 +36,7 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
     if (query.waitMs > 0) await api.openCalls.follow(call, "read", query.stream);
     else api.permissions.require(call, "read", query.stream);
     let stream = await call.race(openStreams(api).find(query.stream, query.streamId, call));
+    call.stream = query.stream;
     const endMs = api.clock.monotonicMs() + query.waitMs;
     let startOffset: number | undefined;
     for (let isLast = query.streamId !== undefined; startOffset === undefined; isLast = true) {
@@ -59,6 +60,11 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
     const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
     if (call.exchange !== undefined) api.answerMemory.correct(call.exchange, bytes);
     api.metrics.read(answer.nextOffset - startOffset, bytes);
+    call.span?.set({
+      "tailrace.start_offset": startOffset,
+      "tailrace.next_offset": answer.nextOffset,
+      "tailrace.bytes": bytes,
+    });
     const turn = api.turns.take(bytes);
     if (turn !== undefined) await turn;
     return answer;

@@ -3,12 +3,14 @@
  * everything else to Hono.
  * @module
  */
+
 import { Code } from "@connectrpc/connect";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Logger } from "pino";
 import { isLoopback } from "../../base/loopback.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { ApiApp, ApiEnv } from "./app.ts";
+import { traceIdOf } from "./call.ts";
 import type { ApiContext } from "./context.ts";
 import { withDetail } from "./errors.ts";
 import type { PageOrigins } from "./page-origins.ts";
@@ -42,12 +44,13 @@ export function createRequestListener({ api, app, rpcs, origins, isBehindProxies
     const todo = /^(null|file:.*)$/.test(shown)
       ? "Open the page from a web server: one that was opened from a file has no origin that --cors-origins could name"
       : `To allow it, start the node with --cors-origins ${shown.includes(" ") ? "ORIGIN" : shown}`;
+    const ids = { requestId: api.nextCallId(), traceId: traceIdOf(exchange) };
     if (!logged.has(shown) && logged.size < loggedOriginsMax) {
       logged.add(shown);
-      logger.warn({ origin: shown }, `${message}. ${todo}`);
+      logger.warn({ ...ids, origin: shown }, `${message}. ${todo}`);
     }
-    const error = withDetail(Code.PermissionDenied, message, { requestId: api.nextCallId(), todo });
-    api.audit.ended({ rpc: pageCall, exchange, failure: error }, "permission_denied");
+    const error = withDetail(Code.PermissionDenied, message, { requestId: ids.requestId, todo });
+    api.audit.ended({ ...ids, rpc: pageCall, exchange, failure: error }, "permission_denied");
     const response = restError(error);
     // Connect's clients read an error only if it has this type.
     if (rpcs.takes(exchange)) response.headers.set("content-type", "application/json");

@@ -75,7 +75,11 @@ function dispatch(c: Context<ApiEnv>, api: ApiContext, routes: Routes): Promise<
 /** Serves one call, from its first byte to the end of its answer. */
 async function serve(c: Context<ApiEnv>, api: ApiContext, route: Route): Promise<Response> {
   const exchange = exchangeOf(c, api);
-  const call = new Call(api.nextCallId(), route.name, exchange, api.callers.of(credentialsOf(c, api)));
+  const credentials = credentialsOf(c, api);
+  const call = new Call(api.nextCallId(exchange), route.name, exchange, api.callers.of(credentials));
+  call.request = credentials;
+  api.reports.begin(call);
+  const identified = (response: Response) => withHeaders(response, api.reports.headersOf(call));
   const startMs = api.clock.monotonicMs();
   api.drain.enter();
   exchange?.whenClosed((isComplete) => {
@@ -87,24 +91,30 @@ async function serve(c: Context<ApiEnv>, api: ApiContext, route: Route): Promise
     call.finish();
     if (exchange === undefined) api.drain.leave();
     const code = failure === undefined ? "ok" : codeToString(failure.code);
-    const seconds = route.name === follow.name ? undefined : (api.clock.monotonicMs() - startMs) / 1000;
-    api.metrics.called(call.rpc, "rest", code, seconds);
+    const durationMs = api.clock.monotonicMs() - startMs;
+    api.metrics.called(call.rpc, "rest", code, route.name === follow.name ? undefined : durationMs / 1000);
+    api.reports.ended(call, "rest", code, durationMs);
     api.audit.ended(call, code);
   };
   try {
     const answer = await route.serve(c, api, call);
     if ("response" in answer) {
       void answer.ended.then(end);
-      return answer.response;
+      return identified(answer.response);
     }
     end();
-    return answer;
+    return identified(answer);
   } catch (error) {
     const failure = api.mapError(error, call.context);
     end(failure);
     const response = eventRejection(c, failure) ?? restError(failure);
     const isBodyLeft = exchange?.isHttp2 === false && !exchange.isReceived;
     if (isBodyLeft) response.headers.set("connection", "close");
-    return response;
+    return identified(response);
   }
+}
+
+function withHeaders(response: Response, headers: Readonly<Record<string, string>>): Response {
+  for (const [name, value] of Object.entries(headers)) response.headers.set(name, value);
+  return response;
 }

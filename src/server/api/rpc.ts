@@ -102,12 +102,15 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
       const fail = (error: unknown) => {
         const { protocol } = kindOf(exchange, query);
         const name = rpcs.get(path)?.name ?? "unknown";
-        const fate = appends.includes(path) ? "nothing_written" : undefined;
-        const mapped = api.mapError(error, { callId: api.nextCallId(), rpc: name, fate });
-        reject(exchange, protocol, mapped);
-        const code = codeToString(mapped.code);
+        const call = new Call(api.nextCallId(exchange), name, exchange, api.callers.identified(exchange));
+        if (appends.includes(path)) call.fate = "nothing_written";
+        call.failure = api.mapError(error, call.context);
+        exchange.extraHeaders = { ...exchange.extraHeaders, ...api.reports.headersOf(call) };
+        reject(exchange, protocol, call.failure);
+        const code = codeToString(call.failure.code);
         api.metrics.called(name, protocol, code, undefined);
-        api.audit.ended({ rpc: name, exchange, caller: api.callers.identified(exchange), failure: mapped }, code);
+        api.audit.ended(call, code);
+        api.reports.ended(call, protocol, code, 0);
       };
       if (rpcs.get(path)?.isForEverybody) api.clients.admitAnybody(exchange, serve, fail);
       else api.clients.admit(exchange, serve, fail);
@@ -122,6 +125,10 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
     }
     const hot = hotProtocol(exchange);
     const call = beginCall(api, exchange, rpc);
+    // A header that differs for each call is encoded for each call. The busiest ones do without it, unless it leads somewhere.
+    if (hot === undefined || rpc.hot === undefined || api.reports.isReported(call)) {
+      exchange.extraHeaders = { ...exchange.extraHeaders, ...api.reports.headersOf(call) };
+    }
     if (hot !== undefined && rpc.hot !== undefined) {
       follow(api, call, rpc, hot, serveHot(api, exchange, hot, rpc.hot, call));
       return;
@@ -165,7 +172,8 @@ function extraHeaders(cors: Cors, exchange: Exchange): AnswerHeaders | undefined
 }
 
 function beginCall(api: ApiContext, exchange: Exchange, { name, isAppend }: Rpc): Call {
-  const call = new Call(api.nextCallId(), name, exchange, api.callers.of(exchange));
+  const call = new Call(api.nextCallId(exchange), name, exchange, api.callers.of(exchange));
+  api.reports.begin(call);
   if (isAppend) call.fate = "nothing_written";
   api.drain.enter();
   exchange.whenClosed((isComplete) => {
@@ -187,8 +195,9 @@ function follow(
   const startMs = api.clock.monotonicMs();
   void served.then((code) => {
     call.exchange?.over();
-    const seconds = isStream ? undefined : (api.clock.monotonicMs() - startMs) / 1000;
-    api.metrics.called(name, protocol, code, seconds);
+    const durationMs = api.clock.monotonicMs() - startMs;
+    api.metrics.called(name, protocol, code, isStream ? undefined : durationMs / 1000);
+    api.reports.ended(call, protocol, code, durationMs);
     if (isChange || call.failure !== undefined) api.audit.ended(call, code);
   });
 }

@@ -15,6 +15,12 @@ export interface AuditLogOptions {
   readonly store: (entry: string) => void;
 }
 
+/** For the line in the log. An entry that counts several calls has none. */
+export interface RequestIds {
+  readonly requestId?: string | undefined;
+  readonly traceId?: string | undefined;
+}
+
 /** The audit of a node. Each entry is a line of its log and a record of the stream `_audit`. */
 export class AuditLog {
   readonly #options: AuditLogOptions;
@@ -26,10 +32,10 @@ export class AuditLog {
   }
 
   /** @param client The subject or the network that the call counts for. */
-  add(facts: AuditedFacts, client: string): void {
+  add(facts: AuditedFacts, client: string, ids?: RequestIds): void {
     const { clock } = this.#options;
     const entry = this.#repetitions.add(shortened(facts), client, clock.nowMicros());
-    if (entry !== undefined) this.#write(entry);
+    if (entry !== undefined) this.#write(entry, ids);
     this.#timer ??= clock.after(intervalMs, () => this.#endInterval());
   }
 
@@ -45,10 +51,10 @@ export class AuditLog {
     if (!this.#repetitions.isEmpty) this.#timer = this.#options.clock.after(intervalMs, () => this.#endInterval());
   }
 
-  #write(entry: AuditEntry): void {
+  #write(entry: AuditEntry, ids?: RequestIds): void {
     const { logger, node, store } = this.#options;
     const fields = entryFields(entry, node());
-    logger.info({ audit: fields }, entryWords(entry));
+    logger.info({ ...ids, audit: fields }, entryWords(entry));
     store(JSON.stringify(fields));
   }
 }

@@ -37,7 +37,7 @@ export interface Patience {
 }
 
 /** Whom the other node serves. */
-export type ForwardedClient = Pick<Client, "address" | "identity" | "trace" | "remainingMs">;
+export type ForwardedClient = Pick<Client, "address" | "identity" | "trace" | "requestId" | "span" | "remainingMs">;
 
 /** A stream, by the id that its name must still have. */
 export interface StreamRef {

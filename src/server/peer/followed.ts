@@ -2,16 +2,19 @@
  * A session that this node opened as a follower. It lasts until either side ends it.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
+import type { ReplicationTraces } from "../../base/trace.ts";
 import type { Hash } from "../../host/hash.ts";
 import type { Hello } from "../../raft/inputs.ts";
-import type { FollowerMessage, NodeId } from "../../raft/types.ts";
+import type { FollowerMessage, LeaderMessage, NodeId } from "../../raft/types.ts";
 import { unverifiedBatch } from "../../replica/core-batch.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import {
   type SessionRequest,
   SessionRequestSchema,
   type SessionResponse,
+  type LeaderMessage as WireLeaderMessage,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { followerMessage, helloMessage, readLeaderMessage } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
@@ -28,6 +31,7 @@ export interface FollowedOptions {
   readonly hash: Hash;
   readonly isRefused: (error: unknown) => boolean;
   readonly strange: (node: NodeId, error: unknown) => void;
+  readonly traces?: ReplicationTraces | undefined;
 }
 
 export class Followed implements SessionReader {
@@ -59,12 +63,22 @@ export class Followed implements SessionReader {
   }
 
   onMessage({ messages }: SessionResponse): void {
-    const { to, driver, hash } = this.#options;
+    const { to, driver, hash, traces } = this.#options;
     const batchOf = (bytes: Uint8Array, group: number) => unverifiedBatch(bytes, group, hash);
     if (!this.#isOpen) driver.sessionOpened(to, this.number);
     this.#isOpen = true;
     const read = messages.map((message) => readLeaderMessage(message, batchOf));
+    if (traces) for (const [at, message] of read.entries()) this.#continueTraces(traces, message, messages[at]);
     driver.fromLeader(to, this.number, read);
+  }
+
+  #continueTraces(traces: ReplicationTraces, message: LeaderMessage, sent: WireLeaderMessage | undefined): void {
+    if (message.kind !== "batches" || sent?.kind.case !== "batches") return;
+    for (const { index, traceparent } of sent.kind.value.traces) {
+      const batch = message.batches.find((batch) => batch.index === Number(index));
+      if (batch)
+        traces.received(this.#options.to, message.group, { index: batch.index, traceparent }, batch.bytes.length);
+    }
   }
 
   onEnd(error: unknown): void {

@@ -3,11 +3,13 @@
  * answer, never with the end of the call.
  * @module
  */
+
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { TailraceError } from "../../base/errors.ts";
 import { RequestQueue } from "../../base/request-queue.ts";
+import type { Span } from "../../base/trace.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { AnswerFields, AnswerReader, ClientRequest } from "../../http/http2-client.ts";
 import type { AppendAnswer, AppendOptions } from "../../stream/types.ts";
@@ -32,6 +34,8 @@ export interface ForwardSeriesOptions {
   readonly answerMaxMs: number;
   /** Converts an error of the call for the client. */
   readonly explain: (error: unknown) => unknown;
+  /** Ends with the call. */
+  readonly span?: Span | undefined;
 }
 
 interface Unanswered {
@@ -59,9 +63,11 @@ export class ForwardSeries implements PeerSeries, AnswerReader {
   #isOpen = true;
   /** Why the call ended. */
   #ending: unknown;
+  #span: Span | undefined;
 
   constructor(options: ForwardSeriesOptions) {
     this.#options = options;
+    this.#span = options.span;
     const headers = [["content-type", "application/grpc+proto"], ["te", "trailers"], ...options.headers] as const;
     this.#call = options.connection.request("POST", pathOf(LogService.method.appendStream), headers, this);
     void this.#run();
@@ -178,6 +184,8 @@ export class ForwardSeries implements PeerSeries, AnswerReader {
     this.end();
     this.#timer?.cancel();
     const [first, ...behind] = this.#unanswered.splice(0);
+    this.#span?.end(first && error);
+    this.#span = undefined;
     first?.reject(error);
     const other = isNothingDone(error) ? new UnreachableError("an append before it was rejected") : error;
     for (const { reject } of behind) reject(other);

@@ -3,16 +3,26 @@
  * clients' data doesn't delay replication. Each call names this node, and the other node never forwards it.
  * @module
  */
+
 import type { NodeAddress } from "../../base/errors.ts";
+import type { Span } from "../../base/trace.ts";
 import type { Clock } from "../../host/clock.ts";
+import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
-import { forwardedCallerHeader, forwardedForHeader, forwardedHeader } from "../api/call.ts";
+import {
+  forwardedCallerHeader,
+  forwardedForHeader,
+  forwardedHeader,
+  forwardedIdHeader,
+  forwardedSampledHeader,
+} from "../api/call.ts";
 import { grpcTimeoutHeader } from "../api/timeouts.ts";
 import {
   type ForwardedClient,
   type Patience,
   type PeerSeries,
   type Peers,
+  pathOf,
   type StreamRef,
   UnreachableError,
 } from "../forward/peers.ts";
@@ -80,16 +90,20 @@ export class Forward implements Peers {
     const connection = this.#connectionTo(node);
     // A request without time left fails like one to an unreachable node.
     if (connection === undefined || timeoutMs <= 0) throw new UnreachableError(`node ${node} has no known address`);
+    const span = client.span?.forward(node, path);
     const options = {
       timeoutMs: Math.ceil(timeoutMs),
       signal,
-      headers: this.#headersFor(client),
+      headers: this.#headersFor(client, span),
       clock,
       answerMaxBytes,
     };
     try {
-      return await unaryBytes(connection, path, message, options);
+      const response = await unaryBytes(connection, path, message, options);
+      span?.end();
+      return response;
     } catch (error) {
+      span?.end(error);
       throw forwardedError(error, neverLeft);
     }
   }
@@ -100,9 +114,11 @@ export class Forward implements Peers {
     const { remainingMs = Number.POSITIVE_INFINITY } = client;
     if (connection === undefined || remainingMs <= 0) return noSeries;
     const deadline = remainingMs > grpcTimeoutMaxMs ? {} : { [grpcTimeoutHeader]: `${Math.ceil(remainingMs)}m` };
+    const span = client.span?.forward(node, pathOf(LogService.method.appendStream));
     return new ForwardSeries({
+      span,
       connection,
-      headers: Object.entries({ ...this.#headersFor(client), ...deadline }),
+      headers: Object.entries({ ...this.#headersFor(client, span), ...deadline }),
       stream: refOf(stream),
       clock,
       answerMaxMs,
@@ -110,9 +126,14 @@ export class Forward implements Peers {
     });
   }
 
-  #headersFor({ address, identity, trace }: ForwardedClient): Readonly<Record<string, string>> {
+  #headersFor(
+    { address, identity, trace, requestId }: ForwardedClient,
+    span: Span | undefined,
+  ): Readonly<Record<string, string>> {
     return {
       ...trace,
+      ...(span && { traceparent: span.traceparent, [forwardedSampledHeader]: "1" }),
+      ...(requestId === undefined ? undefined : { [forwardedIdHeader]: requestId }),
       [forwardedHeader]: this.self,
       [forwardedForHeader]: address,
       ...(identity === undefined ? {} : { [forwardedCallerHeader]: identity }),

@@ -2,9 +2,11 @@
  * Converts messages of the replication core to and from their wire format.
  * @module
  */
+
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { present } from "../../base/assert.ts";
 import { invalidField } from "../../base/errors.ts";
+import type { FollowerTraces } from "../../base/trace.ts";
 import type { Hello } from "../../raft/inputs.ts";
 import type { Batch, Call, FollowerMessage, LeaderMessage, PreviousBatch } from "../../raft/types.ts";
 import {
@@ -97,7 +99,10 @@ export function readFollowerMessage(message: WireFollowerMessage): FollowerMessa
 }
 
 /** Converts a leader's message for sending. */
-export function leaderMessage(message: LeaderMessage): MessageInitShape<typeof LeaderMessageSchema> {
+export function leaderMessage(
+  message: LeaderMessage,
+  follower?: FollowerTraces,
+): MessageInitShape<typeof LeaderMessageSchema> {
   if (message.kind === "beat") {
     const value = { n: fromPosition(message.n), echoed: fromPosition(message.echoed) };
     return { kind: { case: "beat", value } };
@@ -115,7 +120,11 @@ export function leaderMessage(message: LeaderMessage): MessageInitShape<typeof L
         kind: { case: "following", value: fromPosition(message.commit) },
       };
     case "batches": {
-      const value = { commit: fromPosition(message.commit), batches: message.batches.map(({ bytes }) => bytes) };
+      const batches = message.batches.map(({ bytes }) => bytes);
+      const traces = follower
+        ?.sending(message.group, message.batches)
+        ?.map(({ index, traceparent }) => ({ index: fromPosition(index), traceparent }));
+      const value = { commit: fromPosition(message.commit), batches, ...(traces && { traces }) };
       return { group, term, id: fromPosition(message.id), kind: { case: "batches", value } };
     }
     case "commit":

@@ -3,7 +3,9 @@
  * other nodes opened (`peer-service.ts`), and calls.
  * @module
  */
+
 import { type Client, createClient } from "@connectrpc/connect";
+import type { ReplicationTraces } from "../../base/trace.ts";
 import type { Hash } from "../../host/hash.ts";
 import type { Http2Client } from "../../http/http2-client.ts";
 import type { Hello } from "../../raft/inputs.ts";
@@ -38,6 +40,8 @@ export interface PeerNetworkOptions {
   readonly endLog: (group: number) => Promise<void>;
   /** Whether an operator declared a replica's disk lost. */
   readonly isLost: (replica: ReplicaId) => boolean;
+  /** Left out: tracing is off. */
+  readonly traces?: ReplicationTraces | undefined;
 }
 
 /** Another node at its last known address. */

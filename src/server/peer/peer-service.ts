@@ -2,8 +2,10 @@
  * Serves requests of other nodes on the peer port: sessions that followers open, calls, and ranges of batches.
  * @module
  */
+
 import { create } from "@bufbuild/protobuf";
 import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
+import type { FollowerTraces, ReplicationTraces } from "../../base/trace.ts";
 import type { Hello } from "../../raft/inputs.ts";
 import type { LeaderMessage, NodeId, ReplicaId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
@@ -29,6 +31,8 @@ export interface PeerServiceOptions {
   readonly endLog: (group: number) => Promise<void>;
   /** Whether an operator declared a replica's disk lost. Its messages must not count any more. */
   readonly isLost: (replica: ReplicaId) => boolean;
+  /** Left out: tracing is off. */
+  readonly traces?: ReplicationTraces | undefined;
 }
 
 /**
@@ -41,6 +45,7 @@ const rangeMaxBytes = 8 << 20;
 interface Session {
   readonly hello: Hello;
   readonly outbox: Outbox<LeaderMessage>;
+  readonly traces: FollowerTraces | undefined;
 }
 
 /** Sessions that other nodes opened. */
@@ -130,9 +135,11 @@ export class PeerSessions {
     const end = () => {
       session.outbox.end();
       this.#sessions.delete(session);
+      traces?.sessionEnded();
       driver.ended(hello);
     };
-    const session: Session = { hello, outbox: new Outbox(outboxMaxBytes, end) };
+    const traces = this.#options.traces?.follower(hello.from);
+    const session: Session = { hello, outbox: new Outbox(outboxMaxBytes, end), traces };
     this.#sessions.add(session);
     signal.addEventListener("abort", end, { once: true });
     driver.accepted(hello);
@@ -140,7 +147,7 @@ export class PeerSessions {
     try {
       yield create(SessionResponseSchema, {});
       for await (const messages of session.outbox) {
-        yield create(SessionResponseSchema, { messages: messages.map(leaderMessage) });
+        yield create(SessionResponseSchema, { messages: messages.map((message) => leaderMessage(message, traces)) });
       }
     } finally {
       end();
@@ -153,10 +160,13 @@ export class PeerSessions {
   }
 
   /** Reads messages of the other node, independently of what is sent. */
-  async #read({ hello }: Session, incoming: AsyncIterator<SessionRequest>, driver: RaftDriver): Promise<void> {
+  async #read({ hello, traces }: Session, incoming: AsyncIterator<SessionRequest>, driver: RaftDriver): Promise<void> {
     try {
       for (let next = await incoming.next(); !next.done; next = await incoming.next()) {
-        driver.fromFollower(hello, next.value.messages.map(readFollowerMessage));
+        const messages = next.value.messages.map(readFollowerMessage);
+        if (traces)
+          for (const message of messages) if ("durable" in message) traces.acknowledged(message.group, message.durable);
+        driver.fromFollower(hello, messages);
       }
     } catch (error) {
       if (isStrange(error)) this.#options.strange(hello.from, error);

@@ -15,7 +15,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file tailrace/peer/v1/peer.proto.
  */
 export const file_tailrace_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Cht0YWlscmFjZS9wZWVyL3YxL3BlZXIucHJvdG8SEHRhaWxyYWNlLnBlZXIudjEiOQoTQ2hhbmdlVG9rZW5zUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg4KBmNoYW5nZRgCIAEoDCIWChRDaGFuZ2VUb2tlbnNSZXNwb25zZSIoChRMYXRlc3RDYWxsZXJzUmVxdWVzdBIQCghzdWJqZWN0cxgBIAMoCSIoChVMYXRlc3RDYWxsZXJzUmVzcG9uc2USDwoHY2FsbGVycxgBIAMoCSI5ChFMaXN0Q29waWVzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCG5vZGVfaWRzGAIgAygJIkoKEkxpc3RDb3BpZXNSZXNwb25zZRIMCgRkaXNrGAEgASgJEiYKBmNvcGllcxgCIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ29weSJ7CgRDb3B5Eg0KBWdyb3VwGAEgASgEEg8KB3JlcGxpY2EYAiABKAkSDgoGdm90ZXJzGAMgAygJEgwKBHRlcm0YBCABKAQSEQoJZW5kX2luZGV4GAUgASgEEhIKCmVuZF9vZmZzZXQYBiABKAQSDgoGaXNfbGVkGAcgASgIIm0KDlNlc3Npb25SZXF1ZXN0EiYKBWhlbGxvGAEgASgLMhcudGFpbHJhY2UucGVlci52MS5IZWxsbxIzCghtZXNzYWdlcxgCIAMoCzIhLnRhaWxyYWNlLnBlZXIudjEuRm9sbG93ZXJNZXNzYWdlIkQKD1Nlc3Npb25SZXNwb25zZRIxCghtZXNzYWdlcxgBIAMoCzIfLnRhaWxyYWNlLnBlZXIudjEuTGVhZGVyTWVzc2FnZSJiCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkSDwoHZGlza19pZBgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIOCgZudW1iZXIYBSABKAQiJgoGQmVmb3JlEgwKBHRlcm0YASABKAQSDgoGZGlnZXN0GAIgASgMItkBCg9Gb2xsb3dlck1lc3NhZ2USDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIoCgVmZXRjaBgDIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuRmV0Y2hIABIkCgNhY2sYBCABKAsyFS50YWlscmFjZS5wZWVyLnYxLkFja0gAEiwKB3VuZmV0Y2gYBSABKAsyGS50YWlscmFjZS5wZWVyLnYxLlVuZmV0Y2hIABITCgliYWRfYmF0Y2gYBiABKARIABIOCgRlY2hvGAcgASgESABCBgoEa2luZCKmAQoFRmV0Y2gSCgoCaWQYASABKAQSDwoHcmVwbGljYRgCIAEoCRIMCgRuZXh0GAMgASgEEigKBmJlZm9yZRgEIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuQmVmb3JlEg8KB2R1cmFibGUYBSABKAQSDgoGY3JlZGl0GAYgASgEEhYKDmNvbW1pdHRlZF9vbmx5GAcgASgIEg8KB2xlYXZpbmcYCCABKAgiJgoDQWNrEg8KB2R1cmFibGUYASABKAQSDgoGY3JlZGl0GAIgASgEIgkKB1VuZmV0Y2gimgMKDUxlYWRlck1lc3NhZ2USDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIKCgJpZBgDIAEoBBITCglmb2xsb3dpbmcYBCABKARIABIsCgdiYXRjaGVzGAUgASgLMhkudGFpbHJhY2UucGVlci52MS5CYXRjaGVzSAASEAoGY29tbWl0GAYgASgESAASLgoIZGl2ZXJnZWQYByABKAsyGi50YWlscmFjZS5wZWVyLnYxLkRpdmVyZ2VkSAASLAoHcmVzdGFydBgIIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuUmVzdGFydEgAEhQKCm5vdF9sZWFkZXIYCSABKAlIABIrCgdub3RfeWV0GAogASgLMhgudGFpbHJhY2UucGVlci52MS5Ob3RZZXRIABImCgRnb25lGAsgASgLMhYudGFpbHJhY2UucGVlci52MS5Hb25lSAASEgoIZGlzYWdyZWUYDCABKARIABImCgRiZWF0GA0gASgLMhYudGFpbHJhY2UucGVlci52MS5CZWF0SABCBgoEa2luZCIqCgdCYXRjaGVzEg4KBmNvbW1pdBgBIAEoBBIPCgdiYXRjaGVzGAIgAygMIigKCERpdmVyZ2VkEg8KB2F0X3Rlcm0YASABKAQSCwoDZW5kGAIgASgEIkEKB1Jlc3RhcnQSDAoEYmFzZRgBIAEoBBIoCgZiZWZvcmUYAiABKAsyGC50YWlscmFjZS5wZWVyLnYxLkJlZm9yZSIICgZOb3RZZXQiBgoER29uZSIhCgRCZWF0EgkKAW4YASABKAQSDgoGZWNob2VkGAIgASgEIlkKC0NhbGxSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCRIlCgVjYWxscxgDIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ2FsbCIOCgxDYWxsUmVzcG9uc2UinAIKBENhbGwSDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIMCgRmcm9tGAMgASgJEgoKAnRvGAQgASgJEiYKBHZvdGUYBSABKAsyFi50YWlscmFjZS5wZWVyLnYxLlZvdGVIABIoCgV2b3RlZBgGIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuVm90ZWRIABImCgRsZWFkGAcgASgLMhYudGFpbHJhY2UucGVlci52MS5MZWFkSAASKwoHc3RlcF91cBgIIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuU3RlcFVwSAASLgoIb3V0ZGF0ZWQYCSABKAsyGi50YWlscmFjZS5wZWVyLnYxLk91dGRhdGVkSABCBgoEa2luZCI4CgRWb3RlEgsKA3ByZRgBIAEoCBIRCglsYXN0X3Rlcm0YAiABKAQSEAoIbGFzdF9lbmQYAyABKAQiRAoFVm90ZWQSCwoDcHJlGAEgASgIEg0KBWFza2VkGAIgASgEEg8KB2dyYW50ZWQYAyABKAgSDgoGbGVhZGVyGAQgASgJIgYKBExlYWQiCAoGU3RlcFVwIgoKCE91dGRhdGVkIlIKDFJhbmdlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEEgwKBGZyb20YAyABKAQSEQoJbWF4X2J5dGVzGAQgASgEIjQKDVJhbmdlUmVzcG9uc2USDwoHYmF0Y2hlcxgBIAEoDBISCgpiYXNlX2luZGV4GAIgASgEIqUCCghHcmVldGluZxIQCghwcm90b2NvbBgBIAEoDRIPCgdub2RlX2lkGAIgASgJEg8KB2Rpc2tfaWQYAyABKAkSEAoIaW5zdGFuY2UYBCABKAkSDwoHdmVyc2lvbhgFIAEoCRISCgpjbHVzdGVyX2lkGAYgASgJEhQKDHBlZXJfYWRkcmVzcxgHIAEoCRITCgthcGlfYWRkcmVzcxgIIAEoCRIOCgZyZWdpb24YCSABKAkSDAoEcm9sZRgKIAEoCRIUCgxjbG9ja19taWNyb3MYCyABKAQSGAoQYm9vdHN0cmFwX2V4cGVjdBgMIAEoDRI1Cg1hY3F1YWludGFuY2VzGA0gAygLMh4udGFpbHJhY2UucGVlci52MS5BY3F1YWludGFuY2UiNQoMQWNxdWFpbnRhbmNlEg8KB25vZGVfaWQYASABKAkSFAoMcGVlcl9hZGRyZXNzGAIgASgJIn0KDEdyZWV0UmVxdWVzdBIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLaXNfY2FsbGJhY2sYAiABKAgSKgoFY2xhaW0YAyABKAsyGy50YWlscmFjZS5wZWVyLnYxLkRpc2tDbGFpbSIuCglEaXNrQ2xhaW0SDwoHZGlza19pZBgBIAEoCRIQCghpbnN0YW5jZRgCIAEoCSKGAQoNR3JlZXRSZXNwb25zZRIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLdW5yZWFjaGFibGUYAiABKAkSDwoHcmVmdXNlZBgDIAEoCRIQCghvcmlnaW5hbBgEIAEoCRIPCgdpc19sb3N0GAUgASgIIjcKD0NsdXN0ZXJQcm9wb3NhbBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCHJlcGxpY2FzGAIgAygJIrwBCg5Qcm9wb3NlUmVxdWVzdBIMCgRmcm9tGAEgASgJEhQKDHBlZXJfYWRkcmVzcxgCIAEoCRI0Cgdwcm9wb3NlGAMgASgLMiEudGFpbHJhY2UucGVlci52MS5DbHVzdGVyUHJvcG9zYWxIABISCghhY2NlcHRlZBgEIAEoCUgAEjQKB3JlZnVzZWQYBSABKAsyIS50YWlscmFjZS5wZWVyLnYxLlJlZnVzZWRQcm9wb3NhbEgAQgYKBGtpbmQiMgoPUmVmdXNlZFByb3Bvc2FsEhIKCmNsdXN0ZXJfaWQYASABKAkSCwoDd2h5GAIgASgJIhEKD1Byb3Bvc2VSZXNwb25zZSIyCgtKb2luUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkiZAoMSm9pblJlc3BvbnNlEhIKCmNoZWNrcG9pbnQYASABKAwSFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhoKEmFwcGVuZF90aW1lX21pY3JvcxgDIAEoBBIOCgZ2b3RlcnMYBCADKAkiDwoNSGVhbHRoUmVxdWVzdCLzAQoOSGVhbHRoUmVzcG9uc2USDwoHbm9kZV9pZBgBIAEoCRIMCgRraW5kGAIgASgJEgsKA3doeRgDIAEoCRIoCglleHBvc3VyZXMYBCADKA4yFS50YWlscmFjZS52MS5FeHBvc3VyZRINCgVyZWFkcxgFIAMoCRIkCgdub3RpY2VzGAYgAygLMhMudGFpbHJhY2UudjEuTm90aWNlEhoKEnBlZXJfc2VyaWFsX251bWJlchgHIAEoCRIhChl0YWtlc19jbGllbnRfY2VydGlmaWNhdGVzGAggASgIEhcKD3JlamVjdHNfYXBwZW5kcxgJIAEoCCKmBAoNR29zc2lwUmVxdWVzdBIPCgdjbHVzdGVyGAEgASgJEicKBnNlbmRlchgCIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQ2xhaW0SDwoHYWRkcmVzcxgDIAEoCRImCgRwaW5nGAQgASgLMhYudGFpbHJhY2UucGVlci52MS5QaW5nSAASNQoMcGluZ19yZXF1ZXN0GAUgASgLMh0udGFpbHJhY2UucGVlci52MS5QaW5nUmVxdWVzdEgAEioKA2FjaxgGIAEoCzIbLnRhaWxyYWNlLnBlZXIudjEuR29zc2lwQWNrSAASDgoEbmFjaxgHIAEoBEgAEioKBnJ1bW9ycxgIIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuUnVtb3JzSAASJAoDd2hvGAkgASgLMhUudGFpbHJhY2UucGVlci52MS5XaG9IABItCghzeW5jX2FzaxgKIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuU3luY0Fza0gAEhMKCXN5bmNfc2FtZRgLIAEoBEgAEi8KCXN5bmNfcGFnZRgMIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuU3luY1BhZ2VIABIvCglzeW5jX25leHQYDSABKAsyGi50YWlscmFjZS5wZWVyLnYxLlN5bmNOZXh0SAASLwoJc3luY19yZXN0GA4gASgLMhoudGFpbHJhY2UucGVlci52MS5TeW5jUmVzdEgAQgYKBGtpbmQiEAoOR29zc2lwUmVzcG9uc2UiOgoFQ2xhaW0SCgoCaWQYASABKAkSEAoIaW5zdGFuY2UYAiABKAkSEwoLaW5jYXJuYXRpb24YAyABKAQihAEKCk1lbWJlckluZm8SCgoCaWQYASABKAkSEAoIaW5zdGFuY2UYAiABKAkSFAoMcGVlcl9hZGRyZXNzGAMgASgJEhMKC2FwaV9hZGRyZXNzGAQgASgJEg4KBnJlZ2lvbhgFIAEoCRIMCgRyb2xlGAYgASgJEg8KB3ZlcnNpb24YByABKAkiwQEKBVJ1bW9yEigKBWFsaXZlGAEgASgLMhcudGFpbHJhY2UucGVlci52MS5BbGl2ZUgAEi8KB3N1c3BlY3QYAiABKAsyHC50YWlscmFjZS5wZWVyLnYxLkFjY3VzYXRpb25IABIsCgRkZWFkGAMgASgLMhwudGFpbHJhY2UucGVlci52MS5BY2N1c2F0aW9uSAASJwoEbGVmdBgEIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQ2xhaW1IAEIGCgRraW5kIkgKBUFsaXZlEioKBGluZm8YASABKAsyHC50YWlscmFjZS5wZWVyLnYxLk1lbWJlckluZm8SEwoLaW5jYXJuYXRpb24YAiABKAQiQAoKQWNjdXNhdGlvbhImCgVjbGFpbRgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQ2xhaW0SCgoCYnkYAiABKAkiMQoGUnVtb3JzEicKBnJ1bW9ycxgBIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiUQoEUGluZxIQCghzZXF1ZW5jZRgBIAEoBBIOCgZ0YXJnZXQYAiABKAkSJwoGcnVtb3JzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciJpCgtQaW5nUmVxdWVzdBIQCghzZXF1ZW5jZRgBIAEoBBIOCgZ0YXJnZXQYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRInCgZydW1vcnMYBCADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIlUKCUdvc3NpcEFjaxIQCghzZXF1ZW5jZRgBIAEoBBINCgV1cF9tcxgCIAEoBBInCgZydW1vcnMYAyADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIgUKA1dobyKAAQoFRW50cnkSKgoEaW5mbxgBIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuTWVtYmVySW5mbxITCgtpbmNhcm5hdGlvbhgCIAEoBBImCgJpcxgDIAEoDjIaLnRhaWxyYWNlLnBlZXIudjEuU3RhbmRpbmcSDgoGYWdlX21zGAQgASgEIm4KB1N5bmNBc2sSEAoIc2VxdWVuY2UYASABKAQSEwoLZGlnZXN0X2hpZ2gYAiABKAcSEgoKZGlnZXN0X2xvdxgDIAEoBxIoCgdlbnRyaWVzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeSJzCghTeW5jUGFnZRIQCghzZXF1ZW5jZRgBIAEoBBINCgVhZnRlchgCIAEoCRISCgV1cF90bxgDIAEoCUgAiAEBEigKB2VudHJpZXMYBCADKAsyFy50YWlscmFjZS5wZWVyLnYxLkVudHJ5QggKBl91cF90byJVCghTeW5jTmV4dBIQCghzZXF1ZW5jZRgBIAEoBBINCgVhZnRlchgCIAEoCRIoCgdlbnRyaWVzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeSI0CghTeW5jUmVzdBIoCgdlbnRyaWVzGAEgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeSIxCgxDbG9zZVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRINCgVncm91cBgCIAEoBCIPCg1DbG9zZVJlc3BvbnNlIjMKDkNvbmZpcm1SZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZ3JvdXAYAiABKAQiIAoPQ29uZmlybVJlc3BvbnNlEg0KBWluZGV4GAEgASgEIigKEkNyZWF0ZUF1ZGl0UmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJIhUKE0NyZWF0ZUF1ZGl0UmVzcG9uc2UiYAoSQXBwZW5kQXVkaXRSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHcmVjb3JkcxgCIAEoDBITCgtwcm9kdWNlcl9pZBgDIAEoDBIQCghzZXF1ZW5jZRgEIAEoBCIVChNBcHBlbmRBdWRpdFJlc3BvbnNlIioKFENyZWF0ZUN1cnNvcnNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkiFwoVQ3JlYXRlQ3Vyc29yc1Jlc3BvbnNlIscBChNMZWFzZVJlY29yZHNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIRCglzdHJlYW1faWQYAiABKAQSDQoFZ3JvdXAYAyABKAkSEwoLbWF4X3JlY29yZHMYBCABKA0SEQoJbWF4X2J5dGVzGAUgASgNEhAKCGxlYXNlX21zGAYgASgNEhEKCWxvZ19zdGFydBgHIAEoBBIUCgxzdGFydF9vZmZzZXQYCCABKAQSDAoEa2V5cxgJIAMoBhINCgVieXRlcxgKIAMoDSLUAQoUTGVhc2VSZWNvcmRzUmVzcG9uc2USEAoIbGVhc2VfaWQYASABKAQSDwoHb2Zmc2V0cxgCIAMoBBISCgpkZWxpdmVyaWVzGAMgAygNEhAKCGxlYXNlX21zGAQgASgNEhMKC25leHRfb2Zmc2V0GAUgASgEEgwKBG9wZW4YBiABKA0SEwoGZHVlX21zGAcgASgNSACIAQESFAoMZGVhZF9vZmZzZXRzGAggAygEEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgJIAEoCUIJCgdfZHVlX21zKnQKCFN0YW5kaW5nEhgKFFNUQU5ESU5HX1VOU1BFQ0lGSUVEEAASEgoOU1RBTkRJTkdfQUxJVkUQARIUChBTVEFORElOR19TVVNQRUNUEAISEQoNU1RBTkRJTkdfREVBRBADEhEKDVNUQU5ESU5HX0xFRlQQBDLuCQoLUGVlclNlcnZpY2USUgoHU2Vzc2lvbhIgLnRhaWxyYWNlLnBlZXIudjEuU2Vzc2lvblJlcXVlc3QaIS50YWlscmFjZS5wZWVyLnYxLlNlc3Npb25SZXNwb25zZSgBMAESRQoEQ2FsbBIdLnRhaWxyYWNlLnBlZXIudjEuQ2FsbFJlcXVlc3QaHi50YWlscmFjZS5wZWVyLnYxLkNhbGxSZXNwb25zZRJICgVSYW5nZRIeLnRhaWxyYWNlLnBlZXIudjEuUmFuZ2VSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5SYW5nZVJlc3BvbnNlEk4KB0NvbmZpcm0SIC50YWlscmFjZS5wZWVyLnYxLkNvbmZpcm1SZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5Db25maXJtUmVzcG9uc2USSAoFQ2xvc2USHi50YWlscmFjZS5wZWVyLnYxLkNsb3NlUmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuQ2xvc2VSZXNwb25zZRJICgVHcmVldBIeLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5HcmVldFJlc3BvbnNlEk4KB1Byb3Bvc2USIC50YWlscmFjZS5wZWVyLnYxLlByb3Bvc2VSZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5Qcm9wb3NlUmVzcG9uc2USRQoESm9pbhIdLnRhaWxyYWNlLnBlZXIudjEuSm9pblJlcXVlc3QaHi50YWlscmFjZS5wZWVyLnYxLkpvaW5SZXNwb25zZRJLCgZIZWFsdGgSHy50YWlscmFjZS5wZWVyLnYxLkhlYWx0aFJlcXVlc3QaIC50YWlscmFjZS5wZWVyLnYxLkhlYWx0aFJlc3BvbnNlElcKCkxpc3RDb3BpZXMSIy50YWlscmFjZS5wZWVyLnYxLkxpc3RDb3BpZXNSZXF1ZXN0GiQudGFpbHJhY2UucGVlci52MS5MaXN0Q29waWVzUmVzcG9uc2USWgoLQ3JlYXRlQXVkaXQSJC50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUF1ZGl0UmVxdWVzdBolLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQXVkaXRSZXNwb25zZRJaCgtBcHBlbmRBdWRpdBIkLnRhaWxyYWNlLnBlZXIudjEuQXBwZW5kQXVkaXRSZXF1ZXN0GiUudGFpbHJhY2UucGVlci52MS5BcHBlbmRBdWRpdFJlc3BvbnNlEmAKDUNyZWF0ZUN1cnNvcnMSJi50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUN1cnNvcnNSZXF1ZXN0GicudGFpbHJhY2UucGVlci52MS5DcmVhdGVDdXJzb3JzUmVzcG9uc2USXQoMQ2hhbmdlVG9rZW5zEiUudGFpbHJhY2UucGVlci52MS5DaGFuZ2VUb2tlbnNSZXF1ZXN0GiYudGFpbHJhY2UucGVlci52MS5DaGFuZ2VUb2tlbnNSZXNwb25zZRJgCg1MYXRlc3RDYWxsZXJzEiYudGFpbHJhY2UucGVlci52MS5MYXRlc3RDYWxsZXJzUmVxdWVzdBonLnRhaWxyYWNlLnBlZXIudjEuTGF0ZXN0Q2FsbGVyc1Jlc3BvbnNlMm0KDExlYXNlU2VydmljZRJdCgxMZWFzZVJlY29yZHMSJS50YWlscmFjZS5wZWVyLnYxLkxlYXNlUmVjb3Jkc1JlcXVlc3QaJi50YWlscmFjZS5wZWVyLnYxLkxlYXNlUmVjb3Jkc1Jlc3BvbnNlMlwKDUdvc3NpcFNlcnZpY2USSwoGR29zc2lwEh8udGFpbHJhY2UucGVlci52MS5Hb3NzaXBSZXF1ZXN0GiAudGFpbHJhY2UucGVlci52MS5Hb3NzaXBSZXNwb25zZUI8ChRjb20udGFpbHJhY2UucGVlci52MUIJUGVlclByb3RvUAFaF3RhaWxyYWNlL3BlZXIvdjE7cGVlcnYxYgZwcm90bzM", [file_tailrace_v1_cluster]);
+  fileDesc("Cht0YWlscmFjZS9wZWVyL3YxL3BlZXIucHJvdG8SEHRhaWxyYWNlLnBlZXIudjEiOQoTQ2hhbmdlVG9rZW5zUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg4KBmNoYW5nZRgCIAEoDCIWChRDaGFuZ2VUb2tlbnNSZXNwb25zZSIoChRMYXRlc3RDYWxsZXJzUmVxdWVzdBIQCghzdWJqZWN0cxgBIAMoCSIoChVMYXRlc3RDYWxsZXJzUmVzcG9uc2USDwoHY2FsbGVycxgBIAMoCSI5ChFMaXN0Q29waWVzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCG5vZGVfaWRzGAIgAygJIkoKEkxpc3RDb3BpZXNSZXNwb25zZRIMCgRkaXNrGAEgASgJEiYKBmNvcGllcxgCIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ29weSJ7CgRDb3B5Eg0KBWdyb3VwGAEgASgEEg8KB3JlcGxpY2EYAiABKAkSDgoGdm90ZXJzGAMgAygJEgwKBHRlcm0YBCABKAQSEQoJZW5kX2luZGV4GAUgASgEEhIKCmVuZF9vZmZzZXQYBiABKAQSDgoGaXNfbGVkGAcgASgIIm0KDlNlc3Npb25SZXF1ZXN0EiYKBWhlbGxvGAEgASgLMhcudGFpbHJhY2UucGVlci52MS5IZWxsbxIzCghtZXNzYWdlcxgCIAMoCzIhLnRhaWxyYWNlLnBlZXIudjEuRm9sbG93ZXJNZXNzYWdlIkQKD1Nlc3Npb25SZXNwb25zZRIxCghtZXNzYWdlcxgBIAMoCzIfLnRhaWxyYWNlLnBlZXIudjEuTGVhZGVyTWVzc2FnZSJiCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkSDwoHZGlza19pZBgDIAEoCRITCgtpbmNhcm5hdGlvbhgEIAEoBBIOCgZudW1iZXIYBSABKAQiJgoGQmVmb3JlEgwKBHRlcm0YASABKAQSDgoGZGlnZXN0GAIgASgMItkBCg9Gb2xsb3dlck1lc3NhZ2USDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIoCgVmZXRjaBgDIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuRmV0Y2hIABIkCgNhY2sYBCABKAsyFS50YWlscmFjZS5wZWVyLnYxLkFja0gAEiwKB3VuZmV0Y2gYBSABKAsyGS50YWlscmFjZS5wZWVyLnYxLlVuZmV0Y2hIABITCgliYWRfYmF0Y2gYBiABKARIABIOCgRlY2hvGAcgASgESABCBgoEa2luZCKmAQoFRmV0Y2gSCgoCaWQYASABKAQSDwoHcmVwbGljYRgCIAEoCRIMCgRuZXh0GAMgASgEEigKBmJlZm9yZRgEIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuQmVmb3JlEg8KB2R1cmFibGUYBSABKAQSDgoGY3JlZGl0GAYgASgEEhYKDmNvbW1pdHRlZF9vbmx5GAcgASgIEg8KB2xlYXZpbmcYCCABKAgiJgoDQWNrEg8KB2R1cmFibGUYASABKAQSDgoGY3JlZGl0GAIgASgEIgkKB1VuZmV0Y2gimgMKDUxlYWRlck1lc3NhZ2USDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIKCgJpZBgDIAEoBBITCglmb2xsb3dpbmcYBCABKARIABIsCgdiYXRjaGVzGAUgASgLMhkudGFpbHJhY2UucGVlci52MS5CYXRjaGVzSAASEAoGY29tbWl0GAYgASgESAASLgoIZGl2ZXJnZWQYByABKAsyGi50YWlscmFjZS5wZWVyLnYxLkRpdmVyZ2VkSAASLAoHcmVzdGFydBgIIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuUmVzdGFydEgAEhQKCm5vdF9sZWFkZXIYCSABKAlIABIrCgdub3RfeWV0GAogASgLMhgudGFpbHJhY2UucGVlci52MS5Ob3RZZXRIABImCgRnb25lGAsgASgLMhYudGFpbHJhY2UucGVlci52MS5Hb25lSAASEgoIZGlzYWdyZWUYDCABKARIABImCgRiZWF0GA0gASgLMhYudGFpbHJhY2UucGVlci52MS5CZWF0SABCBgoEa2luZCJYCgdCYXRjaGVzEg4KBmNvbW1pdBgBIAEoBBIPCgdiYXRjaGVzGAIgAygMEiwKBnRyYWNlcxgDIAMoCzIcLnRhaWxyYWNlLnBlZXIudjEuQmF0Y2hUcmFjZSIwCgpCYXRjaFRyYWNlEg0KBWluZGV4GAEgASgEEhMKC3RyYWNlcGFyZW50GAIgASgJIigKCERpdmVyZ2VkEg8KB2F0X3Rlcm0YASABKAQSCwoDZW5kGAIgASgEIkEKB1Jlc3RhcnQSDAoEYmFzZRgBIAEoBBIoCgZiZWZvcmUYAiABKAsyGC50YWlscmFjZS5wZWVyLnYxLkJlZm9yZSIICgZOb3RZZXQiBgoER29uZSIhCgRCZWF0EgkKAW4YASABKAQSDgoGZWNob2VkGAIgASgEIlkKC0NhbGxSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHbm9kZV9pZBgCIAEoCRIlCgVjYWxscxgDIAMoCzIWLnRhaWxyYWNlLnBlZXIudjEuQ2FsbCIOCgxDYWxsUmVzcG9uc2UinAIKBENhbGwSDQoFZ3JvdXAYASABKAQSDAoEdGVybRgCIAEoBBIMCgRmcm9tGAMgASgJEgoKAnRvGAQgASgJEiYKBHZvdGUYBSABKAsyFi50YWlscmFjZS5wZWVyLnYxLlZvdGVIABIoCgV2b3RlZBgGIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuVm90ZWRIABImCgRsZWFkGAcgASgLMhYudGFpbHJhY2UucGVlci52MS5MZWFkSAASKwoHc3RlcF91cBgIIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuU3RlcFVwSAASLgoIb3V0ZGF0ZWQYCSABKAsyGi50YWlscmFjZS5wZWVyLnYxLk91dGRhdGVkSABCBgoEa2luZCI4CgRWb3RlEgsKA3ByZRgBIAEoCBIRCglsYXN0X3Rlcm0YAiABKAQSEAoIbGFzdF9lbmQYAyABKAQiRAoFVm90ZWQSCwoDcHJlGAEgASgIEg0KBWFza2VkGAIgASgEEg8KB2dyYW50ZWQYAyABKAgSDgoGbGVhZGVyGAQgASgJIgYKBExlYWQiCAoGU3RlcFVwIgoKCE91dGRhdGVkIlIKDFJhbmdlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg0KBWdyb3VwGAIgASgEEgwKBGZyb20YAyABKAQSEQoJbWF4X2J5dGVzGAQgASgEIjQKDVJhbmdlUmVzcG9uc2USDwoHYmF0Y2hlcxgBIAEoDBISCgpiYXNlX2luZGV4GAIgASgEIqUCCghHcmVldGluZxIQCghwcm90b2NvbBgBIAEoDRIPCgdub2RlX2lkGAIgASgJEg8KB2Rpc2tfaWQYAyABKAkSEAoIaW5zdGFuY2UYBCABKAkSDwoHdmVyc2lvbhgFIAEoCRISCgpjbHVzdGVyX2lkGAYgASgJEhQKDHBlZXJfYWRkcmVzcxgHIAEoCRITCgthcGlfYWRkcmVzcxgIIAEoCRIOCgZyZWdpb24YCSABKAkSDAoEcm9sZRgKIAEoCRIUCgxjbG9ja19taWNyb3MYCyABKAQSGAoQYm9vdHN0cmFwX2V4cGVjdBgMIAEoDRI1Cg1hY3F1YWludGFuY2VzGA0gAygLMh4udGFpbHJhY2UucGVlci52MS5BY3F1YWludGFuY2UiNQoMQWNxdWFpbnRhbmNlEg8KB25vZGVfaWQYASABKAkSFAoMcGVlcl9hZGRyZXNzGAIgASgJIn0KDEdyZWV0UmVxdWVzdBIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLaXNfY2FsbGJhY2sYAiABKAgSKgoFY2xhaW0YAyABKAsyGy50YWlscmFjZS5wZWVyLnYxLkRpc2tDbGFpbSIuCglEaXNrQ2xhaW0SDwoHZGlza19pZBgBIAEoCRIQCghpbnN0YW5jZRgCIAEoCSKGAQoNR3JlZXRSZXNwb25zZRIsCghncmVldGluZxgBIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRpbmcSEwoLdW5yZWFjaGFibGUYAiABKAkSDwoHcmVmdXNlZBgDIAEoCRIQCghvcmlnaW5hbBgEIAEoCRIPCgdpc19sb3N0GAUgASgIIjcKD0NsdXN0ZXJQcm9wb3NhbBISCgpjbHVzdGVyX2lkGAEgASgJEhAKCHJlcGxpY2FzGAIgAygJIrwBCg5Qcm9wb3NlUmVxdWVzdBIMCgRmcm9tGAEgASgJEhQKDHBlZXJfYWRkcmVzcxgCIAEoCRI0Cgdwcm9wb3NlGAMgASgLMiEudGFpbHJhY2UucGVlci52MS5DbHVzdGVyUHJvcG9zYWxIABISCghhY2NlcHRlZBgEIAEoCUgAEjQKB3JlZnVzZWQYBSABKAsyIS50YWlscmFjZS5wZWVyLnYxLlJlZnVzZWRQcm9wb3NhbEgAQgYKBGtpbmQiMgoPUmVmdXNlZFByb3Bvc2FsEhIKCmNsdXN0ZXJfaWQYASABKAkSCwoDd2h5GAIgASgJIhEKD1Byb3Bvc2VSZXNwb25zZSIyCgtKb2luUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEg8KB25vZGVfaWQYAiABKAkiZAoMSm9pblJlc3BvbnNlEhIKCmNoZWNrcG9pbnQYASABKAwSFAoMc3RhcnRfb2Zmc2V0GAIgASgEEhoKEmFwcGVuZF90aW1lX21pY3JvcxgDIAEoBBIOCgZ2b3RlcnMYBCADKAkiDwoNSGVhbHRoUmVxdWVzdCLzAQoOSGVhbHRoUmVzcG9uc2USDwoHbm9kZV9pZBgBIAEoCRIMCgRraW5kGAIgASgJEgsKA3doeRgDIAEoCRIoCglleHBvc3VyZXMYBCADKA4yFS50YWlscmFjZS52MS5FeHBvc3VyZRINCgVyZWFkcxgFIAMoCRIkCgdub3RpY2VzGAYgAygLMhMudGFpbHJhY2UudjEuTm90aWNlEhoKEnBlZXJfc2VyaWFsX251bWJlchgHIAEoCRIhChl0YWtlc19jbGllbnRfY2VydGlmaWNhdGVzGAggASgIEhcKD3JlamVjdHNfYXBwZW5kcxgJIAEoCCKmBAoNR29zc2lwUmVxdWVzdBIPCgdjbHVzdGVyGAEgASgJEicKBnNlbmRlchgCIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQ2xhaW0SDwoHYWRkcmVzcxgDIAEoCRImCgRwaW5nGAQgASgLMhYudGFpbHJhY2UucGVlci52MS5QaW5nSAASNQoMcGluZ19yZXF1ZXN0GAUgASgLMh0udGFpbHJhY2UucGVlci52MS5QaW5nUmVxdWVzdEgAEioKA2FjaxgGIAEoCzIbLnRhaWxyYWNlLnBlZXIudjEuR29zc2lwQWNrSAASDgoEbmFjaxgHIAEoBEgAEioKBnJ1bW9ycxgIIAEoCzIYLnRhaWxyYWNlLnBlZXIudjEuUnVtb3JzSAASJAoDd2hvGAkgASgLMhUudGFpbHJhY2UucGVlci52MS5XaG9IABItCghzeW5jX2FzaxgKIAEoCzIZLnRhaWxyYWNlLnBlZXIudjEuU3luY0Fza0gAEhMKCXN5bmNfc2FtZRgLIAEoBEgAEi8KCXN5bmNfcGFnZRgMIAEoCzIaLnRhaWxyYWNlLnBlZXIudjEuU3luY1BhZ2VIABIvCglzeW5jX25leHQYDSABKAsyGi50YWlscmFjZS5wZWVyLnYxLlN5bmNOZXh0SAASLwoJc3luY19yZXN0GA4gASgLMhoudGFpbHJhY2UucGVlci52MS5TeW5jUmVzdEgAQgYKBGtpbmQiEAoOR29zc2lwUmVzcG9uc2UiOgoFQ2xhaW0SCgoCaWQYASABKAkSEAoIaW5zdGFuY2UYAiABKAkSEwoLaW5jYXJuYXRpb24YAyABKAQihAEKCk1lbWJlckluZm8SCgoCaWQYASABKAkSEAoIaW5zdGFuY2UYAiABKAkSFAoMcGVlcl9hZGRyZXNzGAMgASgJEhMKC2FwaV9hZGRyZXNzGAQgASgJEg4KBnJlZ2lvbhgFIAEoCRIMCgRyb2xlGAYgASgJEg8KB3ZlcnNpb24YByABKAkiwQEKBVJ1bW9yEigKBWFsaXZlGAEgASgLMhcudGFpbHJhY2UucGVlci52MS5BbGl2ZUgAEi8KB3N1c3BlY3QYAiABKAsyHC50YWlscmFjZS5wZWVyLnYxLkFjY3VzYXRpb25IABIsCgRkZWFkGAMgASgLMhwudGFpbHJhY2UucGVlci52MS5BY2N1c2F0aW9uSAASJwoEbGVmdBgEIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQ2xhaW1IAEIGCgRraW5kIkgKBUFsaXZlEioKBGluZm8YASABKAsyHC50YWlscmFjZS5wZWVyLnYxLk1lbWJlckluZm8SEwoLaW5jYXJuYXRpb24YAiABKAQiQAoKQWNjdXNhdGlvbhImCgVjbGFpbRgBIAEoCzIXLnRhaWxyYWNlLnBlZXIudjEuQ2xhaW0SCgoCYnkYAiABKAkiMQoGUnVtb3JzEicKBnJ1bW9ycxgBIAMoCzIXLnRhaWxyYWNlLnBlZXIudjEuUnVtb3IiUQoEUGluZxIQCghzZXF1ZW5jZRgBIAEoBBIOCgZ0YXJnZXQYAiABKAkSJwoGcnVtb3JzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5SdW1vciJpCgtQaW5nUmVxdWVzdBIQCghzZXF1ZW5jZRgBIAEoBBIOCgZ0YXJnZXQYAiABKAkSDwoHYWRkcmVzcxgDIAEoCRInCgZydW1vcnMYBCADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIlUKCUdvc3NpcEFjaxIQCghzZXF1ZW5jZRgBIAEoBBINCgV1cF9tcxgCIAEoBBInCgZydW1vcnMYAyADKAsyFy50YWlscmFjZS5wZWVyLnYxLlJ1bW9yIgUKA1dobyKAAQoFRW50cnkSKgoEaW5mbxgBIAEoCzIcLnRhaWxyYWNlLnBlZXIudjEuTWVtYmVySW5mbxITCgtpbmNhcm5hdGlvbhgCIAEoBBImCgJpcxgDIAEoDjIaLnRhaWxyYWNlLnBlZXIudjEuU3RhbmRpbmcSDgoGYWdlX21zGAQgASgEIm4KB1N5bmNBc2sSEAoIc2VxdWVuY2UYASABKAQSEwoLZGlnZXN0X2hpZ2gYAiABKAcSEgoKZGlnZXN0X2xvdxgDIAEoBxIoCgdlbnRyaWVzGAQgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeSJzCghTeW5jUGFnZRIQCghzZXF1ZW5jZRgBIAEoBBINCgVhZnRlchgCIAEoCRISCgV1cF90bxgDIAEoCUgAiAEBEigKB2VudHJpZXMYBCADKAsyFy50YWlscmFjZS5wZWVyLnYxLkVudHJ5QggKBl91cF90byJVCghTeW5jTmV4dBIQCghzZXF1ZW5jZRgBIAEoBBINCgVhZnRlchgCIAEoCRIoCgdlbnRyaWVzGAMgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeSI0CghTeW5jUmVzdBIoCgdlbnRyaWVzGAEgAygLMhcudGFpbHJhY2UucGVlci52MS5FbnRyeSIxCgxDbG9zZVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRINCgVncm91cBgCIAEoBCIPCg1DbG9zZVJlc3BvbnNlIjMKDkNvbmZpcm1SZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDQoFZ3JvdXAYAiABKAQiIAoPQ29uZmlybVJlc3BvbnNlEg0KBWluZGV4GAEgASgEIigKEkNyZWF0ZUF1ZGl0UmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJIhUKE0NyZWF0ZUF1ZGl0UmVzcG9uc2UiYAoSQXBwZW5kQXVkaXRSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkSDwoHcmVjb3JkcxgCIAEoDBITCgtwcm9kdWNlcl9pZBgDIAEoDBIQCghzZXF1ZW5jZRgEIAEoBCIVChNBcHBlbmRBdWRpdFJlc3BvbnNlIioKFENyZWF0ZUN1cnNvcnNSZXF1ZXN0EhIKCmNsdXN0ZXJfaWQYASABKAkiFwoVQ3JlYXRlQ3Vyc29yc1Jlc3BvbnNlIscBChNMZWFzZVJlY29yZHNSZXF1ZXN0Eg4KBnN0cmVhbRgBIAEoCRIRCglzdHJlYW1faWQYAiABKAQSDQoFZ3JvdXAYAyABKAkSEwoLbWF4X3JlY29yZHMYBCABKA0SEQoJbWF4X2J5dGVzGAUgASgNEhAKCGxlYXNlX21zGAYgASgNEhEKCWxvZ19zdGFydBgHIAEoBBIUCgxzdGFydF9vZmZzZXQYCCABKAQSDAoEa2V5cxgJIAMoBhINCgVieXRlcxgKIAMoDSLUAQoUTGVhc2VSZWNvcmRzUmVzcG9uc2USEAoIbGVhc2VfaWQYASABKAQSDwoHb2Zmc2V0cxgCIAMoBBISCgpkZWxpdmVyaWVzGAMgAygNEhAKCGxlYXNlX21zGAQgASgNEhMKC25leHRfb2Zmc2V0GAUgASgEEgwKBG9wZW4YBiABKA0SEwoGZHVlX21zGAcgASgNSACIAQESFAoMZGVhZF9vZmZzZXRzGAggAygEEhoKEmRlYWRfbGV0dGVyX3N0cmVhbRgJIAEoCUIJCgdfZHVlX21zKnQKCFN0YW5kaW5nEhgKFFNUQU5ESU5HX1VOU1BFQ0lGSUVEEAASEgoOU1RBTkRJTkdfQUxJVkUQARIUChBTVEFORElOR19TVVNQRUNUEAISEQoNU1RBTkRJTkdfREVBRBADEhEKDVNUQU5ESU5HX0xFRlQQBDLuCQoLUGVlclNlcnZpY2USUgoHU2Vzc2lvbhIgLnRhaWxyYWNlLnBlZXIudjEuU2Vzc2lvblJlcXVlc3QaIS50YWlscmFjZS5wZWVyLnYxLlNlc3Npb25SZXNwb25zZSgBMAESRQoEQ2FsbBIdLnRhaWxyYWNlLnBlZXIudjEuQ2FsbFJlcXVlc3QaHi50YWlscmFjZS5wZWVyLnYxLkNhbGxSZXNwb25zZRJICgVSYW5nZRIeLnRhaWxyYWNlLnBlZXIudjEuUmFuZ2VSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5SYW5nZVJlc3BvbnNlEk4KB0NvbmZpcm0SIC50YWlscmFjZS5wZWVyLnYxLkNvbmZpcm1SZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5Db25maXJtUmVzcG9uc2USSAoFQ2xvc2USHi50YWlscmFjZS5wZWVyLnYxLkNsb3NlUmVxdWVzdBofLnRhaWxyYWNlLnBlZXIudjEuQ2xvc2VSZXNwb25zZRJICgVHcmVldBIeLnRhaWxyYWNlLnBlZXIudjEuR3JlZXRSZXF1ZXN0Gh8udGFpbHJhY2UucGVlci52MS5HcmVldFJlc3BvbnNlEk4KB1Byb3Bvc2USIC50YWlscmFjZS5wZWVyLnYxLlByb3Bvc2VSZXF1ZXN0GiEudGFpbHJhY2UucGVlci52MS5Qcm9wb3NlUmVzcG9uc2USRQoESm9pbhIdLnRhaWxyYWNlLnBlZXIudjEuSm9pblJlcXVlc3QaHi50YWlscmFjZS5wZWVyLnYxLkpvaW5SZXNwb25zZRJLCgZIZWFsdGgSHy50YWlscmFjZS5wZWVyLnYxLkhlYWx0aFJlcXVlc3QaIC50YWlscmFjZS5wZWVyLnYxLkhlYWx0aFJlc3BvbnNlElcKCkxpc3RDb3BpZXMSIy50YWlscmFjZS5wZWVyLnYxLkxpc3RDb3BpZXNSZXF1ZXN0GiQudGFpbHJhY2UucGVlci52MS5MaXN0Q29waWVzUmVzcG9uc2USWgoLQ3JlYXRlQXVkaXQSJC50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUF1ZGl0UmVxdWVzdBolLnRhaWxyYWNlLnBlZXIudjEuQ3JlYXRlQXVkaXRSZXNwb25zZRJaCgtBcHBlbmRBdWRpdBIkLnRhaWxyYWNlLnBlZXIudjEuQXBwZW5kQXVkaXRSZXF1ZXN0GiUudGFpbHJhY2UucGVlci52MS5BcHBlbmRBdWRpdFJlc3BvbnNlEmAKDUNyZWF0ZUN1cnNvcnMSJi50YWlscmFjZS5wZWVyLnYxLkNyZWF0ZUN1cnNvcnNSZXF1ZXN0GicudGFpbHJhY2UucGVlci52MS5DcmVhdGVDdXJzb3JzUmVzcG9uc2USXQoMQ2hhbmdlVG9rZW5zEiUudGFpbHJhY2UucGVlci52MS5DaGFuZ2VUb2tlbnNSZXF1ZXN0GiYudGFpbHJhY2UucGVlci52MS5DaGFuZ2VUb2tlbnNSZXNwb25zZRJgCg1MYXRlc3RDYWxsZXJzEiYudGFpbHJhY2UucGVlci52MS5MYXRlc3RDYWxsZXJzUmVxdWVzdBonLnRhaWxyYWNlLnBlZXIudjEuTGF0ZXN0Q2FsbGVyc1Jlc3BvbnNlMm0KDExlYXNlU2VydmljZRJdCgxMZWFzZVJlY29yZHMSJS50YWlscmFjZS5wZWVyLnYxLkxlYXNlUmVjb3Jkc1JlcXVlc3QaJi50YWlscmFjZS5wZWVyLnYxLkxlYXNlUmVjb3Jkc1Jlc3BvbnNlMlwKDUdvc3NpcFNlcnZpY2USSwoGR29zc2lwEh8udGFpbHJhY2UucGVlci52MS5Hb3NzaXBSZXF1ZXN0GiAudGFpbHJhY2UucGVlci52MS5Hb3NzaXBSZXNwb25zZUI8ChRjb20udGFpbHJhY2UucGVlci52MUIJUGVlclByb3RvUAFaF3RhaWxyYWNlL3BlZXIvdjE7cGVlcnYxYgZwcm90bzM", [file_tailrace_v1_cluster]);
 
 /**
  * A change of the access tokens.
@@ -677,6 +677,13 @@ export type Batches = Message<"tailrace.peer.v1.Batches"> & {
    * @generated from field: repeated bytes batches = 2;
    */
   batches: Uint8Array[];
+
+  /**
+   * For those of the batches whose append is traced. A follower may ignore them.
+   *
+   * @generated from field: repeated tailrace.peer.v1.BatchTrace traces = 3;
+   */
+  traces: BatchTrace[];
 };
 
 /**
@@ -685,6 +692,34 @@ export type Batches = Message<"tailrace.peer.v1.Batches"> & {
  */
 export const BatchesSchema: GenMessage<Batches> = /*@__PURE__*/
   messageDesc(file_tailrace_peer_v1_peer, 16);
+
+/**
+ * Lets a follower add its spans to the trace of an append.
+ *
+ * @generated from message tailrace.peer.v1.BatchTrace
+ */
+export type BatchTrace = Message<"tailrace.peer.v1.BatchTrace"> & {
+  /**
+   * Index of the batch.
+   *
+   * @generated from field: uint64 index = 1;
+   */
+  index: bigint;
+
+  /**
+   * As the header of W3C Trace Context.
+   *
+   * @generated from field: string traceparent = 2;
+   */
+  traceparent: string;
+};
+
+/**
+ * Describes the message tailrace.peer.v1.BatchTrace.
+ * Use `create(BatchTraceSchema)` to create a new message.
+ */
+export const BatchTraceSchema: GenMessage<BatchTrace> = /*@__PURE__*/
+  messageDesc(file_tailrace_peer_v1_peer, 17);
 
 /**
  * The logs are not the same.
@@ -712,7 +747,7 @@ export type Diverged = Message<"tailrace.peer.v1.Diverged"> & {
  * Use `create(DivergedSchema)` to create a new message.
  */
 export const DivergedSchema: GenMessage<Diverged> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 17);
+  messageDesc(file_tailrace_peer_v1_peer, 18);
 
 /**
  * Begin anew.
@@ -740,7 +775,7 @@ export type Restart = Message<"tailrace.peer.v1.Restart"> & {
  * Use `create(RestartSchema)` to create a new message.
  */
 export const RestartSchema: GenMessage<Restart> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 18);
+  messageDesc(file_tailrace_peer_v1_peer, 19);
 
 /**
  * The group is not here yet.
@@ -755,7 +790,7 @@ export type NotYet = Message<"tailrace.peer.v1.NotYet"> & {
  * Use `create(NotYetSchema)` to create a new message.
  */
 export const NotYetSchema: GenMessage<NotYet> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 19);
+  messageDesc(file_tailrace_peer_v1_peer, 20);
 
 /**
  * The group is here no more.
@@ -770,7 +805,7 @@ export type Gone = Message<"tailrace.peer.v1.Gone"> & {
  * Use `create(GoneSchema)` to create a new message.
  */
 export const GoneSchema: GenMessage<Gone> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 20);
+  messageDesc(file_tailrace_peer_v1_peer, 21);
 
 /**
  * A sign of life.
@@ -798,7 +833,7 @@ export type Beat = Message<"tailrace.peer.v1.Beat"> & {
  * Use `create(BeatSchema)` to create a new message.
  */
 export const BeatSchema: GenMessage<Beat> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 21);
+  messageDesc(file_tailrace_peer_v1_peer, 22);
 
 /**
  * What belongs to no session.
@@ -833,7 +868,7 @@ export type CallRequest = Message<"tailrace.peer.v1.CallRequest"> & {
  * Use `create(CallRequestSchema)` to create a new message.
  */
 export const CallRequestSchema: GenMessage<CallRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 22);
+  messageDesc(file_tailrace_peer_v1_peer, 23);
 
 /**
  * It was read. Answers are calls of their own.
@@ -848,7 +883,7 @@ export type CallResponse = Message<"tailrace.peer.v1.CallResponse"> & {
  * Use `create(CallResponseSchema)` to create a new message.
  */
 export const CallResponseSchema: GenMessage<CallResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 23);
+  messageDesc(file_tailrace_peer_v1_peer, 24);
 
 /**
  * What one replica says to another.
@@ -937,7 +972,7 @@ export type Call = Message<"tailrace.peer.v1.Call"> & {
  * Use `create(CallSchema)` to create a new message.
  */
 export const CallSchema: GenMessage<Call> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 24);
+  messageDesc(file_tailrace_peer_v1_peer, 25);
 
 /**
  * A vote is asked for.
@@ -972,7 +1007,7 @@ export type Vote = Message<"tailrace.peer.v1.Vote"> & {
  * Use `create(VoteSchema)` to create a new message.
  */
 export const VoteSchema: GenMessage<Vote> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 25);
+  messageDesc(file_tailrace_peer_v1_peer, 26);
 
 /**
  * A vote is given or refused.
@@ -1014,7 +1049,7 @@ export type Voted = Message<"tailrace.peer.v1.Voted"> & {
  * Use `create(VotedSchema)` to create a new message.
  */
 export const VotedSchema: GenMessage<Voted> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 26);
+  messageDesc(file_tailrace_peer_v1_peer, 27);
 
 /**
  * I lead.
@@ -1029,7 +1064,7 @@ export type Lead = Message<"tailrace.peer.v1.Lead"> & {
  * Use `create(LeadSchema)` to create a new message.
  */
 export const LeadSchema: GenMessage<Lead> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 27);
+  messageDesc(file_tailrace_peer_v1_peer, 28);
 
 /**
  * Stand for election.
@@ -1044,7 +1079,7 @@ export type StepUp = Message<"tailrace.peer.v1.StepUp"> & {
  * Use `create(StepUpSchema)` to create a new message.
  */
 export const StepUpSchema: GenMessage<StepUp> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 28);
+  messageDesc(file_tailrace_peer_v1_peer, 29);
 
 /**
  * The term is an old one.
@@ -1059,7 +1094,7 @@ export type Outdated = Message<"tailrace.peer.v1.Outdated"> & {
  * Use `create(OutdatedSchema)` to create a new message.
  */
 export const OutdatedSchema: GenMessage<Outdated> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 29);
+  messageDesc(file_tailrace_peer_v1_peer, 30);
 
 /**
  * Which batches.
@@ -1101,7 +1136,7 @@ export type RangeRequest = Message<"tailrace.peer.v1.RangeRequest"> & {
  * Use `create(RangeRequestSchema)` to create a new message.
  */
 export const RangeRequestSchema: GenMessage<RangeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 30);
+  messageDesc(file_tailrace_peer_v1_peer, 31);
 
 /**
  * Stored batches.
@@ -1129,7 +1164,7 @@ export type RangeResponse = Message<"tailrace.peer.v1.RangeResponse"> & {
  * Use `create(RangeResponseSchema)` to create a new message.
  */
 export const RangeResponseSchema: GenMessage<RangeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 31);
+  messageDesc(file_tailrace_peer_v1_peer, 32);
 
 /**
  * What a node says of itself to one that it may not know.
@@ -1234,7 +1269,7 @@ export type Greeting = Message<"tailrace.peer.v1.Greeting"> & {
  * Use `create(GreetingSchema)` to create a new message.
  */
 export const GreetingSchema: GenMessage<Greeting> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 32);
+  messageDesc(file_tailrace_peer_v1_peer, 33);
 
 /**
  * A node that another one has met.
@@ -1262,7 +1297,7 @@ export type Acquaintance = Message<"tailrace.peer.v1.Acquaintance"> & {
  * Use `create(AcquaintanceSchema)` to create a new message.
  */
 export const AcquaintanceSchema: GenMessage<Acquaintance> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 33);
+  messageDesc(file_tailrace_peer_v1_peer, 34);
 
 /**
  * Who I am.
@@ -1297,7 +1332,7 @@ export type GreetRequest = Message<"tailrace.peer.v1.GreetRequest"> & {
  * Use `create(GreetRequestSchema)` to create a new message.
  */
 export const GreetRequestSchema: GenMessage<GreetRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 34);
+  messageDesc(file_tailrace_peer_v1_peer, 35);
 
 /**
  * A process started on a data folder with this disk id. A node that takes part in its cluster with the same disk id writes
@@ -1326,7 +1361,7 @@ export type DiskClaim = Message<"tailrace.peer.v1.DiskClaim"> & {
  * Use `create(DiskClaimSchema)` to create a new message.
  */
 export const DiskClaimSchema: GenMessage<DiskClaim> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 35);
+  messageDesc(file_tailrace_peer_v1_peer, 36);
 
 /**
  * Who I am, in turn.
@@ -1376,7 +1411,7 @@ export type GreetResponse = Message<"tailrace.peer.v1.GreetResponse"> & {
  * Use `create(GreetResponseSchema)` to create a new message.
  */
 export const GreetResponseSchema: GenMessage<GreetResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 36);
+  messageDesc(file_tailrace_peer_v1_peer, 37);
 
 /**
  * A cluster that may come to be.
@@ -1404,7 +1439,7 @@ export type ClusterProposal = Message<"tailrace.peer.v1.ClusterProposal"> & {
  * Use `create(ClusterProposalSchema)` to create a new message.
  */
 export const ClusterProposalSchema: GenMessage<ClusterProposal> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 37);
+  messageDesc(file_tailrace_peer_v1_peer, 38);
 
 /**
  * One message of those that begin a cluster.
@@ -1463,7 +1498,7 @@ export type ProposeRequest = Message<"tailrace.peer.v1.ProposeRequest"> & {
  * Use `create(ProposeRequestSchema)` to create a new message.
  */
 export const ProposeRequestSchema: GenMessage<ProposeRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 38);
+  messageDesc(file_tailrace_peer_v1_peer, 39);
 
 /**
  * A cluster is refused.
@@ -1491,7 +1526,7 @@ export type RefusedProposal = Message<"tailrace.peer.v1.RefusedProposal"> & {
  * Use `create(RefusedProposalSchema)` to create a new message.
  */
 export const RefusedProposalSchema: GenMessage<RefusedProposal> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 39);
+  messageDesc(file_tailrace_peer_v1_peer, 40);
 
 /**
  * It was read.
@@ -1506,7 +1541,7 @@ export type ProposeResponse = Message<"tailrace.peer.v1.ProposeResponse"> & {
  * Use `create(ProposeResponseSchema)` to create a new message.
  */
 export const ProposeResponseSchema: GenMessage<ProposeResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 40);
+  messageDesc(file_tailrace_peer_v1_peer, 41);
 
 /**
  * Who wants to be of the cluster.
@@ -1534,7 +1569,7 @@ export type JoinRequest = Message<"tailrace.peer.v1.JoinRequest"> & {
  * Use `create(JoinRequestSchema)` to create a new message.
  */
 export const JoinRequestSchema: GenMessage<JoinRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 41);
+  messageDesc(file_tailrace_peer_v1_peer, 42);
 
 /**
  * From this its replica of group 0 begins.
@@ -1576,7 +1611,7 @@ export type JoinResponse = Message<"tailrace.peer.v1.JoinResponse"> & {
  * Use `create(JoinResponseSchema)` to create a new message.
  */
 export const JoinResponseSchema: GenMessage<JoinResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 42);
+  messageDesc(file_tailrace_peer_v1_peer, 43);
 
 /**
  * Asks how a node is.
@@ -1591,7 +1626,7 @@ export type HealthRequest = Message<"tailrace.peer.v1.HealthRequest"> & {
  * Use `create(HealthRequestSchema)` to create a new message.
  */
 export const HealthRequestSchema: GenMessage<HealthRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 43);
+  messageDesc(file_tailrace_peer_v1_peer, 44);
 
 /**
  * How it is.
@@ -1668,7 +1703,7 @@ export type HealthResponse = Message<"tailrace.peer.v1.HealthResponse"> & {
  * Use `create(HealthResponseSchema)` to create a new message.
  */
 export const HealthResponseSchema: GenMessage<HealthResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 44);
+  messageDesc(file_tailrace_peer_v1_peer, 45);
 
 /**
  * One message of gossip.
@@ -1798,7 +1833,7 @@ export type GossipRequest = Message<"tailrace.peer.v1.GossipRequest"> & {
  * Use `create(GossipRequestSchema)` to create a new message.
  */
 export const GossipRequestSchema: GenMessage<GossipRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 45);
+  messageDesc(file_tailrace_peer_v1_peer, 46);
 
 /**
  * It was read.
@@ -1813,7 +1848,7 @@ export type GossipResponse = Message<"tailrace.peer.v1.GossipResponse"> & {
  * Use `create(GossipResponseSchema)` to create a new message.
  */
 export const GossipResponseSchema: GenMessage<GossipResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 46);
+  messageDesc(file_tailrace_peer_v1_peer, 47);
 
 /**
  * One process of a node, at one incarnation.
@@ -1848,7 +1883,7 @@ export type Claim = Message<"tailrace.peer.v1.Claim"> & {
  * Use `create(ClaimSchema)` to create a new message.
  */
 export const ClaimSchema: GenMessage<Claim> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 47);
+  messageDesc(file_tailrace_peer_v1_peer, 48);
 
 /**
  * What a member says of itself.
@@ -1911,7 +1946,7 @@ export type MemberInfo = Message<"tailrace.peer.v1.MemberInfo"> & {
  * Use `create(MemberInfoSchema)` to create a new message.
  */
 export const MemberInfoSchema: GenMessage<MemberInfo> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 48);
+  messageDesc(file_tailrace_peer_v1_peer, 49);
 
 /**
  * Something about a member.
@@ -1964,7 +1999,7 @@ export type Rumor = Message<"tailrace.peer.v1.Rumor"> & {
  * Use `create(RumorSchema)` to create a new message.
  */
 export const RumorSchema: GenMessage<Rumor> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 49);
+  messageDesc(file_tailrace_peer_v1_peer, 50);
 
 /**
  * A member lives.
@@ -1992,7 +2027,7 @@ export type Alive = Message<"tailrace.peer.v1.Alive"> & {
  * Use `create(AliveSchema)` to create a new message.
  */
 export const AliveSchema: GenMessage<Alive> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 50);
+  messageDesc(file_tailrace_peer_v1_peer, 51);
 
 /**
  * Somebody says something of another.
@@ -2020,7 +2055,7 @@ export type Accusation = Message<"tailrace.peer.v1.Accusation"> & {
  * Use `create(AccusationSchema)` to create a new message.
  */
 export const AccusationSchema: GenMessage<Accusation> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 51);
+  messageDesc(file_tailrace_peer_v1_peer, 52);
 
 /**
  * Rumors, newest first.
@@ -2041,7 +2076,7 @@ export type Rumors = Message<"tailrace.peer.v1.Rumors"> & {
  * Use `create(RumorsSchema)` to create a new message.
  */
 export const RumorsSchema: GenMessage<Rumors> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 52);
+  messageDesc(file_tailrace_peer_v1_peer, 53);
 
 /**
  * Are you there?
@@ -2076,7 +2111,7 @@ export type Ping = Message<"tailrace.peer.v1.Ping"> & {
  * Use `create(PingSchema)` to create a new message.
  */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 53);
+  messageDesc(file_tailrace_peer_v1_peer, 54);
 
 /**
  * Is that one there?
@@ -2118,7 +2153,7 @@ export type PingRequest = Message<"tailrace.peer.v1.PingRequest"> & {
  * Use `create(PingRequestSchema)` to create a new message.
  */
 export const PingRequestSchema: GenMessage<PingRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 54);
+  messageDesc(file_tailrace_peer_v1_peer, 55);
 
 /**
  * I am here.
@@ -2153,7 +2188,7 @@ export type GossipAck = Message<"tailrace.peer.v1.GossipAck"> & {
  * Use `create(GossipAckSchema)` to create a new message.
  */
 export const GossipAckSchema: GenMessage<GossipAck> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 55);
+  messageDesc(file_tailrace_peer_v1_peer, 56);
 
 /**
  * Say who you are.
@@ -2168,7 +2203,7 @@ export type Who = Message<"tailrace.peer.v1.Who"> & {
  * Use `create(WhoSchema)` to create a new message.
  */
 export const WhoSchema: GenMessage<Who> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 56);
+  messageDesc(file_tailrace_peer_v1_peer, 57);
 
 /**
  * All that is known of a member.
@@ -2210,7 +2245,7 @@ export type Entry = Message<"tailrace.peer.v1.Entry"> & {
  * Use `create(EntrySchema)` to create a new message.
  */
 export const EntrySchema: GenMessage<Entry> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 57);
+  messageDesc(file_tailrace_peer_v1_peer, 58);
 
 /**
  * Let us compare what we know.
@@ -2252,7 +2287,7 @@ export type SyncAsk = Message<"tailrace.peer.v1.SyncAsk"> & {
  * Use `create(SyncAskSchema)` to create a new message.
  */
 export const SyncAskSchema: GenMessage<SyncAsk> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 58);
+  messageDesc(file_tailrace_peer_v1_peer, 59);
 
 /**
  * A page of what is known.
@@ -2294,7 +2329,7 @@ export type SyncPage = Message<"tailrace.peer.v1.SyncPage"> & {
  * Use `create(SyncPageSchema)` to create a new message.
  */
 export const SyncPageSchema: GenMessage<SyncPage> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 59);
+  messageDesc(file_tailrace_peer_v1_peer, 60);
 
 /**
  * What a page lacked, and the wish for the next one.
@@ -2329,7 +2364,7 @@ export type SyncNext = Message<"tailrace.peer.v1.SyncNext"> & {
  * Use `create(SyncNextSchema)` to create a new message.
  */
 export const SyncNextSchema: GenMessage<SyncNext> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 60);
+  messageDesc(file_tailrace_peer_v1_peer, 61);
 
 /**
  * What the last page lacked.
@@ -2350,7 +2385,7 @@ export type SyncRest = Message<"tailrace.peer.v1.SyncRest"> & {
  * Use `create(SyncRestSchema)` to create a new message.
  */
 export const SyncRestSchema: GenMessage<SyncRest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 61);
+  messageDesc(file_tailrace_peer_v1_peer, 62);
 
 /**
  * Which log to end.
@@ -2378,7 +2413,7 @@ export type CloseRequest = Message<"tailrace.peer.v1.CloseRequest"> & {
  * Use `create(CloseRequestSchema)` to create a new message.
  */
 export const CloseRequestSchema: GenMessage<CloseRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 62);
+  messageDesc(file_tailrace_peer_v1_peer, 63);
 
 /**
  * It has ended.
@@ -2393,7 +2428,7 @@ export type CloseResponse = Message<"tailrace.peer.v1.CloseResponse"> & {
  * Use `create(CloseResponseSchema)` to create a new message.
  */
 export const CloseResponseSchema: GenMessage<CloseResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 63);
+  messageDesc(file_tailrace_peer_v1_peer, 64);
 
 /**
  * How far must a log be committed?
@@ -2421,7 +2456,7 @@ export type ConfirmRequest = Message<"tailrace.peer.v1.ConfirmRequest"> & {
  * Use `create(ConfirmRequestSchema)` to create a new message.
  */
 export const ConfirmRequestSchema: GenMessage<ConfirmRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 64);
+  messageDesc(file_tailrace_peer_v1_peer, 65);
 
 /**
  * So far, at least.
@@ -2442,7 +2477,7 @@ export type ConfirmResponse = Message<"tailrace.peer.v1.ConfirmResponse"> & {
  * Use `create(ConfirmResponseSchema)` to create a new message.
  */
 export const ConfirmResponseSchema: GenMessage<ConfirmResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 65);
+  messageDesc(file_tailrace_peer_v1_peer, 66);
 
 /**
  * Which cluster is to have the stream `_audit`?
@@ -2463,7 +2498,7 @@ export type CreateAuditRequest = Message<"tailrace.peer.v1.CreateAuditRequest"> 
  * Use `create(CreateAuditRequestSchema)` to create a new message.
  */
 export const CreateAuditRequestSchema: GenMessage<CreateAuditRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 66);
+  messageDesc(file_tailrace_peer_v1_peer, 67);
 
 /**
  * It exists.
@@ -2478,7 +2513,7 @@ export type CreateAuditResponse = Message<"tailrace.peer.v1.CreateAuditResponse"
  * Use `create(CreateAuditResponseSchema)` to create a new message.
  */
 export const CreateAuditResponseSchema: GenMessage<CreateAuditResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 67);
+  messageDesc(file_tailrace_peer_v1_peer, 68);
 
 /**
  * Entries of the sender's audit.
@@ -2520,7 +2555,7 @@ export type AppendAuditRequest = Message<"tailrace.peer.v1.AppendAuditRequest"> 
  * Use `create(AppendAuditRequestSchema)` to create a new message.
  */
 export const AppendAuditRequestSchema: GenMessage<AppendAuditRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 68);
+  messageDesc(file_tailrace_peer_v1_peer, 69);
 
 /**
  * They are committed.
@@ -2535,7 +2570,7 @@ export type AppendAuditResponse = Message<"tailrace.peer.v1.AppendAuditResponse"
  * Use `create(AppendAuditResponseSchema)` to create a new message.
  */
 export const AppendAuditResponseSchema: GenMessage<AppendAuditResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 69);
+  messageDesc(file_tailrace_peer_v1_peer, 70);
 
 /**
  * Which cluster is to have the stream `_consumers`?
@@ -2556,7 +2591,7 @@ export type CreateCursorsRequest = Message<"tailrace.peer.v1.CreateCursorsReques
  * Use `create(CreateCursorsRequestSchema)` to create a new message.
  */
 export const CreateCursorsRequestSchema: GenMessage<CreateCursorsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 70);
+  messageDesc(file_tailrace_peer_v1_peer, 71);
 
 /**
  * It exists.
@@ -2571,7 +2606,7 @@ export type CreateCursorsResponse = Message<"tailrace.peer.v1.CreateCursorsRespo
  * Use `create(CreateCursorsResponseSchema)` to create a new message.
  */
 export const CreateCursorsResponseSchema: GenMessage<CreateCursorsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 71);
+  messageDesc(file_tailrace_peer_v1_peer, 72);
 
 /**
  * Which records may be leased?
@@ -2655,7 +2690,7 @@ export type LeaseRecordsRequest = Message<"tailrace.peer.v1.LeaseRecordsRequest"
  * Use `create(LeaseRecordsRequestSchema)` to create a new message.
  */
 export const LeaseRecordsRequestSchema: GenMessage<LeaseRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 72);
+  messageDesc(file_tailrace_peer_v1_peer, 73);
 
 /**
  * The leased records.
@@ -2732,7 +2767,7 @@ export type LeaseRecordsResponse = Message<"tailrace.peer.v1.LeaseRecordsRespons
  * Use `create(LeaseRecordsResponseSchema)` to create a new message.
  */
 export const LeaseRecordsResponseSchema: GenMessage<LeaseRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_tailrace_peer_v1_peer, 73);
+  messageDesc(file_tailrace_peer_v1_peer, 74);
 
 /**
  * What is known of a member.

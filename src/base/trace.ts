@@ -1,0 +1,97 @@
+/**
+ * What the layers see of tracing. These are only types: `src/trace/` implements them, and is loaded when tracing is on.
+ * Whatever isn't sampled has no span, so the code that carries one pays a check for `undefined`.
+ * @module
+ */
+
+/** Where a node sends its spans, and which calls it traces. */
+export interface TracingOptions {
+  /** URL of an OTLP/HTTP receiver, such as `http://collector:4318`. A URL without a path gets `/v1/traces`. */
+  readonly endpoint: string;
+  /** Share of the calls without a `traceparent` that are traced, from 0 to 1 (0.01). */
+  readonly sampleRatio?: number | undefined;
+  /** Most calls in a second that are traced because their `traceparent` is sampled (100). With 0, only the ratio counts. */
+  readonly callerMaxPerS?: number | undefined;
+  /** Headers of each export, such as `authorization`. */
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+}
+
+export type Attributes = Readonly<Record<string, string | number | boolean | undefined>>;
+
+/** The position of a batch in its log. */
+export interface TracedPosition {
+  readonly index: number;
+  readonly term: number;
+  readonly baseOffset: number;
+  readonly nextOffset: number;
+}
+
+/** Follows one batch through a log. A rejected batch skips the remaining steps. */
+export interface WriteTrace {
+  queued(): void;
+  /** The batch has its position, and its write begins. */
+  writing(group: number, position: TracedPosition): void;
+  /** It is written, and its sync begins. */
+  syncing(): void;
+  durable(): void;
+}
+
+/** A sampled operation. As a `WriteTrace`, it records the steps of its batch as children. */
+export interface Span extends WriteTrace {
+  readonly traceId: string;
+  /** W3C Trace Context with this span as the parent. */
+  readonly traceparent: string;
+  set(attributes: Attributes): void;
+  /** The append that this span stands for was acknowledged. A late duplicate has no offsets. */
+  appended(range: { readonly startOffset?: number | undefined; readonly nextOffset?: number | undefined }): void;
+  /** Begins the span of a call to another node. */
+  forward(peer: string, path: string): Span;
+  /** Begins the span of one request in an AppendStream. Undefined if too many are traced. */
+  nextAppend(): Span | undefined;
+  /** @param error Why the operation failed, if it did. */
+  end(error?: unknown): void;
+}
+
+/** The headers of a request. */
+export interface TracedRequest {
+  header(name: string): string | undefined;
+}
+
+export interface Tracer {
+  /**
+   * Decides whether a call is traced, and begins its span.
+   * @param isSampled The decision of the node that forwarded the call. Undefined for the call of a client.
+   */
+  call(name: string, request: TracedRequest, isSampled: boolean | undefined): Span | undefined;
+}
+
+/** The trace of one of the batches in a leader's message. */
+export interface BatchTrace {
+  readonly index: number;
+  readonly traceparent: string;
+}
+
+/** Carries the traces of appends from leaders to followers, beside the Raft core. */
+export interface ReplicationTraces {
+  /** For a session that a follower has opened. */
+  follower(peer: string): FollowerTraces;
+  /** A leader has sent a batch with its trace. */
+  received(peer: string, group: number, trace: BatchTrace, bytes: number): void;
+  /** The trace of a received batch that goes to the log now. */
+  take(group: number, index: number): WriteTrace | undefined;
+}
+
+export interface SentBatch {
+  readonly index: number;
+  readonly term: number;
+  readonly bytes: Uint8Array;
+}
+
+/** The traced batches that one follower has yet to acknowledge. */
+export interface FollowerTraces {
+  /** Returns the traces to send with these batches. Undefined if there are none. */
+  sending(group: number, batches: readonly SentBatch[]): BatchTrace[] | undefined;
+  /** The follower has synced all batches below `end`. */
+  acknowledged(group: number, end: number): void;
+  sessionEnded(): void;
+}

@@ -1,0 +1,98 @@
+/**
+ * Exports spans by OTLP/HTTP. After a failed export the collector counts as down: spans are dropped, the node records no new ones, and
+ * an empty export probes the collector until it answers.
+ * @module
+ */
+import { type ExportResult, ExportResultCode } from "@opentelemetry/core";
+import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-proto";
+import type { ReadableSpan, SpanExporter } from "@opentelemetry/sdk-trace";
+import type { Logger } from "pino";
+import type { TracingOptions } from "../base/trace.ts";
+import type { Clock, Timer } from "../host/clock.ts";
+
+const probeIntervalMs = 5_000;
+
+export interface CollectorOptions extends Pick<TracingOptions, "endpoint" | "headers"> {
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+export class Collector implements SpanExporter {
+  isDown = false;
+  readonly #exporter: OTLPTraceExporter;
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  /** The URL without its credentials and query. */
+  readonly #shownUrl: string;
+  /** Only real spans end an outage: a collector may accept probes and reject everything else. */
+  #isOutageLogged = false;
+  #probe: Timer | undefined;
+  #isStopped = false;
+
+  constructor({ endpoint, headers, clock, logger }: CollectorOptions) {
+    const url = new URL(endpoint);
+    if (url.pathname === "/") url.pathname = "/v1/traces";
+    this.#exporter = new OTLPTraceExporter({ url: url.href, headers: { ...headers } });
+    this.#clock = clock;
+    this.#logger = logger;
+    this.#shownUrl = `${url.origin}${url.pathname}`;
+    logger.info({ url: this.#shownUrl }, `Sending traces to ${this.#shownUrl}`);
+  }
+
+  export(spans: ReadableSpan[], done: (result: ExportResult) => void): void {
+    if (this.isDown) {
+      done({ code: ExportResultCode.SUCCESS });
+      return;
+    }
+    this.#exporter.export(spans, ({ code, error }) => {
+      if (code === ExportResultCode.SUCCESS) this.#succeeded();
+      else this.#failed(error);
+      // The SDK would report a failure to the global handler, which belongs to the program.
+      done({ code: ExportResultCode.SUCCESS });
+    });
+  }
+
+  async shutdown(): Promise<void> {
+    if (!this.isDown) await this.#exporter.shutdown();
+  }
+
+  /** Ends the probes and the logging. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#probe?.cancel();
+  }
+
+  #succeeded(): void {
+    if (!this.#isOutageLogged || this.isDown || this.#isStopped) return;
+    this.#isOutageLogged = false;
+    this.#logger.info({ url: this.#shownUrl }, `The collector at ${this.#shownUrl} accepts traces again`);
+  }
+
+  #failed(error: Error | undefined): void {
+    if (this.isDown || this.#isStopped) return;
+    this.isDown = true;
+    this.#probeLater();
+    if (this.#isOutageLogged) return;
+    this.#isOutageLogged = true;
+    this.#logger.warn(
+      { url: this.#shownUrl },
+      `Cannot send traces to ${this.#shownUrl}: ${whyOf(error)}. Tracing pauses until the collector answers. ` +
+        "Check that it runs, and that this is its OTLP/HTTP port",
+    );
+  }
+
+  #probeLater(): void {
+    if (this.#isStopped) return;
+    this.#probe = this.#clock.after(probeIntervalMs, () => {
+      this.#exporter.export([], ({ code }) => {
+        if (code === ExportResultCode.SUCCESS) this.isDown = false;
+        else this.#probeLater();
+      });
+    });
+  }
+}
+
+function whyOf(error: (Error & { code?: unknown }) | undefined): string {
+  if (typeof error?.code === "number") return `HTTP status ${error.code}`;
+  return error?.message || String(error?.code ?? "no answer");
+}

@@ -1,0 +1,147 @@
+/**
+ * Continues the trace of an append on the followers. The log and the Raft core know nothing of it: the leader remembers the positions of
+ * traced batches, and adds their context to the messages that carry them.
+ * @module
+ */
+import { type SpanContext, SpanKind } from "@opentelemetry/api";
+import type {
+  BatchTrace,
+  FollowerTraces,
+  ReplicationTraces,
+  SentBatch,
+  TracedPosition,
+  WriteTrace,
+} from "../base/trace.ts";
+import { parseTraceparent } from "../base/traceparent.ts";
+import type { Clock } from "../host/clock.ts";
+import { positionAttributes, type RecordedSpan, type Recorder, remoteParent } from "./span.ts";
+
+/** Traced batches that a node remembers as a leader, as a follower, and for each session. */
+const batchesMax = 1_024;
+/** A follower that fetches a batch later is catching up, which is no part of the append. */
+const fetchMaxMs = 60_000;
+
+interface Appended {
+  readonly position: TracedPosition;
+  readonly span: SpanContext;
+  readonly atMs: number;
+}
+
+export class Replication implements ReplicationTraces {
+  readonly #recorder: Recorder;
+  readonly #clock: Clock;
+  readonly #appended = new RecentBatches<Appended>();
+  readonly #received = new RecentBatches<RecordedSpan>();
+
+  constructor(recorder: Recorder, clock: Clock) {
+    this.#recorder = recorder;
+    this.#clock = clock;
+  }
+
+  /** This node leads, and has given a traced batch its position. */
+  appended(group: number, position: TracedPosition, span: SpanContext): void {
+    this.#appended.add(group, position.index, { position, span, atMs: this.#clock.monotonicMs() });
+  }
+
+  follower(peer: string): FollowerTraces {
+    const sent = new RecentBatches<RecordedSpan>();
+    return {
+      sending: (group, batches) => {
+        const known = this.#appended.of(group);
+        if (known === undefined) return undefined;
+        let traces: BatchTrace[] | undefined;
+        for (const batch of batches) {
+          const appended = known.get(batch.index);
+          const span = appended && this.#send(peer, group, batch, appended);
+          if (span === undefined) continue;
+          sent.add(group, batch.index, span)?.end("the follower has not acknowledged the batch");
+          traces ??= [];
+          traces.push({ index: batch.index, traceparent: span.traceparent });
+        }
+        return traces;
+      },
+      acknowledged(group, end) {
+        const waiting = sent.of(group);
+        if (waiting === undefined) return;
+        for (const index of waiting.keys()) if (index < end) sent.take(group, index)?.end();
+      },
+      sessionEnded() {
+        for (const span of sent.takeAll()) span.end("the session with the follower ended");
+      },
+    };
+  }
+
+  received(peer: string, group: number, { index, traceparent }: BatchTrace, bytes: number): void {
+    const parent = parseTraceparent(traceparent);
+    const span = parent && this.#recorder.begin("replica.fetch", SpanKind.SERVER, remoteParent(parent));
+    if (span === undefined) return;
+    span.set({ "tailrace.peer": peer, "tailrace.stream_id": group, "tailrace.bytes": bytes });
+    // A batch that never reaches the log leaves no span.
+    this.#received.add(group, index, span);
+  }
+
+  take(group: number, index: number): WriteTrace | undefined {
+    const span = this.#received.take(group, index);
+    if (span === undefined) return undefined;
+    return {
+      queued: () => span.queued(),
+      writing(_, position) {
+        span.set(positionAttributes(position));
+        span.beginWrite(position);
+      },
+      syncing: () => span.syncing(),
+      durable: () => span.end(),
+    };
+  }
+
+  #send(peer: string, group: number, batch: SentBatch, { position, span, atMs }: Appended): RecordedSpan | undefined {
+    // Another leader may have replaced the batch.
+    if (position.term !== batch.term || this.#clock.monotonicMs() - atMs > fetchMaxMs) return undefined;
+    const sending = this.#recorder.begin("replica.send", SpanKind.CLIENT, span);
+    sending?.set({ "tailrace.peer": peer, "tailrace.stream_id": group, "tailrace.bytes": batch.bytes.length });
+    sending?.set(positionAttributes(position));
+    return sending;
+  }
+}
+
+/** Values by group and index, at most `batchesMax`. Lookups allocate nothing, because every replicated batch makes one. */
+class RecentBatches<Value> {
+  readonly #groups = new Map<number, Map<number, Value>>();
+  #count = 0;
+
+  of(group: number): ReadonlyMap<number, Value> | undefined {
+    return this.#groups.get(group);
+  }
+
+  /** Returns the value that had to go: an earlier one of this batch, or else the oldest of the group that was idle longest. */
+  add(group: number, index: number, value: Value): Value | undefined {
+    const dropped = this.take(group, index) ?? (this.#count < batchesMax ? undefined : this.#takeOldest());
+    const values = this.#groups.get(group) ?? new Map<number, Value>();
+    this.#groups.delete(group);
+    this.#groups.set(group, values.set(index, value));
+    this.#count += 1;
+    return dropped;
+  }
+
+  take(group: number, index: number): Value | undefined {
+    const values = this.#groups.get(group);
+    const value = values?.get(index);
+    if (values === undefined || value === undefined) return undefined;
+    values.delete(index);
+    if (values.size === 0) this.#groups.delete(group);
+    this.#count -= 1;
+    return value;
+  }
+
+  takeAll(): Value[] {
+    const all = [...this.#groups.values()].flatMap((values) => [...values.values()]);
+    this.#groups.clear();
+    this.#count = 0;
+    return all;
+  }
+
+  #takeOldest(): Value | undefined {
+    for (const [group, values] of this.#groups) for (const index of values.keys()) return this.take(group, index);
+    return undefined;
+  }
+}

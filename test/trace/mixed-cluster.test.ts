@@ -1,0 +1,44 @@
+import assert from "node:assert/strict";
+import * as path from "node:path";
+import { test } from "node:test";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { cliCommand } from "../support/node-process.ts";
+import { hasReleased, unpackReleased } from "../support/released.ts";
+import { unless } from "../support/skip.ts";
+import { until } from "../support/until.ts";
+import { startReceiver } from "./support/receiver.ts";
+import { startTracedCluster } from "./support/traced-cluster.ts";
+import { callerSpan, restAppend } from "./support/traces.ts";
+
+const folder = temporaryFolder();
+const options = { ...unless(hasReleased(), "this clone lacks the released version"), timeout: 180_000 };
+
+test("a node of the released version serves traced calls and acknowledges traced batches", options, async () => {
+  unpackReleased(folder);
+  const receiver = await startReceiver();
+  const traced = { program: cliCommand, args: ["--trace-endpoint", receiver.url] };
+  const released = { program: [process.execPath, path.join(folder, "src/cli/main.ts")], args: [] };
+  const cluster = await startTracedCluster([traced, traced, released]);
+  try {
+    const succeeded = (name: string) =>
+      receiver.spans.some(
+        (span) =>
+          span.name === name &&
+          span.attributes["tailrace.peer"] === "n3" &&
+          span.error === undefined &&
+          (name !== "forward" || span.attributes["rpc.method"] === "LogService/Append"),
+      );
+    // Some of the streams are led by the released node, and some by the others.
+    const streams = Array.from({ length: 9 }, (_, at) => `s${at}`);
+    for (const [at, stream] of streams.entries()) await restAppend(cluster.nodes[at % 3]?.url ?? "", stream);
+    await until(async () => {
+      for (const stream of streams) {
+        assert.equal((await restAppend(cluster.nodes[0]?.url ?? "", stream, callerSpan().headers)).status, 200);
+      }
+      return succeeded("forward") && succeeded("replica.send");
+    });
+  } finally {
+    await cluster.close();
+    await receiver.close();
+  }
+});

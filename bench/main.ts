@@ -1,7 +1,7 @@
 /**
  * `npm run bench -- [PART...] [--folder FOLDER]`: runs the named benchmarks, or all except `client`, `cluster`, `released` and `peers`. Their
  * files go to a new folder in FOLDER, which is removed afterwards. `--cluster` is the same as `cluster`, and `--peers` as `peers`.
- * Only `peers` has the options `--install` and `--json FILE`, and only `peers` and `client` have `--rounds N` and `--seconds N`.
+ * Only `peers` has the options `--install` and `--json FILE`, and only `peers`, `client` and `tracing` have `--rounds N` and `--seconds N`.
  * @module
  */
 import os from "node:os";
@@ -16,6 +16,7 @@ import { benchRaft } from "./raft.ts";
 import { benchReleased } from "./released.ts";
 import { benchSecured } from "./secured.ts";
 import { benchStart } from "./start.ts";
+import { benchTracing } from "./tracing.ts";
 
 const { values, positionals } = parseArgs({
   options: {
@@ -37,6 +38,7 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["freeing", benchFreeing],
   ["start", benchStart],
   ["secured", benchSecured],
+  ["tracing", (folder) => benchTracing(folder, rounds)],
   ["raft", benchRaft],
   ["gossip", benchGossip],
   ["cluster", benchCluster],

@@ -1,0 +1,119 @@
+/**
+ * `npm run bench -- tracing`: a node that is scraped and traces 1 % of its calls beside one that does neither, in turns on the same
+ * machine. The calls are unary appends of one record: nothing else has as many calls for its bytes.
+ * @module
+ */
+import * as fs from "node:fs";
+import * as http from "node:http";
+import type { AddressInfo } from "node:net";
+import * as path from "node:path";
+import { create, toBinary } from "@bufbuild/protobuf";
+import { freePorts } from "../src/cli/free-ports.ts";
+import { enveloped } from "../src/server/api/hot-unary.ts";
+import { AppendRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
+import { measure } from "./cluster/load.ts";
+import { BenchNode, host, startAlone } from "./cluster/node.ts";
+import { http2Load } from "./peers/http2-load.ts";
+
+const ratioMin = 0.95;
+const inFlight = 64;
+/** Far more often than usual, so that each round has a scrape. */
+const scrapeIntervalMs = 1_000;
+
+interface Round {
+  readonly perS: number;
+  readonly cpuMicros: number;
+}
+
+/** Prints the medians of the rounds. @throws {Error} The traced node keeps less than 95 % of the throughput. */
+export async function benchTracing(
+  parent: string,
+  { rounds, seconds }: { rounds: number; seconds: number },
+): Promise<void> {
+  const folder = fs.mkdtempSync(path.join(parent, "tailrace-bench-"));
+  const collector = await startCollector();
+  const [port = 0] = await freePorts(host, 1);
+  const tracing = ["--trace-endpoint", collector.url, "--trace-sample-ratio", "0.01"];
+  const traced = new BenchNode("traced", { port, peerPort: 0, folder }, tracing);
+  await traced.ready();
+  const plain = await startAlone(folder);
+  const run = (node: BenchNode) => appendTo(node, { seconds, isScraped: node === traced });
+  const results: { plain: Round; traced: Round }[] = [];
+  try {
+    // The runtime compiles the code of the rare path late.
+    for (const node of [plain, traced]) await run(node);
+    for (let round = 0; round < rounds; round++) {
+      // Another one begins each round: the first may run while the disk still writes for the other.
+      if (round % 2 === 0) results.push({ plain: await run(plain), traced: await run(traced) });
+      else results.push({ traced: await run(traced), plain: await run(plain) });
+    }
+  } finally {
+    for (const node of [plain, traced]) await node.end("SIGTERM");
+    collector.close();
+    fs.rmSync(folder, { recursive: true });
+  }
+  if (collector.receivedBytes() === 0) throw new Error("The traced node has sent no spans");
+  const compared = (what: string, figure: keyof Round) => {
+    const ratios = results.map((result) => result.traced[figure] / result.plain[figure]);
+    const [off, on] = (["plain", "traced"] as const).map((node) =>
+      median(results.map((result) => result[node][figure])),
+    );
+    const spread = `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`;
+    console.log(
+      `tracing: ${what}`.padEnd(50),
+      `${off?.toFixed(1)} off, ${on?.toFixed(1)} on: ratio ${median(ratios).toFixed(3)} (rounds: ${spread})`,
+    );
+    return median(ratios);
+  };
+  const kept = compared("appends in a second", "perS");
+  compared("CPU time of the node for an append, µs", "cpuMicros");
+  if (!(kept >= ratioMin))
+    throw new Error(`Traced appends keep ${kept.toFixed(3)} of their throughput, less than ${ratioMin}`);
+}
+
+async function appendTo(
+  node: BenchNode,
+  { seconds, isScraped }: { seconds: number; isScraped: boolean },
+): Promise<Round> {
+  const headers = {
+    ":path": "/tailrace.v1.LogService/Append",
+    "content-type": "application/grpc+proto",
+    te: "trailers",
+  };
+  const connection = await http2Load(node.url, headers);
+  const request = create(AppendRequestSchema, { stream: "bench", records: [{ value: new Uint8Array(100) }] });
+  const body = enveloped(toBinary(AppendRequestSchema, request));
+  const scrape = async () => await (await fetch(`${node.url}/metrics`)).arrayBuffer();
+  const scrapes: Promise<unknown>[] = [];
+  const scraper = isScraped ? setInterval(() => scrapes.push(scrape()), scrapeIntervalMs) : undefined;
+  const beginCpuS = node.cpuS();
+  let calls = 0;
+  const call = () => {
+    calls += 1;
+    return connection.call(body);
+  };
+  const { perS } = await measure(inFlight, call, { warmMs: 200, measuredMs: 1000 * seconds }).finally(() => {
+    clearInterval(scraper);
+    connection.close();
+  });
+  await Promise.all(scrapes);
+  return { perS, cpuMicros: (1e6 * (node.cpuS() - beginCpuS)) / calls };
+}
+
+/** Accepts exports without decoding them, which would take CPU time from the nodes. */
+async function startCollector() {
+  let receivedBytes = 0;
+  const server = http.createServer((request, response) => {
+    request.on("data", (chunk: Uint8Array) => {
+      receivedBytes += chunk.length;
+    });
+    request.on("end", () => response.end());
+  });
+  await new Promise<void>((resolve) => server.listen(0, host, resolve));
+  const url = `http://${host}:${(server.address() as AddressInfo).port}`;
+  return { url, receivedBytes: () => receivedBytes, close: () => void server.close() };
+}
+
+function median(values: readonly number[]): number {
+  return values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? Number.NaN;
+}

@@ -69,8 +69,8 @@ describe("operations with the Helm chart", { ...unless(whyNot === undefined, why
       servers.map(({ region }) => region),
       [0, 1, 2].map(zoneOf),
     );
-    const token = kubernetes.pod("tailrace-0").exec(["test", "-e", "/kubernetes-api/token"]);
-    assert.equal(await token.ended, 1);
+    const token = kubernetes.pod("tailrace-0").exec(["sh", "-c", "test -e /zone/name -a ! -e /kubernetes-api/token"]);
+    assert.equal(await token.ended, 0, token.output());
   });
 
   test("the ServiceMonitor's certificate reads each node's metrics, once a rule allows it", { timeout }, async () => {
@@ -101,6 +101,11 @@ describe("operations with the Helm chart", { ...unless(whyNot === undefined, why
     });
   });
 
+  test("a rollback to the revision with three nodes is rejected", { timeout }, async () => {
+    const { code, output } = await kubernetes.runPreRollbackHook(values);
+    assert.deepEqual([code, /^Cannot roll back from 5 nodes to 3:/.test(output)], [1, true], output);
+  });
+
   test("it shrinks to three, keeps the other volumes, and no append fails", { timeout }, async () => {
     const removedNodes = five.slice(3);
     await underLoad(kubernetes, "shrunk", async () => {
@@ -126,6 +131,8 @@ describe("operations with the Helm chart", { ...unless(whyNot === undefined, why
   test("after an uninstall, the next install continues the same cluster", { timeout }, async () => {
     const id = await clusterId();
     await kubernetes.uninstall();
+    // After "helm uninstall --keep-history", a rollback installs it again.
+    assert.deepEqual(await kubernetes.runPreRollbackHook(values), { code: 0, output: "" });
     await kubernetes.apply(values);
     assert.deepEqual([await clusterId(), await greetingsAt("tailrace-0", 1)], [id, "hello\n"]);
   });
@@ -139,6 +146,8 @@ describe("operations with the Helm chart", { ...unless(whyNot === undefined, why
     await kubernetes.runJob();
     await runFromPage("tailrace append greetings");
     await kubernetes.runJob();
+    const kept = fs.readdirSync(path.join(kubernetes.folder, "s3/backups/tailrace/backups"));
+    assert.equal(kept.length, values.backup.keep);
     await kubernetes.uninstall();
     kubernetes.deleteVolumes(five);
     const others = () => three.slice(1).map((name) => kubernetes.pods.get(name));

@@ -99,20 +99,27 @@ describe("three regions", { ...unless(whyNot === undefined, whyNot ?? "") }, () 
     };
     const timesAt = await time("from the acknowledgement to the record", readLast, append).finally(close);
     for (const { id, toPrimaryMs } of edges) {
-      report(`lag_ms at ${id}`, lags.get(id) ?? []);
+      const lag = report(`lag_ms at ${id}`, lags.get(id) ?? []);
+      assert.ok(lag.minMs < toPrimaryMs + timesAt("fra1").medianMs, `a lag of ${lag.minMs} ms at ${id}`);
       assert.ok(timesAt(id).minMs < toPrimaryMs + timesAt("fra1").medianMs, id);
     }
   });
 
-  test("an edge that is cut off serves its copy, tells that it is old, and catches up", { timeout }, async () => {
+  test("an edge that is cut off serves its copy, tells that it is old, fails its check, and catches up", {
+    timeout,
+  }, async () => {
     const others = app.machines.filter(({ id }) => id !== "sjc1").map(({ host }) => host.name);
     const links = between([app.machine("sjc1").host.name], others);
     const read = (atLeastOffset = 0n) =>
       app.ask("sjc1", ({ log }) => log.read({ stream, atLeastOffset, waitMs: 30_000, maxRecords: 1 }));
     const append = () => app.ask("fra1", async ({ log }) => (await log.append({ stream, records: [{}] })).nextOffset);
     const { highWatermark } = await read(await append());
+    const beforeCutMs = performance.now();
     await app.hosts.cut(links);
     const cutMs = performance.now();
+    const early = await read();
+    // The lag is absent only after the edge has given its upstream up.
+    assert.ok(early.lagMs !== undefined || performance.now() - beforeCutMs > 500);
     const end = await append();
     await app.until(async () => {
       const sinceCutMs = performance.now() - cutMs;
@@ -122,6 +129,8 @@ describe("three regions", { ...unless(whyNot === undefined, whyNot ?? "") }, () 
       assert.ok(lagMs === undefined || lagMs > sinceCutMs - 1000, `${lagMs} ms, ${sinceCutMs} ms after the cut`);
       return lagMs === undefined || lagMs > 2000;
     });
+    await app.until(async () => !(await app.machine("sjc1").passesChecks()));
+    assert.equal((await read()).highWatermark, highWatermark);
     await app.hosts.mend(links);
     assert.equal((await read(end)).highWatermark, end);
     await app.allPass();

@@ -44,6 +44,7 @@ test("a cluster is upgraded, downgraded and upgraded again, and no append fails"
   await roll("released");
   await cluster.says(0, ["cluster", "members"], /(?:0\.1\.0 .*\n.*){3}/);
   await roll("current");
+  await cluster.says(0, ["cluster", "status"], /nothing is wrong\n[\s\S]*downgrade to/);
   for (const writer of writers) await writer.stop();
   for (const { stream, acknowledged } of writers) {
     const expected = Array.from({ length: acknowledged }, (_, number) => `${number}\n`).join("");
@@ -114,7 +115,8 @@ class ThreeNodes {
     const isSaid = async () => {
       const { stdout, stderr } = await runCli(this.urls[at] ?? "", args);
       output = `${stdout}${stderr}`;
-      return expected.test(output);
+      // An error may repeat the expected words.
+      return expected.test(stdout.toString());
     };
     await until(isSaid, () => output);
   }

@@ -16,15 +16,20 @@ test("the first stage builds the executable that the last one copies", {
   timeout: 240_000,
   ...unless(process.platform === "linux", "the image's executable is for Linux"),
 }, async () => {
-  const app = path.join(folder, "app");
+  let app = folder;
   const stages = dockerfileStages();
-  const env = {
+  const buildArguments: NodeJS.ProcessEnv = { TARGETARCH: process.arch === "x64" ? "amd64" : process.arch };
+  const env: NodeJS.ProcessEnv = {
     ...process.env,
     PATH: `${path.join(root, "node_modules", ".bin")}:${process.env["PATH"]}`,
-    TARGETARCH: process.arch === "x64" ? "amd64" : process.arch,
+    TARGETARCH: undefined,
   };
   for (const { name, text } of stages[0] ?? []) {
-    if (name === "COPY") {
+    if (name === "FROM") assert.match(text, / AS build$/);
+    else if (name === "WORKDIR") app = path.join(folder, text);
+    // Docker gives a stage only the arguments that it declares.
+    else if (name === "ARG") env[text] = buildArguments[text];
+    else if (name === "COPY") {
       const sources = text.split(" ");
       const target = sources.pop() ?? "";
       for (const source of sources) {
@@ -34,7 +39,7 @@ test("the first stage builds the executable that the last one copies", {
     } else if (name === "RUN") {
       const { status, stderr } = spawnSync("sh", ["-c", text], { cwd: app, env, encoding: "utf8" });
       assert.equal(status, 0, stderr);
-    }
+    } else assert.fail(`the test doesn't know ${name}`);
   }
   const copied =
     stages

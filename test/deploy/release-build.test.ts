@@ -47,6 +47,7 @@ describe("a release", unless(process.platform === "linux", "releases are built o
     const sums = fs.readFileSync(path.join(checkout, "release/SHA256SUMS"), "utf8");
     const archives = Object.keys(formats).map((platform) => `tailrace-${platform}.tar.gz`);
     assert.deepEqual(sums.match(/tailrace\S+/g)?.sort(), [...archives, "tailrace.cdx.json"].sort());
+    execFileSync("sha256sum", ["--check", "--strict", "SHA256SUMS"], { cwd: path.join(checkout, "release") });
     for (const [platform, { at, processor, loader }] of Object.entries(formats)) {
       const script = `tar -xzOf release/tailrace-${platform}.tar.gz tailrace | head -c 16384`;
       const head = execFileSync("sh", ["-c", script], { cwd: checkout });
@@ -70,6 +71,8 @@ describe("a release", unless(process.platform === "linux", "releases are built o
     const args = [...isolated, ...shell, scriptOf("Append and read a record")];
     const { status, stdout, stderr } = spawnSync("unshare", args, { cwd: checkout, env, encoding: "utf8" });
     assert.equal(status, 0, stdout + stderr);
+    // A script that does nothing would succeed, too.
+    assert.match(stdout, /greetings[\s\S]*"msg":"Stopped"/);
   });
 
   test("has a package that npx runs in an empty folder", { timeout }, async () => {

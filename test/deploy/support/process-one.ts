@@ -36,6 +36,14 @@ export async function checkStops(start: () => ServerProcess): Promise<void> {
     () => acknowledged.length >= 40,
     () => first.output(),
   );
+  // The preStop hook of the Helm chart. The appends after it also show that the load still runs.
+  process.kill(initOf(first), "SIGUSR2");
+  await until(async () => (await fetch(`${url}/readyz`)).status === 503);
+  const beforeHook = acknowledged.length;
+  await until(
+    () => acknowledged.length >= beforeHook + 20,
+    () => first.output(),
+  );
   const signalledMs = performance.now();
   process.kill(initOf(first), "SIGTERM");
   assert.equal(await first.ended, 0, first.output());

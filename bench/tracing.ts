@@ -7,6 +7,7 @@ import * as fs from "node:fs";
 import * as http from "node:http";
 import type { AddressInfo } from "node:net";
 import * as path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { freePorts } from "../src/cli/free-ports.ts";
 import { enveloped } from "../src/server/api/hot-unary.ts";
@@ -17,8 +18,6 @@ import { http2Load } from "./peers/http2-load.ts";
 
 const ratioMin = 0.95;
 const inFlight = 64;
-/** Far more often than usual, so that each round has a scrape. */
-const scrapeIntervalMs = 1_000;
 
 interface Round {
   readonly perS: number;
@@ -40,8 +39,8 @@ export async function benchTracing(
   const run = (node: BenchNode) => appendTo(node, { seconds, isScraped: node === traced });
   const results: { plain: Round; traced: Round }[] = [];
   try {
-    // The runtime compiles the code of the rare path late.
-    for (const node of [plain, traced]) await run(node);
+    // The runtime optimizes the SDK after thousands of traces, so the warm-up is as long as the measurement.
+    for (let round = 0; round < rounds; round++) for (const node of [plain, traced]) await run(node);
     for (let round = 0; round < rounds; round++) {
       // Another one begins each round: the first may run while the disk still writes for the other.
       if (round % 2 === 0) results.push({ plain: await run(plain), traced: await run(traced) });
@@ -84,8 +83,8 @@ async function appendTo(
   const request = create(AppendRequestSchema, { stream: "bench", records: [{ value: new Uint8Array(100) }] });
   const body = enveloped(toBinary(AppendRequestSchema, request));
   const scrape = async () => await (await fetch(`${node.url}/metrics`)).arrayBuffer();
-  const scrapes: Promise<unknown>[] = [];
-  const scraper = isScraped ? setInterval(() => scrapes.push(scrape()), scrapeIntervalMs) : undefined;
+  // Once in each round, which is far more often than usual.
+  const scraped = isScraped ? sleep(500 * seconds).then(scrape) : undefined;
   const beginCpuS = node.cpuS();
   let calls = 0;
   const call = () => {
@@ -93,10 +92,9 @@ async function appendTo(
     return connection.call(body);
   };
   const { perS } = await measure(inFlight, call, { warmMs: 200, measuredMs: 1000 * seconds }).finally(() => {
-    clearInterval(scraper);
     connection.close();
   });
-  await Promise.all(scrapes);
+  await scraped;
   return { perS, cpuMicros: (1e6 * (node.cpuS() - beginCpuS)) / calls };
 }
 

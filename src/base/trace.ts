@@ -46,7 +46,7 @@ export interface Span extends WriteTrace {
   appended(range: { readonly startOffset?: number | undefined; readonly nextOffset?: number | undefined }): void;
   /** Begins the span of a call to another node. */
   forward(peer: string, path: string): Span;
-  /** Begins the span of one request in an AppendStream. Undefined if too many are traced. */
+  /** Begins the span of one of several appends of this call. Undefined if too many are traced. */
   nextAppend(): Span | undefined;
   /** @param error Why the operation failed, if it did. */
   end(error?: unknown): void;

@@ -8,7 +8,7 @@ import type { Attributes, Span, TracedPosition } from "../base/trace.ts";
 import type { Traceparent } from "../base/traceparent.ts";
 import type { Clock } from "../host/clock.ts";
 
-/** Most requests of all AppendStream calls that are traced in a second. One sampled call may carry millions. */
+/** Most appends of all AppendStream calls and split bodies that are traced in a second. One sampled call may carry millions. */
 const streamedAppendsMaxPerS = 100;
 /** The wall clock has whole milliseconds. A larger difference means that it was set, or has drifted. */
 const clockDriftMaxMs = 2;

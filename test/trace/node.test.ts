@@ -75,6 +75,18 @@ traced("an append shows its queue, write and sync in order, whether small or lar
   assert.ok(spans.some(({ startNanos }) => startNanos % 1_000_000n > 1_000n));
 });
 
+traced(
+  "each batch of a split body has a span of its own",
+  {},
+  async ({ url, stop }) => {
+    const { headers, spanId } = callerSpan();
+    await restAppend(url, "orders", { ...headers, "content-type": "application/x-ndjson" }, "1\n2\n3\n");
+    const batch = indented(["append", ...indented(steps)]);
+    assert.deepEqual(treeOf(await stop(), spanId), ["rest/append", ...batch, ...batch]);
+  },
+  { limits: { batchMaxRecords: 2 } },
+);
+
 traced("other calls have a server span, which a mistake of the caller doesn't fail", {}, async (node) => {
   await restAppend(node.url, "orders", {}, "abc");
   const [read, missing] = [callerSpan(), callerSpan()];

@@ -81,13 +81,19 @@ export class BodyUpload {
   async #appendThrottled(batch: BodyBatch): Promise<Uint8Array> {
     const api = this.#api;
     const call = this.#call;
+    const whole = call.span;
     const isOnly = batch.isLast && this.batchCount === 0;
     const endMs = api.clock.monotonicMs() + api.bodyTimeoutMs;
     for (;;) {
       api.openCalls.requireCaller(call);
+      // A body may have any number of batches. Each gets a span of its own, within the limit of AppendStream.
+      const span = isOnly ? undefined : whole?.nextAppend();
+      if (!isOnly) call.span = span;
+      let failure: unknown;
       try {
         return await append(api, () => this.#command(batch.payload), call);
       } catch (error) {
+        failure = error;
         const detail = detailOf(api.mapError(error, call.context));
         // If the call ended meanwhile, the error is not the stream's answer.
         const isAbandoned = call.ended !== undefined && call.fate === "unknown";
@@ -97,6 +103,8 @@ export class BodyUpload {
         await call.race(new Promise<void>((resolve) => api.clock.after(waitMs, resolve)));
       } finally {
         call.fate = "nothing_written";
+        call.span = whole;
+        span?.end(failure);
       }
     }
   }

@@ -19,7 +19,7 @@ const packages = {
   zsh: "zsh", // runs its completion script
   fish: "fish", // the same
   curl: "curl", // runs the examples of docs/ingest.md
-  promtool: "prometheus", // evaluates the alerts of docs/metrics.md
+  promtool: "prometheus", // evaluates the rules and the dashboard of deploy/observability/
 };
 
 /** Installing one of these would also start it as a service, unless the machine forbids that, as containers do. */

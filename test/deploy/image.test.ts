@@ -102,7 +102,7 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
     const metrics = async () => {
       const text = await (await page("metrics")).text();
       const value = (name: string) => Number(new RegExp(`^tailrace_disk_${name} (.*)`, "m").exec(text)?.[1]);
-      // The alert "disk almost full" of docs/metrics.md.
+      // The alert TailraceDiskAlmostFull.
       return { isAlmostFull: 1 - value("available_bytes") / value("size_bytes") > 0.85, isFull: value("full") === 1 };
     };
     assert.equal(await append(url, "first"), 200);

@@ -94,6 +94,12 @@ serviceMonitor:
   # The labels by which your Prometheus selects ServiceMonitors.
   labels: {}
 
+prometheusRule:
+  # The alerts cover all clusters that a Prometheus scrapes: enable them in one release only.
+  enabled: false
+  # The labels by which your Prometheus selects PrometheusRules.
+  labels: {}
+
 backup:
   # s3://BUCKET/PREFIX. With it, a CronJob runs "tailrace backup".
   to: ""

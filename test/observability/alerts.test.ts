@@ -1,0 +1,324 @@
+/**
+ * The alert matrix: each fault is made in real nodes, and fires its alert and no other. `limits.test.ts` has the limits that are approached.
+ */
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import * as fs from "node:fs";
+import * as net from "node:net";
+import * as path from "node:path";
+import { describe, test } from "node:test";
+import { parsePolicy } from "../../src/access/policy.ts";
+import { withClient } from "../../src/cli/connection.ts";
+import { flipByte } from "../cluster/support/spoil.ts";
+import { SmallVolume } from "../durability/support/small-volume.ts";
+import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";
+import { TestAuthority } from "../support/certificates.ts";
+import { ServerProcess } from "../support/node-process.ts";
+import { unless } from "../support/skip.ts";
+import { until } from "../support/until.ts";
+import { type LoopbackNode, launchCluster, launchStandalone, withNodes } from "./support/nodes.ts";
+import { metricsOf, Recording } from "./support/recording.ts";
+import { append, ledByFirst, Scenes, stream, untilAll, untilLed } from "./support/scene.ts";
+
+const scenes = new Scenes();
+const { options } = scenes;
+const small = SmallVolume.mount(64 << 20);
+const dayMs = 86_400_000;
+/** So large that a batch goes to a segment at once. */
+const largeBytes = 400_000;
+
+function assertFired(alerts: Map<string, number>, ...expected: string[]): void {
+  assert.deepEqual([...alerts.keys()], expected);
+}
+
+describe("no alert fires", () => {
+  test("in a default cluster: at its start, idle, under load and in a rolling restart", options, async () => {
+    const nodes = await launchCluster(scenes.folder());
+    const recording = new Recording(nodes);
+    await untilAll([nodes[0]], /^tailrace_/m);
+    await recording.scrape();
+    await withNodes(nodes, async () => {
+      await untilLed(nodes);
+      await recording.hold();
+      await recording.hold(undefined, async () => {
+        await withClient(nodes[1].url, ({ streams }) => streams.createStream({ name: `s${recording.minute}` }));
+        await appendMany(nodes[0], 100);
+        await untilLed(nodes);
+      });
+      for (const node of nodes) {
+        await node.process.end("SIGTERM");
+        await untilLed(nodes.filter((other) => other !== node));
+        await recording.hold(2);
+        node.restart();
+        await node.ready();
+        await untilLed(nodes);
+        await recording.hold(2);
+      }
+      await recording.hold();
+    });
+    assertFired(recording.alerts());
+  });
+});
+
+describe("one alert fires when", () => {
+  test("the leader is killed", options, async () => {
+    const alerts = await scenes.cluster(async (nodes, recording) => {
+      const [a, b, c] = nodes;
+      await ledByFirst(nodes);
+      await recording.hold(5);
+      await a.process.end("SIGKILL");
+      await recording.scrape();
+      await untilAll([b, c], /^tailrace_node_state\{node="a",state="dead"/m);
+      await untilLed([b, c]);
+      await recording.hold(undefined, () => append(b));
+    });
+    assertFired(alerts, "TailraceNodeDown a");
+  });
+
+  test("a follower is stopped, and falls far behind", options, async () => {
+    const alerts = await scenes.cluster(async (nodes, recording) => {
+      const [a, b, c] = nodes;
+      await ledByFirst(nodes);
+      await recording.hold(5);
+      await c.process.end("SIGTERM");
+      await recording.scrape();
+      await untilAll([a, b], /^tailrace_node_state\{node="c",state="stopped"/m);
+      await appendMany(a, 11_000);
+      await recording.hold();
+    });
+    assertFired(alerts, "TailraceNodeStopped c");
+  });
+
+  test("the majority is killed", options, async () => {
+    const alerts = await scenes.cluster(async ([a, b, c], recording) => {
+      await recording.hold(5);
+      await Promise.all([b.process.end("SIGKILL"), c.process.end("SIGKILL")]);
+      await untilAll([a], /^tailrace_groups_leaderless [1-9]/m);
+      await recording.hold();
+    });
+    assertFired(alerts, "TailraceNoLeader");
+  });
+
+  test("all nodes are killed", options, async () => {
+    const alerts = await scenes.cluster(async (nodes, recording) => {
+      await recording.hold(5);
+      await Promise.all(nodes.map(({ process }) => process.end("SIGKILL")));
+      await recording.hold();
+    });
+    assertFired(alerts, "TailraceScrapeFails a", "TailraceScrapeFails b", "TailraceScrapeFails c");
+  });
+
+  const hasStrace = unless(spawnSync("strace", ["-V"]).status === 0, "there is no strace");
+  test("the disk of a follower hangs", { ...options, ...hasStrace }, async () => {
+    const alerts = await scenes.cluster(async (nodes, recording) => {
+      const [a, , c] = nodes;
+      await ledByFirst(nodes);
+      await recording.hold(5);
+      const hang = ["-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=600s"];
+      const strace = new ServerProcess(["strace", "-f", "-p", `${c.process.pid}`, ...hang]);
+      try {
+        await strace.until("it was attached", () => /attached/.exec(strace.output()) ?? undefined);
+        await appendMany(a, 11_000);
+        await recording.hold();
+      } finally {
+        await strace.end("SIGKILL");
+      }
+    });
+    assertFired(alerts, "TailraceFollowerLags c");
+  });
+
+  test("the network is slow", options, async () => {
+    const links: SlowLink[] = [];
+    const behindLink = async (_: string, peerPort: number) => {
+      const link = await slowLink(peerPort);
+      links.push(link);
+      return { args: ["--advertise-peer", link.address] };
+    };
+    try {
+      const alerts = await scenes.cluster(async (nodes, recording) => {
+        await ledByFirst(nodes);
+        await recording.hold(5);
+        for (const link of links) link.delayMs = 170;
+        await recording.hold(undefined, () => new Promise((resolve) => setTimeout(resolve, 300)));
+      }, behindLink);
+      assertFired(alerts, "TailraceHeartbeatsMissed b", "TailraceHeartbeatsMissed c");
+    } finally {
+      for (const link of links) link.close();
+    }
+  });
+
+  test("leaders pause again and again", options, async () => {
+    const leads = /^tailrace_group_role\{stream="_meta",role="leader"\} 1/m;
+    const leaderAmong = async (nodes: readonly LoopbackNode[]) => {
+      const texts = await Promise.all(nodes.map(metricsOf));
+      await new Promise((resolve) => setTimeout(resolve, 100));
+      return nodes[texts.findIndex((text) => leads.test(text))];
+    };
+    const alerts = await scenes.cluster(async (nodes, recording) => {
+      while (recording.minute < 40) {
+        const leader = await leaderAmong(nodes);
+        if (leader === undefined) continue;
+        leader.process.pause();
+        await until(async () => (await leaderAmong(nodes.filter((node) => node !== leader))) !== undefined);
+        leader.process.resume();
+        await untilAll(nodes, /^tailrace_gossip_members\{state="alive"\} 3/m);
+        await untilLed(nodes);
+        await recording.hold(3);
+      }
+    });
+    assertFired(alerts, "TailraceLeadersChangeOften");
+  });
+
+  test("a byte flips in the segment of a follower, which repairs it", options, async () => {
+    const alerts = await scenes.cluster(async (nodes, recording) => {
+      const [a, , c] = nodes;
+      await ledByFirst(nodes);
+      for (let i = 0; i < 6; i++) await append(a, largeBytes);
+      await untilAll([a], /^tailrace_follower_log_lag_batches\{stream="orders",node="c"\} 0/m);
+      await recording.hold(5);
+      await corrupt(c, /^tailrace_replicas_(repaired|renewed)_total [1-9]/m);
+      await untilLed(nodes);
+      await recording.hold();
+    });
+    assertFired(alerts, "TailraceCorruption c");
+  });
+
+  test("a byte flips in the segment of a standalone node", options, async () => {
+    const node = await launchStandalone(scenes.folder());
+    const recording = new Recording([node]);
+    await withNodes([node], async () => {
+      for (let i = 0; i < 6; i++) await append(node, largeBytes);
+      await corrupt(node, /^tailrace_logs_corrupt 1/m);
+      await recording.hold();
+    });
+    assertFired(recording.alerts(), "TailraceCorruption a");
+  });
+
+  test("the disk of a follower is full, and it falls far behind", options, async () => {
+    assert.ok(small instanceof SmallVolume);
+    const onSmallVolume = (id: string) => (id === "c" ? { data: path.join(small.folder, "data") } : {});
+    const alerts = await scenes.cluster(async (nodes, recording) => {
+      await ledByFirst(nodes);
+      await recording.hold(5);
+      small.fill();
+      await untilAll([nodes[2]], /^tailrace_disk_full 1/m);
+      await appendMany(nodes[0], 11_000);
+      await recording.hold();
+    }, onSmallVolume);
+    assertFired(alerts, "TailraceDiskFull c");
+  });
+
+  test("a certificate is about to expire", options, async () => {
+    const authority = await TestAuthority.create(scenes.folder());
+    const withCertificate = async (name: string) => {
+      const request = { kind: "server", name, hosts: [{ type: "ip", value: "127.0.0.1" }] } as const;
+      const pair = await authority.make(request, "valid", (name === "c" ? 13 : 15) * dayMs);
+      const { cert, key } = authority.write(name, pair);
+      return { args: ["--tls-cert", cert, "--tls-key", key], ca: authority.pem };
+    };
+    const alerts = await scenes.cluster((_, recording) => recording.hold(), withCertificate);
+    assertFired(alerts, "TailraceCertificateExpires c");
+  });
+
+  test("the key set is removed", options, async () => {
+    const folder = scenes.folder();
+    const { keySet } = await Credentials.create(folder);
+    const data = path.join(folder, "data");
+    const id = await storePolicy(data, parsePolicy('{"rules": [{"subject": "anonymous", "allow": ["observe"]}]}'), []);
+    const args = ["--jwt-keys", keySet, "--jwt-issuers", issuer, "--jwt-audiences", audience];
+    const node = await launchStandalone(folder, { data, args }, id);
+    const recording = new Recording([node]);
+    await withNodes([node], async () => {
+      await recording.hold(15);
+      assertFired(recording.alerts());
+      fs.rmSync(keySet);
+      await untilAll([node], /^tailrace_jwt_key_set_failures_total [1-9]/m);
+      await recording.hold();
+    });
+    assertFired(recording.alerts(), `TailraceKeySetUnreadable ${id}`);
+  });
+
+  test("a node behind a proxy serves everybody", options, async () => {
+    const behindProxy = (id: string) => ({ args: id === "c" ? ["--trusted-proxies", "127.0.0.1"] : [] });
+    assertFired(await scenes.cluster((_, recording) => recording.hold(), behindProxy), "TailraceExposed c");
+  });
+
+  test("the streams hold almost stored_max_bytes", options, async () => {
+    const alerts = await scenes.cluster(
+      async (nodes, recording) => {
+        await ledByFirst(nodes);
+        for (let i = 0; i < 10; i++) await append(nodes[0], 970_000);
+        await recording.hold();
+      },
+      (id) => ({ args: id === "a" ? ["--stored-max-bytes", "10MiB"] : [] }),
+    );
+    assertFired(alerts, "TailraceStorageLimitClose a");
+  });
+
+  test("there are almost streams_max streams", options, async () => {
+    const alerts = await scenes.cluster(
+      async (nodes, recording) => {
+        await withClient(nodes[0].url, async ({ streams }) => {
+          for (let i = 0; i < 19; i++) await streams.createStream({ name: `s${i}` });
+        });
+        await untilLed(nodes);
+        await recording.hold();
+      },
+      () => ({ args: ["--streams-max", "20"] }),
+    );
+    assertFired(alerts, "TailraceStreamLimitClose");
+  });
+});
+
+/** Appends so many batches of one record. */
+async function appendMany({ url }: LoopbackNode, count: number): Promise<void> {
+  await withClient(url, async ({ log }) => {
+    let left = count;
+    const writer = async () => {
+      const once = () => log.append({ stream, records: [{}] });
+      while (left-- > 0) await once().catch(once);
+    };
+    await Promise.all(Array.from({ length: 100 }, writer));
+  });
+}
+
+/** Flips a byte of the stream's segment while the node is stopped, then reads until the node's metrics show that it has noticed. */
+async function corrupt(node: LoopbackNode, noticed: RegExp): Promise<void> {
+  await node.process.end("SIGTERM");
+  const groups = path.join(node.data, "groups");
+  const files = fs.readdirSync(groups, { recursive: true, encoding: "utf8" }).map((file) => path.join(groups, file));
+  const segment = files.find((file) => file.endsWith(".log") && fs.statSync(file).size > largeBytes);
+  flipByte(segment ?? assert.fail(`no segment among ${files}`), 2.5 * largeBytes);
+  node.restart();
+  await node.ready();
+  await until(async () => {
+    const start = { at: { case: "earliest", value: true } } as const;
+    await withClient(node.url, ({ log }) => log.read({ stream, start, maxBytes: 4 << 20 })).catch(() => {});
+    return noticed.test(await metricsOf(node));
+  });
+}
+
+interface SlowLink {
+  readonly address: string;
+  /** In each direction. */
+  delayMs: number;
+  close(): void;
+}
+
+/** A proxy in front of a port on loopback. */
+async function slowLink(port: number): Promise<SlowLink> {
+  const pass = (from: net.Socket, to: net.Socket) => {
+    from.setNoDelay().on("error", () => {});
+    from.on("data", (bytes) => setTimeout(() => to.write(bytes), link.delayMs));
+    from.on("close", () => setTimeout(() => to.destroy(), link.delayMs));
+  };
+  const server = net.createServer((client) => {
+    const node = net.connect(port, "127.0.0.1");
+    pass(client, node);
+    pass(node, client);
+  });
+  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+  const address = `127.0.0.1:${(server.address() as net.AddressInfo).port}`;
+  const link = { address, delayMs: 0, close: () => void server.close() };
+  return link;
+}

@@ -1,0 +1,102 @@
+/** Series come and go with streams, consumers and nodes. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { withClient } from "../../src/cli/connection.ts";
+import { runCli } from "../support/cli.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { Metrics } from "../support/metrics.ts";
+import { until } from "../support/until.ts";
+import { type LoopbackNode, launchCluster, launchStandalone, withNodes } from "./support/nodes.ts";
+
+const timeout = 900_000;
+const [folder, otherFolder, standaloneFolder] = [temporaryFolder(), temporaryFolder(), temporaryFolder()];
+
+test("C119: the series of 5,000 deleted streams are gone", { timeout }, async () => {
+  const nodes = await launchCluster(folder);
+  await withNodes(nodes, async () => {
+    // The leader of a stream has more series than its followers, so the lines of all nodes count together.
+    const count = async () => (await linesOf(nodes, /^[a-z]/)).length;
+    const createAndDelete = (streams: number) =>
+      withClient(nodes[0].url, async (client) => {
+        await forEach(streams, (name) => client.streams.createStream({ name }));
+        await forEach(Math.min(streams, 150), async (stream) => {
+          await client.consumers.commitCursor({ stream, cursor: "c" });
+          await client.consumers.setGroup({ stream, group: "g" });
+        });
+        const most = await count();
+        await forEach(streams, (name) => client.streams.deleteStream({ name }));
+        await until(async () => (await linesOf(nodes, /stream="s\d/)).length === 0);
+        return most;
+      });
+    // The first call of an RPC adds its series, on the node that serves it.
+    await createAndDelete(30);
+    const ofCalls = async () => (await linesOf(nodes, /^tailrace_call/)).length;
+    const before = (await count()) - (await ofCalls());
+    const most = (await createAndDelete(5_000)) - (await ofCalls());
+    const after = (await count()) - (await ofCalls());
+    console.log(`lines without those of calls: ${before} before, ${most} with the streams, ${after} after`);
+    assert.ok(most > before + 200 && most < before + 1_000);
+    assert.ok(Math.abs(after - before) <= before / 100);
+  });
+});
+
+test("a scrape of 10,000 streams with a cursor each stays small and cheap", { timeout }, async () => {
+  const node = await launchStandalone(standaloneFolder);
+  await withNodes([node], async () => {
+    await withClient(node.url, ({ log, consumers }) =>
+      forEach(10_000, async (stream) => {
+        await log.append({ stream, records: [{}] });
+        await consumers.commitCursor({ stream, cursor: "c" });
+      }),
+    );
+    const before = await Metrics.settled(node.url);
+    const scrapes = 20;
+    for (let i = 1; i < scrapes; i++) assert.ok((await linesOf([node], /^[a-z]/)).length < 600);
+    const seconds = (await Metrics.of(node.url)).since(before).get("process_cpu_seconds_total") / scrapes;
+    console.log(`a scrape takes ${(seconds * 1000).toFixed(0)} ms of CPU`);
+    assert.ok(seconds < 0.5);
+  });
+});
+
+test("one node reports each consumer, wherever its stream is, and none a removed node", { timeout }, async () => {
+  const nodes = await launchCluster(otherFolder);
+  const [a, b, c] = nodes;
+  await withNodes(nodes, async () => {
+    const names = Array.from({ length: 6 }, (_, at) => `s${at}`);
+    await withClient(a.url, async ({ streams, log, consumers }) => {
+      for (const stream of names) {
+        await streams.createStream({ name: stream, settings: { replicationFactor: 1n } });
+        await log.append({ stream, records: [{}, {}, {}] });
+        await consumers.commitCursor({ stream, cursor: "c", offset: 1n });
+      }
+      for (const node of nodes) assert.ok((await linesOf([node], /^tailrace_group_term\{stream="s/)).length < 6);
+      const expected = names.map((stream) => `tailrace_cursor_lag_records{stream="${stream}",cursor="c"} 2`);
+      await until(async () => (await linesOf(nodes, /^tailrace_cursor_lag/)).sort().join() === expected.join());
+      for (const name of names) await streams.deleteStream({ name });
+    });
+    await c.process.end("SIGKILL");
+    await until(async () => (await linesOf([a, b], /^tailrace_node_state\{node="c",state="dead"/)).length === 2);
+    const { code, stderr } = await runCli(a.url, ["cluster", "remove", "c"]);
+    assert.equal(code, 0, stderr);
+    let left: string[] = [];
+    const isGone = async () => {
+      left = await linesOf([a, b], /node="c"/);
+      return left.length === 0;
+    };
+    await until(isGone, () => left.join("\n"));
+  });
+});
+
+async function linesOf(nodes: readonly LoopbackNode[], pattern: RegExp): Promise<string[]> {
+  const texts = await Promise.all(nodes.map(async ({ url }) => await (await fetch(`${url}/metrics`)).text()));
+  return texts.flatMap((text) => text.split("\n").filter((line) => pattern.test(line)));
+}
+
+/** Works on the streams s0, s1 and so on, a hundred at a time. */
+async function forEach(count: number, work: (stream: string) => Promise<unknown>): Promise<void> {
+  let next = 0;
+  const worker = async () => {
+    while (next < count) await work(`s${next++}`);
+  };
+  await Promise.all(Array.from({ length: 100 }, worker));
+}

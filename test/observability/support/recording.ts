@@ -1,0 +1,129 @@
+/**
+ * Scrapes real nodes, and has promtool evaluate the shipped rules on these series.
+ *
+ * Each scrape stands for a minute, so the rules keep their durations. A change that takes seconds, such as a restart, must therefore
+ * get one scrape at most, as it would from Prometheus: wait for its end before `hold`.
+ * @module
+ */
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import * as fs from "node:fs";
+import * as os from "node:os";
+import * as path from "node:path";
+import { getSecurely } from "../../support/certificates.ts";
+import type { LoopbackNode } from "./nodes.ts";
+import { rulesFile } from "./prometheus.ts";
+
+/** Longer than the longest `for` of the rules, with the window of its expression. */
+export const holdMinutes = 40;
+/** Between two scrapes of `hold`, so that there are heartbeats. */
+const pauseMs = 100;
+const electionMaxMs = 15_000;
+const usedNames = new Set(fs.readFileSync(rulesFile, "utf8").match(/\b(tailrace|process)_\w+/g));
+
+export class Recording {
+  readonly #nodes: readonly LoopbackNode[];
+  readonly #startSeconds = Math.floor(Date.now() / 1000);
+  /** Values by series, for each minute. */
+  readonly #scrapes: Map<string, number>[] = [];
+
+  constructor(nodes: readonly LoopbackNode[]) {
+    this.#nodes = nodes;
+  }
+
+  /** The minute of the next scrape. */
+  get minute(): number {
+    return this.#scrapes.length;
+  }
+
+  async scrape(): Promise<void> {
+    const before = this.#scrapes.at(-1);
+    const values = await this.#read();
+    this.#scrapes.push(values);
+    if (!lacksLeader(values) || (before !== undefined && lacksLeader(before))) return;
+    // A busy machine has elections at any time. The next scrape of Prometheus would come after them, too.
+    const endMs = performance.now() + electionMaxMs;
+    while (performance.now() < endMs && lacksLeader(await this.#read())) await pause();
+  }
+
+  async #read(): Promise<Map<string, number>> {
+    const values = new Map<string, number>();
+    const scrapeOne = async (node: LoopbackNode) => {
+      const target = `job="tailrace",instance="${node.id}"`;
+      const text = await metricsOf(node).catch(() => undefined);
+      values.set(`up{${target}}`, Number(text !== undefined));
+      for (const [, name = "", labels, value] of (text ?? "").matchAll(/^(\w+)(?:\{(.*)\})? (\S+)$/gm)) {
+        if (!usedNames.has(name)) continue;
+        // The clock of promtool begins at 0.
+        const shift = name.endsWith("_timestamp_seconds") ? this.#startSeconds : 0;
+        values.set(`${name}{${target}${labels ? `,${labels}` : ""}}`, Number(value) - shift);
+      }
+    };
+    await Promise.all(this.#nodes.map(scrapeOne));
+    return values;
+  }
+
+  /** Scrapes for so many minutes. @param each What happens in each of them. */
+  async hold(minutes = holdMinutes, each?: () => Promise<unknown>): Promise<void> {
+    for (let i = 0; i < minutes; i++) {
+      await Promise.all([each?.(), pause()]);
+      await this.scrape();
+    }
+  }
+
+  /** The first minute of each alert that fired at any time, by its name and the node that it names: `TailraceNodeDown c`. */
+  alerts(): Map<string, number> {
+    const last = this.minute - 1;
+    const expr = `min by (alertname, instance, node) (min_over_time(timestamp(ALERTS{alertstate="firing"})[${last + 1}m:1m]))`;
+    const names = new Set(this.#scrapes.flatMap((values) => [...values.keys()]));
+    const series = [...names].map((name) => ({ series: name, values: this.#valuesOf(name) }));
+    const test = { interval: "1m", input_series: series, promql_expr_test: [{ expr, eval_time: `${last}m` }] };
+    const { status, output } = testRules({ rule_files: [rulesFile], evaluation_interval: "1m", tests: [test] });
+    if (status === 0) return new Map();
+    // promtool has no other way to print a result than to compare it with what is expected: nothing.
+    const [, got] = /\bgot: ?(.*)/s.exec(output) ?? assert.fail(output);
+    const alerts = [...(got ?? "").matchAll(/\{(.*?)\} ([\d.E+]+)/g)].map(([, labels = "", seconds]) => {
+      const name = [...labels.matchAll(/"(.*?)"/g)].map(([, value]) => value).join(" ");
+      return [name, Number(seconds) / 60] as const;
+    });
+    assert.ok(alerts.length > 0, output);
+    return new Map(alerts.sort());
+  }
+
+  #valuesOf(series: string): string {
+    const values = this.#scrapes.map(
+      (scrape, at) => scrape.get(series) ?? (this.#scrapes[at - 1]?.has(series) ? "stale" : "_"),
+    );
+    return values.join(" ");
+  }
+}
+
+/** @throws {Error} The node doesn't answer with its metrics. */
+export async function metricsOf({ url, ca }: LoopbackNode): Promise<string> {
+  const page = `${url}/metrics`;
+  const answer = ca === undefined ? await fetch(page) : await getSecurely(page, { ca });
+  const text = answer instanceof Response ? await answer.text() : answer.body;
+  assert.equal(answer.status, 200, text);
+  return text;
+}
+
+function lacksLeader(values: ReadonlyMap<string, number>): boolean {
+  return [...values].some(([series, value]) => series.startsWith("tailrace_groups_leaderless") && value > 0);
+}
+
+function pause(): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, pauseMs));
+}
+
+function testRules(tests: object): { status: number | null; output: string } {
+  const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-alerts-"));
+  try {
+    // JSON is YAML, too.
+    fs.writeFileSync(path.join(folder, "tests.yaml"), JSON.stringify(tests));
+    const options = { cwd: folder, encoding: "utf8" } as const;
+    const { status, stdout, stderr } = spawnSync("promtool", ["test", "rules", "tests.yaml"], options);
+    return { status, output: `${stdout}${stderr}` };
+  } finally {
+    fs.rmSync(folder, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,84 @@
+/**
+ * A cluster in which a test makes a fault while its metrics are recorded.
+ * @module
+ */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as path from "node:path";
+import { withClient } from "../../../src/cli/connection.ts";
+import { lead } from "../../cluster/support/servers.ts";
+import { SmallVolume } from "../../durability/support/small-volume.ts";
+import { unless } from "../../support/skip.ts";
+import { until } from "../../support/until.ts";
+import { type LoopbackNode, launchCluster, type ThreeNodes, withNodes } from "./nodes.ts";
+import { needsPrometheus } from "./prometheus.ts";
+import { metricsOf, Recording } from "./recording.ts";
+
+export const stream = "orders";
+
+export class Scenes {
+  /** The disk of the machine may well be almost full. */
+  readonly #volume = SmallVolume.mount(4 * 2 ** 30);
+  /** For `test`. */
+  readonly options = {
+    timeout: 900_000,
+    ...needsPrometheus,
+    ...unless(this.#volume instanceof SmallVolume, `no tmpfs can be mounted: ${this.#volume}`),
+  };
+
+  /** A new folder, on a volume with room. */
+  folder(): string {
+    assert.ok(this.#volume instanceof SmallVolume);
+    return fs.mkdtempSync(path.join(this.#volume.folder, "scene-"));
+  }
+
+  /** Records three nodes while `body` runs, and returns the alerts that fired. */
+  async cluster(
+    body: (nodes: ThreeNodes, recording: Recording) => Promise<void>,
+    optionsOf?: Parameters<typeof launchCluster>[1],
+  ): Promise<Map<string, number>> {
+    const folder = this.folder();
+    const nodes = await launchCluster(folder, optionsOf);
+    const recording = new Recording(nodes);
+    await withNodes(nodes, async () => {
+      await untilLed(nodes);
+      await body(nodes, recording);
+    });
+    fs.rmSync(folder, { recursive: true });
+    return recording.alerts();
+  }
+}
+
+/** Creates the stream on all nodes, and has the first one lead it and the catalogue. */
+export async function ledByFirst(nodes: ThreeNodes): Promise<void> {
+  await append(nodes[0]);
+  const votes = new RegExp(`^tailrace_group_role\\{stream="${stream}",role="(leader|follower)"\\} 1`, "m");
+  await untilAll(nodes, votes);
+  await lead(nodes[0], stream);
+  await lead(nodes[0], "_meta");
+  await untilLed(nodes);
+}
+
+export async function append({ url }: LoopbackNode, valueBytes = 10): Promise<void> {
+  await withClient(url, async ({ log }) => {
+    const once = () => log.append({ stream, records: [{ value: new Uint8Array(valueBytes) }] });
+    // The leader may change on a busy machine.
+    await once().catch(once);
+  });
+}
+
+export async function untilLed(nodes: readonly LoopbackNode[]): Promise<void> {
+  await untilAll(nodes, /^tailrace_groups_leaderless 0$/m);
+}
+
+/** Resolves when the metrics of each node match. */
+export async function untilAll(nodes: readonly LoopbackNode[], pattern: RegExp): Promise<void> {
+  for (const node of nodes) {
+    const matches = async () => {
+      if (pattern.test(await metricsOf(node).catch(() => ""))) return true;
+      await new Promise((resolve) => setTimeout(resolve, 100));
+      return false;
+    };
+    await until(matches, () => `${pattern} at ${node.id}`);
+  }
+}

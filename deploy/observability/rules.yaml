@@ -120,7 +120,7 @@ groups:
       - alert: TailraceLeadersChangeOften
         expr: |-
           sum by (job, namespace) (increase(tailrace_reelections_total[5m])) > 0
-            unless on (job, namespace) tailrace:heartbeats_missed:ratio_rate5m > 0.5
+            unless on (job, namespace) ALERTS{alertname="TailraceHeartbeatsMissed", alertstate="firing"}
         for: 30m
         labels: { severity: warning }
         annotations:

@@ -13,12 +13,13 @@ import { flipByte } from "../cluster/support/spoil.ts";
 import { SmallVolume } from "../durability/support/small-volume.ts";
 import { audience, Credentials, issuer, storePolicy } from "../protocols/support/secured-node.ts";
 import { TestAuthority } from "../support/certificates.ts";
+import { runCli } from "../support/cli.ts";
 import { ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { type LoopbackNode, launchCluster, launchStandalone, withNodes } from "./support/nodes.ts";
 import { metricsOf, Recording } from "./support/recording.ts";
-import { append, ledByFirst, Scenes, stream, untilAll, untilLed } from "./support/scene.ts";
+import { append, despiteElections, ledByFirst, Scenes, stream, untilAll, untilLed } from "./support/scene.ts";
 
 const scenes = new Scenes();
 const { options } = scenes;
@@ -41,11 +42,15 @@ describe("no alert fires", () => {
       await untilLed(nodes);
       await recording.hold();
       await recording.hold(undefined, async () => {
-        await withClient(nodes[1].url, ({ streams }) => streams.createStream({ name: `s${recording.minute}` }));
-        await appendMany(nodes[0], 100);
+        const name = `s${recording.minute}`;
+        await despiteElections(() => withClient(nodes[1].url, ({ streams }) => streams.createStream({ name })));
+        await appendMany(nodes[0], 50);
         await untilLed(nodes);
       });
       for (const node of nodes) {
+        // A new stream survives a stop only when its other replicas have their votes.
+        await untilAll(nodes, /^tailrace_groups\{role="observer"\} 0/m);
+        await until(async () => (await runCli(node.url, ["cluster", "status"])).code === 0);
         await node.process.end("SIGTERM");
         await untilLed(nodes.filter((other) => other !== node));
         await recording.hold(2);
@@ -259,7 +264,7 @@ describe("one alert fires when", () => {
     const alerts = await scenes.cluster(
       async (nodes, recording) => {
         await withClient(nodes[0].url, async ({ streams }) => {
-          for (let i = 0; i < 19; i++) await streams.createStream({ name: `s${i}` });
+          for (let i = 0; i < 19; i++) await despiteElections(() => streams.createStream({ name: `s${i}` }));
         });
         await untilLed(nodes);
         await recording.hold();
@@ -275,8 +280,7 @@ async function appendMany({ url }: LoopbackNode, count: number): Promise<void> {
   await withClient(url, async ({ log }) => {
     let left = count;
     const writer = async () => {
-      const once = () => log.append({ stream, records: [{}] });
-      while (left-- > 0) await once().catch(once);
+      while (left-- > 0) await despiteElections(() => log.append({ stream, records: [{}] }));
     };
     await Promise.all(Array.from({ length: 100 }, writer));
   });

@@ -44,7 +44,9 @@ describe("a standalone node", () => {
   before(start, { timeout });
   after(stop, { timeout });
 
-  test("times calls, syncs and the event loop from 100 µs to 30 s, with the buckets of version 0.1.0", { timeout }, async () => {
+  test("times calls, syncs and the event loop from 100 µs to 30 s, with the buckets of version 0.1.0", {
+    timeout,
+  }, async () => {
     await connection.client.log.append({ stream: "timed", records: records(1) });
     const released = ["0.0005", "0.001", "0.0025", "0.005", "0.01", "0.025", "0.05", "0.1", "0.25", "0.5", "1", "2.5"];
     for (const name of ["call", "log_sync", "event_loop_delay"]) {

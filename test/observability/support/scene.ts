@@ -60,11 +60,23 @@ export async function ledByFirst(nodes: ThreeNodes): Promise<void> {
 }
 
 export async function append({ url }: LoopbackNode, valueBytes = 10): Promise<void> {
-  await withClient(url, async ({ log }) => {
-    const once = () => log.append({ stream, records: [{ value: new Uint8Array(valueBytes) }] });
-    // The leader may change on a busy machine.
-    await once().catch(once);
-  });
+  const records = [{ value: new Uint8Array(valueBytes) }];
+  await despiteElections(() => withClient(url, ({ log }) => log.append({ stream, records })));
+}
+
+/** Repeats a call until it succeeds: leaders change at any time on a busy machine. */
+export async function despiteElections(call: () => Promise<unknown>): Promise<void> {
+  let failure: unknown;
+  const succeeds = async () => {
+    try {
+      await call();
+      return true;
+    } catch (error) {
+      failure = error;
+      return false;
+    }
+  };
+  await until(succeeds, () => String(failure));
 }
 
 export async function untilLed(nodes: readonly LoopbackNode[]): Promise<void> {

@@ -178,7 +178,7 @@ describe("one alert fires when", () => {
     const alerts = await scenes.cluster(async (nodes, recording) => {
       const [a, , c] = nodes;
       await ledByFirst(nodes);
-      for (let i = 0; i < 6; i++) await append(a, largeBytes);
+      for (let i = 0; i < 12; i++) await append(a, largeBytes);
       await untilAll([a], /^tailrace_follower_log_lag_batches\{stream="orders",node="c"\} 0/m);
       await recording.hold(5);
       await corrupt(c, /^tailrace_replicas_(repaired|renewed)_total [1-9]/m);
@@ -192,7 +192,7 @@ describe("one alert fires when", () => {
     const node = await launchStandalone(scenes.folder());
     const recording = new Recording([node]);
     await withNodes([node], async () => {
-      for (let i = 0; i < 6; i++) await append(node, largeBytes);
+      for (let i = 0; i < 12; i++) await append(node, largeBytes);
       await corrupt(node, /^tailrace_logs_corrupt 1/m);
       await recording.hold();
     });
@@ -292,7 +292,7 @@ async function corrupt(node: LoopbackNode, noticed: RegExp): Promise<void> {
   const groups = path.join(node.data, "groups");
   const files = fs.readdirSync(groups, { recursive: true, encoding: "utf8" }).map((file) => path.join(groups, file));
   const segment = files.find((file) => file.endsWith(".log") && fs.statSync(file).size > largeBytes);
-  flipByte(segment ?? assert.fail(`no segment among ${files}`), 2.5 * largeBytes);
+  flipByte(segment ?? assert.fail(`no segment among ${files}`), largeBytes / 2);
   node.restart();
   await node.ready();
   await until(async () => {

@@ -23,14 +23,15 @@ const pingIntervalMs = 5_000;
 const windowBytes = 8 << 20;
 /** An error code of HTTP/2. */
 const inadequateSecurity = 0xc;
-/** Pings without an answer before the connection counts as dead. */
-const missedPingsMax = 2;
+/** Node cancels pings beyond 10 that have no answer. */
+const openPingsMax = 2;
 
 /** See the module's description. A session manager as connect-node takes it. */
 export class Http2Session {
   readonly authority: string;
   readonly #notReached: NotReached;
   readonly #readTls: () => Promise<SecureContextOptions>;
+  readonly #silenceMaxMs: number;
   /** Of the last connection. */
   #tls: SecureContextOptions | undefined;
   #session: Promise<http2.ClientHttp2Session> | undefined;
@@ -38,12 +39,15 @@ export class Http2Session {
   /**
    * @param authority Scheme, host and port.
    * @param tls The client's certificate, and the authorities that it trusts; or a function that reads them for each connection.
+   * @param silenceMaxMs How long pings may stay unanswered before the connection counts as dead.
    */
   constructor(
     authority: string,
     notReached: NotReached = (message, isRefused, cause) => new NotReachedError(message, isRefused, cause),
     tls: SecureContextOptions | (() => Promise<SecureContextOptions>) = {},
+    silenceMaxMs = 2 * pingIntervalMs,
   ) {
+    this.#silenceMaxMs = silenceMaxMs;
     this.authority = authority;
     this.#readTls = typeof tls === "function" ? tls : async () => tls;
     this.#notReached = notReached;
@@ -92,7 +96,7 @@ export class Http2Session {
       // Files that are being replaced don't fit together for a moment.
       if (this.#tls === undefined) throw error;
     }
-    return await connect(this.authority, this.#tls, this.#notReached);
+    return await connect(this.authority, this.#tls, this.#notReached, this.#silenceMaxMs);
   }
 }
 
@@ -100,6 +104,7 @@ function connect(
   authority: string,
   tls: SecureContextOptions,
   notReached: NotReached,
+  silenceMaxMs: number,
 ): Promise<http2.ClientHttp2Session> {
   return new Promise((resolve, reject) => {
     const session = http2.connect(authority, { ...tls, settings: { initialWindowSize: windowBytes } });
@@ -143,7 +148,7 @@ function connect(
       setImmediate(() => {
         if (failure !== undefined) return fail();
         isReady = true;
-        keepAlive(session);
+        keepAlive(session, silenceMaxMs);
         resolve(session);
       });
     });
@@ -156,13 +161,16 @@ function isClosing(failure: unknown): boolean {
   return failure === undefined || codeOf(failure) === "ECONNRESET";
 }
 
-function keepAlive(session: http2.ClientHttp2Session): void {
+function keepAlive(session: http2.ClientHttp2Session, silenceMaxMs: number): void {
   let missed = 0;
   const timer = setInterval(() => {
     // Between its end and the word of it a ping would throw.
     if (session.destroyed) return;
-    if (missed === missedPingsMax) return drop(session);
-    missed++;
+    if (missed * pingIntervalMs >= silenceMaxMs) {
+      const message = `no answer to pings for ${silenceMaxMs / 1000} s`;
+      return drop(session, Object.assign(new Error(message), { code: "ETIMEDOUT" }));
+    }
+    if (++missed > openPingsMax) return;
     try {
       session.ping((error) => {
         if (!error) missed = 0;
@@ -181,9 +189,10 @@ const isDeno = "Deno" in globalThis;
 /**
  * Ends a session at once, with all calls on it. On Deno (2.9) one that is destroyed while requests are on their way corrupts the
  * memory of the process, which ends by it sooner or later: there its socket is destroyed, and the session follows.
+ * @param why Node ends calls that wait for their answer only if it is given an error.
  */
-function drop(session: http2.ClientHttp2Session): void {
+function drop(session: http2.ClientHttp2Session, why?: Error): void {
   if (session.destroyed) return;
   if (isDeno) session.socket.destroy();
-  else session.destroy();
+  else session.destroy("Bun" in globalThis ? undefined : why);
 }

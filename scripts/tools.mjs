@@ -12,6 +12,7 @@ const packages = {
   strace: "strace", // counts system calls and makes them fail
   ip: "iproute2", // creates the hosts of a cluster
   dnsmasq: "dnsmasq-base", // their name server
+  tmux: "tmux", // a terminal whose screen can be read
   busybox: "busybox", // the commands of Alpine Linux
   chromium: "chromium", // opens web pages that use the client
   "mkfs.ext4": "e2fsprogs", // makes small volumes

@@ -29,6 +29,8 @@ import { holdProcess, systemClock } from "./host/clock.ts";
 import type { Disk } from "./host/disk.ts";
 import { costlyFileSystem } from "./host/file-system.ts";
 import { systemHash } from "./host/hash.ts";
+import { inspectionOf } from "./host/inspection.ts";
+import { LogLevel } from "./host/log-level.ts";
 import { memoryLimitBytes } from "./host/memory-limit.ts";
 import { nodeDisk } from "./host/node-disk.ts";
 import { systemRandom } from "./host/random.ts";
@@ -41,6 +43,7 @@ import { hasOtherVoters, StandaloneReplicas } from "./replica/standalone.ts";
 import { type Api, createApi } from "./server/api/api.ts";
 import type { ServerHealth } from "./server/api/cluster-view.ts";
 import type { NodeState } from "./server/api/context.ts";
+import type { DebugContext } from "./server/api/debug.ts";
 import { OpenCalls } from "./server/api/open-calls.ts";
 import { Permissions } from "./server/api/permissions.ts";
 import type { ApiSettings } from "./server/api/settings.ts";
@@ -85,6 +88,8 @@ export interface NodeOptions {
   readonly tracing?: TracingOptions | undefined;
   /** How many lines of the log were lost, for `/metrics`; left out: nobody counts them. */
   readonly lostLogLines?: () => number;
+  /** What `tailrace serve` adds to DebugService. Left out: it shows no settings or log lines, and changes the level of `logger`. */
+  readonly debug?: Pick<DebugContext, "logLevel" | "recentLog" | "settings">;
   /** Its name among others, given at the first start of its data folder and the same ever after; left out: the folder's. */
   readonly nodeId?: string;
   /** How it is one of a cluster; left out: it is alone, and has no port for others. */
@@ -207,6 +212,16 @@ async function startNode(
     proxies,
     audit: audit.log,
     tracer,
+    debug: {
+      nodeId: () => folder?.nodeId ?? "",
+      version,
+      started: { micros: systemClock.nowMicros(), monotonicMs: systemClock.monotonicMs() },
+      registry,
+      inspection: inspectionOf(dataFolder),
+      logLevel: options.debug?.logLevel ?? new LogLevel(logger, systemClock),
+      recentLog: options.debug?.recentLog,
+      settings: options.debug?.settings,
+    },
   });
   // First of all, so that a port in use is found before the data folder is touched.
   const { url, host, port, addresses } =

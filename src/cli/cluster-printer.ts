@@ -144,7 +144,7 @@ function roleName({ role }: Server): string {
 }
 
 /** The vote counts, not the flag: a node may not have its vote yet, or keep it after a restart as an observer. */
-function roleWords(server: Server): string {
+export function roleWords(server: Server): string {
   if (server.isLeader) return "leader";
   if (server.isVoter) return "voter";
   return server.role === ServerRole.VOTER && !server.isVoter ? "not a voter" : roleName(server);
@@ -165,7 +165,7 @@ function healthName(health: ServerHealth): string {
   }
 }
 
-function lagReasonName(reason: LagReason): string {
+export function lagReasonName(reason: LagReason): string {
   switch (reason) {
     case LagReason.NOT_FOLLOWING:
       return "not following";

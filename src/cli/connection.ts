@@ -7,6 +7,7 @@ import { createClient, type NodeClient, NotConnectedError, toRequestError } from
 import { Http2Session } from "../host/http2-session.ts";
 import { readAuthorities, readKeys, type TlsKeys } from "../host/tls-files.ts";
 import { ConsumerService } from "../wire/gen/tailrace/v1/consumer_pb.ts";
+import { DebugService } from "../wire/gen/tailrace/v1/debug_pb.ts";
 import { type BearerToken, checkMayHaveToken } from "./bearer-token.ts";
 import { givenCredentials } from "./credentials.ts";
 import { CommandError, OutputClosedError } from "./exit.ts";
@@ -14,6 +15,7 @@ import { CommandError, OutputClosedError } from "./exit.ts";
 /** The services that commands call. */
 export interface CommandClient extends NodeClient {
   readonly consumers: Client<typeof ConsumerService>;
+  readonly debug: Client<typeof DebugService>;
 }
 
 /** A client, and how to hang up. */
@@ -22,6 +24,11 @@ export interface Connection {
   /** Whether the next call would show a newer token than the last one, or a newer certificate. */
   hasNewCredential(): boolean;
   close(): void;
+}
+
+export interface ConnectOptions {
+  /** For a call that makes the node pause: how long it may answer no ping. */
+  readonly silenceMaxMs?: number;
 }
 
 /** Largest message to take: a read's answer of one batch of 8 MiB, with room for the fields beside it. */
@@ -42,7 +49,7 @@ export async function readCertificates({ ca, cert, key }: Partial<TlsPaths>): Pr
  * Connects at the first request. Speaks Connect, which costs both sides less than gRPC, over HTTP/2, without packing.
  * @throws {CommandError} The connection is not encrypted, and there is a token to show.
  */
-export function connectTo(server: string): Connection {
+export function connectTo(server: string, { silenceMaxMs }: ConnectOptions = {}): Connection {
   const credentials = givenCredentials();
   const { token } = credentials;
   if (token !== undefined) checkMayHaveToken(server);
@@ -51,6 +58,7 @@ export function connectTo(server: string): Connection {
     (message, isRefused, cause) =>
       new NotConnectedError(message, { cause: new NotReachedError(message, isRefused, cause) }),
     () => readCertificates(credentials),
+    silenceMaxMs,
   );
   let shown = versionOf(credentials);
   const hasNewCertificate = () => versionOf(credentials, shown) !== shown;
@@ -70,7 +78,11 @@ export function connectTo(server: string): Connection {
     readMaxBytes: messageMaxBytes,
   });
   return {
-    client: { ...createClient(transport), consumers: createServiceClient(ConsumerService, transport) },
+    client: {
+      ...createClient(transport),
+      consumers: createServiceClient(ConsumerService, transport),
+      debug: createServiceClient(DebugService, transport),
+    },
     hasNewCredential: () => token?.hasNew() === true || hasNewCertificate(),
     close: () => session.close(),
   };
@@ -103,8 +115,12 @@ export function requestFailure(error: unknown): unknown {
 }
 
 /** Calls the node, then closes the connection. @throws {RequestError} The request failed. */
-export async function withClient<T>(server: string, call: (client: CommandClient) => Promise<T>): Promise<T> {
-  const { client, close } = connectTo(server);
+export async function withClient<T>(
+  server: string,
+  call: (client: CommandClient) => Promise<T>,
+  options: ConnectOptions = {},
+): Promise<T> {
+  const { client, close } = connectTo(server, options);
   try {
     return await call(client);
   } catch (error) {

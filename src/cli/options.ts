@@ -95,6 +95,15 @@ export function parseSeconds(text: string): number {
   return ms / 1000;
 }
 
+/** Parses a time in milliseconds. @param range The bounds as a user writes them, such as `1s to 7d`. */
+export function durationBetween(minMs: number, maxMs: number, range: string): (text: string) => number {
+  return (text) => {
+    const ms = parseDurationMs(text);
+    if (ms === undefined || ms < minMs || ms > maxMs) throw new InvalidArgumentError(`Give a time from ${range}.`);
+    return ms;
+  };
+}
+
 /** `--expires`. @param byDefault Such as `1h`. */
 export function lifetimeOption(help: string, byDefault: string): Option {
   return new Option("--expires <time>", help).default(parseLifetime(byDefault), byDefault).argParser(parseLifetime);

@@ -13,6 +13,7 @@ import { addCompletion } from "./completion-command.ts";
 import { addConfig } from "./config-command.ts";
 import { addCredentialFlags } from "./credential-flags.ts";
 import { addCursors } from "./cursors-commands.ts";
+import { addDebug } from "./debug-commands.ts";
 import { addDev } from "./dev-command.ts";
 import { addDoctor } from "./doctor-command.ts";
 import { tidyEnvironment } from "./environment.ts";
@@ -29,6 +30,7 @@ import { addServe } from "./serve-command.ts";
 import { addStreams } from "./streams-commands.ts";
 import { addTail } from "./tail-command.ts";
 import { addTokens } from "./tokens-commands.ts";
+import { addTop } from "./top-command.ts";
 
 /** Runs one command line; resolves with its exit code when all output is written. Never rejects. */
 export async function runProgram(args: readonly string[]): Promise<number> {
@@ -103,6 +105,8 @@ export function createProgram(
   addCursors(program, ended);
   addGroups(program, ended);
   addCluster(program, ended);
+  addTop(program, ended);
+  addDebug(program, ended);
   addAcl(program, ended);
   addTokens(program, ended);
   addCerts(program, ended);

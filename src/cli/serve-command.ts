@@ -9,7 +9,7 @@ export function addServe(program: Command, ended: Ended): void {
   command.addHelpText("after", examples).action(async () => {
     const settings = await settingsOf(command);
     const { serve } = await import("./serve.ts");
-    ended(await serve(settings));
+    ended(await serve(settings, () => settingsOf(command)));
   });
 }
 
@@ -18,6 +18,7 @@ const description = [
   "",
   "SIGINT or SIGTERM stops the node cleanly. Another one, a second later, ends it at once; acknowledged records are safe then " +
     "too. SIGUSR2 announces a stop: the node is no longer ready and hands its leadership over, but still serves. " +
+    "SIGHUP reads the file of --config again, and applies its log level. " +
     "The node logs to stdout: as text on a terminal, as JSON elsewhere. Log lines that can't be written are counted in a " +
     "metric. Sizes are given as 64MiB or 1000000, times as 90s, 12h or 7d.",
   "",

@@ -8,7 +8,10 @@ import { present } from "../base/assert.ts";
 import type { ClusterOptions } from "../base/cluster-options.ts";
 import { defaultLimits, type Limits } from "../base/limits.ts";
 import { isOutOfMemory, outOfMemoryMessage } from "../base/out-of-memory.ts";
+import { systemClock } from "../host/clock.ts";
 import { LineOutput } from "../host/line-output.ts";
+import { LogLevel } from "../host/log-level.ts";
+import { RecentLines } from "../host/recent-lines.ts";
 import { createNode, type NodeOptions, type TailraceNode } from "../node.ts";
 import { clientTls, peerTls, tokenSettings } from "./access-flags.ts";
 import { clientFiles } from "./client-files.ts";
@@ -19,24 +22,31 @@ import { parseAddress } from "./listen-address.ts";
 import { createLogger } from "./logger.ts";
 import { checkCombination } from "./settings/combination.ts";
 import { parseHeader } from "./settings/kinds.ts";
+import { reloadOnHangup } from "./settings/reload.ts";
 import type { ResolvedSettings } from "./settings/resolve.ts";
 import type { Settings } from "./settings/schema.ts";
 import { stopSignal } from "./stop-signal.ts";
 
-/** Runs the command; resolves with the exit code. */
-export async function serve(settings: ResolvedSettings): Promise<number> {
+/** Runs the command; resolves with the exit code. @param read Reads the settings again. */
+export async function serve(settings: ResolvedSettings, read: () => Promise<ResolvedSettings>): Promise<number> {
   checkCombination(settings);
   const { values: options, warnings } = settings;
   const cluster = clusterOptions(options, peerTls(options));
   const output = new LineOutput(1);
-  const logger = await createLogger(options.logLevel, output);
+  const recentLog = new RecentLines();
+  const logger = await createLogger(options.logLevel, output, recentLog);
+  const logLevel = new LogLevel(logger, systemClock);
+  const debug = { logLevel, recentLog, settings: reloadOnHangup({ started: settings, read, logLevel, logger }) };
   endAtBugs(logger);
   for (const warning of warnings) logger.warn(warning);
   const stop = stopSignal();
   // Node opens its debugger on SIGUSR1.
   const stopAnnounced = new Promise((resolve) => process.on("SIGUSR2", resolve));
   // It may wait for other nodes for as long as there are none.
-  const node = await Promise.race([start(options, cluster, logger, output), aborted(stop.signal)]);
+  const node = await Promise.race([
+    start(options, cluster, logger, { lostLogLines: () => output.lost, debug }),
+    aborted(stop.signal),
+  ]);
   if (node === undefined) {
     // The node has acknowledged nothing yet. The next start recovers the data folder as after a kill.
     logger.info("Stopped before the node was ready");
@@ -57,11 +67,11 @@ function start(
   options: Settings,
   cluster: ClusterOptions | undefined,
   logger: Logger,
-  output: LineOutput,
+  more: Pick<NodeOptions, "lostLogLines" | "debug">,
 ): Promise<TailraceNode> {
   const node = nodeOptions(options, cluster, logger);
   if (cluster !== undefined) for (const warning of clusterWarnings(cluster)) logger.warn(warning);
-  return createNode({ ...node, lostLogLines: () => output.lost });
+  return createNode({ ...node, ...more });
 }
 
 /** A node that the command line starts always has a port and a logger. */

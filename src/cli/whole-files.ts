@@ -10,7 +10,7 @@ import { CommandError } from "./exit.ts";
 
 export interface WholeFile {
   readonly path: string;
-  readonly text: string;
+  readonly text: string | Uint8Array;
   /** Permissions, which the file has from its first moment on. */
   readonly mode: number;
 }
@@ -62,7 +62,7 @@ interface Owner {
   readonly gid: number;
 }
 
-async function writeNew(file: string, text: string, mode: number, owner?: Owner): Promise<void> {
+async function writeNew(file: string, text: WholeFile["text"], mode: number, owner?: Owner): Promise<void> {
   try {
     const handle = await fs.open(file, "wx", mode);
     try {

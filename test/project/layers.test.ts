@@ -91,6 +91,8 @@ const layers: readonly Layer[] = [
       "cli/doctor",
       "cli/offline",
       "cli/backup",
+      "cli/debug",
+      "cli/top",
       "access",
       "client",
       "certs",
@@ -117,7 +119,12 @@ const layers: readonly Layer[] = [
     packages: ["commander", "pino", "pino-pretty", "node:*"],
     touchesWorld: true,
   },
-  { part: "cli/settings", imports: ["cli", "host", "base"], packages: ["commander", "yaml", "node:*"] },
+  {
+    part: "cli/settings",
+    imports: ["cli", "host", "base"],
+    packages: ["commander", "yaml", "node:*"],
+    touchesWorld: true,
+  },
   {
     // It runs the checks of a start, so it needs the parts that have them.
     part: "cli/doctor",
@@ -141,6 +148,18 @@ const layers: readonly Layer[] = [
     part: "cli/backup",
     imports: ["cli", "cli/offline", "client", "log", "host", "wire", "base"],
     packages: ["aws4fetch", "commander", "node:*"],
+    touchesWorld: true,
+  },
+  {
+    part: "cli/debug",
+    imports: ["cli", "client", "wire", "base"],
+    packages: ["@bufbuild/protobuf", "@connectrpc/connect", "modern-tar", "node:*"],
+    touchesWorld: true,
+  },
+  {
+    part: "cli/top",
+    imports: ["cli", "cli/debug", "client", "wire"],
+    packages: ["@connectrpc/connect", "node:*"],
     touchesWorld: true,
   },
   {

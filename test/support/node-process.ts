@@ -151,7 +151,8 @@ export async function startNode(options: NodeProcessOptions): Promise<NodeProces
   const serve = ["serve", "--data", data, "--listen", "127.0.0.1:0", ...args];
   const node = new ServerProcess([...wrapper, ...program, ...serve]);
   try {
-    const address = /https?:\/\/(?:\[[0-9a-f:]+\]|[\w.-]+):[1-9]\d*/;
+    // A URL with a path is that of a receiver of traces.
+    const address = /https?:\/\/(?:\[[0-9a-f:]+\]|[\w.-]+):[1-9]\d*(?![\d/])/;
     const url = await node.until("it listened", () => address.exec(node.output())?.[0]);
     await node.ready(url, ca);
     return Object.assign(node, { url });

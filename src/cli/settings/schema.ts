@@ -4,6 +4,7 @@
  * @module
  */
 import { defaultLimits, type Limits, limitsAtMost, optionalLimits } from "../../base/limits.ts";
+import { logLevels } from "../../base/log-levels.ts";
 import { storageBounds } from "../../base/stream-settings.ts";
 import { type KindName, kinds, type ValueOfKind } from "./kinds.ts";
 
@@ -51,7 +52,7 @@ const entries = {
   logLevel: {
     group: "node",
     kind: "choice",
-    choices: ["trace", "debug", "info", "warn", "error", "fatal", "silent"],
+    choices: logLevels,
     placeholder: "level",
     default: "info",
     help: "lowest level to log",

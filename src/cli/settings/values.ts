@@ -4,6 +4,7 @@
  */
 import * as path from "node:path";
 import { InvalidArgumentError } from "commander";
+import { withoutUrlSecrets } from "../../base/redact.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { onOneLine } from "../one-line.ts";
 import { type Kind, kinds, type Value } from "./kinds.ts";
@@ -117,11 +118,6 @@ export function publicValue(setting: Entry, value: Value): Value {
   if (setting.isSecret) return hidden;
   if (typeof value === "object") return value.map(withoutUrlSecrets);
   return typeof value === "string" ? withoutUrlSecrets(value) : value;
-}
-
-/** The credentials and the query of a URL may be secrets. */
-function withoutUrlSecrets(text: string): string {
-  return text.replace(/(:\/\/)[^/\s]*@/g, `$1${hidden}@`).replace(/(:\/\/[^?\s]*\?)\S+/g, `$1${hidden}`);
 }
 
 /** Such as `--data <folder>`. */

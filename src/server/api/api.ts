@@ -22,6 +22,7 @@ import { Groups } from "../../stream/groups.ts";
 import type { AuditLog } from "../audit/audit-log.ts";
 import { AnswerMemory, readWaitMaxMs } from "./answer-memory.ts";
 import { createApp } from "./app.ts";
+import { AppendTimes } from "./append-times.ts";
 import { CallAudit } from "./audit.ts";
 import { BodyMemory } from "./body-memory.ts";
 import { forwardedIdHeader } from "./call.ts";
@@ -30,6 +31,7 @@ import { Callers } from "./callers.ts";
 import { ClientLimits } from "./client-limits.ts";
 import type { ApiContext, NodeState } from "./context.ts";
 import { createCors } from "./cors.ts";
+import type { DebugContext } from "./debug.ts";
 import { Drain } from "./drain.ts";
 import { errorMapper } from "./errors.ts";
 import { ApiMetrics } from "./metrics.ts";
@@ -72,6 +74,8 @@ export interface ApiOptions {
   readonly audit?: AuditLog;
   /** Left out: tracing is off. */
   readonly tracer?: Tracer | undefined;
+  /** Left out: DebugService rejects all calls. */
+  readonly debug?: DebugContext;
   /** URL of another node, for clients when this one stops. Empty if none is known. */
   readonly elsewhere?: () => string;
 }
@@ -153,6 +157,8 @@ export function createApi(options: ApiOptions): Api {
     newStreamSettings: options.newStreamSettings,
     clock,
     metrics,
+    appendTimes: new AppendTimes(clock),
+    debug: options.debug,
     drain,
     elsewhere: options.elsewhere ?? (() => ""),
     mapError: errorMapper(logger, limits.requestMaxBytes),

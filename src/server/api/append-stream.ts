@@ -183,10 +183,15 @@ class Intake {
     const span = this.#call.span?.nextAppend();
     span?.set({ "tailrace.stream": stream.name, "tailrace.bytes": command.payload.length });
     const options = { ...command.options, pipeline: this.#series };
+    const startMs = this.#api.clock.monotonicMs();
     const outcome = stream.append(command.payload, span ? { ...options, trace: span } : options);
     if (span) endWith(span, outcome);
-    // A rejection ends the intake. `next` reports it to the client in order.
-    outcome.catch(this.stop);
+    const ended = () => this.#api.appendTimes.ended(stream.name, startMs);
+    outcome.then(ended, () => {
+      ended();
+      // A rejection ends the intake. `next` reports it to the client in order.
+      this.stop();
+    });
     this.#unanswered++;
     this.#inFlight.push({ outcome, payloadBytes: command.payload.length });
     this.#filled.wake();

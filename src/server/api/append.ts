@@ -40,6 +40,8 @@ export async function append(api: ApiContext, request: () => AppendCommand, call
       repeats: options.producer !== undefined,
     };
     for (let isLast = streamId !== undefined; ; isLast = true) {
+      const { name } = stream;
+      const startMs = api.clock.monotonicMs();
       try {
         const appended = await call.raceDeadline(atLeader(stream, appending));
         const isResponse = appended instanceof Uint8Array;
@@ -50,6 +52,8 @@ export async function append(api: ApiContext, request: () => AppendCommand, call
       } catch (error) {
         if (isLast) throw error;
         stream = await renamed(api, stream, error, call, () => streamForAppend(api, command, call));
+      } finally {
+        api.appendTimes.ended(name, startMs);
       }
     }
   } catch (error) {

@@ -10,12 +10,14 @@ import type { Groups } from "../../stream/groups.ts";
 import type { Streams } from "../../stream/types.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import type { AnswerMemory } from "./answer-memory.ts";
+import type { AppendTimes } from "./append-times.ts";
 import type { CallAudit } from "./audit.ts";
 import type { BodyMemory } from "./body-memory.ts";
 import type { CallReports } from "./call-reports.ts";
 import type { Callers } from "./callers.ts";
 import type { ClientLimits } from "./client-limits.ts";
 import type { ClusterView } from "./cluster-view.ts";
+import type { DebugContext } from "./debug.ts";
 import type { Drain } from "./drain.ts";
 import type { ErrorMapper } from "./errors.ts";
 import type { ApiMetrics } from "./metrics.ts";
@@ -45,6 +47,8 @@ export interface ApiContext {
   readonly newStreamSettings: StreamSettings | undefined;
   readonly clock: Clock;
   readonly metrics: ApiMetrics;
+  readonly appendTimes: AppendTimes;
+  readonly debug: DebugContext | undefined;
   readonly drain: Drain;
   /** URL of another node, for clients when this one stops, such as `http://10.0.0.2:8400`. Empty if none is known. */
   readonly elsewhere: () => string;

@@ -9,6 +9,7 @@ import { Health } from "../../wire/gen/health/v1/health_pb.ts";
 import { AccessService } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ConsumerService } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
+import { DebugService } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 
@@ -19,6 +20,7 @@ export const apiServices: readonly DescService[] = [
   ConsumerService,
   ClusterService,
   AccessService,
+  DebugService,
 ];
 
 /** The services that the gRPC project defines for tools. */

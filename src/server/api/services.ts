@@ -12,6 +12,7 @@ import { LeaseService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { AccessService } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ConsumerService } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
+import { DebugService } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import {
   AppendRequestSchema,
   AppendResponseSchema,
@@ -38,6 +39,7 @@ import { createStream, deleteStream, getStream, listStreams, trimStream, updateS
 import { addVoter, getServers, recoverStreams, removeVoter, transferLeadership, watchServers } from "./cluster.ts";
 import type { ApiContext } from "./context.ts";
 import { commitCursor, deleteCursor, getCursor, listCursors, setCursor } from "./cursors.ts";
+import { getActivity, getDiagnostics, getLogLevel, getRecentLog, profile, setLogLevel } from "./debug.ts";
 import { fence } from "./fence.ts";
 import {
   acknowledgeRecords,
@@ -118,6 +120,14 @@ export function addServices(router: ConnectRouter, api: ApiContext, encoding: En
     removeVoter: (request, context) => mapped(api, context, (call) => removeVoter(api, request, call)),
     recoverStreams: (request, context) => mapped(api, context, (call) => recoverStreams(api, request, call)),
     transferLeadership: (request, context) => mapped(api, context, (call) => transferLeadership(api, request, call)),
+  });
+  router.service(DebugService, {
+    getActivity: (request, context) => mapped(api, context, (call) => getActivity(api, request, call)),
+    getDiagnostics: (request, context) => mapped(api, context, (call) => getDiagnostics(api, request, call)),
+    getLogLevel: (request, context) => mapped(api, context, (call) => getLogLevel(api, request, call)),
+    setLogLevel: (request, context) => mapped(api, context, (call) => setLogLevel(api, request, call)),
+    getRecentLog: (request, context) => mapped(api, context, (call) => getRecentLog(api, request, call)),
+    profile: (request, context) => mapped(api, context, (call) => profile(api, request, call)),
   });
   router.service(AccessService, {
     getPolicy: (_, context) => mapped(api, context, (call) => getPolicy(api, call)),

@@ -229,16 +229,18 @@ export interface RestRequest {
   readonly method: string;
   readonly path: string;
   readonly body?: string;
+  /** Of the body; `text/plain` by default. */
+  readonly type?: string;
 }
 
 /** A request over HTTP/1.1, on a connection of its own. */
 export function ask(
   baseUrl: string,
-  { method, path: target, body }: RestRequest,
+  { method, path: target, body, type = "text/plain" }: RestRequest,
   { tls, headers }: Credential,
 ): Promise<{ status: number; headers: Record<string, string | string[] | undefined>; body: string }> {
   return new Promise((resolve, reject) => {
-    const contentType = method === "GET" ? {} : { "content-type": "text/plain" };
+    const contentType = method === "GET" ? {} : { "content-type": type };
     const options = { ...tls, method, headers: { ...headers, ...contentType }, agent: false as const };
     const request = https.request(`${baseUrl}${target}`, { ...options, timeout: callMaxMs }, (answer) => {
       const chunks: Buffer[] = [];

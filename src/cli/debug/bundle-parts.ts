@@ -1,0 +1,188 @@
+/**
+ * Collects the files of a bundle. A part that can't be had becomes a note, and the others are collected all the same.
+ * @module
+ */
+import { type DescMessage, type MessageShape, toJson } from "@bufbuild/protobuf";
+import { redacted, redactedJson } from "../../base/redact.ts";
+import { RequestError } from "../../client/index.ts";
+import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { CursorSchema, GroupSchema } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
+import { GetDiagnosticsResponseSchema } from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { type Stream, StreamSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { type Answer, picture } from "../cluster-picture.ts";
+import { columns, statusJson, statusText } from "../cluster-printer.ts";
+import { type CommandClient, withClient } from "../connection.ts";
+import { formatCount } from "../units.ts";
+import { callMaxMs, callNode, type Discovery, outcomeOf, type Target, whyOf } from "./nodes.ts";
+import { cpuProfileOf, heapOf, heapText } from "./profiles.ts";
+
+export interface BundleFile {
+  readonly path: string;
+  /** What it holds. */
+  readonly about: string;
+  readonly text: string;
+}
+
+export interface Missing {
+  readonly what: string;
+  readonly why: string;
+}
+
+export interface Parts {
+  readonly files: BundleFile[];
+  readonly missing: Missing[];
+}
+
+export interface PartsOptions {
+  readonly server: string;
+  /** Milliseconds. */
+  readonly cpuProfile?: number;
+  readonly heap?: boolean;
+}
+
+/** Most streams in a bundle, and as many cursors and groups. */
+const listedMax = 100_000;
+const pageSize = 1000;
+const limit = { timeoutMs: callMaxMs };
+
+export async function collectParts({ targets, answer }: Discovery, options: PartsOptions): Promise<Parts> {
+  const parts: Parts = { files: [], missing: [] };
+  // First, so that the logs and metrics aren't filled with the bundle's own calls.
+  const answered = await Promise.all(targets.map((target) => addNode(parts, target)));
+  const reached = targets.filter((_, at) => answered[at]);
+  if (answer instanceof RequestError) {
+    parts.missing.push({ what: "the cluster, its streams and the other nodes", why: whyOf(answer) });
+  } else {
+    await addCluster(parts, answer);
+    await addLists(parts, options.server, Number(answer.cluster?.streams ?? 0n));
+  }
+  const { cpuProfile: durationMs } = options;
+  if (durationMs !== undefined) {
+    const profile = (target: Target) =>
+      addFile(parts, `${folderOf(target)}/cpu.cpuprofile`, "a CPU profile", cpuProfileOf(target, durationMs));
+    await Promise.all(reached.map(profile));
+  }
+  // One node at a time, because each pauses.
+  for (const target of options.heap ? reached : []) {
+    await addFile(parts, `${folderOf(target)}/heap.txt`, "objects on the heap, by type", heapOf(target).then(heapText));
+  }
+  parts.files.sort((a, b) => (a.path < b.path ? -1 : 1));
+  parts.missing.sort((a, b) => (a.what < b.what ? -1 : 1));
+  return parts;
+}
+
+/** Resolves with whether the node has answered. */
+async function addNode(parts: Parts, target: Target): Promise<boolean> {
+  const [folder, request] = [folderOf(target), { nodeId: target.id }];
+  const diagnosed = await outcomeOf(callNode(target, ({ debug }) => debug.getDiagnostics(request, limit)));
+  if (!diagnosed.ok) {
+    parts.missing.push({ what: `${folder}/`, why: diagnosed.why });
+    return false;
+  }
+  const { settings, metrics } = diagnosed.value;
+  const facts = toJson(GetDiagnosticsResponseSchema, { ...diagnosed.value, settings: [], metrics: "" });
+  const rows = settings.map(({ name, value, source }) => [name, redacted(value) || "-", source]);
+  parts.files.push(
+    {
+      path: `${folder}/node.json`,
+      about: "version, runtime, memory, disk, limits",
+      text: `${redactedJson(facts, 2)}\n`,
+    },
+    { path: `${folder}/metrics.txt`, about: "all metrics", text: redacted(metrics) },
+  );
+  const path = `${folder}/settings.txt`;
+  if (rows.length === 0) parts.missing.push({ what: path, why: "the node is a part of another program" });
+  else
+    parts.files.push({
+      path,
+      about: "settings in force",
+      text: `${columns([["SETTING", "VALUE", "SOURCE"], ...rows])}\n`,
+    });
+
+  const log = await outcomeOf(callNode(target, ({ debug }) => debug.getRecentLog(request, limit)));
+  if (log.ok) {
+    const { lines, omitted } = log.value;
+    const about = `the last ${formatCount(lines.length)} of ${formatCount(lines.length + Number(omitted))} log lines`;
+    parts.files.push({ path: `${folder}/log.ndjson`, about, text: lines.map((line) => `${line}\n`).join("") });
+  } else parts.missing.push({ what: `${folder}/log.ndjson`, why: log.why });
+  return true;
+}
+
+/** A node may be named `..`. */
+function folderOf({ id }: Pick<Target, "id">): string {
+  return `nodes/${encodeURIComponent(id).replace(/^\./, "%2E") || "unknown"}`;
+}
+
+async function addCluster(parts: Parts, answer: Answer): Promise<void> {
+  const seen = await picture(answer);
+  const json = `${redactedJson(JSON.parse(statusJson(seen, Date.now())), 2)}\n`;
+  parts.files.push(
+    { path: "cluster.txt", about: "tailrace cluster status", text: redacted(statusText(seen, Date.now())) },
+    { path: "cluster.json", about: "the status with each node's version", text: json },
+  );
+  for (const server of answer.servers.filter(({ state }) => state === ServerState.LEFT)) {
+    parts.missing.push({ what: `${folderOf(server)}/`, why: "the node was stopped" });
+  }
+}
+
+type Page = (client: CommandClient, pageToken: string) => Promise<{ lines: string[]; nextPageToken: string }>;
+
+async function addLists(parts: Parts, server: string, streamCount: number): Promise<void> {
+  const streams: Page = async (client, pageToken) => {
+    const page = await client.streams.listStreams({ pageSize, pageToken }, limit);
+    return { ...page, lines: page.streams.map((stream) => lineOf(StreamSchema, withoutSecrets(stream))) };
+  };
+  const cursors: Page = async (client, pageToken) => {
+    const page = await client.consumers.listCursors({ pageSize, pageToken }, limit);
+    return { ...page, lines: page.cursors.map((cursor) => lineOf(CursorSchema, cursor)) };
+  };
+  const groups: Page = async (client, pageToken) => {
+    const page = await client.consumers.listGroups({ pageSize, pageToken }, limit);
+    return { ...page, lines: page.groups.map((group) => lineOf(GroupSchema, group)) };
+  };
+  const [listed] = await Promise.all(
+    Object.entries({ streams, cursors, groups }).map(([name, page]) => addList(parts, server, name, page)),
+  );
+  if (listed !== undefined && listed < streamCount) {
+    const what = `${formatCount(streamCount - listed)} of ${formatCount(streamCount)} streams, and their cursors and groups`;
+    parts.missing.push({ what, why: "the caller may not read them, or they were just deleted" });
+  }
+}
+
+/** The fence token lets its holder write, and the digest is derived from the records. */
+function withoutSecrets(stream: Stream): Stream {
+  return { ...stream, fence: new Uint8Array(), digest: new Uint8Array() };
+}
+
+function lineOf<Schema extends DescMessage>(schema: Schema, message: MessageShape<Schema>): string {
+  return `${redactedJson(toJson(schema, message))}\n`;
+}
+
+/** Keeps the pages that it got before a failure. Resolves with the number of items if the list is complete. */
+async function addList(parts: Parts, server: string, name: string, page: Page): Promise<number | undefined> {
+  const lines: string[] = [];
+  const listAll = async (client: CommandClient) => {
+    let pageToken = "";
+    do {
+      const next = await page(client, pageToken);
+      lines.push(...next.lines);
+      pageToken = next.nextPageToken;
+    } while (pageToken !== "" && lines.length < listedMax);
+    return pageToken === "";
+  };
+  const outcome = await outcomeOf(withClient(server, listAll));
+  const path = `${name}.ndjson`;
+  if (outcome.ok || lines.length > 0) {
+    parts.files.push({ path, about: `metadata of ${name}: ${formatCount(lines.length)}`, text: lines.join("") });
+  }
+  if (outcome.ok && outcome.value) return lines.length;
+  const why = outcome.ok ? `a bundle lists at most ${formatCount(listedMax)}` : outcome.why;
+  parts.missing.push({ what: lines.length === 0 ? path : `the rest of ${path}`, why });
+  return undefined;
+}
+
+async function addFile(parts: Parts, path: string, about: string, text: Promise<string>): Promise<void> {
+  const outcome = await outcomeOf(text);
+  if (outcome.ok) parts.files.push({ path, about, text: outcome.value });
+  else parts.missing.push({ what: path, why: outcome.why });
+}

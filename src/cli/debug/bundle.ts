@@ -1,0 +1,62 @@
+/**
+ * `tailrace debug bundle`: writes one archive for a bug report, and says what is in it and what is missing.
+ * @module
+ */
+import { gzipSync } from "node:zlib";
+import { packTar } from "modern-tar";
+import { version } from "../../base/version.ts";
+import { RequestError } from "../../client/index.ts";
+import { columns } from "../cluster-printer.ts";
+import { exitCodes } from "../exit.ts";
+import { writeError } from "../notice.ts";
+import { standardOutput } from "../output.ts";
+import { exitOnSignals } from "../stop-signal.ts";
+import { formatBytes } from "../units.ts";
+import { collectParts, type Parts, type PartsOptions } from "./bundle-parts.ts";
+import { discover } from "./nodes.ts";
+import { outputPath, toStandardOutput, writeOutput } from "./output-path.ts";
+
+export interface BundleOptions extends PartsOptions {
+  readonly output?: string;
+  readonly json?: boolean;
+}
+
+/** All files of the archive are in it. */
+const folder = "tailrace-bundle";
+
+/** Runs the command; resolves with the exit code. Missing parts are no failure: a bundle is for a cluster that has problems. */
+export async function writeBundle(options: BundleOptions): Promise<number> {
+  exitOnSignals();
+  const file = outputPath(options.output, "bundle", "tar.gz");
+  const found = await discover(options.server);
+  const parts = await collectParts(found, options);
+  if (parts.files.length === 0 && found.answer instanceof RequestError) throw found.answer;
+  const contents = contentsText(parts);
+  const readme = `Made by tailrace ${version} at ${new Date().toISOString()}.\n\n${contents}`;
+  const entries = [{ path: "README.txt", text: readme }, ...parts.files].map(({ path, text }) => {
+    const body = Buffer.from(text);
+    return { header: { name: `${folder}/${path}`, size: body.length, mode: 0o600 }, body };
+  });
+  const archive = gzipSync(await packTar(entries));
+  await writeOutput(file, archive);
+  const files = parts.files.map(({ path, about }) => ({ path, about }));
+  const report = options.json
+    ? `${JSON.stringify({ file, bytes: archive.length, files, missing: parts.missing })}\n`
+    : `${contents}\nwrote ${file === toStandardOutput ? "the bundle" : file} (${formatBytes(archive.length)})\n`;
+  if (file === toStandardOutput) writeError(report);
+  else await standardOutput().write(report);
+  return exitCodes.ok;
+}
+
+function contentsText({ files, missing }: Parts): string {
+  const lines = [
+    "The bundle holds:",
+    columns(files.map(({ path, about }) => [`  ${path}`, about])),
+    "",
+    missing.length === 0 ? "Nothing is missing." : "It lacks:",
+    ...missing.map(({ what, why }) => `  ${what}: ${why}`),
+    "",
+    "It has no records, tokens, keys or passwords. It does name streams, consumers, callers, addresses and paths.",
+  ];
+  return `${lines.join("\n")}\n`;
+}

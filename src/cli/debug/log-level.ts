@@ -1,0 +1,70 @@
+/**
+ * `tailrace debug log-level`: shows or changes the level of each node's log.
+ * @module
+ */
+import { RequestError } from "../../client/index.ts";
+import type { LogLevel } from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { columns } from "../cluster-printer.ts";
+import type { CommandClient } from "../connection.ts";
+import { exitCodes } from "../exit.ts";
+import { isoOf } from "../json-printer.ts";
+import { notice } from "../notice.ts";
+import { standardOutput } from "../output.ts";
+import { callMaxMs, callNode, discover, type Outcome, outcomeOf, targetNamed, whyOf } from "./nodes.ts";
+
+export interface LogLevelOptions {
+  readonly server: string;
+  readonly node?: string;
+  /** Seconds. */
+  readonly for?: number;
+  readonly json?: boolean;
+}
+
+/** Runs the command; resolves with the exit code: `failed` unless each node has answered. */
+export async function logLevel(level: string | undefined, options: LogLevelOptions): Promise<number> {
+  const found = await discover(options.server);
+  const targets = options.node === undefined ? found.targets : [targetNamed(found, options.node)];
+  const ask = async ({ debug }: CommandClient, nodeId: string) => {
+    const limit = { timeoutMs: callMaxMs };
+    const durationS = options.for ?? 0;
+    const asked =
+      level === undefined
+        ? debug.getLogLevel({ nodeId }, limit)
+        : debug.setLogLevel({ nodeId, level, durationS }, limit);
+    return (await asked).logLevel;
+  };
+  const rows = await Promise.all(
+    targets.map(async (target) => {
+      const outcome = await outcomeOf(callNode(target, (client) => ask(client, target.id)));
+      return rowOf(target.id, outcome);
+    }),
+  );
+  const lines = options.json ? rows.map((row) => JSON.stringify(row)).join("\n") : tableOf(rows);
+  await standardOutput().write(`${lines}\n`);
+  if (options.node === undefined && found.answer instanceof RequestError) {
+    notice(`only the node of --server was called, because it doesn't list the others: ${whyOf(found.answer)}.`);
+    return exitCodes.failed;
+  }
+  return rows.some(({ error }) => error !== undefined) ? exitCodes.failed : exitCodes.ok;
+}
+
+interface Row {
+  readonly node: string;
+  readonly level?: string;
+  readonly until?: string;
+  readonly returnsTo?: string;
+  readonly error?: string;
+}
+
+function rowOf(node: string, outcome: Outcome<LogLevel | undefined>): Row {
+  if (!outcome.ok) return { node, error: outcome.why };
+  const { level = "", until, returnsTo = "" } = outcome.value ?? {};
+  return until === undefined ? { node, level } : { node, level, until: isoOf(until), returnsTo };
+}
+
+function tableOf(rows: readonly Row[]): string {
+  const cells = rows.map(({ node, level = "?", until, returnsTo, error }) => {
+    return [node || "-", level, error ?? (until === undefined ? "-" : `until ${until}, then ${returnsTo}`)];
+  });
+  return columns([["NODE", "LEVEL", "NOTE"], ...cells]);
+}

@@ -1,0 +1,108 @@
+/**
+ * Calls DebugService on the nodes of a cluster. Nodes don't forward these calls, so each is called at the URL that it advertises.
+ * @module
+ */
+import { Code } from "@connectrpc/connect";
+import { redacted } from "../../base/redact.ts";
+import { RequestError } from "../../client/index.ts";
+import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { type Answer, namesMax } from "../cluster-picture.ts";
+import { type CommandClient, type ConnectOptions, withClient } from "../connection.ts";
+import { CommandError } from "../exit.ts";
+import { isStranger, whatFailed } from "../failure.ts";
+import { onOneLine } from "../one-line.ts";
+
+/** A node to call. */
+export interface Target {
+  /** Empty: whichever node answers. */
+  readonly id: string;
+  /** Tried in turn. */
+  readonly urls: readonly string[];
+}
+
+export type Outcome<T> = { readonly ok: true; readonly value: T } | { readonly ok: false; readonly why: string };
+
+/** The nodes that one node knows. */
+export interface Discovery {
+  readonly targets: readonly Target[];
+  /** An error if the node doesn't list the others. Then it is the only target. */
+  readonly answer: Answer | RequestError;
+}
+
+/** A node that answers at all does so within this time, even a busy one. */
+export const callMaxMs = 15_000;
+
+/** @throws {RequestError} There is no node at `server`, or it doesn't know the caller. */
+export async function discover(server: string): Promise<Discovery> {
+  try {
+    const answer = await withClient(server, ({ cluster }) =>
+      cluster.getServers({ namesMax }, { timeoutMs: callMaxMs }),
+    );
+    return { targets: targetsOf(answer.servers, server), answer };
+  } catch (error) {
+    // A node that is still starting can be inspected, and a caller may have `administer` without `observe`.
+    const isNode = error instanceof RequestError && error.detail !== undefined;
+    if (!isNode || error.code === Code.Unauthenticated) throw error;
+    return { targets: [{ id: "", urls: [server] }], answer: error };
+  }
+}
+
+/** @throws {CommandError} The cluster has no such node. */
+export function targetNamed({ targets, answer }: Discovery, id: string): Target {
+  if (answer instanceof RequestError) return { id, urls: targets.flatMap(({ urls }) => urls) };
+  const target = targets.find((each) => each.id === id);
+  if (target !== undefined) return target;
+  const known = targets.map((each) => each.id).join(", ");
+  throw new CommandError(
+    onOneLine(`the cluster has no running node "${id}". Give one of these with --node: ${known}.`),
+  );
+}
+
+/** The nodes that haven't left. @param entry The URL that listed them: it works even if that node's own URL can't be reached. */
+export function targetsOf(servers: readonly Server[], entry: string): Target[] {
+  return servers
+    .filter(({ state }) => state !== ServerState.LEFT)
+    .map(({ id, apiUrl, isSelf }) => {
+      const urls = [...(isSelf ? [entry] : []), ...(URL.canParse(apiUrl) ? [apiUrl] : [])];
+      return { id, urls: [...new Set(urls)] };
+    });
+}
+
+/** @throws {RequestError | CommandError} */
+export async function callNode<T>(
+  { id, urls }: Target,
+  call: (client: CommandClient) => Promise<T>,
+  options?: ConnectOptions,
+): Promise<T> {
+  const [url, ...others] = urls;
+  if (url === undefined) throw new CommandError(`the URL of node "${id}" is not known.`);
+  try {
+    return await withClient(url, call, options);
+  } catch (error) {
+    // A load balancer chose another node.
+    const isElsewhere = error instanceof RequestError && error.reason === "CLUSTER_REFUSED";
+    if (isElsewhere && others.length > 0) return await callNode({ id, urls: others }, call, options);
+    if (!lacksService(error)) throw error;
+    throw new CommandError("the node has an older version, without DebugService. Upgrade it to use this.");
+  }
+}
+
+function lacksService(error: unknown): boolean {
+  if (!(error instanceof RequestError)) return false;
+  return error.code === Code.Unimplemented && error.reason !== "NOT_BUILT" && !isStranger(error);
+}
+
+/** Turns the failure of a request into one line. Bugs are thrown. */
+export async function outcomeOf<T>(work: Promise<T>): Promise<Outcome<T>> {
+  try {
+    return { ok: true, value: await work };
+  } catch (error) {
+    if (error instanceof RequestError || error instanceof CommandError) return { ok: false, why: whyOf(error) };
+    throw error;
+  }
+}
+
+export function whyOf(error: RequestError | CommandError): string {
+  const why = error instanceof RequestError ? whatFailed(error) : error.message.replace(/\.$/, "");
+  return onOneLine(redacted(why));
+}

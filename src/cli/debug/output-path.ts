@@ -1,0 +1,26 @@
+import * as fs from "node:fs";
+import { CommandError } from "../exit.ts";
+import { standardOutput } from "../output.ts";
+import { createFiles } from "../whole-files.ts";
+
+/** Stands for standard output. */
+export const toStandardOutput = "-";
+
+/**
+ * The path of `--output`, or a name with the time in the current folder. It is checked before the work that would be lost.
+ * @throws {CommandError} The file exists, or a terminal would get it.
+ */
+export function outputPath(given: string | undefined, kind: string, extension: string): string {
+  const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
+  const file = given ?? `tailrace-${kind}-${time}.${extension}`;
+  if (file === toStandardOutput) {
+    if (process.stdout.isTTY) throw new CommandError("standard output is a terminal. Redirect it, or name a file.");
+  } else if (fs.existsSync(file)) throw new CommandError(`${file} exists already. Name another file with --output.`);
+  return file;
+}
+
+/** Only its owner can read the file. */
+export async function writeOutput(file: string, content: string | Uint8Array): Promise<void> {
+  if (file === toStandardOutput) await standardOutput().write(content);
+  else await createFiles([{ path: file, text: content, mode: 0o600 }]);
+}

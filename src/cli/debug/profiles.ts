@@ -1,0 +1,73 @@
+/**
+ * `tailrace debug profile` and `tailrace debug heap`.
+ * @module
+ */
+import type { HeapType } from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { columns } from "../cluster-printer.ts";
+import type { CommandClient } from "../connection.ts";
+import { exitCodes } from "../exit.ts";
+import { standardOutput } from "../output.ts";
+import { exitOnSignals } from "../stop-signal.ts";
+import { formatBytes, formatCount } from "../units.ts";
+import { callMaxMs, callNode, discover, type Target, targetNamed } from "./nodes.ts";
+import { outputPath, toStandardOutput, writeOutput } from "./output-path.ts";
+
+export interface HeapOptions {
+  readonly server: string;
+  readonly node?: string;
+  readonly json?: boolean;
+}
+
+export interface ProfileOptions extends HeapOptions {
+  /** Milliseconds. */
+  readonly for: number;
+  readonly output?: string;
+}
+
+/** The snapshot of a large heap takes long on a busy machine. */
+const heapMaxMs = 5 * 60_000;
+
+/** `tailrace debug profile`; resolves with the exit code. */
+export async function saveCpuProfile(options: ProfileOptions): Promise<number> {
+  exitOnSignals();
+  const file = outputPath(options.output, "cpu", "cpuprofile");
+  await writeOutput(file, await cpuProfileOf(await targetOf(options), options.for));
+  const line = options.json
+    ? JSON.stringify({ file })
+    : `wrote ${file}: load it in the Performance panel of Chrome's DevTools`;
+  if (file !== toStandardOutput) await standardOutput().write(`${line}\n`);
+  return exitCodes.ok;
+}
+
+/** `tailrace debug heap`; resolves with the exit code. */
+export async function printHeap(options: HeapOptions): Promise<number> {
+  exitOnSignals();
+  const types = await heapOf(await targetOf(options));
+  const json = ({ name, count, bytes }: HeapType) =>
+    JSON.stringify({ name, count: Number(count), bytes: Number(bytes) });
+  await standardOutput().write(options.json ? `${types.map(json).join("\n")}\n` : heapText(types));
+  return exitCodes.ok;
+}
+
+async function targetOf({ server, node }: HeapOptions): Promise<Target> {
+  return node === undefined ? { id: "", urls: [server] } : targetNamed(await discover(server), node);
+}
+
+export async function cpuProfileOf(target: Target, durationMs: number): Promise<string> {
+  const request = { nodeId: target.id, kind: { case: "cpuMs", value: durationMs } } as const;
+  const timeoutMs = durationMs + callMaxMs;
+  return (await callNode(target, ({ debug }) => debug.profile(request, { timeoutMs }))).cpuProfile;
+}
+
+export async function heapOf(target: Target): Promise<readonly HeapType[]> {
+  const request = { nodeId: target.id, kind: { case: "heap", value: true } } as const;
+  const ask = ({ debug }: CommandClient) => debug.profile(request, { timeoutMs: heapMaxMs });
+  return (await callNode(target, ask, { silenceMaxMs: heapMaxMs })).heapTypes;
+}
+
+export function heapText(types: readonly HeapType[]): string {
+  const sum = (field: "count" | "bytes") => types.reduce((total, type) => total + type[field], 0n);
+  const all = [{ name: "(all)", count: sum("count"), bytes: sum("bytes") }, ...types];
+  const rows = all.map(({ name, count, bytes }) => [name, formatCount(Number(count)), formatBytes(Number(bytes))]);
+  return `${columns([["TYPE", "OBJECTS", "SIZE"], ...rows])}\n`;
+}

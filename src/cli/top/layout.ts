@@ -1,0 +1,158 @@
+/**
+ * Lays a view out as text. In a small window it leaves out the least important columns and the last rows of lists.
+ * @module
+ */
+import { onOneLine } from "../one-line.ts";
+import { formatBytes, formatCount, formatDuration } from "../units.ts";
+import type { LaggingConsumer, LaggingFollower, NodeView, SlowStream, View } from "./view.ts";
+
+export interface Window {
+  /** Infinite in a pipe, as is `rows`. */
+  readonly columns: number;
+  readonly rows: number;
+  readonly hasColor: boolean;
+}
+
+interface Line {
+  readonly text: string;
+  readonly style?: keyof typeof styles;
+}
+
+interface Column<Row> {
+  readonly title: string;
+  readonly cell: (row: Row) => string | undefined;
+  /** The column with the highest number is left out first. Without one, it stays. */
+  readonly spare?: number;
+  readonly isText?: true;
+}
+
+const styles = { title: 1, problem: 31, warning: 33 };
+const findingsMax = 3;
+/** Names are shortened to this width before any column is left out. */
+const nameMinWidth = 16;
+const gap = "  ";
+
+/** @param alarm Why the view is out of date. */
+export function layout(view: View, window: Window, alarm?: string): string {
+  const { cluster, findings, nodes } = view;
+  const counted = (count: number, noun: string) => `${formatCount(count)} ${noun}${count === 1 ? "" : "s"}`;
+  const summary = `${counted(nodes.length, "node")}, ${counted(cluster.streams, "stream")}, leader ${cluster.leader ?? "none"}`;
+  const head: Line[] = [{ text: `${new Date(view.time).toTimeString().slice(0, 8)}  ${summary}` }];
+  if (alarm !== undefined) head.push({ text: alarm, style: "problem" });
+  const said = findings.map(({ severity, what }): Line => ({ text: `${severity}: ${what}`, style: severity }));
+  if (said.length > findingsMax) {
+    said.splice(findingsMax, Infinity, { text: `${said.length - findingsMax} more: see "tailrace cluster status"` });
+  }
+  const errors = nodes.flatMap(({ id, error }) => (error === undefined ? [] : [{ text: `${id}: no rates: ${error}` }]));
+  const nodeLines = table(nodes, nodeColumns, window.columns);
+  // The nodes matter more than the notes about them.
+  const noteRows = Math.max(Math.floor((window.rows - head.length - nodeLines.length) / 2), 0);
+  const upper = [...head, ...[...said, ...errors].slice(0, noteRows), { text: "" }, ...nodeLines];
+  const lists = [
+    table(view.slowStreams, slowColumns, window.columns),
+    table(view.laggingFollowers, followerColumns, window.columns),
+    table(view.laggingConsumers, consumerColumns, window.columns),
+  ];
+  const lines = [...upper, ...shared(lists, window.rows - upper.length)].slice(0, window.rows);
+  return lines.map((line) => `${styled(line, window)}\n`).join("");
+}
+
+/** Gives each list the same number of rows, and what a short one leaves to the others. */
+function shared(lists: readonly (readonly Line[])[], rows: number): Line[] {
+  const cutTo = (length: number) =>
+    lists.flatMap((list) => (list.length < 2 ? [] : [{ text: "" }, ...list.slice(0, length)]));
+  let length = Math.max(...lists.map((list) => list.length));
+  while (length > 2 && cutTo(length).length > rows) length--;
+  return cutTo(length);
+}
+
+function styled({ text, style }: Line, { columns, hasColor }: Window): string {
+  const clean = onOneLine(text);
+  const shown = clean.length <= columns ? clean : `${clean.slice(0, Math.max(columns - 1, 0))}…`;
+  return hasColor && style !== undefined ? `\u001b[${styles[style]}m${shown}\u001b[0m` : shown;
+}
+
+function table<Row>(rows: readonly Row[], all: readonly Column<Row>[], width: number): Line[] {
+  let columns = all.map((column) => {
+    const cells = [column.title, ...rows.map((row) => column.cell(row) ?? "-")];
+    const full = Math.max(...cells.map((cell) => cell.length));
+    return { ...column, cells, full, width: column.isText ? Math.min(full, nameMinWidth) : full };
+  });
+  const room = () => width + gap.length - columns.reduce((sum, column) => sum + column.width + gap.length, 0);
+  for (const spared of columns.filter(({ spare }) => spare).sort((a, b) => (b.spare ?? 0) - (a.spare ?? 0))) {
+    if (room() < 0) columns = columns.filter((column) => column !== spared);
+  }
+  // What is left goes to the names, and what is lacking is taken from them.
+  for (const column of columns.filter(({ isText }) => isText)) {
+    column.width = Math.min(column.full, Math.max(column.width + room(), 4));
+  }
+  return Array.from({ length: rows.length + 1 }, (_, at): Line => {
+    const cells = columns.map((column) => {
+      const cell = column.cells[at] ?? "";
+      return column.isText ? shortened(cell, column.width).padEnd(column.width) : cell.padStart(column.width);
+    });
+    const text = cells.join(gap).trimEnd();
+    return at === 0 ? { text, style: "title" } : { text };
+  });
+}
+
+/** Names often differ only at their end, so the middle is left out. */
+function shortened(name: string, width: number): string {
+  if (name.length <= width) return name;
+  const start = Math.floor((width - 1) / 2);
+  return `${name.slice(0, start)}…${name.slice(name.length - (width - 1 - start))}`;
+}
+
+const nodeColumns: readonly Column<NodeView>[] = [
+  { title: "NODE", isText: true, cell: ({ id }) => id },
+  { title: "ROLE", isText: true, spare: 8, cell: ({ role }) => role },
+  { title: "STATE", isText: true, cell: ({ state }) => state },
+  { title: "UP", spare: 10, cell: ({ usage }) => usage && formatDuration(usage.uptimeMs) },
+  { title: "LEADS", spare: 5, cell: ({ leads }) => formatCount(leads) },
+  { title: "CALLS/s", spare: 9, cell: ({ rates }) => rates && rate(rates.callsPerS) },
+  { title: "ERR/s", spare: 2, cell: ({ rates }) => rates && rate(rates.failedCallsPerS) },
+  { title: "IN/s", cell: ({ rates }) => rates && rate(rates.appendedRecordsPerS) },
+  { title: "IN B/s", spare: 7, cell: ({ rates }) => rates && formatBytes(Math.round(rates.appendedBytesPerS)) },
+  { title: "OUT/s", spare: 3, cell: ({ rates }) => rates && rate(rates.readRecordsPerS) },
+  { title: "OUT B/s", spare: 12, cell: ({ rates }) => rates && formatBytes(Math.round(rates.readBytesPerS)) },
+  { title: "APPEND", spare: 1, cell: ({ rates }) => optional(rates?.meanAppendMs, latency) },
+  { title: "CPU", spare: 4, cell: ({ rates }) => rates && `${Math.round(rates.cpuPercent)}%` },
+  { title: "MEMORY", spare: 6, cell: ({ usage }) => usage && formatBytes(usage.residentBytes) },
+  { title: "DISK FREE", spare: 11, cell: ({ usage }) => optional(usage?.diskAvailableBytes, formatBytes) },
+  { title: "CONNS", spare: 13, cell: ({ usage }) => usage && formatCount(usage.connections) },
+  { title: "TAILS", spare: 14, cell: ({ usage }) => usage && formatCount(usage.tails) },
+];
+
+const slowColumns: readonly Column<SlowStream>[] = [
+  { title: "SLOWEST APPENDS", isText: true, cell: ({ stream }) => stream },
+  { title: "LONGEST", cell: ({ longestAppendMs }) => latency(longestAppendMs) },
+  { title: "AT NODE", isText: true, spare: 1, cell: ({ node }) => node },
+];
+
+const followerColumns: readonly Column<LaggingFollower>[] = [
+  { title: "LAGGING FOLLOWER", isText: true, cell: ({ node }) => node },
+  { title: "MOST IN", isText: true, cell: ({ stream }) => stream },
+  { title: "BATCHES", cell: ({ batches }) => optional(batches, formatCount) },
+  { title: "BEHIND", spare: 1, cell: ({ ms }) => optional(ms, formatDuration) },
+  { title: "STREAMS", spare: 3, cell: ({ streams }) => formatCount(streams) },
+  { title: "WHY", isText: true, spare: 2, cell: ({ reason }) => reason },
+];
+
+const consumerColumns: readonly Column<LaggingConsumer>[] = [
+  { title: "LAGGING CONSUMER", isText: true, cell: ({ name }) => name },
+  { title: "KIND", isText: true, spare: 1, cell: ({ kind }) => kind },
+  { title: "STREAM", isText: true, cell: ({ stream }) => stream },
+  { title: "RECORDS", cell: ({ records }) => formatCount(records) },
+];
+
+function optional(value: number | undefined, format: (value: number) => string): string | undefined {
+  return value === undefined ? undefined : format(value);
+}
+
+function rate(perS: number): string {
+  return perS > 0 && perS < 10 ? perS.toFixed(1) : formatCount(Math.round(perS));
+}
+
+function latency(ms: number): string {
+  return ms < 1000 ? `${ms.toFixed(ms < 10 ? 1 : 0)} ms` : formatDuration(ms);
+}

@@ -1,0 +1,58 @@
+/**
+ * Asks all nodes what they are doing. It goes on with another node when the one that it asks first goes away.
+ * @module
+ */
+import { RequestError } from "../../client/index.ts";
+import type { GetActivityResponse } from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { type Answer, namesMax, type Picture, picture } from "../cluster-picture.ts";
+import { withClient } from "../connection.ts";
+import { callMaxMs, callNode, type Outcome, outcomeOf, targetsOf } from "../debug/nodes.ts";
+
+export interface Sample {
+  /** Milliseconds since 1970. */
+  readonly atMs: number;
+  readonly picture: Picture;
+  /** By the id of the node. */
+  readonly activities: ReadonlyMap<string, Outcome<GetActivityResponse>>;
+}
+
+/** A node that hangs delays an update by this time. */
+const askMaxMs = 3000;
+
+export class Sampler {
+  readonly #server: string;
+  /** The last one that answered comes first. Empty until one has. */
+  #urls: readonly string[] = [];
+
+  constructor(server: string) {
+    this.#server = server;
+  }
+
+  /** @throws {RequestError} No node answers. The error is that of the first. */
+  async sample(): Promise<Sample> {
+    const { url, answer } = await this.#firstAnswer();
+    const known = answer.servers.map(({ apiUrl }) => apiUrl).filter((each) => URL.canParse(each));
+    this.#urls = [...new Set([url, this.#server, ...known])];
+    const asked = targetsOf(answer.servers, url).map(async (target) => {
+      const activity = callNode(target, ({ debug }) =>
+        debug.getActivity({ nodeId: target.id }, { timeoutMs: askMaxMs }),
+      );
+      return [target.id, await outcomeOf(activity)] as const;
+    });
+    const [seen, activities] = await Promise.all([picture(answer), Promise.all(asked)]);
+    return { atMs: Date.now(), picture: seen, activities: new Map(activities) };
+  }
+
+  async #firstAnswer(): Promise<{ url: string; answer: Answer }> {
+    const [urls, timeoutMs] = this.#urls.length === 0 ? [[this.#server], callMaxMs] : [this.#urls, askMaxMs];
+    const failures: unknown[] = [];
+    for (const url of urls) {
+      try {
+        return { url, answer: await withClient(url, ({ cluster }) => cluster.getServers({ namesMax }, { timeoutMs })) };
+      } catch (failure) {
+        failures.push(failure);
+      }
+    }
+    throw failures.find((failure) => failure instanceof RequestError) ?? failures[0];
+  }
+}

@@ -1,0 +1,69 @@
+/**
+ * The whole terminal, for as long as a live view runs. When the process ends, the terminal gets its content, its cursor and its
+ * line editing back.
+ * @module
+ */
+import * as fs from "node:fs";
+import { exitCodes } from "../exit.ts";
+import { redrawn, usesColor } from "../terminal.ts";
+import type { Window } from "./layout.ts";
+
+/** The alternate screen, without a cursor and without line wrap. */
+const enterCodes = "\u001b[?1049h\u001b[?25l\u001b[?7l";
+const leaveCodes = "\u001b[?7h\u001b[?25h\u001b[?1049l";
+const [controlC, controlZ] = ["\u0003", "\u001a"];
+
+export class Screen {
+  #draw: (window: Window) => string = () => "";
+  #isEntered = false;
+
+  /** Takes the terminal. `q` and Ctrl-C end the process. */
+  constructor() {
+    process.once("exit", () => this.leave());
+    process.stdout.on("resize", () => this.#redraw());
+    process.on("SIGCONT", () => this.#enter());
+    this.#enter();
+    if (process.stdin.isTTY) process.stdin.on("data", (keys) => this.#pressed(String(keys)));
+  }
+
+  /** @param draw Called now, and when the size changes. */
+  show(draw: (window: Window) => string): void {
+    this.#draw = draw;
+    this.#redraw();
+  }
+
+  leave(): void {
+    if (!this.#isEntered) return;
+    this.#isEntered = false;
+    try {
+      if (process.stdin.isTTY) process.stdin.setRawMode(false);
+      fs.writeSync(1, leaveCodes);
+    } catch {
+      // The terminal is gone.
+    }
+  }
+
+  #enter(): void {
+    this.#isEntered = true;
+    if (process.stdin.isTTY) process.stdin.setRawMode(true);
+    process.stdout.write(enterCodes);
+    this.#redraw();
+  }
+
+  /** In raw mode, the terminal turns no key into a signal. */
+  #pressed(keys: string): void {
+    if (keys.includes(controlC)) process.exit(exitCodes.interrupted);
+    if (keys.includes("q")) process.exit(exitCodes.ok);
+    if (!keys.includes(controlZ)) return;
+    this.leave();
+    // To the whole job, as the terminal would send it: npx and a shell may be in between.
+    process.kill(0, "SIGTSTP");
+  }
+
+  #redraw(): void {
+    if (!this.#isEntered) return;
+    // A terminal without a size reports 0. Writing to the last row would scroll, and the last column would be erased.
+    const [columns, rows] = [(process.stdout.columns || 80) - 1, (process.stdout.rows || 24) - 1];
+    process.stdout.write(redrawn(this.#draw({ columns, rows, hasColor: usesColor() })));
+  }
+}

@@ -1,0 +1,96 @@
+/**
+ * `tailrace top`.
+ * @module
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { Code } from "@connectrpc/connect";
+import { RequestError } from "../../client/index.ts";
+import { whyOf } from "../debug/nodes.ts";
+import { exitCodes } from "../exit.ts";
+import { notice } from "../notice.ts";
+import { terminalSafeJson } from "../one-line.ts";
+import { standardOutput } from "../output.ts";
+import { exitOnSignals } from "../stop-signal.ts";
+import { isTerminal, usesColor } from "../terminal.ts";
+import { layout } from "./layout.ts";
+import { type Sample, Sampler } from "./sampler.ts";
+import { Screen } from "./screen.ts";
+import { type View, viewOf } from "./view.ts";
+
+export interface TopOptions {
+  readonly server: string;
+  /** Milliseconds. */
+  readonly interval: number;
+  readonly once?: boolean;
+  readonly json?: boolean;
+}
+
+/** Where the updates go. */
+interface Display {
+  update(view: View): void | Promise<void>;
+  /** No node answers now. */
+  alarm(text: string): void;
+  close(): void;
+}
+
+/** Runs the command; resolves with the exit code after `--once`. @throws {RequestError} No node answers, and waiting won't help. */
+export async function top(options: TopOptions): Promise<number> {
+  exitOnSignals();
+  const sampler = new Sampler(options.server);
+  // Before the screen is taken, so that a wrong address is a plain error.
+  let last = await sampler.sample();
+  const isLive = isTerminal() && !options.once && !options.json;
+  const display = isLive ? liveDisplay(viewOf(last, undefined)) : printingDisplay(options);
+  try {
+    for (;;) {
+      await sleep(options.interval);
+      let sample: Sample;
+      try {
+        sample = await sampler.sample();
+      } catch (error) {
+        if (options.once || !mayPass(error)) throw error;
+        display.alarm(`no node answers, trying again: ${whyOf(error)}`);
+        continue;
+      }
+      await display.update(viewOf(sample, last));
+      if (options.once) return exitCodes.ok;
+      last = sample;
+    }
+  } finally {
+    display.close();
+  }
+}
+
+function mayPass(error: unknown): error is RequestError {
+  if (!(error instanceof RequestError)) return false;
+  return error.code !== Code.Unauthenticated && error.code !== Code.PermissionDenied;
+}
+
+function liveDisplay(first: View): Display {
+  const screen = new Screen();
+  let shown = first;
+  const update = (view: View) => {
+    shown = view;
+    screen.show((window) => layout(view, window));
+  };
+  update(first);
+  return { update, alarm: (text) => screen.show((window) => layout(shown, window, text)), close: () => screen.leave() };
+}
+
+function printingDisplay({ json, once }: TopOptions): Display {
+  const output = standardOutput();
+  const columns = (process.stdout.isTTY && process.stdout.columns) || Infinity;
+  const text = (view: View) => `${layout(view, { columns, rows: Infinity, hasColor: usesColor() })}${once ? "" : "\n"}`;
+  let isAlarmed = false;
+  return {
+    update(view) {
+      isAlarmed = false;
+      return output.write(json ? `${terminalSafeJson(JSON.stringify(view))}\n` : text(view));
+    },
+    alarm(why) {
+      if (!isAlarmed) notice(why);
+      isAlarmed = true;
+    },
+    close() {},
+  };
+}

@@ -1,0 +1,183 @@
+/**
+ * What `tailrace top` shows, computed from two samples. `--json` prints it as it is.
+ * @module
+ */
+import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import type { GetActivityResponse as Activity } from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { type Finding, findingsOf, standingWords } from "../cluster-findings.ts";
+import { lagReasonName, roleWords } from "../cluster-printer.ts";
+import type { Sample } from "./sampler.ts";
+
+export interface View {
+  readonly time: string;
+  readonly cluster: { readonly id: string; readonly leader: string | null; readonly streams: number };
+  readonly findings: readonly Finding[];
+  readonly nodes: readonly NodeView[];
+  /** The slowest first. */
+  readonly slowStreams: readonly SlowStream[];
+  /** For each follower that lags, the stream in which it lags most. The longest lag first. */
+  readonly laggingFollowers: readonly LaggingFollower[];
+  /** The largest lag first. */
+  readonly laggingConsumers: readonly LaggingConsumer[];
+}
+
+export interface NodeView {
+  readonly id: string;
+  readonly role: string;
+  readonly state: string;
+  readonly version: string;
+  readonly leads: number;
+  readonly holds: number;
+  /** Why it has neither `usage` nor `rates`. */
+  readonly error?: string | undefined;
+  readonly usage?: Usage;
+  /** Absent until the node has answered twice since its start. */
+  readonly rates?: Rates | undefined;
+}
+
+export interface Usage {
+  readonly uptimeMs: number;
+  readonly residentBytes: number;
+  readonly diskAvailableBytes: number | undefined;
+  readonly connections: number;
+  readonly tails: number;
+}
+
+export interface Rates {
+  readonly callsPerS: number;
+  readonly failedCallsPerS: number;
+  readonly appendedRecordsPerS: number;
+  readonly appendedBytesPerS: number;
+  readonly readRecordsPerS: number;
+  readonly readBytesPerS: number;
+  /** Undefined without appends. */
+  readonly meanAppendMs: number | undefined;
+  /** 100 is one core. */
+  readonly cpuPercent: number;
+}
+
+export interface SlowStream {
+  readonly stream: string;
+  /** The node that measured it. */
+  readonly node: string;
+  readonly longestAppendMs: number;
+}
+
+export interface LaggingFollower {
+  readonly stream: string;
+  readonly node: string;
+  readonly batches: number | undefined;
+  readonly ms: number | undefined;
+  readonly reason: string;
+  /** Number of streams in which the node lags. */
+  readonly streams: number;
+}
+
+export interface LaggingConsumer {
+  readonly stream: string;
+  readonly kind: "cursor" | "group";
+  readonly name: string;
+  readonly records: number;
+}
+
+/** Rows of each list. */
+const listedMax = 20;
+
+export function viewOf(sample: Sample, previous: Sample | undefined): View {
+  const { atMs, picture } = sample;
+  const { id, leader, streams } = picture.cluster;
+  const activities = [...sample.activities].flatMap(([node, asked]) => (asked.ok ? [{ node, ...asked.value }] : []));
+  const slow = activities.flatMap(({ node, slowStreams }) =>
+    slowStreams.map(({ stream, longestAppendMicros }) => {
+      return { stream, node, longestAppendMs: Number(longestAppendMicros) / 1000 };
+    }),
+  );
+  const followers = picture.servers.flatMap(laggingFollower);
+  const consumers = activities.flatMap(({ laggingConsumers }) =>
+    laggingConsumers.map(({ stream, isGroup, name, records }): LaggingConsumer => {
+      return { stream, kind: isGroup ? "group" : "cursor", name, records: Number(records) };
+    }),
+  );
+  return {
+    time: new Date(atMs).toISOString(),
+    cluster: { id, leader: leader === "" ? null : leader, streams: Number(streams) },
+    findings: findingsOf(picture, atMs),
+    nodes: picture.servers.map((server) => nodeView(server, sample, previous)),
+    slowStreams: largest(slow, (row) => [row.stream, row.longestAppendMs]),
+    laggingFollowers: largest(followers, (row) => [row.node, row.ms ?? Number.MAX_SAFE_INTEGER]),
+    laggingConsumers: largest(consumers, (row) => [`${row.stream} ${row.kind} ${row.name}`, row.records]),
+  };
+}
+
+/** The largest first, and of those with the same key only that one. */
+function largest<Row>(rows: readonly Row[], rank: (row: Row) => [key: string, size: number]): Row[] {
+  const byKey = new Map<string, Row>();
+  for (const row of rows.toSorted((a, b) => rank(b)[1] - rank(a)[1])) {
+    const [key] = rank(row);
+    if (!byKey.has(key)) byKey.set(key, row);
+  }
+  return [...byKey.values()].slice(0, listedMax);
+}
+
+function nodeView(server: Server, sample: Sample, previous: Sample | undefined): NodeView {
+  const { id, version } = server;
+  const known = {
+    id,
+    role: roleWords(server),
+    state: standingWords(sample.picture, server, sample.atMs),
+    version,
+    leads: Number(server.leads),
+    holds: Number(server.holds),
+  };
+  const [asked, before] = [sample.activities.get(id), previous?.activities.get(id)];
+  if (asked === undefined) {
+    return { ...known, error: server.state === ServerState.LEFT ? "the node was stopped" : "it has just joined" };
+  }
+  if (!asked.ok) return { ...known, error: asked.why };
+  return { ...known, usage: usageOf(asked.value), rates: before?.ok ? ratesOf(asked.value, before.value) : undefined };
+}
+
+function usageOf({ uptimeMs, residentBytes, diskAvailableBytes, connections, tails }: Activity): Usage {
+  return {
+    uptimeMs: Number(uptimeMs),
+    residentBytes: Number(residentBytes),
+    diskAvailableBytes: numberOf(diskAvailableBytes),
+    connections,
+    tails,
+  };
+}
+
+type Counter = { [Field in keyof Activity]-?: Activity[Field] extends bigint ? Field : never }[keyof Activity];
+
+/** The time is the node's own, so a slow network doesn't change a rate. Undefined if the node has restarted in between. */
+function ratesOf(now: Activity, before: Activity): Rates | undefined {
+  const grown = (counter: Counter) => Number(now[counter] - before[counter]);
+  const isSameRun = now.started?.seconds === before.started?.seconds && now.started?.nanos === before.started?.nanos;
+  if (!isSameRun || grown("uptimeMs") === 0) return undefined;
+  const perS = (counter: Counter) => rounded((1000 * grown(counter)) / grown("uptimeMs"));
+  const appends = grown("timedAppends");
+  return {
+    callsPerS: perS("calls"),
+    failedCallsPerS: perS("failedCalls"),
+    appendedRecordsPerS: perS("appendedRecords"),
+    appendedBytesPerS: perS("appendedBytes"),
+    readRecordsPerS: perS("readRecords"),
+    readBytesPerS: perS("readBytes"),
+    meanAppendMs: appends === 0 ? undefined : rounded(grown("appendMicros") / appends / 1000),
+    cpuPercent: rounded(perS("cpuMicros") / 10_000),
+  };
+}
+
+function laggingFollower({ id: node, lag }: Server): LaggingFollower[] {
+  if (lag === undefined) return [];
+  const [batches, ms] = [numberOf(lag.batches), numberOf(lag.ms)];
+  return [{ stream: lag.stream, node, batches, ms, reason: lagReasonName(lag.reason), streams: Number(lag.streams) }];
+}
+
+function numberOf(value: bigint | undefined): number | undefined {
+  return value === undefined ? undefined : Number(value);
+}
+
+function rounded(value: number): number {
+  return Math.round(value * 1000) / 1000;
+}

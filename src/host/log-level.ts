@@ -1,0 +1,54 @@
+import type { Clock, Timer } from "./clock.ts";
+
+/** The root logger. pino's children inherit its level, unless they were given one of their own. */
+export interface LeveledLogger {
+  level: string;
+  isLevelEnabled(level: string): boolean;
+  warn(fields: object, message: string): void;
+}
+
+export interface LogLevelState {
+  readonly level: string;
+  /** Absent if the level has no time limit. */
+  readonly limit?: { readonly untilMicros: number; readonly returnsTo: string };
+}
+
+/** Changes the level of a log while the node runs. */
+export class LogLevel {
+  readonly #logger: LeveledLogger;
+  readonly #clock: Clock;
+  #limit: LogLevelState["limit"];
+  #timer: Timer | undefined;
+
+  constructor(logger: LeveledLogger, clock: Clock) {
+    this.#logger = logger;
+    this.#clock = clock;
+  }
+
+  get state(): LogLevelState {
+    const { level } = this.#logger;
+    return this.#limit === undefined ? { level } : { level, limit: this.#limit };
+  }
+
+  /**
+   * @param options.cause For the log, such as `SIGHUP`.
+   * @param options.durationS Then the last level that had no time limit returns.
+   */
+  set(level: string, { cause, durationS }: { cause: string; durationS?: number | undefined }): void {
+    const previous = this.#logger.level;
+    const returnsTo = this.#limit?.returnsTo ?? previous;
+    this.#timer?.cancel();
+    this.#limit = undefined;
+    if (durationS !== undefined) {
+      this.#limit = { untilMicros: this.#clock.nowMicros() + durationS * 1e6, returnsTo };
+      this.#timer = this.#clock.after(durationS * 1000, () => this.set(returnsTo, { cause: "the time is over" }));
+    }
+    const forTime = durationS === undefined ? "" : ` for ${durationS} s`;
+    const tell = () => this.#logger.warn({ logLevel: level }, `The log level is ${level}${forTime}: ${cause}`);
+    // The line explains why the log goes quiet, so it is written at whichever level lets it through.
+    const isToldBefore = this.#logger.isLevelEnabled("warn");
+    if (isToldBefore) tell();
+    this.#logger.level = level;
+    if (!isToldBefore) tell();
+  }
+}

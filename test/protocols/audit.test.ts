@@ -430,11 +430,12 @@ test("secrets in credentials, headers, payloads and URLs are shown nowhere", { t
   };
   const otherHeaders = () => ({ ...secrets.nextHeaders(), "tailrace-forwarded-caller": secret() });
   const credentials: Readonly<Record<string, Credential>> = {
+    // First: after 200 kinds of denials, the audit counts the others without their subjects.
+    "a token without rights": secrets.addToken(await known.token("nobody", { jti: secret() })),
     "no credential": known.none,
     "a token that isn't one": bearer(known.none, secret()),
     "a token with a bad signature": bearer(known.none, `${secret()}.${secret()}.${secret()}`),
     "a password": { ...known.none, headers: { authorization: `Basic ${secret()}` } },
-    "a token without rights": secrets.addToken(await known.token("nobody", { jti: secret() })),
     "an access token of the cluster": await accessToken(),
     "a certificate": caller,
     "an administrator": admin,

@@ -7,7 +7,7 @@ import { runCli } from "../support/cli.ts";
 import { restartingNode, temporaryFolder } from "./support.ts";
 
 const folder = temporaryFolder();
-const node = restartingNode(path.join(folder, "data"), ["--streams-max", "20000"]);
+const node = restartingNode(path.join(folder, "data"));
 
 test("with 10,000 streams, an update of top stays small, and a bundle lists them all", {
   timeout: 900_000,

@@ -33,7 +33,7 @@ describe("every way to the data has a requirement", () => {
   }
 
   test("all REST routes, and no others", () => {
-    const source = fs.readFileSync(new URL("../server/api/rest.ts", import.meta.url), "utf8");
+    const source = fs.readFileSync(new URL("../server/rest/routes.ts", import.meta.url), "utf8");
     const routes = new Set([...source.matchAll(/"(rest\/\w+)"/g)].map(([, route]) => route));
     // These concern only the caller's own credential, or return an error.
     for (const route of ["rest/begin_session", "rest/end_session", "rest/unknown"]) routes.delete(route);

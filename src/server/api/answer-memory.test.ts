@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { bareExchange } from "../../../test/support/bare-exchange.ts";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
 import { ClientUse } from "../../base/client-use.ts";
 import { defaultLimits } from "../../base/limits.ts";
@@ -18,7 +19,7 @@ function read(memory: AnswerMemory, client: ClientUse, bytes = 1): () => void {
 function open(memory: AnswerMemory, client: ClientUse, bytes: number): { exchange: Exchange; close: () => void } {
   const listeners: (() => void)[] = [];
   const exchange = { client, isClosed: false, whenClosed: (listener: () => void) => listeners.push(listener) };
-  const call = new Call("1", "LogService/Read", undefined);
+  const call = new Call("1", "LogService/Read", bareExchange());
   const close = () => {
     exchange.isClosed = true;
     call.end("canceled");

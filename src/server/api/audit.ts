@@ -20,8 +20,7 @@ import { apiServices } from "./public-services.ts";
 export interface EndedCall extends RequestIds {
   /** The RPC, the REST route or the path's pattern. */
   readonly rpc: string;
-  /** Undefined if the app is mounted in another server. */
-  readonly exchange: Exchange | undefined;
+  readonly exchange: Exchange;
   /** Undefined if the node doesn't know the caller. */
   readonly caller?: Pick<Caller, "subject"> | undefined;
   /** The stream that the call was to change. */
@@ -86,21 +85,21 @@ export class CallAudit {
   ended(call: EndedCall, code: string): void {
     const { rpc, exchange, caller, stream, target, failure } = call;
     // After too many failed logins, the node doesn't check who calls.
-    const isLoginLimited = failure?.code === Code.ResourceExhausted && caller === undefined && !exchange?.isExcess;
+    const isLoginLimited = failure?.code === Code.ResourceExhausted && caller === undefined && !exchange.isExcess;
     const isDenied =
       failure?.code === Code.Unauthenticated || failure?.code === Code.PermissionDenied || isLoginLimited;
     if (!isDenied && !changes.has(rpc)) return;
     // Where anybody may do everything, it isn't known who does it.
-    if (this.#log === undefined || this.#callers.isOpen || exchange?.isPassedOn === true) return;
+    if (this.#log === undefined || this.#callers.isOpen || exchange.isPassedOn) return;
     const detail = failure && detailOf(failure);
-    const remote = exchange?.clientAddress ?? "";
+    const remote = exchange.clientAddress;
     const network = networkOf(remote);
     // An IPv4 address may be written as one of IPv6.
     const address = network.includes(":") ? remote : network;
     const { name: subject = "", roles = [], serialNumber: serial = "" } = caller?.subject ?? {};
     const facts = {
       ...{ address, subject, roles, serial },
-      unverified: caller === undefined && exchange !== undefined ? unverifiedNames(exchange) : "",
+      unverified: caller === undefined ? unverifiedNames(exchange) : "",
       ...{ method: rpc, operation: operationsByName.get(rpc) ?? "" },
       stream: stream ?? detail?.stream ?? "",
       target: target ?? "",

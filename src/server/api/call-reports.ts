@@ -37,11 +37,11 @@ export class CallReports {
 
   /** Gives the call its span, if it is sampled. */
   begin(call: Call): void {
-    const { request } = call;
-    if (this.#tracer === undefined || request === undefined) return;
+    if (this.#tracer === undefined) return;
+    const { exchange } = call;
     // Each node would draw again, and get parts of other traces.
-    const isSampled = call.routing === "forwarded" ? request.header(forwardedSampledHeader) !== undefined : undefined;
-    call.span = this.#tracer.call(call.rpc, request, isSampled);
+    const isSampled = call.routing === "forwarded" ? exchange.header(forwardedSampledHeader) !== undefined : undefined;
+    call.span = this.#tracer.call(call.rpc, exchange, isSampled);
   }
 
   /** Whether a span or a debug line will have the id of the call. */
@@ -62,7 +62,7 @@ export class CallReports {
     const { id: requestId, rpc, span, failure, traceId, address, subject } = call;
     const named = call.stream ?? (failure && detailOf(failure)?.stream);
     const stream = named ? withoutTokenSecrets(named).slice(0, 256) : undefined;
-    const peer = call.routing === "forwarded" ? call.exchange?.header(forwardedHeader) : undefined;
+    const peer = call.routing === "forwarded" ? call.exchange.header(forwardedHeader) : undefined;
     const why = failure && withoutTokenSecrets(failure.rawMessage);
     span?.set({
       "rpc.method": rpc,

@@ -47,25 +47,20 @@ export class Call implements Client {
   failure: ConnectError | undefined;
   /** Set if the call is traced. */
   span: Span | undefined;
-  /** Its headers, also if the app is mounted in another server. */
-  request: TracedRequest | undefined;
   #routing: Routing;
-  /** The request. `undefined` if the app is mounted in another server. */
-  readonly exchange: Exchange | undefined;
+  readonly exchange: Exchange;
   #caller: Caller | undefined;
   #ended: Error | undefined;
   #listeners: Set<(reason: Error) => void> | undefined;
   #deadline: Timer | undefined;
   #leftMs: (() => number) | undefined;
 
-  /** @param exchange Undefined if the app is mounted in another server. A forwarded call is not forwarded again. */
-  constructor(id: string, rpc: string, exchange: Exchange | undefined, caller?: Caller) {
+  constructor(id: string, rpc: string, exchange: Exchange, caller?: Caller) {
     this.id = id;
     this.rpc = rpc;
     this.exchange = exchange;
-    this.request = exchange;
     this.#caller = caller;
-    this.#routing = exchange?.isPassedOn === true ? "forwarded" : "pass_on";
+    this.#routing = exchange.isPassedOn ? "forwarded" : "pass_on";
   }
 
   /** Undefined if anybody may call the node, or if another node forwarded the call. */
@@ -89,7 +84,7 @@ export class Call implements Client {
 
   /** That of its span, or else of its `traceparent`: the caller may have spans although the node has none. */
   get traceId(): string | undefined {
-    return this.span?.traceId ?? traceIdOf(this.request);
+    return this.span?.traceId ?? traceIdOf(this.exchange);
   }
 
   /** Whether the call may be forwarded to another node. */
@@ -110,7 +105,6 @@ export class Call implements Client {
   /** The client's address, as `networkOf` returns it. */
   get address(): string {
     const { exchange } = this;
-    if (exchange === undefined) return "";
     const behind = exchange.isPassedOn ? exchange.header(forwardedForHeader) : undefined;
     return behind ?? networkOf(exchange.clientAddress);
   }
@@ -124,9 +118,9 @@ export class Call implements Client {
   }
 
   get trace(): Readonly<Record<string, string>> | undefined {
-    const traceparent = this.exchange?.header("traceparent");
+    const traceparent = this.exchange.header("traceparent");
     if (traceparent === undefined || !traceValue.test(traceparent)) return undefined;
-    const tracestate = this.exchange?.header("tracestate");
+    const tracestate = this.exchange.header("tracestate");
     return tracestate !== undefined && traceValue.test(tracestate) ? { traceparent, tracestate } : { traceparent };
   }
 

@@ -12,11 +12,11 @@ import { type Limits, limitName } from "../../base/limits.ts";
 import { RecentValues } from "../../base/recent-values.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { TrustedProxies } from "../../host/trusted-proxies.ts";
-import { Exchange } from "../../http/exchange.ts";
+import type { Exchange } from "../../http/exchange.ts";
 import type { ClientConnection } from "../../http/port.ts";
 import { sessionToken } from "./browser-session.ts";
 import type { Call } from "./call.ts";
-import { type Callers, type Credentials, pastProxies } from "./callers.ts";
+import { type Callers, pastProxies } from "./callers.ts";
 
 /** Most clients that are remembered while they have nothing open. */
 const clientsMax = 10_000;
@@ -81,10 +81,9 @@ export class ClientLimits {
   }
 
   /** Calls `serve` if the node knows the caller of the request, and the caller is within its limits. */
-  admit(request: Credentials, serve: () => void, reject: (error: unknown) => void): void {
+  admit(request: Exchange, serve: () => void, reject: (error: unknown) => void): void {
     const callers = this.#callers;
-    // If the app is mounted in another server, that one has to limit its clients.
-    if (request.isPassedOn || !(request instanceof Exchange)) {
+    if (request.isPassedOn) {
       callers.admit(request, serve, reject);
       return;
     }
@@ -111,7 +110,7 @@ export class ClientLimits {
    * @throws {TailraceError} `limit`.
    */
   requesting({ exchange }: Call): void {
-    const waitMs = exchange?.client?.requests.take(1, this.#clock.monotonicMs()) ?? 0;
+    const waitMs = exchange.client?.requests.take(1, this.#clock.monotonicMs()) ?? 0;
     if (waitMs > 0) throw this.#error("clientRequestsMaxPerS", waitMs);
   }
 
@@ -121,7 +120,7 @@ export class ClientLimits {
    * @throws {TailraceError} `limit`.
    */
   appending({ exchange }: Call, payloadBytes: number, requests = 0): void {
-    const client = exchange?.client;
+    const client = exchange.client;
     if (client === undefined) return;
     const nowMs = this.#clock.monotonicMs();
     const requestsWaitMs = requests === 0 ? 0 : client.requests.take(requests, nowMs);
@@ -135,7 +134,7 @@ export class ClientLimits {
    * @throws {TailraceError} `limit`.
    */
   tailing({ exchange }: Call): () => void {
-    const client = exchange?.client;
+    const client = exchange.client;
     if (client === undefined) return () => {};
     if (this.#isReached("clientTailsMax", client.tails)) throw this.#error("clientTailsMax", retryAfterMs);
     client.tails++;

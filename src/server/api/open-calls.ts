@@ -86,7 +86,6 @@ export class OpenCalls {
     const why = whyNot() ?? this.#whyRevoked(call);
     if (why !== undefined) throw why;
     const { caller, exchange } = call;
-    if (exchange === undefined) return;
     const use: Use = { call, whyNot, stop: () => {} };
     this.#open.add(use);
     if (caller !== undefined) this.#endAtExpiry(use, caller);
@@ -102,14 +101,14 @@ export class OpenCalls {
    */
   requireCaller(call: Call): void {
     const { caller, exchange } = call;
-    if (caller === undefined || exchange?.isPassedOn === true) return;
+    if (caller === undefined || exchange.isPassedOn) return;
     const why = this.#hasExpired(caller) ? expired() : (this.#whyRevoked(call) ?? this.#permissions.whyBlocked(caller));
     if (why !== undefined) throw why;
   }
 
   /** The node that a client called checks its token: another one may not know the token yet. */
   #whyRevoked({ caller, exchange }: Call): TailraceError | undefined {
-    return caller === undefined || exchange?.isPassedOn === true ? undefined : this.accessTokens.whyNot(caller);
+    return caller === undefined || exchange.isPassedOn ? undefined : this.accessTokens.whyNot(caller);
   }
 
   #hasExpired({ expiresAtMicros }: Caller): boolean {

@@ -3,7 +3,7 @@
  * @module
  */
 import type { Registry } from "prom-client";
-import { type ApiApp, credentialsOf } from "./app.ts";
+import type { ApiApp } from "./app.ts";
 import { noStore } from "./caching.ts";
 import type { ApiContext } from "./context.ts";
 import { readinessOf } from "./readiness.ts";
@@ -35,7 +35,7 @@ export function addPages(app: ApiApp, api: ApiContext, registry: Registry, versi
   app.get("/healthz", (c) => c.text("ok\n", 200, headers));
   app.get("/readyz", (c) => {
     const readiness = readinessOf(api);
-    const credentials = credentialsOf(c, api);
+    const credentials = c.env.exchange;
     // The reason may name streams.
     const seesReason =
       !api.callers.isStranger(credentials) &&
@@ -43,7 +43,7 @@ export function addPages(app: ApiApp, api: ApiContext, registry: Registry, versi
     return c.json(seesReason ? readiness : { ready: readiness.ready }, readiness.ready ? 200 : 503, headers);
   });
   app.get("/version", (c) => c.json({ name: "tailrace", version }, 200, headers));
-  app.get("/openapi.json", async (c) => c.json((await import("./openapi.ts")).openApiDocument, 200, headers));
+  app.get("/openapi.json", async (c) => c.json((await import("../rest/openapi.ts")).openApiDocument, 200, headers));
   app.get("/metrics", async (c) => {
     const text = await registry.metrics();
     return c.body(text, 200, { ...headers, "content-type": registry.contentType });

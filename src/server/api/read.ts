@@ -51,14 +51,12 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
     }
     await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);
     if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
-    // If the app is mounted in another server, nothing ends the call when its caller loses the right to it.
-    if (call.exchange === undefined) await api.openCalls.follow(call, "read", query.stream);
     // A node that forwarded the read gets everything, and returns to its client what fits.
     const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : answerMaxBytes(query.maxBytes);
     await hold(api, call, Math.min(query.maxBytes, fits));
     const answer = await call.race(readOnce(stream, startOffset, query, fits));
     const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
-    if (call.exchange !== undefined) api.answerMemory.correct(call.exchange, bytes);
+    api.answerMemory.correct(call.exchange, bytes);
     api.metrics.read(answer.nextOffset - startOffset, bytes);
     call.span?.set({
       "tailrace.start_offset": startOffset,
@@ -76,7 +74,6 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
 /** Reserves memory for the answer. A forwarded read doesn't wait: the node that forwarded it has waited already. */
 export async function hold({ answerMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
   const { exchange, routing } = call;
-  if (exchange === undefined) return;
   if (routing === "forwarded") answerMemory.correct(exchange, bytes);
   else await answerMemory.take(exchange, bytes, call);
 }

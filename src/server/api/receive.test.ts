@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
+import { bareExchange } from "../../../test/support/bare-exchange.ts";
 import { MemoryFolder } from "../../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../../test/support/streams.ts";
 import { until } from "../../../test/support/until.ts";
@@ -13,6 +14,7 @@ import { type GroupChange, Groups } from "../../stream/groups.ts";
 import type { Stream } from "../../stream/types.ts";
 import { LeaseRecordsRequestSchema } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { ReceiveRecordsRequestSchema } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
+import { AnswerMemory } from "./answer-memory.ts";
 import { Call } from "./call.ts";
 import type { ApiContext } from "./context.ts";
 import { Permissions } from "./permissions.ts";
@@ -59,6 +61,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
     }),
     ...{ drain: { isDraining: false }, permissions: new Permissions(), groups, receivers: new Receivers() },
     ...{ limits: defaultLimits, clock: systemClock, metrics: { read: () => {} } },
+    answerMemory: new AnswerMemory(defaultLimits.answersMaxBytes, systemClock, undefined),
   } as unknown as ApiContext;
   return {
     ...{ api, dead, id },
@@ -80,7 +83,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
       return open.every(({ dueMs }) => dueMs <= written.ms);
     },
     /** Resolves with `OFFSET VALUE DELIVERIES` of each record. */
-    receive: async (call = new Call("1", "r", undefined)) => {
+    receive: async (call = new Call("1", "r", bareExchange())) => {
       const request = create(ReceiveRecordsRequestSchema, { stream: "a", group: "g" });
       const { records } = await receiveRecords(api, request, call);
       return records.map(({ offset, record, deliveries }) => {
@@ -158,7 +161,7 @@ test("a dead record is moved once, although its worker leaves and its lease ends
   await set({ deadLetterStream: "dead", deliveriesMax: 1, leaseMs: 300 });
   await fail();
   const gate = slow(dead);
-  const call = new Call("1", "r", undefined);
+  const call = new Call("1", "r", bareExchange());
   const left = assert.rejects(receive(call));
   await until(() => gate.appends === 1);
   call.end("canceled");
@@ -237,12 +240,12 @@ test("records are leased again at once if their worker leaves before it has them
   const request = create(LeaseRecordsRequestSchema, { ...named, keys: [0n], bytes: [10] });
   const lease = (call: Call) => leaseRecords(api, request, call);
 
-  const gone = new Call("1", "r", undefined);
+  const gone = new Call("1", "r", bareExchange());
   assert.deepEqual((await lease(gone)).deliveries, [1]);
-  assert.deepEqual((await lease(new Call("2", "r", undefined))).offsets, []);
+  assert.deepEqual((await lease(new Call("2", "r", bareExchange()))).offsets, []);
   gone.end("canceled");
   // That was no delivery.
-  await until(async () => (await lease(new Call("3", "r", undefined))).deliveries[0] === 1);
+  await until(async () => (await lease(new Call("3", "r", bareExchange()))).deliveries[0] === 1);
 });
 
 test("a worker that others always outrun gets an answer in time", async () => {

@@ -213,18 +213,16 @@ class Receiver {
       return response;
     } finally {
       // Otherwise the call's next reservation would wait for this one.
-      if (response === undefined && call.exchange !== undefined) api.answerMemory.correct(call.exchange, 0);
+      if (response === undefined) api.answerMemory.correct(call.exchange, 0);
       receivers.turns.release();
     }
   }
 
   async #leaseNow(): Promise<ReceiveRecordsResponse | undefined> {
-    const { api, call, stream, receivers, query } = this.#options;
+    const { api, stream, receivers, query } = this.#options;
     const giveUpMs = Math.max(query.endMs, api.clock.monotonicMs() + outrunMaxMs);
     for (;;) {
       if (stream.deleted) throw streamNotFound(stream.name, "it was deleted");
-      // If the app is mounted in another server, nothing ends the call when its caller loses the right to it.
-      if (call.exchange === undefined) api.permissions.require(call, "read", stream.name);
       const { facts, records } = await this.#window();
       const granted = await this.#grant(facts);
       receivers.nextOffset = toPosition(granted.nextOffset, "next_offset");
@@ -329,7 +327,7 @@ class Receiver {
       const failed = (await call.race(moves)).find(({ status }) => status === "rejected");
       if (failed?.status === "rejected" && received.length === 0) throw failed.reason;
     }
-    if (call.exchange !== undefined && received.length > 0) api.answerMemory.correct(call.exchange, sumBytes);
+    if (received.length > 0) api.answerMemory.correct(call.exchange, sumBytes);
     api.metrics.read(received.length, sumBytes);
     return received;
   }

@@ -28,7 +28,7 @@ export async function* reflect(
 ): AsyncGenerator<ServerReflectionResponse> {
   // Tools keep this call open for as long as they run.
   const stop = api.drain.onDrain(() => {
-    call.exchange?.hurry(lastAnswersMaxMs);
+    call.exchange.hurry(lastAnswersMaxMs);
     call.end(stopping());
   });
   try {

@@ -9,13 +9,13 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Logger } from "pino";
 import { isLoopback } from "../../base/loopback.ts";
 import type { Exchange } from "../../http/exchange.ts";
-import type { ApiApp, ApiEnv } from "./app.ts";
+import { restError } from "../rest/problems.ts";
+import { rejectedFate } from "../rest/request.ts";
+import type { ApiApp } from "./app.ts";
 import { traceIdOf } from "./call.ts";
 import type { ApiContext } from "./context.ts";
 import { withDetail } from "./errors.ts";
 import type { PageOrigins } from "./page-origins.ts";
-import { restError } from "./rest-errors.ts";
-import { rejectedFate } from "./rest-request.ts";
 import type { RpcServer } from "./rpc.ts";
 import { webRequest } from "./web-request.ts";
 
@@ -77,9 +77,7 @@ async function answer(api: ApiContext, app: ApiApp, exchange: Exchange): Promise
     const fate = rejectedFate(exchange.method, exchange.url);
     return exchange.respond(restError(api.mapError(error, { callId: api.nextCallId(), rpc: "rest", fate })));
   }
-  // The other bindings are those of @hono/node-server.
-  const env = { exchange } as ApiEnv["Bindings"];
-  const response = await app.fetch(request, env);
+  const response = await app.fetch(request, { exchange });
   if (response === RESPONSE_ALREADY_SENT) return undefined;
   return exchange.respond(response, (bytes) => api.answerMemory.taken(exchange, bytes));
 }

@@ -17,6 +17,7 @@ import type { AnswerHeaders, Exchange } from "../../http/exchange.ts";
 import { Health } from "../../wire/gen/health/v1/health_pb.ts";
 import { LeaseService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
+import { restPrefix } from "../rest/request.ts";
 import { type AdapterContext, serveByConnect } from "./adapter.ts";
 import type { Encoding } from "./answers.ts";
 import { changes } from "./audit.ts";
@@ -36,7 +37,6 @@ import { compressions } from "./packed-body.ts";
 import { type RequestKind, requestKind } from "./protocols.ts";
 import { apiServices, standardServices } from "./public-services.ts";
 import { ReadinessWatch } from "./readiness.ts";
-import { restPrefix } from "./rest-request.ts";
 import { addServices, addStandardServices } from "./services.ts";
 
 /** A method and its handler. */
@@ -194,7 +194,7 @@ function follow(
 ): void {
   const startMs = api.clock.monotonicMs();
   void served.then((code) => {
-    call.exchange?.over();
+    call.exchange.over();
     const durationMs = api.clock.monotonicMs() - startMs;
     api.metrics.called(name, protocol, code, isStream ? undefined : durationMs / 1000);
     api.reports.ended(call, protocol, code, durationMs);

@@ -75,7 +75,7 @@ export async function* tail(api: ApiContext, request: () => TailQuery, call: Cal
   const memory = new ReadMemory(api.tailMemory, call, waker);
   const leave = () => {
     waker.wake();
-    call.exchange?.hurry(lastFramesStallMaxMs);
+    call.exchange.hurry(lastFramesStallMaxMs);
   };
   const stops = [call.onEnd(waker.wake), api.drain.onDrain(leave)];
   api.metrics.tailOpened();
@@ -142,13 +142,12 @@ class ReadMemory {
     this.#waker = waker;
     const { exchange } = call;
     // A client that pauses must not keep others from reading.
-    if (exchange !== undefined) exchange.mayPause = () => !memory.isWanted(exchange);
+    exchange.mayPause = () => !memory.isWanted(exchange);
   }
 
   /** Returns whether there is memory for batches of `bytes`. If not, wakes the tail when there is. */
   take(bytes: number): boolean {
     const { exchange } = this.#call;
-    if (exchange === undefined) return true;
     if (this.#state === "none") {
       const room = this.#memory.take(exchange, memoryPerByte * bytes, this.#call);
       this.#state = room === undefined ? "held" : "waiting";
@@ -164,7 +163,7 @@ class ReadMemory {
 
   /** Corrects the reservation to the size of what was read. */
   correct(bytes: number): void {
-    if (this.#call.exchange !== undefined) this.#memory.correct(this.#call.exchange, memoryPerByte * bytes);
+    this.#memory.correct(this.#call.exchange, memoryPerByte * bytes);
   }
 
   release(): void {

@@ -38,7 +38,7 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
   const waker = new Waker();
   const leave = () => {
     waker.wake();
-    call.exchange?.hurry(lastFrameStallMaxMs);
+    call.exchange.hurry(lastFrameStallMaxMs);
   };
   const stops = [call.onEnd(leave), api.drain.onDrain(leave)];
   try {

@@ -11,17 +11,17 @@ import { invalidField } from "../../base/errors.ts";
 import { RecordFields } from "../../base/record-fields.ts";
 import { RecordsWriter } from "../../base/records-writer.ts";
 import { type AppendResponse, AppendResponseSchema, Routing } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import type { ApiEnv } from "./app.ts";
-import { append } from "./append.ts";
+import type { ApiEnv } from "../api/app.ts";
+import { append } from "../api/append.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { encodingHeader, encodingsIn, unpackChunks } from "../api/packed-body.ts";
+import { RequestBody } from "../api/request-body.ts";
 import { type BodyFormat, bodyBatches, type Pace, wholePayload } from "./body-batches.ts";
 import type { SplitFormat } from "./body-splitters.ts";
 import { BodyUpload, type UploadTarget } from "./body-upload.ts";
-import type { Call } from "./call.ts";
-import type { ApiContext } from "./context.ts";
-import { encodingHeader, encodingsIn, unpackChunks } from "./packed-body.ts";
-import { RequestBody } from "./request-body.ts";
-import { conditionNames, conditionsIn, routingOf } from "./rest-query.ts";
-import { allFields, bodyOf, idOf, json, queryOf, streamOf } from "./rest-request.ts";
+import { conditionNames, conditionsIn, routingOf } from "./query.ts";
+import { allFields, bodyOf, idOf, json, queryOf, streamOf } from "./request.ts";
 
 const parameters = ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames];
 
@@ -90,7 +90,11 @@ async function appendStreamed(
 ): Promise<BodyUpload> {
   const encodings = encodingsIn(c.req.header(encodingHeader));
   await api.openCalls.follow(call, "append", target.stream);
-  const received = receivedChunks(c, api, call);
+  const received = new RequestBody(call.exchange, call, {
+    memory: api.bodyMemory,
+    framing: "none",
+    explain: (reason) => reason,
+  });
   const chunks = unpackChunks(received, encodings, { maxBytes: api.limits.requestMaxBytes, memory: api.bodyMemory });
   const upload = new BodyUpload(api, call, target);
   try {
@@ -102,19 +106,6 @@ async function appendStreamed(
     // A decoder can't end while it waits for input.
     for (const iterator of [received, chunks]) iterator.return?.().catch(() => {});
   }
-}
-
-function receivedChunks(c: Context<ApiEnv>, api: ApiContext, call: Call): AsyncIterableIterator<Uint8Array> {
-  const exchange = c.env?.exchange;
-  if (exchange === undefined) return mountedChunks(c.req.raw);
-  return new RequestBody(exchange, call, { memory: api.bodyMemory, framing: "none", explain: (reason) => reason });
-}
-
-/** The body of a request if the app is mounted in another server. */
-async function* mountedChunks({ body }: Request): AsyncGenerator<Uint8Array, void> {
-  const reader = body?.getReader();
-  if (reader === undefined) return;
-  for (let part = await reader.read(); !part.done; part = await reader.read()) yield part.value;
 }
 
 function oneRecord(value: Uint8Array, fields: RecordFields | undefined): Uint8Array {

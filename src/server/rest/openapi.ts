@@ -2,9 +2,10 @@
  * The OpenAPI document of the REST interface. Tests compare it with the routes, their parameters and real answers.
  * @module
  */
+
+import { eventsType } from "./format.ts";
 import { allSchemas, digits, ref, type Schema, text } from "./openapi-schemas.ts";
-import { problemType } from "./rest-errors.ts";
-import { eventsType } from "./rest-format.ts";
+import { problemType } from "./problems.ts";
 
 const count: Schema = { type: "integer", minimum: 0 };
 const oneOf = (...words: string[]): Schema => ({ type: "string", enum: words });

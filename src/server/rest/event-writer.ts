@@ -5,9 +5,9 @@
  */
 import { present, unreachable } from "../../base/assert.ts";
 import type { BatchSlice } from "../../stream/types.ts";
+import type { TailFrame } from "../api/tail.ts";
 import { formatPosition, type ReaderPosition } from "./event-ids.ts";
 import { recordMembers, type ValueForm } from "./record-json.ts";
-import type { TailFrame } from "./tail.ts";
 
 /** A stream of the request, and the reader's position in it. */
 export interface EventStream {

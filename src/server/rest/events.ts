@@ -10,19 +10,19 @@ import type { Context } from "hono";
 import { invalidField } from "../../base/errors.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import { TailRequestSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import type { ApiEnv } from "./app.ts";
-import { noStore } from "./caching.ts";
-import type { Call } from "./call.ts";
-import type { ApiContext } from "./context.ts";
-import { detailOf } from "./errors.ts";
+import type { ApiEnv } from "../api/app.ts";
+import { noStore } from "../api/caching.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { detailOf } from "../api/errors.ts";
+import { type TailedStream, type TailQuery, tailQuery } from "../api/requests.ts";
+import { type TailFrame, tail } from "../api/tail.ts";
 import { parseEventId, type ReaderPosition } from "./event-ids.ts";
 import { type EventStream, EventWriter } from "./event-writer.ts";
-import { type TailedStream, type TailQuery, tailQuery } from "./requests.ts";
-import { problemOf } from "./rest-errors.ts";
-import { acceptedFormat, eventsType } from "./rest-format.ts";
-import { isFollowing, optional, startOf, valueFormOf } from "./rest-query.ts";
-import { bigintOf, isHead, numberOf, queryOf, streamOf } from "./rest-request.ts";
-import { type TailFrame, tail } from "./tail.ts";
+import { acceptedFormat, eventsType } from "./format.ts";
+import { problemOf } from "./problems.ts";
+import { isFollowing, optional, startOf, valueFormOf } from "./query.ts";
+import { bigintOf, isHead, numberOf, queryOf, streamOf } from "./request.ts";
 
 /** An answer that goes on after its headers. */
 export interface LiveAnswer {
@@ -117,12 +117,7 @@ async function follow(
   async function* events(): AsyncGenerator<string> {
     try {
       yield `retry: ${retryMs}\n${first.flatMap((frame) => [...writer.write(frame)]).join("")}`;
-      for await (const frame of frames) {
-        // If the app is mounted in another server, nothing ends the call when its caller loses the right to it.
-        if (call.exchange === undefined)
-          for (const one of followed) await api.openCalls.follow(call, "read", one.stream);
-        yield* writer.write(frame);
-      }
+      for await (const frame of frames) yield* writer.write(frame);
     } catch (error) {
       failure = api.mapError(error, call.context);
       yield failureEvent(failure, writer);
@@ -163,7 +158,7 @@ function bodyOf(
     call.end("canceled");
     void chunks.return(undefined).then(end);
   };
-  call.exchange?.whenClosed((isComplete) => isComplete || cancel());
+  call.exchange.whenClosed((isComplete) => isComplete || cancel());
   const pull = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
     const { done, value } = await chunks.next();
     if (done === true) {

@@ -19,13 +19,13 @@ import {
   TrimStreamResponseSchema,
   UpdateStreamRequestSchema,
 } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import type { ApiEnv } from "./app.ts";
-import { noStore } from "./caching.ts";
-import type { Call } from "./call.ts";
-import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "./catalogue.ts";
-import type { ApiContext } from "./context.ts";
-import { optional } from "./rest-query.ts";
-import { allFields, bigintOf, bodyOf, json, numberOf, queryOf, streamOf } from "./rest-request.ts";
+import type { ApiEnv } from "../api/app.ts";
+import { noStore } from "../api/caching.ts";
+import type { Call } from "../api/call.ts";
+import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "../api/catalogue.ts";
+import type { ApiContext } from "../api/context.ts";
+import { optional } from "./query.ts";
+import { allFields, bigintOf, bodyOf, json, numberOf, queryOf, streamOf } from "./request.ts";
 
 const uncached = { "cache-control": noStore };
 

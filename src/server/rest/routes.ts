@@ -5,17 +5,17 @@
 import type { ConnectError } from "@connectrpc/connect";
 import { codeToString } from "@connectrpc/connect/protocol-connect";
 import type { Context } from "hono";
-import { type ApiApp, type ApiEnv, credentialsOf, exchangeOf } from "./app.ts";
-import { beginSession, endSession } from "./browser-session.ts";
-import { Call } from "./call.ts";
-import type { ApiContext } from "./context.ts";
-import { appendBody } from "./rest-append.ts";
-import { getCluster } from "./rest-cluster.ts";
-import { restError, unsupportedMethod } from "./rest-errors.ts";
-import { eventRejection, followOne, followSeveral, type LiveAnswer, wantsEvents } from "./rest-events.ts";
-import { readRecords } from "./rest-read.ts";
-import { partOf, type RestPart, restPrefix } from "./rest-request.ts";
-import { changeSettings, createOne, deleteOne, describeOne, listAll, trimOne } from "./rest-streams.ts";
+import type { ApiApp, ApiEnv } from "../api/app.ts";
+import { beginSession, endSession } from "../api/browser-session.ts";
+import { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { appendBody } from "./append.ts";
+import { getCluster } from "./cluster.ts";
+import { eventRejection, followOne, followSeveral, type LiveAnswer, wantsEvents } from "./events.ts";
+import { restError, unsupportedMethod } from "./problems.ts";
+import { readRecords } from "./read.ts";
+import { partOf, type RestPart, restPrefix } from "./request.ts";
+import { changeSettings, createOne, deleteOne, describeOne, listAll, trimOne } from "./streams.ts";
 
 interface Route {
   /** Its name in metrics and in the audit. */
@@ -62,7 +62,7 @@ export function addRest(app: ApiApp, api: ApiContext): void {
 }
 
 function dispatch(c: Context<ApiEnv>, api: ApiContext, routes: Routes): Promise<Response> | Response {
-  const method = c.req.method === "HEAD" ? "GET" : c.req.method;
+  const { method } = c.req;
   const route = Object.hasOwn(routes, method) ? routes[method] : undefined;
   if (route === undefined) {
     const isMisplacedAppend = method === "POST" && routes === streamRoutes.stream;
@@ -74,22 +74,19 @@ function dispatch(c: Context<ApiEnv>, api: ApiContext, routes: Routes): Promise<
 
 /** Serves one call, from its first byte to the end of its answer. */
 async function serve(c: Context<ApiEnv>, api: ApiContext, route: Route): Promise<Response> {
-  const exchange = exchangeOf(c, api);
-  const credentials = credentialsOf(c, api);
-  const call = new Call(api.nextCallId(exchange), route.name, exchange, api.callers.of(credentials));
-  call.request = credentials;
+  const { exchange } = c.env;
+  const call = new Call(api.nextCallId(exchange), route.name, exchange, api.callers.of(exchange));
   api.reports.begin(call);
   const identified = (response: Response) => withHeaders(response, api.reports.headersOf(call));
   const startMs = api.clock.monotonicMs();
   api.drain.enter();
-  exchange?.whenClosed((isComplete) => {
+  exchange.whenClosed((isComplete) => {
     if (!isComplete) call.end("canceled");
     api.drain.leave();
   });
   const end = (failure?: ConnectError) => {
     call.failure = failure;
     call.finish();
-    if (exchange === undefined) api.drain.leave();
     const code = failure === undefined ? "ok" : codeToString(failure.code);
     const durationMs = api.clock.monotonicMs() - startMs;
     api.metrics.called(call.rpc, "rest", code, route.name === follow.name ? undefined : durationMs / 1000);
@@ -108,7 +105,7 @@ async function serve(c: Context<ApiEnv>, api: ApiContext, route: Route): Promise
     const failure = api.mapError(error, call.context);
     end(failure);
     const response = eventRejection(c, failure) ?? restError(failure);
-    const isBodyLeft = exchange?.isHttp2 === false && !exchange.isReceived;
+    const isBodyLeft = !exchange.isHttp2 && !exchange.isReceived;
     if (isBodyLeft) response.headers.set("connection", "close");
     return identified(response);
   }

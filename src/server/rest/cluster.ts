@@ -7,12 +7,12 @@
 import { create, toJsonString } from "@bufbuild/protobuf";
 import type { Context } from "hono";
 import { GetServersRequestSchema, GetServersResponseSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import type { ApiEnv } from "./app.ts";
-import { noStore } from "./caching.ts";
-import type { Call } from "./call.ts";
-import { getServers } from "./cluster.ts";
-import type { ApiContext } from "./context.ts";
-import { allFields, json, numberOf, queryOf } from "./rest-request.ts";
+import type { ApiEnv } from "../api/app.ts";
+import { noStore } from "../api/caching.ts";
+import type { Call } from "../api/call.ts";
+import { getServers } from "../api/cluster.ts";
+import type { ApiContext } from "../api/context.ts";
+import { allFields, json, numberOf, queryOf } from "./request.ts";
 
 /** Returns the status of all nodes. */
 export async function getCluster(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {

@@ -3,12 +3,11 @@ import { Code, type ConnectError } from "@connectrpc/connect";
 import { codeToHttpStatus, codeToString } from "@connectrpc/connect/protocol-connect";
 import { type Limits, limitName } from "../../base/limits.ts";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
-import { challenge } from "../../http/exchange.ts";
 import { type ErrorDetail, ErrorDetailSchema, Reason, ReasonSchema } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import { noStore } from "./caching.ts";
-import { detailOf, reasonOf, withDetail } from "./errors.ts";
-import { bodyTimeoutName } from "./message-body.ts";
-import { acceptedEncodings, isUnsupportedEncoding } from "./packed-body.ts";
+import { noStore } from "../api/caching.ts";
+import { detailOf, reasonOf, withDetail } from "../api/errors.ts";
+import { bodyTimeoutName } from "../api/message-body.ts";
+import { acceptedEncodings, isUnsupportedEncoding } from "../api/packed-body.ts";
 
 /** Query parameters, by the names that the fields of requests have in errors. */
 const parameters: ReadonlyMap<string, string> = new Map([
@@ -57,8 +56,6 @@ export function restError(error: ConnectError, status?: number): Response {
   const headers = new Headers({ "content-type": problemType, "cache-control": noStore });
   if (detail?.retryAfterMs !== undefined) headers.set("retry-after", String(Math.ceil(detail.retryAfterMs / 1000)));
   if (detail !== undefined && isUnsupportedEncoding(detail)) headers.set("accept-encoding", acceptedEncodings);
-  // The app may be mounted in another server.
-  if (problem.status === 401) headers.set("www-authenticate", challenge);
   return new Response(JSON.stringify(problem), { status: problem.status, headers });
 }
 

@@ -3,8 +3,8 @@
  * @module
  */
 import type { Context } from "hono";
-import type { ApiEnv } from "./app.ts";
-import { oneOf } from "./rest-query.ts";
+import type { ApiEnv } from "../api/app.ts";
+import { oneOf } from "./query.ts";
 
 export type Format = "json" | "ndjson" | "text" | "bytes" | "events";
 

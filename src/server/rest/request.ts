@@ -3,16 +3,15 @@
  * @module
  */
 import type { Context } from "hono";
-import { basePath } from "hono/route";
 import { invalidField } from "../../base/errors.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import { toPosition } from "../../wire/position.ts";
-import type { ApiEnv } from "./app.ts";
-import type { Call } from "./call.ts";
-import type { ApiContext } from "./context.ts";
-import { PlainBody, tooSlow } from "./message-body.ts";
-import { encodingsIn, unpack } from "./packed-body.ts";
-import { wholeBody } from "./whole-body.ts";
+import type { ApiEnv } from "../api/app.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { PlainBody } from "../api/message-body.ts";
+import { encodingsIn, unpack } from "../api/packed-body.ts";
+import { wholeBody } from "../api/whole-body.ts";
 
 /** The beginning of all paths of streams. */
 export const restPrefix = "/v1/streams/";
@@ -30,7 +29,7 @@ export function partOf(c: Context<ApiEnv>): RestPart {
 /** The outcome of a request that is rejected before it is served. Undefined if it is no append. */
 export function rejectedFate(method: string, path: string): "nothing_written" | undefined {
   const isAppend = method === "POST" || (method === "PUT" && /\/records($|\?)/.test(path));
-  return isAppend && path.includes(restPrefix) ? "nothing_written" : undefined;
+  return isAppend && path.startsWith(restPrefix) ? "nothing_written" : undefined;
 }
 
 /** The stream's name: all between `/v1/streams/` and the part, decoded once, so that `%2F` and `/` are the same. */
@@ -51,19 +50,17 @@ export function streamOf(c: Context<ApiEnv>): string {
   return name;
 }
 
-/** The path as it came, since a URL parser would resolve `..` in it, and without the prefix at which the app is mounted. */
+/** The path as it came, since a URL parser would resolve `..` in it. */
 function pathOf(c: Context<ApiEnv>): string {
-  const received = c.env?.exchange?.url;
-  const url = received?.startsWith(restPrefix)
-    ? received
-    : c.req.url.replace(/^[a-z]+:\/\/[^/]*/, "").slice(basePath(c).replace(/\/$/, "").length);
+  const received = c.env.exchange.url;
+  const url = received.startsWith(restPrefix) ? received : c.req.url.replace(/^[a-z]+:\/\/[^/]*/, "");
   const [path = ""] = url.split("?", 1);
   return path;
 }
 
-/** Routes see a HEAD on the node's own port as a GET. */
+/** Routes see a HEAD as a GET. */
 export function isHead(c: Context<ApiEnv>): boolean {
-  return (c.env?.exchange?.method ?? c.req.method) === "HEAD";
+  return c.env.exchange.method === "HEAD";
 }
 
 /** The query's parameters. Unknown ones are rejected: a read with a misspelled limit would return too much. */
@@ -88,30 +85,9 @@ export async function bodyOf(c: Context<ApiEnv>, api: ApiContext, call: Call): P
   const { requestMaxBytes: maxBytes } = api.limits;
   const encodings = encodingsIn(c.req.header("content-encoding"));
   const body = new PlainBody(maxBytes, c.req.header("content-length"));
-  const bytes = await (c.env?.exchange === undefined
-    ? mountedBody(c, api, call, body)
-    : wholeBody(api, c.env.exchange, call, body));
+  const bytes = await wholeBody(api, call.exchange, call, body);
   api.openCalls.requireCaller(call);
   return await unpack(bytes, encodings, { maxBytes, memory: api.bodyMemory });
-}
-
-/** The body of a request if the app is mounted in another server. */
-async function mountedBody(c: Context<ApiEnv>, api: ApiContext, call: Call, body: PlainBody): Promise<Uint8Array> {
-  const reader = c.req.raw.body?.getReader();
-  if (reader === undefined) return body.finish();
-  const timer = api.clock.after(api.bodyTimeoutMs, () => call.end(tooSlow(api.bodyTimeoutMs)));
-  let heldBytes = 0;
-  try {
-    for (let part = await call.race(reader.read()); !part.done; part = await call.race(reader.read())) {
-      api.bodyMemory.take(part.value.length);
-      heldBytes += part.value.length;
-      body.add(part.value);
-    }
-    return body.finish();
-  } finally {
-    timer.cancel();
-    api.bodyMemory.giveBack(heldBytes);
-  }
 }
 
 /** An integer parameter. */

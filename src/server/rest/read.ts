@@ -6,17 +6,17 @@
 import { create } from "@bufbuild/protobuf";
 import type { Context } from "hono";
 import { ReadRequestSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import type { ApiEnv } from "./app.ts";
-import { cacheControl, entityTag, matchesTag } from "./caching.ts";
-import type { Call } from "./call.ts";
-import type { ApiContext } from "./context.ts";
-import { type ReadAnswer, read } from "./read.ts";
+import type { ApiEnv } from "../api/app.ts";
+import { cacheControl, entityTag, matchesTag } from "../api/caching.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { type ReadAnswer, read } from "../api/read.ts";
+import { jsonMaxRecords, readQuery } from "../api/requests.ts";
+import { acceptedIn, type Format, formatOf } from "./format.ts";
+import { consistencyOf, freshnessNames, isFollowing, optional, startOf, valueFormOf } from "./query.ts";
 import { batchesBody, linesBody, ndjsonBody, recordsBody, valuesOf } from "./read-body.ts";
 import type { ValueForm } from "./record-json.ts";
-import { jsonMaxRecords, readQuery } from "./requests.ts";
-import { acceptedIn, type Format, formatOf } from "./rest-format.ts";
-import { consistencyOf, freshnessNames, isFollowing, optional, startOf, valueFormOf } from "./rest-query.ts";
-import { bigintOf, idOf, numberOf, queryOf, streamOf } from "./rest-request.ts";
+import { bigintOf, idOf, numberOf, queryOf, streamOf } from "./request.ts";
 
 const rangeNames = ["from", "end", "max_records", "max_bytes", "wait_ms", "stream_id"];
 const parameterNames = [...rangeNames, ...freshnessNames, "format", "values", "follow"];

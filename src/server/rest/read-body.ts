@@ -12,11 +12,11 @@ import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import { ReadResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { BatchSchema, type Record, RecordSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
-import { answerCost } from "./answer-size.ts";
-import { readResponse } from "./answers.ts";
-import type { ReadAnswer } from "./read.ts";
+import { answerCost } from "../api/answer-size.ts";
+import { readResponse } from "../api/answers.ts";
+import type { ReadAnswer } from "../api/read.ts";
 import { recordMembers, type ValueForm } from "./record-json.ts";
-import { allFields } from "./rest-request.ts";
+import { allFields } from "./request.ts";
 
 /** Size of the buffers in which lines are written to the socket. */
 const bufferBytes = 64 << 10;

@@ -21,6 +21,8 @@ export interface ReadRange extends Freshness {
   readonly stream: string;
   readonly streamId?: bigint;
   readonly start: StartPosition;
+  /** Earlier batches are left out: a start at a time in the future is the end of the stream. */
+  readonly notBeforeMicros: number;
   /** Exclusive. */
   readonly untilOffset: number | undefined;
   /** An append time; exclusive. */

@@ -19,7 +19,7 @@ import { openBar } from "./progress.ts";
 import { RawPrinter } from "./raw-printer.ts";
 import { partsOf, type ReadRange } from "./read-parts.ts";
 import type { RecordPrinter } from "./record-printer.ts";
-import { endOf, startOf } from "./start-position.ts";
+import { endOf, notBeforeOf, startOf } from "./start-position.ts";
 import { exitOnSignals, stopSignal } from "./stop-signal.ts";
 import { formatBytes, formatCount, formatRecords } from "./units.ts";
 
@@ -85,6 +85,7 @@ function rangeOf(stream: string, options: ReadCommandOptions): ReadRange {
   return {
     stream,
     start,
+    notBeforeMicros: notBeforeOf(options.from),
     untilOffset: end.untilOffset,
     untilMicros: end.untilMicros,
     maxRecords: options.count,
@@ -134,7 +135,7 @@ async function readToFile(
     await file.close();
   }
   const { records = 0 } = file.progress ?? {};
-  const added = earlier ? `, ${formatCount(records - earlier.records)} of them from this run` : "";
+  const added = earlier?.records ? `, ${formatCount(records - earlier.records)} of them from this run` : "";
   const rest = signal.aborted ? ". Run the same command again to continue" : "";
   if (!options.quiet) notice(`${path} has ${formatRecords(records)} (${formatBytes(file.bytes)})${added}${rest}`);
   return stop.exitCode ?? exitCodes.ok;
@@ -227,15 +228,20 @@ async function print(
       }
       for (const batch of part.batches) {
         // Append times never go back within a stream.
-        if (untilMicros !== undefined && batch.appendTime && toMicros(batch.appendTime, "append_time") >= untilMicros)
-          return;
-        const take = Math.min(recordsOf(batch), left);
+        const micros = batch.appendTime === undefined ? 0 : toMicros(batch.appendTime, "append_time");
+        if (untilMicros !== undefined && micros >= untilMicros) return;
+        const isEarly = micros < range.notBeforeMicros;
+        const take = Math.min(recordsOf(batch), isEarly ? untilOffset - nextOffset : left);
         if (take <= 0) continue;
-        printer.add(batch, batch.skip, take);
         last = batch;
+        nextOffset += take;
+        if (isEarly) {
+          left = Math.min(left, untilOffset - nextOffset);
+          continue;
+        }
+        printer.add(batch, batch.skip, take);
         left -= take;
         records += take;
-        nextOffset += take;
       }
     }
   } finally {

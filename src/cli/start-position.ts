@@ -32,6 +32,12 @@ export function startOf(text: string, nowMs: number): StartPosition {
   return start;
 }
 
+/** The time that `--from` names, or 0. Unlike an age, it is the same in every run, and may be in the future. */
+export function notBeforeOf(text: string): number {
+  const time = parseWrittenTime(text);
+  return time === undefined || time.fault !== undefined ? 0 : time.micros;
+}
+
 /** The value of `--until`: an offset, a time or an age. @throws {CommandError} */
 export function endOf(text: string, nowMs: number): { untilOffset?: number; untilMicros?: number } {
   if (/^\d+$/.test(text) && ofNumber(text) !== undefined) return { untilOffset: Number(text) };

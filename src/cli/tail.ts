@@ -7,6 +7,7 @@ import { eachRecord, recordValue } from "../base/records.ts";
 import { checkStreamPattern } from "../base/stream-pattern.ts";
 import { recordsOf } from "../client/index.ts";
 import type { Batch } from "../wire/gen/tailrace/v1/record_pb.ts";
+import { toMicros } from "../wire/timestamp.ts";
 import { connectTo } from "./connection.ts";
 import { CommandError, exitCodes } from "./exit.ts";
 import { sentences } from "./failure.ts";
@@ -14,7 +15,7 @@ import { jsonLines } from "./json-printer.ts";
 import { withoutEscapes } from "./one-line.ts";
 import { standardOutput } from "./output.ts";
 import { PatternFollower } from "./pattern-follower.ts";
-import { startOf } from "./start-position.ts";
+import { notBeforeOf, startOf } from "./start-position.ts";
 import { exitOnSignals } from "./stop-signal.ts";
 import { colored, usesColor } from "./terminal.ts";
 
@@ -30,6 +31,7 @@ export interface TailCommandOptions {
 export async function tail(patterns: readonly string[], options: TailCommandOptions): Promise<number> {
   for (const pattern of patterns) checkPattern(pattern);
   const start = startOf(options.from, Date.now());
+  const notBeforeMicros = notBeforeOf(options.from);
   exitOnSignals();
   const { client, close } = connectTo(options.server);
   const output = standardOutput();
@@ -40,7 +42,7 @@ export async function tail(patterns: readonly string[], options: TailCommandOpti
     start,
     async onBatch(stream, batch) {
       const take = Math.min(recordsOf(batch), left);
-      if (take === 0) return;
+      if (take === 0 || (batch.appendTime && toMicros(batch.appendTime, "append_time") < notBeforeMicros)) return;
       left -= take;
       const isLast = left === 0;
       const { skip } = batch;

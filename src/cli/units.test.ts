@@ -65,4 +65,5 @@ describe("parseDurationMs()", () => {
     { text: "10 parsecs", ms: undefined },
   ];
   for (const { text, ms } of cases) test(`"${text}"`, () => assert.equal(parseDurationMs(text), ms));
+  test("a capital M may mean months, and is rejected", () => assert.equal(parseDurationMs("6M"), undefined));
 });

@@ -72,6 +72,7 @@ const unitMilliseconds: ReadonlyMap<string, number> = new Map([
 /** `90s`, `10m`, `2h`, `7d` as milliseconds; undefined when it is nothing of the kind. */
 export function parseDurationMs(text: string): number | undefined {
   const [, digits, unit = ""] = /^(\d+)\s*([a-z]+)$/i.exec(text) ?? [];
-  const scale = unitMilliseconds.get(unit.toLowerCase());
+  // Other programs take a capital M for months. As a retention of minutes, it would delete records.
+  const scale = unit === "M" ? undefined : unitMilliseconds.get(unit.toLowerCase());
   return digits === undefined || scale === undefined ? undefined : Number(digits) * scale;
 }

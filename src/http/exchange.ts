@@ -209,7 +209,7 @@ export abstract class Exchange {
     if (status === 204 || status === 304) {
       this.writeHead(status, headers);
       this.end();
-    } else if (headers["content-type"] === "text/event-stream") {
+    } else if (headers["content-type"]?.startsWith("text/event-stream")) {
       await this.stream(status, headers, response.body ?? []);
     } else if (headers["content-length"] === undefined) {
       await this.send(status, headers, [new Uint8Array(await response.arrayBuffer())]);

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
 import { Hono } from "hono";
+import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { appendLines, EventReader, restCall } from "../support/events.ts";
 import { Metrics } from "../support/metrics.ts";
@@ -32,7 +33,7 @@ test("stored records come first, then new ones, each with its id", { timeout }, 
     ["a", "b", "c"].map((value, at) => [`${at}@${id}`, "plain", String(at), value]),
   );
   const headers = ["content-type", "cache-control"].map((name) => reader.response.headers.get(name));
-  assert.deepEqual(headers, ["text/event-stream", "no-store"]);
+  assert.deepEqual(headers, ["text/event-stream; charset=utf-8", "no-store"]);
   await reader.close();
 });
 
@@ -124,6 +125,18 @@ test("a deleted stream ends, and the others go on", { timeout }, async () => {
   await away.next("message");
   assert.deepEqual([away.of("deleted").map(({ data }) => data.stream), away.values], [["doomed"], ["k1"]]);
   await away.close();
+});
+
+test("a start in the future leaves out what is appended before it", { timeout }, async () => {
+  await appendLines(url, "future", "old");
+  const from = "2999-01-01T00:00:00Z";
+  const reader = await follow("future", `?from=${from}&end=2`);
+  const command = runCli(url, ["read", "future", "--follow", "--from", from, "--until", "2"]);
+  await until(async () => (await Metrics.of(url)).get("tailrace_tails") === 2);
+  await appendLines(url, "future", "early");
+  await reader.ended;
+  const { stdout, stderr } = await command;
+  assert.deepEqual([reader.values, reader.lastId, String(stdout), stderr], [[], "end", "", ""]);
 });
 
 test("a large batch arrives whole", { timeout }, async () => {

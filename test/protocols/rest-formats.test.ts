@@ -20,7 +20,10 @@ describe("hostile values come back unchanged", () => {
     const { records } = await restCall(url, "GET", "hostile/records?values=text");
     assert.deepEqual(records.map(bytesOf), hostileValues);
     const lines = await (await get("hostile/records", { headers: { accept: "application/x-ndjson" } })).text();
-    assert.deepEqual(lines.split(/[\r\n]/), [...records.map((record: object) => JSON.stringify(record)), ""]);
+    assert.deepEqual(
+      lines.split(/[\r\n\u0085\u2028\u2029]/).map((line) => line && JSON.parse(line)),
+      [...records, ""],
+    );
   });
 
   test("as Base64", async () => {
@@ -143,6 +146,8 @@ test("a mistaken DELETE deletes nothing", async () => {
     statuses.push((await get(target, { method: "DELETE" })).status);
   }
   assert.deepEqual(statuses, [400, 405, 400, 400, 400, 404, 400, 404]);
+  assert.equal((await get("safe/records?before=0&before=1", { method: "DELETE" })).status, 400);
+  assert.equal((await get("safe", { method: "DELETE", headers: { "if-match": '"other"' } })).status, 400);
   const { id: kept, logStart } = await restCall(url, "GET", "safe");
   assert.deepEqual([kept, logStart], [id, "0"]);
 });

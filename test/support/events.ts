@@ -122,7 +122,7 @@ export const hostileValues: readonly Uint8Array<ArrayBuffer>[] = [
     " ",
     "\0",
     "\ufeffmarked",
-    "\u2028\u2029",
+    "\u2028\u2029\u0085",
   ],
   ...["<script>alert(1)</script>", '"\\', "9007199254740993", '{"n":\r\n18446744073709551617}', "😀"],
 ]

@@ -12,6 +12,8 @@ import { recordMembers, type ValueForm } from "./record-json.ts";
 /** A stream of the request, and the reader's position in it. */
 export interface EventStream {
   readonly name: string;
+  /** Earlier batches are left out: a tail from a time in the future begins at the end of the stream. */
+  readonly notBeforeMicros: number;
   position: ReaderPosition;
 }
 
@@ -40,7 +42,9 @@ export class EventWriter {
     const stream = followed.name;
     switch (frame.kind) {
       case "batch":
-        return this.#records(followed, frame.slice);
+        return frame.slice.batch.appendTimeMicros < followed.notBeforeMicros
+          ? []
+          : this.#records(followed, frame.slice);
       case "heartbeat": {
         const { streamId, logStart, nextOffset, highWatermark, caughtUp } = frame.heartbeat;
         followed.position = frame.heartbeat;

@@ -35,7 +35,8 @@ export interface LiveAnswer {
 const retryMs = 1_000;
 
 const commonNames = ["from", "values", "heartbeat_ms", "last_event_id"];
-const headers = { "content-type": eventsType, "cache-control": noStore, "x-accel-buffering": "no" };
+/** Without the charset, Python's requests reads Latin-1. */
+const headers = { "content-type": `${eventsType}; charset=utf-8`, "cache-control": noStore, "x-accel-buffering": "no" };
 
 /** Whether a GET of a stream's records asks for events. */
 export function wantsEvents(c: Context<ApiEnv>): boolean {
@@ -62,7 +63,7 @@ export async function followOne(c: Context<ApiEnv>, api: ApiContext, call: Call)
 
 /** Follows the streams in the query. */
 export async function followSeveral(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response | LiveAnswer> {
-  const query = queryOf(c, ["stream", ...commonNames]);
+  const query = queryOf(c, ["stream", ...commonNames], ["stream", "from"]);
   const { searchParams } = new URL(c.req.url);
   const names = searchParams.getAll("stream").flatMap((list) => list.split(","));
   if (names.length === 0) throw invalidField("stream", "it is missing", "Name the streams: ?stream=NAME&stream=NAME");
@@ -110,7 +111,11 @@ async function follow(
   const first: TailFrame[] = [];
   while (first.length < followed.length) first.push((await frames.next()).value);
   const streams = asked.streams.map(
-    ({ stream }, at): EventStream => ({ name: stream, position: resumed[at] ?? { nextOffset: 0 } }),
+    ({ stream, start }, at): EventStream => ({
+      name: stream,
+      notBeforeMicros: start.at === "time" ? start.micros : 0,
+      position: resumed[at] ?? { nextOffset: 0 },
+    }),
   );
   const writer = new EventWriter(streams, first, values);
   let failure: ConnectError | undefined;

@@ -8,6 +8,7 @@ import { allSchemas, digits, ref, type Schema, text } from "./openapi-schemas.ts
 import { problemType } from "./problems.ts";
 
 const count: Schema = { type: "integer", minimum: 0 };
+const binary: Schema = { type: "string", format: "binary" };
 const oneOf = (...words: string[]): Schema => ({ type: "string", enum: words });
 
 /** Schema and description of each query parameter. */
@@ -124,9 +125,9 @@ const append: Operation = {
   body: {
     content: contentOf({
       "text/plain": text,
-      "application/json": {},
+      "application/json": { type: "object", description: "Any other JSON is stored too" },
       "application/x-ndjson": text,
-      "application/octet-stream": {},
+      "application/octet-stream": binary,
     }),
   },
   responses: { 200: jsonAnswer("The records are durable", "Receipt") },
@@ -146,7 +147,7 @@ const read: Operation = {
         "application/json": { anyOf: [ref("RecordList"), ref("ReadResponse")] },
         "application/x-ndjson": { ...text, description: "A JsonRecord on each line" },
         "text/plain": text,
-        "application/octet-stream": {},
+        "application/octet-stream": binary,
         [eventsType]: events,
       },
       readHeaders,

@@ -17,6 +17,9 @@ import { fromMicros } from "../../wire/timestamp.ts";
 /** How JSON shows the value of a record. Keys and headers are text, except in the form `base64`. */
 export type ValueForm = "text" | "json" | "base64";
 
+/** JSON allows them in strings, but Python ends a line at them. */
+const otherLineBreaks = /[\u0085\u2028\u2029]/g;
+
 /** Yields the members of each record's object, without the braces. Decodes a record only when it is due. */
 export function* recordMembers({ batch, skip, take }: BatchSlice, form: ValueForm): Generator<string> {
   const payload = cutRecords(batch.payload, skip, take);
@@ -31,7 +34,7 @@ export function* recordMembers({ batch, skip, take }: BatchSlice, form: ValueFor
       value === undefined
         ? allMembers(fromBinary(RecordSchema, payload.subarray(start, end)), appendTime, form)
         : `"time":${appendTime},${member("value", value, form)}`;
-    yield `"offset":"${batch.baseOffset + skip + at}",${rest}`;
+    yield `"offset":"${batch.baseOffset + skip + at}",${rest.replace(otherLineBreaks, escaped)}`;
   }
 }
 
@@ -57,6 +60,10 @@ function member(name: string, bytes: Uint8Array, form: ValueForm): string {
   if (!isJson(text)) return `"${name}Text":${JSON.stringify(text)}`;
   // The text itself, so that no number is rounded. In JSON, a line break can only stand between tokens.
   return `"${name}":${text.replace(/[\r\n]/g, " ")}`;
+}
+
+function escaped(character: string): string {
+  return `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`;
 }
 
 function isJson(text: string): boolean {

@@ -64,7 +64,11 @@ export function isHead(c: Context<ApiEnv>): boolean {
 }
 
 /** The query's parameters. Unknown ones are rejected: a read with a misspelled limit would return too much. */
-export function queryOf(c: Context<ApiEnv>, known: readonly string[]): Map<string, string> {
+export function queryOf(
+  c: Context<ApiEnv>,
+  known: readonly string[],
+  repeatable: readonly string[] = [],
+): Map<string, string> {
   const query = new Map<string, string>();
   if (!c.req.url.includes("?")) return query;
   for (const [name, value] of new URL(c.req.url).searchParams) {
@@ -74,6 +78,9 @@ export function queryOf(c: Context<ApiEnv>, known: readonly string[]): Map<strin
         "there is no such parameter",
         known.length === 0 ? "Leave it out" : `Use ${known.join(", ")}`,
       );
+    }
+    if ((query.get(name) ?? value) !== value && !repeatable.includes(name)) {
+      throw invalidField(name, "it is given twice, with different values", "Give it once");
     }
     query.set(name, value);
   }

@@ -66,7 +66,7 @@ function dispatch(c: Context<ApiEnv>, api: ApiContext, routes: Routes): Promise<
   const route = Object.hasOwn(routes, method) ? routes[method] : undefined;
   if (route === undefined) {
     const isMisplacedAppend = method === "POST" && routes === streamRoutes.stream;
-    const todo = isMisplacedAppend ? "To append, add /records to the path" : undefined;
+    const todo = isMisplacedAppend ? "To append, end the path with /records" : undefined;
     return unsupportedMethod(c.req, Object.keys(routes), { requestId: api.nextCallId(), todo });
   }
   return serve(c, api, route === read && wantsEvents(c) ? follow : route);

@@ -67,7 +67,7 @@ export async function describeOne(c: Context<ApiEnv>, api: ApiContext, call: Cal
 /** Changes the settings that are in the body. */
 export async function changeSettings(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
   const name = streamOf(c);
-  const query = queryOf(c, ["expected_version", "stream_id"]);
+  const query = conditionalQuery(c, ["expected_version", "stream_id"]);
   const request = create(UpdateStreamRequestSchema, {
     name,
     ...optional("streamId", bigintOf(query, "stream_id")),
@@ -80,7 +80,7 @@ export async function changeSettings(c: Context<ApiEnv>, api: ApiContext, call: 
 
 export async function trimOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
   const name = streamOf(c);
-  const query = queryOf(c, ["before", "stream_id"]);
+  const query = conditionalQuery(c, ["before", "stream_id"]);
   const logStart = bigintOf(query, "before");
   if (logStart === undefined) {
     const todo = "Add ?before=OFFSET to delete the records below it. To delete the stream, leave /records out";
@@ -96,9 +96,16 @@ export async function trimOne(c: Context<ApiEnv>, api: ApiContext, call: Call): 
 
 export async function deleteOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
   const name = streamOf(c);
-  const streamId = bigintOf(queryOf(c, ["stream_id"]), "stream_id");
+  const streamId = bigintOf(conditionalQuery(c, ["stream_id"]), "stream_id");
   const request = create(DeleteStreamRequestSchema, { name, ...optional("streamId", streamId) });
   return json(toJsonString(DeleteStreamResponseSchema, await deleteStream(api, request, call), allFields), uncached);
+}
+
+/** The query of a change. A condition in a header is rejected, because the client would rely on it in vain. */
+function conditionalQuery(c: Context<ApiEnv>, known: readonly string[]): Map<string, string> {
+  const header = ["if-match", "if-unmodified-since"].find((name) => (c.req.header(name) ?? "*") !== "*");
+  if (header === undefined) return queryOf(c, known);
+  throw invalidField(header, "streams have no entity tags or dates", "Use the parameter stream_id as the condition");
 }
 
 function settingsIn(body: Uint8Array): StreamSettings {
@@ -107,7 +114,8 @@ function settingsIn(body: Uint8Array): StreamSettings {
     return fromJson(StreamSettingsSchema, value);
   } catch (error) {
     const why = error instanceof Error ? error.message.slice(0, 200) : "it can't be parsed";
-    const todo = 'Send settings as JSON, such as {"retentionAgeS": "604800"}. To append, add /records to the path';
+    const todo =
+      'Send only the settings, as JSON with seconds and bytes in digits: {"retentionAgeS": "604800"}. To append, add /records to the path';
     throw invalidField("body", why, todo);
   }
 }

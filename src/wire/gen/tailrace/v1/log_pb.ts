@@ -331,7 +331,8 @@ export type Position = Message<"tailrace.v1.Position"> & {
     case: "offset";
   } | {
     /**
-     * The first record of the first batch appended at or after this time.
+     * The first record of the first batch appended at or after this time. If there is none yet, the end of the stream:
+     * so a tail from a time in the future also gets earlier batches.
      *
      * @generated from field: google.protobuf.Timestamp append_time = 2;
      */

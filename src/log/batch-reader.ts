@@ -27,10 +27,16 @@ const kinds: readonly (BatchKind | undefined)[] = Object.values(BatchKind).sort(
  * @throws {DataFolderError} The header is valid, but has a version or flags of a newer tailrace.
  */
 export function readHeader(bytes: Uint8Array, group: number, hash: Hash): BatchHeader | undefined {
-  if (bytes.length < at.bytes) return undefined;
-  if (readU16(bytes, at.magicAt) !== at.magic) return undefined;
-  if (readU32(bytes, at.crcAt) !== hash.crc32(bytes.subarray(at.magicAt, at.bytes))) return undefined;
-  return soundHeader(bytes, group);
+  return hasValidHeader(bytes, 0, hash) ? soundHeader(bytes, group) : undefined;
+}
+
+/** Whether a header with the right magic and checksum begins at `start`. */
+export function hasValidHeader(bytes: Uint8Array, start: number, hash: Hash): boolean {
+  return (
+    start + at.bytes <= bytes.length &&
+    readU16(bytes, start + at.magicAt) === at.magic &&
+    readU32(bytes, start + at.crcAt) === hash.crc32(bytes.subarray(start + at.magicAt, start + at.bytes))
+  );
 }
 
 /**

@@ -128,6 +128,7 @@ describe("a data folder", () => {
       { ...again.report, durationMs: 0 },
       {
         kind: "clean",
+        isIndexed: true,
         groups: 1,
         unflushedBatches: 0,
         keptBytes: 0,
@@ -266,8 +267,11 @@ describe("a data folder with missing or corrupt files (C008)", () => {
       says: /The journal is damaged: .*holds no whole frame/,
     },
     {
-      name: "its journal, a bit of an early frame",
-      spoil: (data: string) => flip(path.join(data, "journal", "0"), 4096 + 200),
+      name: "its journal, a bit of an early frame, without the journal's index",
+      spoil: (data: string) => {
+        flip(path.join(data, "journal", "0"), 4096 + 200);
+        fs.rmSync(path.join(data, "journal", "unflushed.index"));
+      },
       says: /The journal is damaged: .*\/journal\/0, from byte 4096: .* is whole/,
     },
     {

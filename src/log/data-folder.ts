@@ -26,6 +26,7 @@ import { JournaledLog } from "./group-log.ts";
 import { logBeginning, type SegmentPosition, stateBytes, writeState } from "./group-state.ts";
 import { IndexMemory } from "./index-memory.ts";
 import { Journal, type JournalHost } from "./journal.ts";
+import { removeJournalIndex, type StoppedJournal, writeJournalIndex } from "./journal-index.ts";
 import { JournalReclamation } from "./journal-reclamation.ts";
 import { removeGroup, removeLeftovers, removeLog } from "./leftovers.ts";
 import { groupStateOf, isFlushed, type LogState, logStateOf } from "./log-state.ts";
@@ -175,6 +176,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     };
     this.report = {
       ...{ kind: ring.kind, groups: 0, unflushedBatches: 0, keptBytes: 0, truncatedBytes: 0, droppedBatches: 0 },
+      isIndexed: ring.isIndexed,
       durationMs: 0,
     };
   }
@@ -342,6 +344,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
     });
     counts.other += recovered.syncs;
     for (const found of recovered.logs) this.#add(found.state, found.segments);
+    // rule remove-index-before-writing: if the next frame were lost, the index would hide all frames behind it
+    counts.folder += await removeJournalIndex(disk, `${path}/journal`);
     // rule start-with-a-frame: after a clean stop, too, or the next crash could lose what was written after it
     await this.#journal.open(new StartRecords(recovered.logs, kind === "recovered"));
     this.report = {
@@ -460,7 +464,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       // rule corruption-is-no-clean-stop: only a start that reads the segments finds corruption beyond the flushed position
       const isClean = !logs.some(({ isIncomplete }) => isIncomplete);
       // rule failure-is-no-clean-stop: after a failure the next start must read the segments
-      if (!this.#failure) await this.#journal.close({ isClean });
+      if (!this.#failure) await this.#writeIndex(await this.#journal.close({ isClean }));
     } catch (error) {
       // A stop that isn't clean loses nothing: the next start only has more to read. A permanent failure was already
       // reported.
@@ -469,6 +473,15 @@ class OpenFolder implements RepairableFolder, JournalHost {
     } finally {
       await this.#closeFiles().finally(() => this.#lock.release());
     }
+  }
+
+  /** Saves the next start the replay. But corruption may be in the journal, where only a replay finds all of it. */
+  async #writeIndex(stopped: StoppedJournal | undefined): Promise<void> {
+    // rule no-index-with-corruption
+    if (!stopped || this.#countCorruptLogs() > 0) return;
+    const { disk, hash, path } = this.#options;
+    const logs = [...this.#logs.values()].map(({ state }) => state);
+    await writeJournalIndex({ folder: `${path}/journal`, owner: this.#ring.id, disk, hash }, stopped, logs);
   }
 
   async #closeFiles(): Promise<void> {

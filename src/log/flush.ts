@@ -10,12 +10,13 @@
  */
 import { assert, present } from "../base/assert.ts";
 import { NoRoomError } from "../base/disk-errors.ts";
+import { hasValidHeader } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
 import { type DirectWrite, type FlushContents, flushContents } from "./flush-contents.ts";
 import { batchMaxBytes } from "./format.ts";
 import { finishTruncation } from "./log-changes.ts";
 import type { LogState } from "./log-state.ts";
-import { readRing } from "./ring-reader.ts";
+import { corruptJournaledBatch, readRing } from "./ring-reader.ts";
 import { SegmentWriter } from "./segment-writer.ts";
 import type { Segments } from "./segments.ts";
 
@@ -310,9 +311,27 @@ export class Flusher {
 
     const unflushedBytes = new Uint8Array(bytes);
     await readRing(this.#context.journal, entries, unflushedBytes);
+    // rule check-flushed-headers
+    this.#checkHeaders(entries, unflushedBytes, startIndex);
     const segment = flush.begins || !active ? startIndex : active.firstIndex;
     const place = { segment, position, endPosition: flush.endPosition };
     return flushContents(this.#log, startIndex, { unflushedBytes, direct }, place);
+  }
+
+  /**
+   * The flushed position and the index are taken from these headers, which no start may have checked. Payloads keep
+   * their checksums, and are checked when they are read.
+   * @throws {DiskError} A header is corrupt.
+   */
+  #checkHeaders(entries: readonly { ringPosition: number; bytes: number }[], bytes: Uint8Array, index: number): void {
+    const { journal, hash } = this.#context;
+    let at = 0;
+    for (const [i, entry] of entries.entries()) {
+      if (!hasValidHeader(bytes, at, hash)) {
+        throw corruptJournaledBatch(journal.slotOf(entry.ringPosition), { group: this.#log.group, index: index + i });
+      }
+      at += entry.bytes;
+    }
   }
 
   /** Position in the active segment for the next write. */

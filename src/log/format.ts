@@ -191,6 +191,46 @@ export const indexFile = {
   controlBytes: 8,
 } as const;
 
+/** The journal's index: a header, an entry for each journal file, then the unflushed batches of each log that has any. */
+export const journalIndexFile = {
+  /** In the folder of the journal. */
+  name: "unflushed.index",
+  /** A journal of 4 GiB needs less than 20 bytes for each 144 of its own. */
+  maxBytes: 1 << 30,
+  headerBytes: 32,
+  crcAt: 0,
+  magicAt: 4,
+  versionAt: 8,
+  fingerprintAt: 12,
+  journalFileBytesAt: 16,
+  slotAt: 20,
+  positionAt: 24,
+  filesAt: 28,
+  /** "TRJX". */
+  magic: 0x584a5254,
+  version: 1,
+  /** The entry of a file: its number, then that of its first frame. */
+  fileBytes: 16,
+  firstFrameAt: 8,
+  /** The group precedes its unflushed batches. */
+  groupBytes: 8,
+  /** Bytes behind the clean frame that the fingerprint covers. */
+  behindBytes: 64 << 10,
+} as const;
+
+/** The unflushed batches of one log in the journal's index: a header, their entries, then the control batches. */
+export const unflushedList = {
+  headerBytes: 32,
+  startIndexAt: 0,
+  originOffsetAt: 8,
+  originMsAt: 16,
+  countAt: 24,
+  controlsAt: 28,
+  entryBytes: 16,
+  /** Twice the number of the entry, plus 1 for a checkpoint. */
+  controlBytes: 4,
+} as const;
+
 /** The `id` file. */
 export const idFile = {
   bytes: 128,

@@ -76,6 +76,11 @@ export class FrameReader {
     }
   }
 
+  /** The valid frame at a position, if there is one. Reads nothing else. */
+  async frameAt(position: number): Promise<Frame | undefined> {
+    return await this.#frameAt(new FileWindow(this.#file, await this.#file.size(), 0), position);
+  }
+
   /** The first valid frame at or after `from` with a higher number than `number`. After a torn write there is none. */
   async wholeFrameBeyond(from: number, number: number): Promise<Frame | undefined> {
     for await (const frame of this.framesBeyond(from)) if (frame.number > number) return frame;

@@ -16,6 +16,7 @@ import type { Hash } from "../host/hash.ts";
 import type { FlushedPositions } from "./flushed-positions.ts";
 import { FrameKind, frameHeader } from "./format.ts";
 import { FrameArena, FrameBuilder } from "./frame-writer.ts";
+import type { StoppedJournal } from "./journal-index.ts";
 import { Ring, type RingContext, type RingFile, type RingState } from "./ring.ts";
 
 /** A source of records for the next frame. */
@@ -206,13 +207,18 @@ export class Journal {
     if (this.#failure) throw this.#failure;
   }
 
-  /** Waits until everything is written. If `isClean`, also writes the frame that records a clean stop. */
-  async close({ isClean }: { isClean: boolean }): Promise<void> {
+  /** Waits until everything is written. If `isClean`, also writes the frame that records a clean stop, and says where. */
+  async close({ isClean }: { isClean: boolean }): Promise<StoppedJournal | undefined> {
     await this.idle();
     this.#stopped = true;
-    if (!isClean) return;
+    if (!isClean) return undefined;
     if (this.#snapshotFrameBytes() > this.#ring.room(this.#reclaimReserveBytes)) await this.#nextFile();
-    await this.#ring.append(this.#snapshot(FrameKind.clean), 0);
+    const ring = this.#ring;
+    const [frame, position, freed] = [this.#snapshot(FrameKind.clean), ring.head, this.#freed];
+    await ring.append(frame, 0);
+    ring.release(freed);
+    const fileBytes = this.#context.settings.journalFileBytes;
+    return { fileBytes, slot: ring.current.slot, position, bytes: frame.length, firstFrames: ring.firstFrames };
   }
 
   /** Stops writing, because another part of the data folder has failed. */

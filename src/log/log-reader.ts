@@ -240,7 +240,10 @@ export class LogReader {
       if (batches.length > 0 && bytes + entry.bytes > limit.maxBytes) return batches;
       const stored = await journal.read(entry.ringPosition, entry.bytes);
       const batch = readBatch(stored, group, hash);
-      if (!batch || batch.index !== index) throw this.#corruptInJournal(entry.ringPosition);
+      if (!batch || batch.index !== index) {
+        if (batches.length > 0) return batches;
+        throw this.#corruptInJournal(entry.ringPosition);
+      }
       if (batches.length === 0 && !wanted.wanted(batch)) continue;
       batches.push(batch);
       bytes += entry.bytes;

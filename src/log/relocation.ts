@@ -6,14 +6,14 @@
  * get no new batches in the meantime.
  * @module
  */
-import { DiskError, type NoRoomError } from "../base/disk-errors.ts";
+import type { NoRoomError } from "../base/disk-errors.ts";
 import type { Hash } from "../host/hash.ts";
 import { readBatch } from "./batch-reader.ts";
 import { RecordKind, recordHeader } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
 import type { JournaledLog } from "./group-log.ts";
 import type { Contributor, Journal } from "./journal.ts";
-import { readRing } from "./ring-reader.ts";
+import { corruptJournaledBatch, readRing } from "./ring-reader.ts";
 
 /** Adds a log's flushed position to a frame if it is not written yet. Returns false if it doesn't fit. */
 export type FlushedPositionWriter = (group: number, frame: FrameBuilder) => boolean;
@@ -130,9 +130,7 @@ export class Relocation implements Contributor {
       if (!bytes) return undefined;
       // A corrupt batch must not get the valid checksum of a new frame.
       if (readBatch(bytes, log.group, this.#hash)?.index !== index) {
-        throw new DiskError(
-          `journal/${this.#slot} is damaged: batch ${index} of group ${log.group} is not what it was`,
-        );
+        throw corruptJournaledBatch(this.#slot, { group: log.group, index });
       }
       batches.push(bytes);
     }

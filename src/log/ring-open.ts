@@ -1,5 +1,5 @@
 /**
- * Opens the journal. Creates it in a new data folder, and replays it in an existing one.
+ * Opens the journal. Creates it in a new data folder, and reads its index or replays it in an existing one.
  * @module
  */
 
@@ -10,11 +10,12 @@ import type { Disk, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import type { Random } from "../host/random.ts";
 import { checkNode, type FolderId, loadId, makeId, writeId } from "./folder-id.ts";
-import { FrameKind, frameHeader, restoreDraftName } from "./format.ts";
+import { FrameKind, frameHeader, journalIndexFile, restoreDraftName } from "./format.ts";
 import { FrameBuilder } from "./frame-writer.ts";
+import { readJournalIndex } from "./journal-index.ts";
 import { JournalReplay } from "./journal-replay.ts";
 import type { RingState } from "./ring.ts";
-import { endOf, type Run, replay, scanRing, writeAgain } from "./ring-scan.ts";
+import { endOf, type JournalFile, openJournalFiles, replayJournal, writeAgain } from "./ring-scan.ts";
 import { type LogOptions, type LogSettings, logSettings } from "./settings.ts";
 import type { SyncCounts } from "./types.ts";
 import { isVolumeEntry } from "./volume-entries.ts";
@@ -26,6 +27,8 @@ export interface OpenedRing {
   readonly settings: LogSettings;
   readonly replayed: JournalReplay;
   readonly kind: "created" | "clean" | "recovered";
+  /** Whether the journal's index made a replay unnecessary. */
+  readonly isIndexed: boolean;
 }
 
 /** Dependencies for opening the journal. */
@@ -73,7 +76,7 @@ async function createRing(around: RingOptions): Promise<OpenedRing> {
   await writeIdFile(around, id);
   const files = [{ slot: 0, file: first, filledBytes, firstFrame: 1 }];
   const ring = { files, slot: 0, head: frameHeader.border, nextNumber: 2, freed: 0, incarnation: 1 };
-  return { id, ring, settings, replayed: new JournalReplay(hash), kind: "created" };
+  return { id, ring, settings, replayed: new JournalReplay(hash), kind: "created", isIndexed: false };
 }
 
 /** Syncs the parent folders, which this start or an interrupted one may have created. */
@@ -110,29 +113,30 @@ async function writeIdFile(around: RingOptions, id: FolderId): Promise<void> {
 async function findRing(around: RingOptions, id: FolderId): Promise<OpenedRing> {
   const { disk, path, hash, syncs } = around;
   const place = { folder: `${path}/journal`, owner: id, disk, hash };
-  const scanned = await scanRing(place);
-  const { newest, runs } = scanned;
-  const settings = logSettings(await fittedTo(disk, path, around.options, runs));
+  const files = await openJournalFiles(place);
+  const settings = logSettings(await fittedTo(disk, path, around.options, files));
+  const fileBytes = settings.journalFileBytes;
+  // rule index-saves-replay
+  const indexed = await readJournalIndex(place, files, fileBytes);
+  const found = indexed ?? (await replayJournal(place, files, fileBytes));
+  const { newest, firstFrames, replayed } = found;
   const clean = newest.lastKind === FrameKind.clean;
   // Also after a clean stop, because its frame may be in the page cache only.
-  await writeAgain(scanned);
+  await writeAgain(found);
   // rule sync-found-names: the names of the id file and of the newest journal file may be in the page cache only, too
   for (const folder of [path, place.folder]) await disk.syncFolder(folder);
   syncs.other += 1;
   syncs.folder += 2;
-  const replayed = new JournalReplay(hash);
-  const fileBytes = settings.journalFileBytes;
-  for await (const frame of replay(place, scanned, fileBytes)) replayed.apply(frame);
-  replayed.finish();
   // A file that could not be allocated is created again. As a free file, it would promise space that isn't there.
-  const isMade = (run: Run) => run.last > 0 || run.sizeBytes >= Math.min(settings.journalFillBytes, fileBytes);
-  for (const run of runs) if (!isMade(run)) await run.file.close();
+  const isMade = ({ slot, sizeBytes }: JournalFile) =>
+    firstFrames.has(slot) || sizeBytes >= Math.min(settings.journalFillBytes, fileBytes);
+  for (const unmade of files) if (!isMade(unmade)) await unmade.file.close();
   const ring: RingState = {
-    files: runs.filter(isMade).map((run) => ({
-      slot: run.slot,
-      file: run.file,
-      filledBytes: run.sizeBytes - (run.sizeBytes % frameHeader.border),
-      firstFrame: scanned.live.includes(run) ? run.first : 0,
+    files: files.filter(isMade).map(({ slot, file, sizeBytes }) => ({
+      slot,
+      file,
+      filledBytes: sizeBytes - (sizeBytes % frameHeader.border),
+      firstFrame: firstFrames.get(slot) ?? 0,
     })),
     slot: newest.slot,
     head: endOf(newest),
@@ -140,7 +144,7 @@ async function findRing(around: RingOptions, id: FolderId): Promise<OpenedRing> 
     freed: newest.freed,
     incarnation: newest.incarnation + 1,
   };
-  return { id, ring, settings, replayed, kind: clean ? "clean" : "recovered" };
+  return { id, ring, settings, replayed, kind: clean ? "clean" : "recovered", isIndexed: indexed !== undefined };
 }
 
 /** Without an `id` file, the folder may contain only files of the volume, and those of an interrupted first start. */
@@ -156,7 +160,7 @@ export async function rejectForeignFiles(disk: DiskReads, path: string): Promise
   const isUsed = journal.includes("0") && (await isUsedJournal(disk, `${path}/journal/0`));
   const stranger =
     names.find((name) => !ours.has(name)) ??
-    journal.filter((name) => name !== "0").map((name) => `journal/${name}`)[0] ??
+    journal.filter((name) => name !== "0" && name !== journalIndexFile.name).map((name) => `journal/${name}`)[0] ??
     groups.map((name) => `groups/${name}`)[0] ??
     (isUsed ? "a journal" : undefined);
   if (stranger === undefined) return;

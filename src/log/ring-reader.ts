@@ -1,3 +1,4 @@
+import { DiskError } from "../base/disk-errors.ts";
 import type { Journal } from "./journal.ts";
 import type { UnflushedBatch } from "./unflushed.ts";
 
@@ -42,4 +43,9 @@ export async function readRing(
     }
     i = next;
   }
+}
+
+/** The error for a batch that can't be moved out of a journal file. The file can never be reused, so the data folder fails. */
+export function corruptJournaledBatch(slot: number, { group, index }: { group: number; index: number }): DiskError {
+  return new DiskError(`journal/${slot} is damaged: batch ${index} of group ${group} is not what it was`);
 }

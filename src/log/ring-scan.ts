@@ -13,13 +13,18 @@ import type { DiskFile, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import { FrameKind, frameHeader } from "./format.ts";
 import { type Frame, type FrameOwner, FrameReader } from "./frame-reader.ts";
+import { JournalReplay } from "./journal-replay.ts";
 
-/** A journal file, and the valid frames from its start on. */
-export interface Run {
+/** An open journal file. */
+export interface JournalFile {
   readonly slot: number;
   readonly path: string;
   readonly file: DiskFile;
   readonly sizeBytes: number;
+}
+
+/** A journal file, and the valid frames from its start on. */
+export interface Run extends JournalFile {
   /** Numbers of the first and the last frame; 0 if there is none. */
   readonly first: number;
   readonly last: number;
@@ -65,20 +70,63 @@ export interface RingPlace {
   readonly hash: Hash;
 }
 
+/** What a start needs to continue a journal. */
+export interface FoundJournal {
+  /** Files that were in use, by their numbers: the number of the first frame, or 0 if the file is free. */
+  readonly firstFrames: ReadonlyMap<number, number>;
+  /** The newest frame and its file. */
+  readonly newest: Omit<Run, "path" | "sizeBytes" | "first" | "files">;
+  readonly replayed: JournalReplay;
+}
+
+/** Opens the files of a journal, in the order of their numbers. The caller must close them. */
+export async function openJournalFiles({ disk, folder }: RingPlace): Promise<JournalFile[]> {
+  const names = (await disk.list(folder)) ?? [];
+  const slots = names.filter((name) => /^\d+$/.test(name)).map(Number);
+  const files: JournalFile[] = [];
+  try {
+    for (const slot of slots.sort((a, b) => a - b)) {
+      const path = `${folder}/${slot}`;
+      const file = present(await disk.open(path, { create: false }), `${path} is gone`);
+      files.push({ slot, path, file, sizeBytes: await file.size() });
+    }
+  } catch (error) {
+    for (const { file } of files) await file.close();
+    throw error;
+  }
+  return files;
+}
+
+/**
+ * Scans the whole journal, and replays the frames that count.
+ * @throws {DataFolderError} The journal is corrupt or missing.
+ */
+export async function replayJournal(
+  place: RingPlace,
+  files: readonly JournalFile[],
+  fileBytes: number,
+): Promise<FoundJournal> {
+  const ring = await scanRing(place, files);
+  const replayed = new JournalReplay(place.hash);
+  for await (const frame of replay(place, ring, fileBytes)) replayed.apply(frame);
+  replayed.finish();
+  const used = ring.runs.filter(({ last }) => last > 0);
+  const firstFrames = new Map(used.map((run) => [run.slot, ring.live.includes(run) ? run.first : 0]));
+  return { firstFrames, newest: ring.newest, replayed };
+}
+
 /** @throws {DataFolderError} The journal is corrupt or missing. */
-export async function scanRing(place: RingPlace): Promise<ScannedRing> {
-  const { corruptions, newest, ...ring } = await surveyRing(place);
+export async function scanRing(place: RingPlace, files?: readonly JournalFile[]): Promise<ScannedRing> {
+  const { corruptions, newest, ...ring } = await surveyRing(place, files);
   const [damage] = corruptions;
   if (damage) throw corruptJournal(damage);
   return { ...ring, newest: present(newest, "a ring without a frame is damaged") };
 }
 
 /** Scans the whole journal. The caller must close the files. */
-export async function surveyRing(place: RingPlace): Promise<SurveyedRing> {
-  const names = (await place.disk.list(place.folder)) ?? [];
-  const slots = names.filter((name) => /^\d+$/.test(name)).map(Number);
+export async function surveyRing(place: RingPlace, files?: readonly JournalFile[]): Promise<SurveyedRing> {
   const runs: Run[] = [];
-  for (const slot of slots.sort((a, b) => a - b)) runs.push(await scanFile(place, slot));
+  for (const file of files ?? (await openJournalFiles(place))) runs.push(await scanFile(place, file));
   const whole = runs.filter((run) => run.last > 0 && !isSuperseded(run, runs)).sort((a, b) => a.last - b.last);
   const newest = whole.at(-1);
   if (!newest) {
@@ -153,7 +201,7 @@ export async function* replay(place: RingPlace, ring: ScannedRing, fileBytes: nu
 }
 
 /** Writes the newest frame again and syncs it: it may be in the page cache only. */
-export async function writeAgain(ring: ScannedRing): Promise<void> {
+export async function writeAgain(ring: Pick<FoundJournal, "newest">): Promise<void> {
   const { file, lastPosition, lastBytes } = ring.newest;
   const bytes = new Uint8Array(lastBytes);
   await file.read(bytes, lastPosition);
@@ -163,14 +211,11 @@ export async function writeAgain(ring: ScannedRing): Promise<void> {
 }
 
 /** Position after the newest frame of a file. */
-export function endOf(run: Run): number {
+export function endOf(run: Pick<Run, "lastPosition" | "lastBytes">): number {
   return run.lastPosition + roundUp(run.lastBytes, frameHeader.border);
 }
 
-async function scanFile(place: RingPlace, slot: number): Promise<Run> {
-  const path = `${place.folder}/${slot}`;
-  const file = present(await place.disk.open(path, { create: false }), `${path} is gone`);
-  const sizeBytes = await file.size();
+async function scanFile(place: RingPlace, { slot, path, file, sizeBytes }: JournalFile): Promise<Run> {
   const run = {
     ...{ slot, path, file, sizeBytes, first: 0, last: 0, lastPosition: 0, lastBytes: 0 },
     ...{ lastKind: FrameKind.frame as FrameKind, freed: 0, incarnation: 0, files: 0 },

@@ -92,6 +92,11 @@ export class Ring {
     return this.#files.length;
   }
 
+  /** Number of the first frame of each file, by the file's number; 0 if the file is free. */
+  get firstFrames(): Map<number, number> {
+    return new Map(this.#files.map(({ slot, firstFrame }) => [slot, firstFrame]));
+  }
+
   /** Position of the next frame in the current file. */
   get head(): number {
     return this.#head;

@@ -22,10 +22,10 @@ describe("settings of a data folder", () => {
   });
 
   const cases = [
-    { file: 1, frame: 0.25, flush: 1 / 16, heldBack: 1 / 8, arena: 32 },
-    { file: 4, frame: 1, flush: 0.25, heldBack: 0.5, arena: 32 },
-    { file: 16, frame: 4, flush: 0.25, heldBack: 1, arena: 32 },
-    { file: 1024, frame: 4, flush: 0.25, heldBack: 1, arena: 32 },
+    { file: 1, frame: 0.25, flush: 1 / 16, heldBack: 1 / 8, arena: 16 },
+    { file: 4, frame: 1, flush: 0.25, heldBack: 0.5, arena: 16 },
+    { file: 16, frame: 4, flush: 0.25, heldBack: 1, arena: 16 },
+    { file: 1024, frame: 4, flush: 0.25, heldBack: 1, arena: 16 },
   ];
   for (const { file, frame, flush, heldBack, arena } of cases) {
     test(`are derived from files of ${file} MiB`, () => {

@@ -65,7 +65,7 @@ export function logSettings(options: LogOptions = {}): LogSettings {
     flushBytes: Math.min(mebibyte / 4, journalFileBytes / 16),
     relocateMaxBytes: options.relocateMaxBytes ?? 4096,
     unflushedMaxBytes: options.unflushedMaxBytes ?? 2 * mebibyte,
-    arenaBytes: Math.max(options.arenaBytes ?? 32 * mebibyte, 4 * frameMaxBytes),
+    arenaBytes: Math.max(options.arenaBytes ?? 16 * mebibyte, 4 * frameMaxBytes),
     flushedPositionDelayMs: options.flushedPositionDelayMs ?? 100,
     segmentHandles: options.segmentHandles ?? 1024,
     indexMemoryBytes: options.indexMemoryBytes ?? 64 * mebibyte,

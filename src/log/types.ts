@@ -333,6 +333,8 @@ export interface NewGroup {
 export interface RecoveryReport {
   /** Whether the folder is new, was closed cleanly, or had to be recovered. */
   readonly kind: "created" | "clean" | "recovered";
+  /** Whether the journal's index, which a clean stop writes, made a replay unnecessary. */
+  readonly isIndexed: boolean;
   readonly groups: number;
   /** Batches that are only in the journal. */
   readonly unflushedBatches: number;

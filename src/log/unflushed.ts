@@ -7,6 +7,8 @@
  */
 import { assert } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
+import { putU32, putU64, readU32, readU64 } from "../base/bytes.ts";
+import { unflushedList as list } from "./format.ts";
 
 // rule tail-memory: 16 bytes for each batch
 const fields = 4;
@@ -40,6 +42,47 @@ export class UnflushedBatches {
 
   constructor(startIndex: number) {
     this.#startIndex = startIndex;
+  }
+
+  /** Reads what `encode` wrote. */
+  static decode(bytes: Uint8Array, at: number): UnflushedBatches {
+    const batches = new UnflushedBatches(readU64(bytes, at + list.startIndexAt));
+    batches.#originOffset = readU64(bytes, at + list.originOffsetAt);
+    batches.#originMs = readU64(bytes, at + list.originMsAt);
+    batches.#count = readU32(bytes, at + list.countAt);
+    const entries = new Uint32Array(batches.#count * fields);
+    let next = at + list.headerBytes;
+    for (let i = 0; i < entries.length; i++, next += 4) entries[i] = readU32(bytes, next);
+    for (let i = 1; i < entries.length; i += fields) batches.#bytes += entries[i] ?? 0;
+    batches.#entries = entries;
+    for (let left = readU32(bytes, at + list.controlsAt); left > 0; left--, next += list.controlBytes) {
+      const control = readU32(bytes, next);
+      const index = batches.#startIndex + (control >>> 1);
+      batches.#controls.push(index);
+      if (control & 1) batches.#checkpoints.push(index);
+    }
+    return batches;
+  }
+
+  get encodedBytes(): number {
+    return list.headerBytes + this.#count * list.entryBytes + this.#controls.length * list.controlBytes;
+  }
+
+  /** Writes the list as the journal's index has it. */
+  encode(into: Uint8Array, at: number): void {
+    putU64(into, at + list.startIndexAt, this.#startIndex);
+    putU64(into, at + list.originOffsetAt, this.#originOffset);
+    putU64(into, at + list.originMsAt, this.#originMs);
+    putU32(into, at + list.countAt, this.#count);
+    putU32(into, at + list.controlsAt, this.#controls.length);
+    let next = at + list.headerBytes;
+    const end = (this.#first + this.#count) * fields;
+    for (let i = this.#first * fields; i < end; i++, next += 4) putU32(into, next, this.#entries[i] ?? 0);
+    const checkpoints = new Set(this.#checkpoints);
+    for (const index of this.#controls) {
+      putU32(into, next, 2 * (index - this.#startIndex) + (checkpoints.has(index) ? 1 : 0));
+      next += list.controlBytes;
+    }
   }
 
   get startIndex(): number {

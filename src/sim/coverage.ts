@@ -45,6 +45,9 @@ export const mustHappen: readonly string[] = [
   "journal file freed",
   // How it starts.
   "start: clean",
+  "start: by the journal's index",
+  "start: clean, without the journal's index",
+  "journal index: outdated one left",
   "start: created",
   "start: recovered",
   "start: bytes above a flushed position kept",
@@ -140,8 +143,10 @@ export class Coverage {
   }
 
   /** The log has opened. */
-  started({ kind, keptBytes, truncatedBytes, unflushedBatches }: RecoveryReport): void {
+  started({ kind, isIndexed, keptBytes, truncatedBytes, unflushedBatches }: RecoveryReport): void {
     this.count(`start: ${kind}`);
+    if (kind === "clean")
+      this.count(isIndexed ? "start: by the journal's index" : "start: clean, without the journal's index");
     if (keptBytes > 0) this.count("start: bytes above a flushed position kept");
     if (truncatedBytes > 0) this.count("start: torn bytes truncated");
     if (unflushedBatches > 0) this.count("start: unflushed batches in the journal");

@@ -11,7 +11,7 @@ import { LogProcess, type ProcessEnd } from "./log-process.ts";
 import type { LogWorld } from "./log-world.ts";
 import { Broken } from "./must.ts";
 import { numbersTo } from "./number-ranges.ts";
-import { plantCorruption } from "./planted-corruption.ts";
+import { plantCorruption, takeJournalIndex } from "./planted-corruption.ts";
 import { SimRandom } from "./random.ts";
 import { type ProcessScript, type RunScript, scriptOf, scriptText } from "./run-script.ts";
 import type { SimulationOptions, SimulationReport } from "./simulation.ts";
@@ -79,6 +79,8 @@ async function runProcess(world: LogWorld, process: ProcessScript): Promise<Proc
   const { disk, trace, seed, plan } = world;
   disk.faults = plan;
   trace?.(`=== process ${process.number}: ${process.kind} at call ${process.atCall}, ${process.steps.length} steps`);
+  const ignoresIndex = SimRandom.of(seed, process.number, 6).chance(0.3);
+  const leaveIndex = ignoresIndex ? takeJournalIndex(world) : undefined;
   const end = await passTime(disk.timeline, new LogProcess(world, process).run());
   trace?.(`=== process ${process.number} ended: ${end}`);
   if (end === "damage refused") disk.count("corruption: start rejected");
@@ -88,6 +90,7 @@ async function runProcess(world: LogWorld, process: ProcessScript): Promise<Proc
     world.planted = undefined;
   }
   if (process.powerCutAfter) disk.powerCut();
+  leaveIndex?.();
   const random = SimRandom.of(seed, process.number, 5);
   // After the last process nothing would detect it.
   const isBetween = process.number < plan.processes;

@@ -8,7 +8,7 @@
  */
 import { allZero, sameBytes } from "../base/bytes.ts";
 import { readId } from "../log/folder-id.ts";
-import { frameHeader, idFile, parseSegmentName } from "../log/format.ts";
+import { frameHeader, idFile, journalIndexFile, parseSegmentName } from "../log/format.ts";
 import { FrameReader } from "../log/frame-reader.ts";
 import { JournalReplay, type ReplayedGroup } from "../log/journal-replay.ts";
 import { replay, type ScannedRing, scanRing } from "../log/ring-scan.ts";
@@ -37,6 +37,23 @@ export async function plantCorruption(world: LogWorld, random: SimRandom): Promi
   world.disk.count(`corruption planted: ${kind}, ${planted.what}`);
   world.trace?.(`--- damage: ${planted.path}, ${planted.what}`);
   return planted;
+}
+
+/**
+ * Takes the journal's index away, if there is one. The returned function puts it back, unless there is a newer one: a
+ * version that doesn't know the index leaves it like that.
+ */
+export function takeJournalIndex({ disk }: LogWorld): (() => void) | undefined {
+  const path = `/data/journal/${journalIndexFile.name}`;
+  const node = disk.find(path);
+  if (!(node instanceof FileNode)) return undefined;
+  const { folder, name } = disk.above(path);
+  folder.lose(name);
+  return () => {
+    if (disk.find(path)) return;
+    folder.giveBack(name, node);
+    disk.count("journal index: outdated one left");
+  };
 }
 
 type Planter = (world: LogWorld, random: SimRandom) => Promise<PlantedCorruption | undefined>;
@@ -107,6 +124,8 @@ async function plantInIndex(world: LogWorld, random: SimRandom): Promise<Planted
 /** Corrupts a live frame, but not the newest: its loss would look like a torn write. */
 async function plantInJournal(world: LogWorld, random: SimRandom): Promise<PlantedCorruption | undefined> {
   if (!isJournalSynced(world)) return undefined;
+  // Only a start that replays the journal finds every corrupt frame.
+  takeJournalIndex(world);
   const { ring, reader } = await scanned(world);
   const frames: { path: string; position: number; length: number; isLast: boolean }[] = [];
   for (const run of ring.live) {
@@ -124,7 +143,7 @@ async function plantInJournal(world: LogWorld, random: SimRandom): Promise<Plant
 }
 
 function isJournalSynced({ disk }: LogWorld): boolean {
-  const journal = disk.files().filter(({ path }) => path.startsWith("/data/journal/"));
+  const journal = disk.files().filter(({ path }) => /^\/data\/journal\/\d+$/.test(path));
   return journal.every(({ node }) => sameBytes(node.content(), node.contentOnDisk()));
 }
 

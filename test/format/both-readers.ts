@@ -77,6 +77,7 @@ export function once<T>(make: () => Promise<T>): () => Promise<T> {
 export function newestFrame(folder: string): { path: string; end: number } {
   let newest = { path: "", end: 0, number: 0 };
   for (const name of fs.readdirSync(path.join(folder, "journal"))) {
+    if (!/^\d+$/.test(name)) continue;
     const file = path.join(folder, "journal", name);
     const bytes = fs.readFileSync(file);
     for (let at = 0; at < bytes.length; at += 4096) {

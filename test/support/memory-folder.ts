@@ -81,6 +81,7 @@ export class MemoryFolder implements DataFolder {
       keptBytes: 0,
       truncatedBytes: 0,
       droppedBatches: 0,
+      isIndexed: false,
       durationMs: 0,
     };
     for (const [group, { batches, vote, baseIndex }] of stored) {

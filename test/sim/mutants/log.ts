@@ -5,6 +5,44 @@ export const log: Mutants = {
   simulator: "log",
   calm: "test/sim/executions-calm.test.ts > without trouble every rule could be broken",
   mutants: [
+    // The journal's index.
+    {
+      broken: "a start replays the journal after a clean stop",
+      rule: "index-saves-replay",
+      instead: "const indexed = undefined;",
+      fails: "test/sim/executions-index.test.ts > a start reads one frame, and finds every batch",
+    },
+    {
+      broken: "an index counts although the journal has continued",
+      rule: "index-matches-journal",
+      instead: "",
+      fails: "test/sim/executions-index.test.ts > an index that another version has left doesn't count",
+      runs: { seeds: 1000 },
+    },
+    {
+      broken: "the index stays while the journal continues",
+      rule: "remove-index-before-writing",
+      instead: "",
+      fails: "test/sim/executions-index.test.ts > the index can't hide frames behind lost ones",
+    },
+    {
+      broken: "a removed index comes back after a power cut",
+      rule: "sync-removed-index",
+      instead: "",
+      fails: "test/sim/executions-index.test.ts > the index can't hide frames behind lost ones",
+    },
+    {
+      broken: "a node that has found corruption writes an index",
+      rule: "no-index-with-corruption",
+      instead: "if (!stopped) return;",
+      fails: "test/sim/executions-index.test.ts > a read finds it, and the next start replays the journal",
+    },
+    {
+      broken: "a flush trusts the headers in the journal",
+      rule: "check-flushed-headers",
+      instead: "",
+      fails: "test/sim/executions-index.test.ts > a flush takes nothing from a corrupt header",
+    },
     // Truncation.
     {
       broken: "a truncation is repeated at the next start although it was done",

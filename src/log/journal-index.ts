@@ -1,0 +1,181 @@
+/**
+ * The journal's index: where the frame of a clean stop is, and where the unflushed batches are (docs/format.md, "The
+ * journal's index"). With it, a start reads that one frame instead of replaying the journal.
+ *
+ * - It is a cache. Without a valid one, the start replays the journal.
+ * - It counts only while the clean frame is the newest one. A start removes it before it writes a frame.
+ * @module
+ */
+import { putU32, putU64, readU32, readU64, roundUp } from "../base/bytes.ts";
+import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import type { Disk } from "../host/disk.ts";
+import { journalIndexFile as at, FrameKind, frameHeader } from "./format.ts";
+import { FrameReader } from "./frame-reader.ts";
+import { JournalReplay } from "./journal-replay.ts";
+import { type FoundJournal, type JournalFile, openJournalFiles, type RingPlace } from "./ring-scan.ts";
+import { UnflushedBatches } from "./unflushed.ts";
+
+/** The journal after the frame of a clean stop was synced. */
+export interface StoppedJournal {
+  readonly fileBytes: number;
+  /** File, position and length of the clean frame. */
+  readonly slot: number;
+  readonly position: number;
+  readonly bytes: number;
+  /** Number of the first frame of each file, by the file's number; 0 if the file is free. */
+  readonly firstFrames: ReadonlyMap<number, number>;
+}
+
+/** Writes the index, without a sync. If the disk rejects it, the next start replays the journal. */
+export async function writeJournalIndex(
+  place: RingPlace,
+  stopped: StoppedJournal,
+  logs: readonly { readonly group: number; readonly unflushed: UnflushedBatches }[],
+): Promise<void> {
+  const listed = logs.filter(({ unflushed }) => unflushed.count > 0);
+  let next = at.headerBytes + stopped.firstFrames.size * at.fileBytes;
+  const bytes = new Uint8Array(listed.reduce((sum, log) => sum + at.groupBytes + log.unflushed.encodedBytes, next));
+  putU32(bytes, at.magicAt, at.magic);
+  putU32(bytes, at.versionAt, at.version);
+  putU32(bytes, at.journalFileBytesAt, stopped.fileBytes);
+  putU32(bytes, at.slotAt, stopped.slot);
+  putU32(bytes, at.positionAt, stopped.position);
+  putU32(bytes, at.filesAt, stopped.firstFrames.size);
+  for (const [i, [slot, firstFrame]] of [...stopped.firstFrames].entries()) {
+    putU64(bytes, at.headerBytes + i * at.fileBytes, slot);
+    putU64(bytes, at.headerBytes + i * at.fileBytes + at.firstFrameAt, firstFrame);
+  }
+  for (const { group, unflushed } of listed) {
+    putU64(bytes, next, group);
+    unflushed.encode(bytes, next + at.groupBytes);
+    next += at.groupBytes + unflushed.encodedBytes;
+  }
+  await unlessRejected(async () => {
+    const files = await openJournalFiles(place);
+    try {
+      putU32(bytes, at.fingerprintAt, await fingerprintOf(place, files, stopped));
+    } finally {
+      for (const { file } of files) await file.close();
+    }
+    putU32(bytes, at.crcAt, place.hash.crc32(bytes.subarray(at.magicAt), place.owner.crcKey));
+    const file = await place.disk.open(pathIn(place.folder), { create: true });
+    await file?.write([bytes], 0).finally(() => file.close());
+  });
+}
+
+/**
+ * What a replay of the journal would find; `undefined` if the index is missing, invalid, or describes another journal.
+ * @throws {DataFolderError} The clean frame was written by a newer version.
+ */
+export async function readJournalIndex(
+  place: RingPlace,
+  files: readonly JournalFile[],
+  fileBytes: number,
+): Promise<FoundJournal | undefined> {
+  const bytes = await unlessRejected(() => readValid(place));
+  if (!bytes || readU32(bytes, at.journalFileBytesAt) !== fileBytes) return undefined;
+  const slot = readU32(bytes, at.slotAt);
+  const position = readU32(bytes, at.positionAt);
+  const file = files.find((candidate) => candidate.slot === slot)?.file;
+  const frame = file && (await new FrameReader(file, place.owner, place.hash).frameAt(position));
+  if (!file || frame?.kind !== FrameKind.clean) return undefined;
+  const fingerprint = await fingerprintOf(place, files, { slot, position, bytes: frame.bytes.length });
+  // rule index-matches-journal: a version that doesn't know the index leaves it in place, and continues the journal
+  if (fingerprint !== readU32(bytes, at.fingerprintAt)) return undefined;
+
+  const firstFrames = new Map<number, number>();
+  const logsAt = at.headerBytes + readU32(bytes, at.filesAt) * at.fileBytes;
+  for (let next: number = at.headerBytes; next < logsAt; next += at.fileBytes) {
+    firstFrames.set(readU64(bytes, next), readU64(bytes, next + at.firstFrameAt));
+  }
+  const replayed = new JournalReplay(place.hash);
+  replayed.apply(frame);
+  if (!restoreUnflushed(replayed, bytes.subarray(logsAt))) return undefined;
+  const { number: last, kind: lastKind, freed, incarnation } = frame;
+  const lastBytes = frame.bytes.length;
+  const newest = { slot, file, last, lastPosition: position, lastBytes, lastKind, freed, incarnation };
+  return { firstFrames, newest, replayed };
+}
+
+/** Removes the index for good, if there is one. Returns the number of syncs. */
+export async function removeJournalIndex(disk: Disk, folder: string): Promise<number> {
+  if (!(await disk.list(folder))?.includes(at.name)) return 0;
+  await disk.remove(pathIn(folder));
+  // rule sync-removed-index
+  await disk.syncFolder(folder);
+  return 1;
+}
+
+async function readValid({ disk, folder, hash, owner }: RingPlace): Promise<Uint8Array | undefined> {
+  const file = await disk.open(pathIn(folder), { create: false });
+  if (!file) return undefined;
+  try {
+    const sizeBytes = await file.size();
+    if (sizeBytes < at.headerBytes || sizeBytes > at.maxBytes) return undefined;
+    const bytes = new Uint8Array(sizeBytes);
+    await file.read(bytes, 0);
+    const isValid =
+      readU32(bytes, at.magicAt) === at.magic &&
+      readU32(bytes, at.versionAt) === at.version &&
+      readU32(bytes, at.crcAt) === hash.crc32(bytes.subarray(at.magicAt), owner.crcKey);
+    return isValid ? bytes : undefined;
+  } finally {
+    await file.close();
+  }
+}
+
+/** Gives each group its unflushed batches. Returns false unless they are exactly those that the clean frame calls for. */
+function restoreUnflushed({ groups }: JournalReplay, bytes: Uint8Array): boolean {
+  for (let next = 0; next < bytes.length; ) {
+    const group = groups.get(readU64(bytes, next));
+    if (!group) return false;
+    group.unflushed = UnflushedBatches.decode(bytes, next + at.groupBytes);
+    next += at.groupBytes + group.unflushed.encodedBytes;
+  }
+  for (const { unflushed, state, end } of groups.values()) {
+    if (unflushed.startIndex !== state.flushed.end.index || unflushed.endIndex !== end.index) return false;
+  }
+  return true;
+}
+
+/**
+ * A checksum of the files' numbers and sizes, of the clean frame's header, and of each place where the next frame can
+ * begin: behind the clean frame, and at the beginning of any file.
+ */
+async function fingerprintOf(
+  { hash }: RingPlace,
+  files: readonly JournalFile[],
+  clean: Pick<StoppedJournal, "slot" | "position" | "bytes">,
+): Promise<number> {
+  let crc = 0;
+  for (const { slot, file, sizeBytes } of files) {
+    const facts = new Uint8Array(16);
+    putU64(facts, 0, slot);
+    putU64(facts, 8, sizeBytes);
+    crc = hash.crc32(facts, crc);
+    const add = async (position: number, length: number) => {
+      const bytes = new Uint8Array(length);
+      await file.read(bytes, position);
+      crc = hash.crc32(bytes, crc);
+    };
+    await add(0, frameHeader.bytes);
+    if (slot !== clean.slot) continue;
+    await add(clean.position, frameHeader.bytes);
+    await add(clean.position + roundUp(clean.bytes, frameHeader.border), at.behindBytes);
+  }
+  return crc;
+}
+
+function pathIn(folder: string): string {
+  return `${folder}/${at.name}`;
+}
+
+/** Returns `undefined` if the system rejects a call: the index is treated as missing then. */
+async function unlessRejected<T>(work: () => Promise<T>): Promise<T | undefined> {
+  try {
+    return await work();
+  } catch (error) {
+    if (!(error instanceof NoRoomError || error instanceof DiskError)) throw error;
+    return undefined;
+  }
+}

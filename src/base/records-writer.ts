@@ -26,6 +26,11 @@ export class RecordsWriter {
   #bytes: Uint8Array;
   #at = 0;
   #count = 0;
+  /** Its range up to `#stagedEnd` has a copy at the end of `#bytes`, `#stagedShift` further on, as far as no record is over it. */
+  #staged: Uint8Array | undefined;
+  #stagedStart = 0;
+  #stagedEnd = 0;
+  #stagedShift = 0;
 
   /** @param capacity Bytes to begin with; it grows when more is needed. */
   constructor(capacity = 64 << 10) {
@@ -49,6 +54,25 @@ export class RecordsWriter {
   }
 
   /**
+   * Announces that values are added from `source[start, end)`, until `unstage`. They are then moved within the buffer, because a copy
+   * between two arrays allocates a view for each value.
+   */
+  stage(source: Uint8Array, start: number, end: number): void {
+    const at = this.#bytes.length - (end - start);
+    this.#staged = at < this.#at ? undefined : source;
+    if (this.#staged === undefined) return;
+    this.#bytes.set(source.subarray(start, end), at);
+    this.#stagedStart = start;
+    this.#stagedEnd = end;
+    this.#stagedShift = at - start;
+  }
+
+  /** The staged source may change from now on. */
+  unstage(): void {
+    this.#staged = undefined;
+  }
+
+  /**
    * Adds a record with the value `source[start, end)`.
    * @param fields Its other fields, serialized: such as headers by `encodeHeader`, joined.
    */
@@ -66,7 +90,11 @@ export class RecordsWriter {
     if (valueLength > 0) {
       bytes[at++] = valueTag;
       at = writeVarint(valueLength, bytes, at);
-      if (valueLength === source.length) {
+      const from = start + this.#stagedShift;
+      if (source === this.#staged && start >= this.#stagedStart && end <= this.#stagedEnd && from >= at) {
+        bytes.copyWithin(at, from, from + valueLength);
+        at += valueLength;
+      } else if (valueLength === source.length) {
         bytes.set(source, at);
         at += valueLength;
       } else if (valueLength <= loopCopyMaxBytes) {
@@ -90,6 +118,7 @@ export class RecordsWriter {
     const payload = this.#bytes.slice(0, this.#at);
     this.#at = 0;
     this.#count = 0;
+    this.unstage();
     return payload;
   }
 
@@ -99,6 +128,7 @@ export class RecordsWriter {
     const grown = new Uint8Array(Math.max(needed, 2 * this.#bytes.length));
     grown.set(this.#bytes.subarray(0, this.#at));
     this.#bytes = grown;
+    this.unstage();
   }
 }
 

@@ -72,7 +72,7 @@ export interface RecordFormat {
 
 /** See the module's description. */
 export class LineBatcher {
-  readonly #records = new RecordsWriter(batchFullBytes + (64 << 10));
+  readonly #records = new RecordsWriter(2 * batchFullBytes + (64 << 10));
   readonly #isWhole: boolean;
   readonly #fields: RecordFields | undefined;
   #source = "";
@@ -130,6 +130,15 @@ export class LineBatcher {
    * @throws {LongLineError} for a line that no node takes; the lines before it are in the batch.
    */
   take(chunk: Uint8Array, start: number): number {
+    this.#records.stage(chunk, start, Math.min(chunk.length, start + batchFullBytes));
+    try {
+      return this.#takeLines(chunk, start);
+    } finally {
+      this.#records.unstage();
+    }
+  }
+
+  #takeLines(chunk: Uint8Array, start: number): number {
     let at = start;
     while (at < chunk.length && !this.isFull) {
       const end = this.#isWhole ? -1 : chunk.indexOf(newline, at);

@@ -13,6 +13,10 @@ import { grpcMethod, grpcStreams } from "./cluster/grpc-method.ts";
 import { measure } from "./cluster/load.ts";
 import { BenchNode, host, startThree } from "./cluster/node.ts";
 import { leaderOf } from "./cluster.ts";
+import type { Subject } from "./peers/compare.ts";
+import { oneAtATime, throughput } from "./peers/subjects.ts";
+import { largeBytes } from "./peers/system.ts";
+import { longReadBytes, tailraceAt } from "./peers/tailrace.ts";
 
 const rounds = 5;
 const duration = { warmMs: 500, measuredMs: 3_000 };
@@ -34,12 +38,31 @@ export async function benchReleased(parent: string): Promise<void> {
       await compare(`unary appends to ${to}`, pair, (node) => unary(node, streams));
       await compare(`streaming appends to ${to}`, pair, (node) => streaming(node, streams));
     }
+    await compareReads(pair);
     for (const node of pair) await node.end("SIGTERM");
     await compareClusters(folder, sources);
     await compareStarts(path.join(folder, "starts"), sources);
   } finally {
     fs.rmSync(folder, { recursive: true });
   }
+}
+
+/** Reads and tails of stored batches of 100 KB. */
+async function compareReads(pair: Pair): Promise<void> {
+  const batches = 1_000;
+  for (const node of pair) {
+    const append = await tailraceAt(node).largeAppends();
+    for (let count = 0; count < batches; count += 10) await Promise.all(Array.from({ length: 10 }, append));
+  }
+  const megabytes = async (subject: Subject) => ({ "MB/s": await subject.run(1) });
+  await compare("reads of 1 MB", pair, async (node) => {
+    const call = await tailraceAt(node).longReads(batches);
+    return await megabytes(throughput({ name: node.name, call }, longReadBytes));
+  });
+  await compare("tails", pair, async (node) => {
+    const call = await tailraceAt(node).tails(batches);
+    return await megabytes(oneAtATime({ name: node.name, call }, batches * largeBytes));
+  });
 }
 
 /** Nodes of their own: the faster one has more data after the appends. */

@@ -1,4 +1,5 @@
 import { spawn, spawnSync } from "node:child_process";
+import { randomInt, randomUUID } from "node:crypto";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
@@ -8,15 +9,14 @@ import type { FoundPrograms } from "./programs.ts";
 import type { Measurement } from "./report.ts";
 
 const main = fileURLToPath(new URL("../../src/cli/main.ts", import.meta.url));
-const line = `${"7".repeat(99)}\n`;
 /** For each second of a round. */
-const linesPerS = 500_000;
+const linesPerS = 2_500_000;
 
 /** `tailrace append` and `tailrace read` of a file of lines, beside a program that compresses the file. */
 export async function compareCommandLine(folder: string, _: FoundPrograms, rounds: Rounds): Promise<Measurement[]> {
   const node = await startAlone(folder);
   const file = path.join(folder, "lines");
-  fs.writeFileSync(file, line.repeat(Math.ceil(linesPerS * rounds.seconds)));
+  writeLogLines(file, Math.ceil(linesPerS * rounds.seconds));
   const megabytes = fs.statSync(file).size / 1e6;
   const command = (name: string, program: string, args: readonly string[]): Subject => ({
     name,
@@ -28,18 +28,31 @@ export async function compareCommandLine(folder: string, _: FoundPrograms, round
   await tailrace("append", "read", file, "--quiet").run(0);
   const measurements = [
     await compare(
-      { work: "`tailrace append`, lines of 100 B", unit: "MB/s" },
+      { work: "`tailrace append`, log lines of 100 B", unit: "MB/s" },
       [tailrace("append", "written", file, "--quiet"), ...zstd],
       rounds,
     ),
     await compare(
-      { work: "`tailrace read`, lines of 100 B", unit: "MB/s" },
+      { work: "`tailrace read`, log lines of 100 B", unit: "MB/s" },
       [tailrace("read", "read"), ...zstd],
       rounds,
     ),
   ];
   await node.end("SIGKILL");
   return measurements;
+}
+
+/** Lines of a web server's log. Equal lines would be several times easier to compress. */
+function writeLogLines(file: string, count: number): void {
+  const areas = ["orders", "users", "carts", "items", "search", "login"];
+  for (let first = 0; first < count; first += 10_000) {
+    const lines = Array.from({ length: Math.min(10_000, count - first) }, (_, at) => {
+      const [area, item, ms] = [areas[randomInt(areas.length)], randomInt(1e6), randomInt(900)];
+      const request = randomUUID().slice(-17);
+      return `${new Date(1.8e12 + first + at).toISOString()} INFO GET /api/${area}/${item} status=200 ms=${ms} request=${request}\n`;
+    });
+    fs.appendFileSync(file, lines.join(""));
+  }
 }
 
 async function secondsOf(program: string, args: readonly string[]): Promise<number> {

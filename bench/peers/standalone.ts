@@ -9,7 +9,7 @@ import { copyOverLoopback } from "./machine.ts";
 import type { FoundPrograms } from "./programs.ts";
 import { startRedis } from "./redis.ts";
 import type { Measurement } from "./report.ts";
-import { clientsOf, latency, memory, rate, restart, throughput } from "./subjects.ts";
+import { clientsOf, latency, memory, oneAtATime, rate, restart, throughput } from "./subjects.ts";
 import { type BulkSystem, type Call, largeBytes } from "./system.ts";
 import { longReadBytes, startTailrace } from "./tailrace.ts";
 
@@ -60,6 +60,7 @@ export async function compareLarge(folder: string, programs: FoundPrograms, roun
   for (const system of systems) await fill(await system.largeAppends(), filled);
   const readers = await clientsOf(systems, (system) => system.largeReads(filled));
   const longReaders = await clientsOf([tailrace], () => tailrace.longReads(filled));
+  const tails = await clientsOf([tailrace], () => tailrace.tails(filled));
   const reads = [
     await compare(
       { work: "read 100 KB, 16 in flight", unit: "MB/s" },
@@ -72,6 +73,11 @@ export async function compareLarge(folder: string, programs: FoundPrograms, roun
         ...longReaders.map((reader) => throughput(reader, longReadBytes)),
         { name: "loopback copy", run: copyOverLoopback },
       ],
+      rounds,
+    ),
+    await compare(
+      { work: "tail of stored batches of 100 KB", unit: "MB/s" },
+      [...tails.map((tail) => oneAtATime(tail, filled * largeBytes)), { name: "loopback copy", run: copyOverLoopback }],
       rounds,
     ),
   ];

@@ -35,6 +35,19 @@ export function throughput({ name, call }: Client, bytes: number): Subject {
   };
 }
 
+/** MB/s, with one long call after the other. */
+export function oneAtATime({ name, call }: Client, bytes: number): Subject {
+  return {
+    name,
+    async run(seconds) {
+      const beginMs = performance.now();
+      let calls = 0;
+      for (; performance.now() - beginMs < 1_000 * seconds; calls++) await call();
+      return (calls * bytes) / (performance.now() - beginMs) / 1e3;
+    },
+  };
+}
+
 /** Time from the start after a kill until the system takes requests, in ms. */
 export function restart({ name, process, ready }: System): Subject {
   return {

@@ -4,6 +4,7 @@ import {
   AppendStreamRequestSchema,
   Form,
   ReadRequestSchema,
+  TailRequestSchema,
 } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { grpcStreams } from "../cluster/grpc-method.ts";
 import { type BenchNode, startAlone } from "../cluster/node.ts";
@@ -25,6 +26,8 @@ export interface Tailrace extends BulkSystem {
   restAppends(): Promise<Call>;
   /** Like largeReads(), but with the server's usual answers of 1 MB. */
   longReads(count: number): Promise<Call>;
+  /** Each call follows the stream from its start to the end of so many batches. */
+  tails(count: number): Promise<Call>;
 }
 
 export async function startTailrace(folder: string): Promise<Tailrace> {
@@ -60,6 +63,7 @@ export function tailraceAt(node: BenchNode): Tailrace {
     // At least one batch is returned.
     largeReads: (count) => reads(count, { batches: 1, maxBytes: 1 }),
     longReads: (count) => reads(count, { batches: batchesPerLongRead, maxBytes: 0 }),
+    tails: (count) => grpcCalls(node.url, "/tailrace.v1.LogService/Tail", [tailRequest(count)]),
   };
 }
 
@@ -75,4 +79,10 @@ function readRequest(batch: number, maxBytes: number): Uint8Array {
     form: Form.PAYLOAD,
   });
   return toBinary(ReadRequestSchema, request);
+}
+
+function tailRequest(batches: number): Uint8Array {
+  const start = { at: { case: "offset", value: 0n } } as const;
+  const streams = [{ stream: "large", start, endOffset: BigInt(batches * recordsPerBatch) }];
+  return toBinary(TailRequestSchema, create(TailRequestSchema, { streams, form: Form.PAYLOAD }));
 }

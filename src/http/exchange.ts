@@ -193,9 +193,16 @@ export abstract class Exchange {
   async send(status: number, headers: AnswerHeaders, chunks: readonly Uint8Array[]): Promise<void> {
     const length = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
     this.writeHead(status, { ...headers, "content-length": String(length) });
-    const last = chunks.at(-1);
-    for (const chunk of chunks.slice(0, -1)) await this.write(chunk);
-    this.end(last);
+    await this.finish(chunks);
+  }
+
+  /** Writes the rest of the answer, and ends it. */
+  async finish(chunks: readonly Uint8Array[], trailers?: AnswerHeaders): Promise<void> {
+    for (const chunk of chunks.slice(0, -1)) {
+      const room = this.write(chunk);
+      if (room !== undefined) await room;
+    }
+    this.end(chunks.at(-1), trailers);
   }
 
   /**

@@ -18,6 +18,8 @@ import { copyOf, type Unsynced } from "./unsynced.ts";
 
 /** Bytes of unflushed batches that are read at once for their headers. */
 const headerScanBytes = 256 << 10;
+/** From this size on, a read that is nearly full doesn't try another batch. */
+const largeBatchBytes = 32 << 10;
 
 /** Reads one log. */
 export class LogReader {
@@ -66,6 +68,8 @@ export class LogReader {
         batches.push(batch);
         bytes += batchBytes(batch);
       }
+      // The next batch is likely as large. It would be read and checked, and then not fit.
+      if (batchBytes(last) >= largeBatchBytes && bytes + batchBytes(last) > request.maxBytes) break;
       wanted = wantedFrom({ index: last.index + 1 });
     }
     return batches;

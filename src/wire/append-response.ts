@@ -1,4 +1,5 @@
-import { varintBytes, writeVarint } from "../base/varint.ts";
+import { varintBytes } from "../base/varint.ts";
+import { writeField, writeTime } from "./write-fields.ts";
 
 /** The fields of an AppendResponse, except `duplicate`. */
 export interface AppendReceipt {
@@ -19,8 +20,6 @@ const indexTag = 0x20;
 const appendTimeTag = 0x2a;
 const digestTag = 0x32;
 const duplicateTag = 0x38;
-const secondsTag = 0x08;
-const nanosTag = 0x10;
 
 /** Tags and lengths, five varints of at most 8 bytes, one of at most 5, and the digest take less. */
 const bytesAtMost = 96;
@@ -37,7 +36,7 @@ export function encodeAppendResponse(receipt: AppendReceipt): Uint8Array {
   at = writeField(startOffsetTag, receipt.startOffset, bytes, at);
   at = writeField(nextOffsetTag, receipt.nextOffset, bytes, at);
   at = writeField(indexTag, receipt.index, bytes, at);
-  at = writeTime(receipt.appendTimeMicros, bytes, at);
+  at = writeTime(appendTimeTag, receipt.appendTimeMicros, bytes, at);
   bytes[at++] = digestTag;
   bytes[at++] = receipt.digest.length;
   bytes.set(receipt.digest, at);
@@ -81,22 +80,4 @@ export function appendedRange(response: Uint8Array): AppendedRange {
     else if (tag === appendTimeTag || tag === digestTag) at += number;
   }
   return { startOffset, nextOffset, duplicate };
-}
-
-function writeField(tag: number, value: number, into: Uint8Array, at: number): number {
-  into[at] = tag;
-  return writeVarint(value, into, at + 1);
-}
-
-/** @param micros Not before 1970, as append times are. */
-function writeTime(micros: number, into: Uint8Array, at: number): number {
-  const seconds = Math.floor(micros / 1e6);
-  const nanos = (micros - seconds * 1e6) * 1000;
-  const length = (seconds > 0 ? 1 + varintBytes(seconds) : 0) + (nanos > 0 ? 1 + varintBytes(nanos) : 0);
-  into[at] = appendTimeTag;
-  into[at + 1] = length;
-  let next = at + 2;
-  if (seconds > 0) next = writeField(secondsTag, seconds, into, next);
-  if (nanos > 0) next = writeField(nanosTag, nanos, into, next);
-  return next;
 }

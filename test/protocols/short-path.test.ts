@@ -9,6 +9,8 @@ import {
   AppendRequestSchema,
   AppendStreamRequestSchema,
   ReadRequestSchema,
+  TailRequestSchema,
+  type TailStartSchema,
 } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { detailIn, envelope, rawRequest } from "./support/raw-call.ts";
 import { startTestNode, type TestNode } from "./support/test-node.ts";
@@ -30,6 +32,9 @@ const appendInStream = (fields: MessageInitShape<typeof AppendStreamRequestSchem
   toBinary(AppendStreamRequestSchema, create(AppendStreamRequestSchema, { stream: "s", records, ...fields }));
 const read = (fields: MessageInitShape<typeof ReadRequestSchema>) =>
   toBinary(ReadRequestSchema, create(ReadRequestSchema, { stream: "s", ...fields }));
+const tail = (...streams: MessageInitShape<typeof TailStartSchema>[]) =>
+  toBinary(TailRequestSchema, create(TailRequestSchema, { streams }));
+const first = { stream: "s", start: { at: { case: "offset", value: 0n } }, endOffset: 1n } as const;
 
 /** Messages that any of the calls may get, and how they come. */
 const anyRequests = {
@@ -78,6 +83,13 @@ const calls = {
     "a wait that is too long": [envelope(read({ waitMs: 2 ** 31 }))],
     ...anyRequests,
   },
+  Tail: {
+    "the first record": [envelope(tail(first))],
+    "two messages": [envelope(tail(first)), envelope(tail(first))],
+    "a stream twice": [envelope(tail(first, first))],
+    "a stream that does not exist": [envelope(tail({ stream: "none" }))],
+    ...anyRequests,
+  },
 };
 
 const timeouts = { "with a deadline": "5S", "with a deadline that is no time": "soon", "with no time left": "0n" };
@@ -121,20 +133,23 @@ for (const [method, requests] of Object.entries(calls)) {
   });
 }
 
-describe("AppendStream by Connect", () => {
-  const connect = { "content-type": "application/connect+proto" };
-  const cases = [
-    ...Object.entries(calls.AppendStream).map(([name, parts]) => ({ name, parts, headers: connect })),
-    ...["5000", "soon"].map((timeout) => ({
-      name: `with the deadline ${timeout}`,
-      parts: calls.AppendStream["three records"],
-      headers: { ...connect, "connect-timeout-ms": timeout },
-    })),
-  ];
-  for (const { name, parts, headers } of cases) {
-    test(name, async () => {
-      const long = await answerTo("AppendStream", { ...headers, "connect-content-encoding": "gzip" }, parts);
-      assert.deepEqual(await answerTo("AppendStream", headers, parts), long);
-    });
-  }
-});
+for (const method of ["AppendStream", "Tail"] as const) {
+  describe(`${method} by Connect`, () => {
+    const connect = { "content-type": "application/connect+proto" };
+    const [good = []] = Object.values(calls[method]);
+    const cases = [
+      ...Object.entries(calls[method]).map(([name, parts]) => ({ name, parts, headers: connect })),
+      ...["5000", "soon"].map((timeout) => ({
+        name: `with the deadline ${timeout}`,
+        parts: good,
+        headers: { ...connect, "connect-timeout-ms": timeout },
+      })),
+    ];
+    for (const { name, parts, headers } of cases) {
+      test(name, async () => {
+        const long = await answerTo(method, { ...headers, "connect-content-encoding": "gzip" }, parts);
+        assert.deepEqual(await answerTo(method, headers, parts), long);
+      });
+    }
+  });
+}

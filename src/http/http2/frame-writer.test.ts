@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FrameWriter } from "./frame-writer.ts";
+import { FrameWriter, recycle } from "./frame-writer.ts";
 import { FrameType } from "./frames.ts";
 
 /** Writes `count` frames of 1009 bytes and returns how many arrays they are in. */
@@ -35,6 +35,20 @@ test("what was taken is not written over", () => {
     writer.take();
   }
   assert.deepEqual(first, before);
+});
+
+test("bulk output uses a block again once its socket has sent it, and not before", () => {
+  const writer = new FrameWriter();
+  const bulk = () => {
+    for (let i = 0; i < 16; i++) writer.begin(FrameType.data, 0, 1, 16_000);
+    return writer.take().at(-1) ?? assert.fail();
+  };
+  bulk();
+  const [first, second] = [bulk(), bulk()];
+  assert.notEqual(second.buffer, first.buffer);
+  recycle(first);
+  assert.equal(bulk().buffer, first.buffer);
+  assert.notEqual(bulk().buffer, first.buffer);
 });
 
 test("a large array is not kept", () => {

@@ -10,8 +10,19 @@ const blockMaxBytes = 2 << 20;
 /** A larger block is not kept between writes: the connection may be idle for long. */
 const keptMaxBytes = 1 << 16;
 const copiedMaxBytes = 1 << 14;
+/** Size of the blocks for bulk output: a little more than a connection collects for one write. */
+const bulkBytes = 320 << 10;
+const spareBlocksMax = 8;
+/** Bulk blocks that sockets have sent, for all connections. New memory takes longer to get than to fill. */
+const spareBlocks: Uint8Array[] = [];
 const noBytes: Uint8Array = new Uint8Array(0);
 const encoder = new TextEncoder();
+
+/** A socket no longer reads this part of a `take`. */
+export function recycle({ buffer }: Uint8Array): void {
+  // A bulk block is not kept between writes, so it has only this part.
+  if (buffer.byteLength === bulkBytes && spareBlocks.length < spareBlocksMax) spareBlocks.push(new Uint8Array(buffer));
+}
 
 export class FrameWriter {
   /** Where the last frame was begun. */
@@ -86,7 +97,9 @@ export class FrameWriter {
     // A block that is kept serves several writes. Of a larger one, the rest would be cleared in vain.
     const usualBytes = 4 * expectedBytes <= keptMaxBytes ? 4 * expectedBytes : expectedBytes + keptMaxBytes;
     const neededBytes = written.length + bytes;
-    this.#begin(new Uint8Array(Math.max(neededBytes, blockMinBytes, Math.min(usualBytes, blockMaxBytes))));
+    const isBulk = expectedBytes >= keptMaxBytes && Math.max(expectedBytes, neededBytes) <= bulkBytes;
+    if (isBulk) this.#begin(spareBlocks.pop() ?? new Uint8Array(bulkBytes));
+    else this.#begin(new Uint8Array(Math.max(neededBytes, blockMinBytes, Math.min(usualBytes, blockMaxBytes))));
     this.block.set(written);
     this.#end = written.length;
   }

@@ -6,6 +6,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { AssertionError, unreachable } from "../../base/assert.ts";
 import type { AppendAnswer, BatchSlice } from "../../stream/types.ts";
 import { encodeAppendResponse } from "../../wire/append-response.ts";
+import { encodeReadBatches, encodeTailBatch } from "../../wire/batch-answers.ts";
 import { type BatchForm, toBatchMessage } from "../../wire/batch-message.ts";
 import {
   type AppendResponse,
@@ -110,7 +111,15 @@ function batchMessage({ batch, skip, take }: BatchSlice, form: AnswerForm, encod
   return toBatchMessage(batch, skip, take, batchForm);
 }
 
-/** A read's answer as protobuf. */
-export function readResponseBytes(answer: ReadAnswer, form: AnswerForm): Uint8Array {
-  return toBinary(ReadResponseSchema, readResponse(answer, form, "protobuf"));
+/** A serialized ReadResponse, in parts. */
+export function readResponseParts(answer: ReadAnswer, form: AnswerForm): Uint8Array[] {
+  const parts = encodeReadBatches(answer.batches, form);
+  parts.push(toBinary(ReadResponseSchema, readResponse({ ...answer, batches: [] }, form, "protobuf")));
+  return parts;
+}
+
+/** A serialized TailResponse, in parts. */
+export function tailResponseParts(frame: TailFrame, form: AnswerForm): Uint8Array[] {
+  if (frame.kind === "batch") return encodeTailBatch(frame.stream, frame.slice, form);
+  return [toBinary(TailResponseSchema, tailResponse(frame, form, "protobuf"))];
 }

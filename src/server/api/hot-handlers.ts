@@ -1,5 +1,5 @@
 /**
- * Append, AppendStream and Read on serialized messages: records are never decoded or encoded.
+ * Append, AppendStream, Read and Tail on serialized messages: records are never decoded or encoded.
  * @module
  */
 import { type DescMessage, fromBinary, type MessageShape } from "@bufbuild/protobuf";
@@ -9,21 +9,28 @@ import {
   AppendRequestSchema,
   AppendStreamRequestSchema,
   ReadRequestSchema,
+  TailRequestSchema,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { malformedRequest, splitRecords } from "../../wire/split-records.ts";
-import { appendResponseBytes, readResponseBytes } from "./answers.ts";
+import { appendResponseBytes, readResponseParts, tailResponseParts } from "./answers.ts";
 import { append } from "./append.ts";
 import { appendStream } from "./append-stream.ts";
 import type { Call } from "./call.ts";
 import type { ApiContext } from "./context.ts";
 import { read } from "./read.ts";
-import { type AnswerForm, type AppendCommand, appendCommand, readQuery } from "./requests.ts";
+import { type AnswerForm, type AppendCommand, appendCommand, readQuery, tailQuery } from "./requests.ts";
+import { tail } from "./tail.ts";
+
+/** A serialized message, or its parts: those with stored batches are not joined. */
+export type HotAnswer = Uint8Array | readonly Uint8Array[];
 
 /** Answers one request, both as protobuf. Fails with a ConnectError. */
-export type HotHandler = (request: Uint8Array, call: Call) => Promise<Uint8Array>;
+export type HotHandler = (request: Uint8Array, call: Call) => Promise<HotAnswer>;
 
-/** Answers each request of a stream, both as protobuf. Fails with a ConnectError. */
-export type HotStreamHandler = (requests: AsyncIterable<Uint8Array>, call: Call) => AsyncIterable<Uint8Array>;
+/** Yields the answers to one request, or to a stream of them, all as protobuf. Fails with a ConnectError. */
+export type HotStreamHandler =
+  | { readonly takes: "one"; answers(request: Uint8Array, call: Call): AsyncIterable<HotAnswer> }
+  | { readonly takes: "many"; answers(requests: AsyncIterable<Uint8Array>, call: Call): AsyncIterable<HotAnswer> };
 
 export function hotAppend(api: ApiContext): HotHandler {
   return (request, call) => append(api, () => decodeAppend(request), call);
@@ -50,10 +57,13 @@ function shortAscii(bytes: Uint8Array): string | undefined {
 }
 
 export function hotAppendStream(api: ApiContext): HotStreamHandler {
-  return async function* (requests, call) {
-    for await (const answer of appendStream(api, commandsOf(requests), call)) {
-      yield encodeAppendStreamResponse(appendResponseBytes(answer));
-    }
+  return {
+    takes: "many",
+    async *answers(requests, call) {
+      for await (const answer of appendStream(api, commandsOf(requests), call)) {
+        yield encodeAppendStreamResponse(appendResponseBytes(answer));
+      }
+    },
   };
 }
 
@@ -76,7 +86,22 @@ export function hotRead(api: ApiContext): HotHandler {
       return { ...checked, message };
     };
     const answer = await read(api, query, call);
-    return answer.response ?? readResponseBytes(answer, form);
+    return answer.response ?? readResponseParts(answer, form);
+  };
+}
+
+export function hotTail(api: ApiContext): HotStreamHandler {
+  return {
+    takes: "one",
+    async *answers(request, call) {
+      let form: AnswerForm = "records";
+      const query = () => {
+        const checked = tailQuery(parse(TailRequestSchema, request), api.limits);
+        form = checked.form;
+        return checked;
+      };
+      for await (const frame of tail(api, query, call)) yield tailResponseParts(frame, form);
+    },
   };
 }
 

@@ -1,6 +1,6 @@
 /**
- * AppendStream without connect's handlers: gRPC and Connect over HTTP/2, with messages that are not compressed. It does for a request what
- * `hot-unary.ts` does for a call; everything else goes to connect's handlers.
+ * AppendStream and Tail without connect's handlers: gRPC and Connect, with messages that are not compressed. It does for a stream what
+ * `hot-unary.ts` does for a unary call; everything else goes to connect's handlers.
  * @module
  */
 import type { ConnectError } from "@connectrpc/connect";
@@ -11,9 +11,9 @@ import type { Call } from "./call.ts";
 import type { ApiContext } from "./context.ts";
 import { EnvelopedMessages } from "./enveloped-messages.ts";
 import { setGrpcStatus } from "./grpc-status.ts";
-import type { HotStreamHandler } from "./hot-handlers.ts";
+import type { HotAnswer, HotStreamHandler } from "./hot-handlers.ts";
 import {
-  enveloped,
+  envelopedParts,
   grpcHeaders,
   grpcOk,
   type HotProtocol,
@@ -21,16 +21,21 @@ import {
   isIdentity,
   startDeadline,
 } from "./hot-unary.ts";
+import { EnvelopedBody } from "./message-body.ts";
 import { RequestBody } from "./request-body.ts";
+import { wholeBody } from "./whole-body.ts";
 
-const connectHeaders = Object.freeze({ "content-type": "application/connect+proto" });
+/** Without it, nginx holds a tail's frames back until it has filled a buffer. */
+const unbuffered = { "x-accel-buffering": "no" };
+const grpcStreamHeaders = Object.freeze({ ...grpcHeaders, ...unbuffered });
+const connectHeaders = Object.freeze({ "content-type": "application/connect+proto", ...unbuffered });
 const endStream = createEndStreamSerialization(undefined);
 
 /** Undefined if connect's handlers must serve the call. */
-export function hotStreamProtocol(exchange: Exchange): HotProtocol | undefined {
+export function hotStreamProtocol(exchange: Exchange, { takes }: HotStreamHandler): HotProtocol | undefined {
   if (hotProtocol(exchange) === "grpc") return "grpc";
   const isConnect = exchange.method === "POST" && exchange.header("content-type") === connectHeaders["content-type"];
-  return isConnect && exchange.isHttp2 && isIdentity(exchange.header("connect-content-encoding"))
+  return isConnect && (exchange.isHttp2 || takes === "one") && isIdentity(exchange.header("connect-content-encoding"))
     ? "connect"
     : undefined;
 }
@@ -46,20 +51,29 @@ export async function serveHotStream(
   handler: HotStreamHandler,
   call: Call,
 ): Promise<string> {
-  const body = new RequestBody(exchange, call, {
-    memory: api.bodyMemory,
-    framing: "prefixed",
-    timeout: { clock: api.clock, timeoutMs: api.bodyTimeoutMs },
-    explain: (reason) => reason,
-  });
-  const headers = protocol === "grpc" ? grpcHeaders : connectHeaders;
+  const headers = protocol === "grpc" ? grpcStreamHeaders : connectHeaders;
+  const { requestMaxBytes } = api.limits;
+  let body: RequestBody | undefined;
   try {
     startDeadline(api, exchange, protocol, call);
-    const answers = handler(new EnvelopedMessages(body, api.limits.requestMaxBytes), call);
+    let answers: AsyncIterable<HotAnswer>;
+    if (handler.takes === "one") {
+      answers = handler.answers(await wholeBody(api, exchange, call, new EnvelopedBody(requestMaxBytes)), call);
+    } else {
+      body = new RequestBody(exchange, call, {
+        memory: api.bodyMemory,
+        framing: "prefixed",
+        timeout: { clock: api.clock, timeoutMs: api.bodyTimeoutMs },
+        explain: (reason) => reason,
+      });
+      answers = handler.answers(new EnvelopedMessages(body, requestMaxBytes), call);
+    }
     exchange.startStream(200, headers);
     for await (const answer of answers) {
-      const room = exchange.write(enveloped(answer));
-      if (room !== undefined) await room;
+      for (const part of envelopedParts(answer)) {
+        const room = exchange.write(part);
+        if (room !== undefined) await room;
+      }
       if (exchange.isClosed) return "canceled";
     }
     end(exchange, protocol);
@@ -71,7 +85,7 @@ export async function serveHotStream(
     end(exchange, protocol, mapped);
     return codeToString(mapped.code);
   } finally {
-    void body.return();
+    void body?.return();
   }
 }
 

@@ -6,11 +6,12 @@
  */
 import type { ConnectError } from "@connectrpc/connect";
 import { codeToHttpStatus, codeToString, errorToJsonBytes } from "@connectrpc/connect/protocol-connect";
+import { joinBytes } from "../../base/bytes.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { Call } from "./call.ts";
 import type { ApiContext } from "./context.ts";
 import { setGrpcStatus } from "./grpc-status.ts";
-import type { HotHandler } from "./hot-handlers.ts";
+import type { HotAnswer, HotHandler } from "./hot-handlers.ts";
 import { EnvelopedBody, type MessageBody, PlainBody, prefixBytes } from "./message-body.ts";
 import { connectTimeout, connectTimeoutHeader, grpcTimeout, grpcTimeoutHeader } from "./timeouts.ts";
 import { wholeBody } from "./whole-body.ts";
@@ -78,12 +79,12 @@ function bodyOf(api: ApiContext, exchange: Exchange, protocol: HotProtocol): Mes
 }
 
 interface Answer {
-  message(exchange: Exchange, message: Uint8Array): void;
+  message(exchange: Exchange, message: HotAnswer): void;
   error(exchange: Exchange, error: ConnectError): void;
 }
 
 /** Up to this size, a message is copied behind its prefix. A larger one is written separately. */
-const copyMaxBytes = 64 << 10;
+const copyMaxBytes = 2 << 10;
 
 export const grpcHeaders = Object.freeze({ "content-type": "application/grpc+proto" });
 export const grpcOk = Object.freeze({ "grpc-status": "0" });
@@ -91,10 +92,8 @@ export const grpcOk = Object.freeze({ "grpc-status": "0" });
 const grpcAnswer: Answer = {
   message(exchange, message) {
     exchange.writeHead(200, grpcHeaders);
-    if (message.length > copyMaxBytes) {
-      void exchange.write(envelope(message.length, 0));
-      exchange.end(message, grpcOk);
-    } else exchange.end(enveloped(message), grpcOk);
+    if (isWhole(message) && message.length <= copyMaxBytes) exchange.end(enveloped(message), grpcOk);
+    else void exchange.finish(envelopedParts(message), grpcOk);
   },
   error(exchange, error) {
     // The protocol also allows an error in the headers alone, but some clients don't find its details there.
@@ -110,6 +109,18 @@ export function enveloped(message: Uint8Array): Uint8Array {
   return bytes;
 }
 
+/** Returns a message with its prefix, in parts. A small one is joined: a write for each part would cost more. */
+export function envelopedParts(message: HotAnswer): Uint8Array[] {
+  const parts = isWhole(message) ? [message] : message;
+  const length = parts.reduce((sum, part) => sum + part.length, 0);
+  const all = [envelope(length, 0), ...parts];
+  return length <= copyMaxBytes ? [joinBytes(all)] : all;
+}
+
+function isWhole(message: HotAnswer): message is Uint8Array {
+  return !Array.isArray(message);
+}
+
 /** The prefix of a message of `length`, and room for the first `roomBytes` of it. */
 function envelope(length: number, roomBytes: number): Uint8Array {
   const bytes = new Uint8Array(prefixBytes + roomBytes);
@@ -119,6 +130,7 @@ function envelope(length: number, roomBytes: number): Uint8Array {
 
 const connectAnswer: Answer = {
   message(exchange, message) {
+    if (!isWhole(message)) return void exchange.send(200, { "content-type": "application/proto" }, message);
     exchange.writeHead(200, { "content-type": "application/proto", "content-length": String(message.length) });
     exchange.end(message);
   },

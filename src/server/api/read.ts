@@ -56,7 +56,7 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
     await hold(api, call, Math.min(query.maxBytes, fits));
     const answer = await call.race(readOnce(stream, startOffset, query, fits));
     const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
-    api.answerMemory.correct(call.exchange, bytes);
+    api.answerMemory.correct(call.exchange, Math.max(bytes, retainedBytes(answer)));
     api.metrics.read(answer.nextOffset - startOffset, bytes);
     call.span?.set({
       "tailrace.start_offset": startOffset,
@@ -76,6 +76,17 @@ export async function hold({ answerMemory }: ApiContext, call: Call, bytes: numb
   const { exchange, routing } = call;
   if (routing === "forwarded") answerMemory.correct(exchange, bytes);
   else await answerMemory.take(exchange, bytes, call);
+}
+
+/** Payloads are sent without a copy, so a slow client keeps all that was read with them in memory. */
+function retainedBytes({ batches }: ReadAnswer): number {
+  let bytes = 0;
+  let last: ArrayBufferLike | undefined;
+  for (const { batch } of batches) {
+    if (batch.payload.buffer !== last) bytes += batch.payload.buffer.byteLength;
+    last = batch.payload.buffer;
+  }
+  return bytes;
 }
 
 /** Whether a read would return records now, or never will. */

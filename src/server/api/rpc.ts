@@ -28,7 +28,14 @@ import type { Cors } from "./cors.ts";
 import { withDetail } from "./errors.ts";
 import { setGrpcStatus } from "./grpc-status.ts";
 import { isWebText, textTypeOf } from "./grpc-web-text.ts";
-import { type HotHandler, type HotStreamHandler, hotAppend, hotAppendStream, hotRead } from "./hot-handlers.ts";
+import {
+  type HotHandler,
+  type HotStreamHandler,
+  hotAppend,
+  hotAppendStream,
+  hotRead,
+  hotTail,
+} from "./hot-handlers.ts";
 import { hotStreamProtocol, serveHotStream } from "./hot-stream.ts";
 import { enveloped, hotProtocol, serveHot } from "./hot-unary.ts";
 import { jsonTextDecoder } from "./json-text.ts";
@@ -133,7 +140,7 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
       follow(api, call, rpc, hot, serveHot(api, exchange, hot, rpc.hot, call));
       return;
     }
-    const streamed = rpc.hotStream && hotStreamProtocol(exchange);
+    const streamed = rpc.hotStream && hotStreamProtocol(exchange, rpc.hotStream);
     if (rpc.hotStream !== undefined && streamed !== undefined) {
       follow(api, call, rpc, streamed, serveHotStream(api, exchange, streamed, rpc.hotStream, call));
       return;
@@ -212,6 +219,10 @@ function methods(api: ApiContext): Map<string, Rpc> {
     ["/tailrace.v1.LogService/Append", hotAppend(api)],
     ["/tailrace.v1.LogService/Read", hotRead(api)],
   ]);
+  const hotStreams = new Map([
+    ["/tailrace.v1.LogService/AppendStream", hotAppendStream(api)],
+    ["/tailrace.v1.LogService/Tail", hotTail(api)],
+  ]);
   const found = new Map<string, Rpc>();
   for (const [path, handler] of json) {
     const other = protobuf.get(path);
@@ -229,7 +240,7 @@ function methods(api: ApiContext): Map<string, Rpc> {
       json: handler,
       protobuf: other,
       hot: hot.get(path),
-      hotStream: handler.method.name === "AppendStream" ? hotAppendStream(api) : undefined,
+      hotStream: hotStreams.get(path),
     });
   }
   return found;

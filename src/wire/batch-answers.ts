@@ -1,0 +1,127 @@
+/**
+ * Serializes answers with batches, in parts: a large payload is a part of its own, the very bytes that were read from the disk.
+ * protobuf-es would copy it for each message that it is nested in, and each time that its buffer grows.
+ * @module
+ */
+import type { StoredBatch } from "../base/batch.ts";
+import { cutRecords } from "../base/records.ts";
+import { varintBytes, writeVarint } from "../base/varint.ts";
+import { writeField, writeTime } from "./write-fields.ts";
+
+/** `take` records of a batch, after the first `skip`. */
+interface Slice {
+  readonly batch: StoredBatch;
+  readonly skip: number;
+  readonly take: number;
+}
+
+/** As the enum `Form` of the API. */
+type Form = "records" | "payload" | "stored";
+
+/** The field `batches` of a ReadResponse. Its other fields may follow. */
+export function encodeReadBatches(slices: readonly Slice[], form: Form): Uint8Array[] {
+  const writer = new PartsWriter(slices);
+  for (const slice of slices) writer.batch(readBatchesTag, slice, form);
+  return writer.take();
+}
+
+/** A TailResponse with a batch. @param stream The stream's number in the request. */
+export function encodeTailBatch(stream: number, slice: Slice, form: Form): Uint8Array[] {
+  const writer = new PartsWriter([slice]);
+  writer.number(tailStreamTag, stream);
+  writer.batch(tailBatchTag, slice, form);
+  return writer.take();
+}
+
+const readBatchesTag = 0x0a;
+const tailStreamTag = 0x08;
+const tailBatchTag = 0x12;
+const tags = {
+  ...{ payload: 0x12, header: 0x1a, startOffset: 0x20, recordCount: 0x28, appendTime: 0x32 },
+  ...{ index: 0x38, term: 0x40, digest: 0x4a, kind: 0x58, skip: 0x60, take: 0x68 },
+};
+
+/** A smaller payload is copied: another part costs more. */
+const copiedMaxBytes = 2 << 10;
+/** Upper bound for the fields of a batch without its payload, and for what precedes it. The stored header has 128 bytes. */
+const fieldsMaxBytes = 256;
+/** The fields of one batch, until their length is known. */
+const fields = new Uint8Array(fieldsMaxBytes);
+
+class PartsWriter {
+  readonly #parts: Uint8Array[] = [];
+  /** All parts but the large payloads. */
+  readonly #bytes: Uint8Array;
+  #start = 0;
+  #end = 0;
+
+  constructor(slices: readonly Slice[]) {
+    let bytes = 0;
+    for (const { batch } of slices) bytes += fieldsMaxBytes + (isCopied(batch) ? batch.payload.length : 0);
+    this.#bytes = new Uint8Array(bytes);
+  }
+
+  number(tag: number, value: number): void {
+    this.#end = writeNumber(tag, value, this.#bytes, this.#end);
+  }
+
+  batch(tag: number, slice: Slice, form: Form): void {
+    const { batch, skip, take } = slice;
+    // A payload is a serialized Records, whose field has the same number in a Batch.
+    const isCut = form === "records" && (take < batch.recordCount || take === 0);
+    const payload = isCut ? cutRecords(batch.payload, skip, take) : batch.payload;
+    const fieldsBytes = writeFields(slice, form);
+    const payloadTagBytes = form === "records" ? 0 : 1 + varintBytes(payload.length);
+    const bytes = this.#bytes;
+    bytes[this.#end] = tag;
+    let at = writeVarint(fieldsBytes + payloadTagBytes + payload.length, bytes, this.#end + 1);
+    bytes.set(fields.subarray(0, fieldsBytes), at);
+    at += fieldsBytes;
+    if (form !== "records") at = writeField(tags.payload, payload.length, bytes, at);
+    if (isCopied(batch)) {
+      bytes.set(payload, at);
+      this.#end = at + payload.length;
+    } else {
+      this.#parts.push(bytes.subarray(this.#start, at), payload);
+      this.#start = at;
+      this.#end = at;
+    }
+  }
+
+  take(): Uint8Array[] {
+    if (this.#end > this.#start) this.#parts.push(this.#bytes.subarray(this.#start, this.#end));
+    return this.#parts;
+  }
+}
+
+function isCopied({ payload }: StoredBatch): boolean {
+  return payload.length <= copiedMaxBytes;
+}
+
+/** Writes all fields but the records into `fields`. Returns their length. */
+function writeFields({ batch, skip, take }: Slice, form: Form): number {
+  const isCut = form === "records";
+  let at = form === "stored" ? writeBytes(tags.header, batch.header, 0) : 0;
+  at = writeNumber(tags.startOffset, isCut ? batch.baseOffset + skip : batch.baseOffset, fields, at);
+  at = writeNumber(tags.recordCount, isCut ? take : batch.recordCount, fields, at);
+  at = writeTime(tags.appendTime, batch.appendTimeMicros, fields, at);
+  at = writeNumber(tags.index, batch.index, fields, at);
+  at = writeNumber(tags.term, batch.term, fields, at);
+  at = writeBytes(tags.digest, batch.digest, at);
+  at = writeNumber(tags.kind, batch.kind, fields, at);
+  if (isCut) return at;
+  at = writeNumber(tags.skip, skip, fields, at);
+  // 0 says all the rest, which is nearly always so.
+  return writeNumber(tags.take, skip + take === batch.recordCount ? 0 : take, fields, at);
+}
+
+/** A field without presence: 0 is not written. */
+function writeNumber(tag: number, value: number, into: Uint8Array, at: number): number {
+  return value === 0 ? at : writeField(tag, value, into, at);
+}
+
+function writeBytes(tag: number, value: Uint8Array, at: number): number {
+  const start = writeField(tag, value.length, fields, at);
+  fields.set(value, start);
+  return start + value.length;
+}

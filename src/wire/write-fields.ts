@@ -1,0 +1,25 @@
+/**
+ * Writes fields of protobuf in place, for the answers that are serialized by hand. Each function returns the position after the field.
+ * @module
+ */
+import { varintBytes, writeVarint } from "../base/varint.ts";
+
+const secondsTag = 0x08;
+const nanosTag = 0x10;
+
+/** A tag of one byte, and a number: the value, or the length of the value. */
+export function writeField(tag: number, value: number, into: Uint8Array, at: number): number {
+  into[at] = tag;
+  return writeVarint(value, into, at + 1);
+}
+
+/** A Timestamp. @param micros Not before 1970, as append times are. */
+export function writeTime(tag: number, micros: number, into: Uint8Array, at: number): number {
+  const seconds = Math.floor(micros / 1e6);
+  const nanos = (micros - seconds * 1e6) * 1000;
+  const length = (seconds > 0 ? 1 + varintBytes(seconds) : 0) + (nanos > 0 ? 1 + varintBytes(nanos) : 0);
+  let next = writeField(tag, length, into, at);
+  if (seconds > 0) next = writeField(secondsTag, seconds, into, next);
+  if (nanos > 0) next = writeField(nanosTag, nanos, into, next);
+  return next;
+}

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { appendLines, EventReader, restCall } from "../support/events.ts";
+import { Metrics } from "../support/metrics.ts";
 import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 
@@ -35,5 +36,11 @@ test("readers wait for a stream at any node, and continue at any other", { timeo
       tags.add((await fetch(`${url}/v1/streams/single/records?from=3&end=5`)).headers.get("etag"));
     }
     assert.deepEqual([tags.size, tags.has(null)], [1, false]);
+
+    for (const url of urls) await appendLines(url, "single", "f");
+    const counted = async (name: string) =>
+      await Promise.all(urls.map(async (url) => (await Metrics.of(url)).get(name)));
+    assert.deepEqual(await counted("tailrace_appended_records_total"), [6, 1, 1], "each counts at its client's node");
+    assert.deepEqual(await counted("tailrace_read_records_total"), [6, 6, 6]);
   });
 });

@@ -47,7 +47,7 @@ export async function* appendStream(
       const next = await intake.next();
       if (next === undefined) break;
       const receipt = await call.race(next.outcome);
-      api.metrics.appended(receipt, next.payloadBytes);
+      api.metrics.appended(call, receipt, next.payloadBytes);
       intake.answered();
       number++;
       yield receipt;

@@ -46,7 +46,7 @@ export async function append(api: ApiContext, request: () => AppendCommand, call
         const appended = await call.raceDeadline(atLeader(stream, appending));
         const isResponse = appended instanceof Uint8Array;
         const range = isResponse ? appendedRange(appended) : appended;
-        api.metrics.appended(range, payload.length);
+        api.metrics.appended(call, range, payload.length);
         span?.appended(range);
         return isResponse ? appended : appendResponseBytes(appended);
       } catch (error) {

@@ -2,7 +2,7 @@
  * What a call leaves behind besides metrics and the audit: its span, its line in the log, and the response headers that lead to both.
  * @module
  */
-import { Code } from "@connectrpc/connect";
+import { Code, type ConnectError } from "@connectrpc/connect";
 import type { Logger } from "pino";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import type { Tracer } from "../../base/trace.ts";
@@ -63,7 +63,7 @@ export class CallReports {
     const named = call.stream ?? (failure && detailOf(failure)?.stream);
     const stream = named ? withoutTokenSecrets(named).slice(0, 256) : undefined;
     const peer = call.routing === "forwarded" ? call.exchange.header(forwardedHeader) : undefined;
-    const why = failure && withoutTokenSecrets(failure.rawMessage);
+    const why = failure && whyOf(failure);
     span?.set({
       "rpc.method": rpc,
       "client.address": address || undefined,
@@ -80,4 +80,10 @@ export class CallReports {
       `${rpc}: ${code} after ${roundedMs} ms`,
     );
   }
+}
+
+/** The message about a malformed request may quote any part of it, such as a record. So only its field is named. */
+function whyOf(failure: ConnectError): string {
+  if (failure.code !== Code.InvalidArgument) return withoutTokenSecrets(failure.rawMessage);
+  return `Invalid ${detailOf(failure)?.field || "request"}`;
 }

@@ -190,15 +190,9 @@ export async function getRecentLog(
   if (recentLog === undefined) throw embedded("Cannot return the recent log");
   const { lines, omitted } = recentLog.read();
   return create(GetRecentLogResponseSchema, {
-    lines: lines.map(shareable),
+    lines: lines.map((line) => redactedJson(JSON.parse(line))),
     omitted: whole(omitted),
   });
-}
-
-/** The error for a malformed request may quote any part of it, such as a record. */
-function shareable(line: string): string {
-  const fields = JSON.parse(line);
-  return redactedJson(fields.code === "invalid_argument" ? { ...fields, why: "***" } : fields);
 }
 
 export async function profile(api: ApiContext, request: ProfileRequest, call: Call): Promise<ProfileResponse> {

@@ -1,6 +1,7 @@
 import { Counter, type Registry } from "prom-client";
 import type { AppendedRange } from "../../wire/append-response.ts";
 import { Distribution, ScrapedMetrics, secondsBuckets } from "../scraped-metrics.ts";
+import type { Call } from "./call.ts";
 
 /** Values of the label `protocol`. */
 export type Protocol = "grpc" | "grpc-web" | "connect" | "rest";
@@ -85,14 +86,16 @@ export class ApiMetrics {
     distribution.add(seconds);
   }
 
-  appended({ duplicate, startOffset = 0, nextOffset = 0 }: AppendedRange, bytes: number): void {
-    if (duplicate) return;
+  /** Records count at the node that the client called, so that the sum of all nodes has each once. */
+  appended({ routing }: Call, { duplicate, startOffset = 0, nextOffset = 0 }: AppendedRange, bytes: number): void {
+    if (duplicate || routing === "forwarded") return;
     this.#sums.appendedBatches++;
     this.#sums.appendedRecords += nextOffset - startOffset;
     this.#sums.appendedBytes += bytes;
   }
 
-  read(records: number, bytes: number): void {
+  read({ routing }: Call, records: number, bytes: number): void {
+    if (routing === "forwarded") return;
     this.#sums.readRecords += records;
     this.#sums.readBytes += bytes;
   }

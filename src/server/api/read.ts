@@ -57,7 +57,7 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
     const answer = await call.race(readOnce(stream, startOffset, query, fits));
     const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
     api.answerMemory.correct(call.exchange, Math.max(bytes, retainedBytes(answer)));
-    api.metrics.read(answer.nextOffset - startOffset, bytes);
+    api.metrics.read(call, answer.nextOffset - startOffset, bytes);
     call.span?.set({
       "tailrace.start_offset": startOffset,
       "tailrace.next_offset": answer.nextOffset,

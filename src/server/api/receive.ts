@@ -328,7 +328,7 @@ class Receiver {
       if (failed?.status === "rejected" && received.length === 0) throw failed.reason;
     }
     if (received.length > 0) api.answerMemory.correct(call.exchange, sumBytes);
-    api.metrics.read(received.length, sumBytes);
+    api.metrics.read(call, received.length, sumBytes);
     return received;
   }
 

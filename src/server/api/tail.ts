@@ -248,7 +248,7 @@ class FollowedStream {
     const bytes = slices.reduce((sum, { batch }) => sum + batch.payload.length, 0);
     this.#memory.correct(bytes);
     for (const slice of slices) {
-      this.#api.metrics.read(slice.take, slice.batch.payload.length);
+      this.#api.metrics.read(call, slice.take, slice.batch.payload.length);
       for (const part of partsOf(slice, this.#query.form, answerMaxBytes(this.#query.maxBytes))) {
         const { batch, skip, take } = part;
         await this.#api.turns.take(batch.payload.length);

@@ -38,7 +38,7 @@ export const GetActivityRequestSchema: GenMessage<GetActivityRequest> = /*@__PUR
   messageDesc(file_tailrace_v1_debug, 0);
 
 /**
- * What a node has done since its start. An append that is forwarded counts on both nodes.
+ * What a node has done since its start. Records count at the node that the client called.
  *
  * @generated from message tailrace.v1.GetActivityResponse
  */

@@ -11,13 +11,17 @@ groups:
         expr: |-
           count by (job, namespace, node) (tailrace_node_state{state=~"dead|stopped"})
             > on (job, namespace) group_left () count by (job, namespace) (tailrace_node_info) / 2
-      # Without the view of nodes that are cut off.
+      # Without the view of nodes that are cut off. While no node is missing, the view of a minority doesn't count either: a follower
+      # that can't store batches knows no leader, although there is one.
       - record: tailrace:groups_leaderless:max
         expr: |-
           max by (job, namespace) (
             tailrace_groups_leaderless
               unless on (job, namespace, instance) (tailrace_node_info and on (job, namespace, node) tailrace:node_missing)
+          ) and on (job, namespace) (
+            tailrace:node_missing or avg by (job, namespace) (tailrace_groups_leaderless > bool 0) >= 0.5
           )
+          or 0 * max by (job, namespace) (tailrace_groups_leaderless)
       # By follower, without missing nodes.
       - record: tailrace:heartbeats_missed:ratio_rate5m
         expr: |-
@@ -99,14 +103,18 @@ groups:
 
       - alert: TailraceFollowerLags
         expr: |-
-          max by (job, namespace, node) (tailrace_follower_commit_lag_batches_max) > 10000
+          (
+            max by (job, namespace, node) (tailrace_follower_commit_lag_batches_max) > 10000
+              or max by (job, namespace, node) (tailrace_node_info and on (job, namespace, instance) tailrace_groups_leaderless > 0)
+          )
+            unless on (job, namespace) tailrace:groups_leaderless:max > 0
             unless on (job, namespace, node) tailrace:node_missing
             unless on (job, namespace, node) tailrace:heartbeats_missed:ratio_rate5m > 0.5
             unless on (job, namespace, node) (tailrace_node_info and on (job, namespace, instance) tailrace_disk_full == 1)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Node {{ $labels.node }} lacks {{ $value }} committed batches of a stream"
+          summary: "Node {{ $labels.node }} is far behind the leader of a stream, or does not follow it"
           runbook: docs/runbook.md#tailracefollowerlags
 
       - alert: TailraceHeartbeatsMissed

@@ -295,9 +295,12 @@ async function corrupt(node: LoopbackNode, noticed: RegExp): Promise<void> {
   flipByte(segment ?? assert.fail(`no segment among ${files}`), largeBytes / 2);
   node.restart();
   await node.ready();
+  // A read ends before a corrupt batch. Only the one that begins there reports it.
+  let offset = 0n;
   await until(async () => {
-    const start = { at: { case: "earliest", value: true } } as const;
-    await withClient(node.url, ({ log }) => log.read({ stream, start, maxBytes: 4 << 20 })).catch(() => {});
+    const start = { at: { case: "offset", value: offset } } as const;
+    const read = await withClient(node.url, ({ log }) => log.read({ stream, start })).catch(() => undefined);
+    offset = read?.nextOffset ?? offset;
     return noticed.test(await metricsOf(node));
   });
 }

@@ -1,12 +1,14 @@
 /** Series come and go with streams, consumers and nodes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Code, ConnectError } from "@connectrpc/connect";
 import { withClient } from "../../src/cli/connection.ts";
 import { runCli } from "../support/cli.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { Metrics } from "../support/metrics.ts";
 import { until } from "../support/until.ts";
 import { type LoopbackNode, launchCluster, launchStandalone, withNodes } from "./support/nodes.ts";
+import { despiteElections } from "./support/scene.ts";
 
 const timeout = 900_000;
 const [folder, otherFolder, standaloneFolder] = [temporaryFolder(), temporaryFolder(), temporaryFolder()];
@@ -24,7 +26,7 @@ test("C119: the series of 5,000 deleted streams are gone", { timeout }, async ()
           await client.consumers.setGroup({ stream, group: "g" });
         });
         const most = await count();
-        await forEach(streams, (name) => client.streams.deleteStream({ name }));
+        await forEach(streams, (name) => client.streams.deleteStream({ name }).catch(unlessDeleted));
         await until(async () => (await linesOf(nodes, /stream="s\d/)).length === 0);
         return most;
       });
@@ -87,6 +89,11 @@ test("one node reports each consumer, wherever its stream is, and none a removed
   });
 });
 
+/** An earlier attempt may have deleted the stream without an answer. */
+function unlessDeleted(error: unknown): void {
+  if (ConnectError.from(error).code !== Code.NotFound) throw error;
+}
+
 async function linesOf(nodes: readonly LoopbackNode[], pattern: RegExp): Promise<string[]> {
   const texts = await Promise.all(nodes.map(async ({ url }) => await (await fetch(`${url}/metrics`)).text()));
   return texts.flatMap((text) => text.split("\n").filter((line) => pattern.test(line)));
@@ -96,7 +103,10 @@ async function linesOf(nodes: readonly LoopbackNode[], pattern: RegExp): Promise
 async function forEach(count: number, work: (stream: string) => Promise<unknown>): Promise<void> {
   let next = 0;
   const worker = async () => {
-    while (next < count) await work(`s${next++}`);
+    while (next < count) {
+      const stream = `s${next++}`;
+      await despiteElections(() => work(stream));
+    }
   };
   await Promise.all(Array.from({ length: 100 }, worker));
 }

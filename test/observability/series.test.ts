@@ -30,13 +30,15 @@ test("C119: the series of 5,000 deleted streams are gone", { timeout }, async ()
         await until(async () => (await linesOf(nodes, /stream="s\d/)).length === 0);
         return most;
       });
-    // The first call of an RPC adds its series, on the node that serves it.
+    // The first call of an RPC adds its series, on the node that serves it. So does the first heartbeat to a follower.
     await createAndDelete(30);
-    const ofCalls = async () => (await linesOf(nodes, /^tailrace_call/)).length;
-    const before = (await count()) - (await ofCalls());
-    const most = (await createAndDelete(5_000)) - (await ofCalls());
-    const after = (await count()) - (await ofCalls());
-    console.log(`lines without those of calls: ${before} before, ${most} with the streams, ${after} after`);
+    const ofFirstUse = async () => (await linesOf(nodes, /^tailrace_(call|session_round_trip)/)).length;
+    const before = (await count()) - (await ofFirstUse());
+    const most = (await createAndDelete(5_000)) - (await ofFirstUse());
+    const after = (await count()) - (await ofFirstUse());
+    console.log(
+      `lines without those of calls and heartbeats: ${before} before, ${most} with the streams, ${after} after`,
+    );
     assert.ok(most > before + 200 && most < before + 1_000);
     assert.ok(Math.abs(after - before) <= before / 100);
   });

@@ -28,6 +28,7 @@ import { ClusterNode } from "./cluster/cluster-node.ts";
 import { holdProcess, systemClock } from "./host/clock.ts";
 import type { Disk } from "./host/disk.ts";
 import { costlyFileSystem } from "./host/file-system.ts";
+import { collectAfterEach } from "./host/garbage.ts";
 import { systemHash } from "./host/hash.ts";
 import { inspectionOf } from "./host/inspection.ts";
 import { LogLevel } from "./host/log-level.ts";
@@ -285,6 +286,7 @@ async function startNode(
         if (error) logger.warn({ err: error }, `Cannot write ${policyMark}`);
       });
     });
+    keepHeapDense(streams);
     security.policyKnown();
     const checkPeerPort = () => {
       const isOpen = security.report.exposures?.includes("peers_without_certificates");
@@ -467,6 +469,16 @@ function appendsHere(streams: LocalStreams): AuditAppend {
     const stream = await streams.audit();
     await stream.append(payload, { producer, bySystem: true });
   };
+}
+
+/** New streams between two garbage collections. Their requests leave some megabytes of garbage. */
+const streamsPerCollection = 250;
+
+function keepHeapDense(streams: LocalStreams): void {
+  const created = collectAfterEach(streamsPerCollection);
+  streams.onChange((events) => {
+    for (const { kind } of events) if (kind === "created") created();
+  });
 }
 
 /** Has the catalogue's access policy enforced, now and after each change. */

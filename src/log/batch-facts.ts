@@ -11,19 +11,19 @@ export class BatchFacts {
   readonly #log: LogState;
   readonly #reader: LogReader;
   readonly #durableTerms: TermStarts;
-  readonly #unsynced: Unsynced;
+  readonly #queue: Unsynced;
 
-  constructor(log: LogState, reader: LogReader, durableTerms: TermStarts, unsynced: Unsynced) {
+  constructor(log: LogState, reader: LogReader, durableTerms: TermStarts, queue: Unsynced) {
     this.#log = log;
     this.#reader = reader;
     this.#durableTerms = durableTerms;
-    this.#unsynced = unsynced;
+    this.#queue = queue;
   }
 
   async termStarts(): Promise<TermStart[]> {
     await this.#durableTerms.load();
     const starts = [...this.#durableTerms.now];
-    for (const { term, index } of this.#unsynced(0)) {
+    for (const { term, index } of this.#queue.unsynced(0)) {
       if (term > (starts.at(-1)?.term ?? 0)) starts.push({ term, index });
     }
     return starts;
@@ -45,7 +45,7 @@ export class BatchFacts {
   }
 
   #unsyncedAt(index: number): StoredBatch | undefined {
-    for (const unsynced of this.#unsynced(index)) return unsynced.index === index ? unsynced : undefined;
+    for (const unsynced of this.#queue.unsynced(index)) return unsynced.index === index ? unsynced : undefined;
     return undefined;
   }
 

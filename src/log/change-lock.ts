@@ -13,7 +13,7 @@ import type { WriteQueue } from "./write-queue.ts";
 export class ChangeLock {
   readonly #queue: WriteQueue;
   readonly #context: LogContext;
-  readonly #events: { changing(): void; corruption(error: TailraceError): void };
+  readonly #events: { changing(): void; corrupted(error: TailraceError): void };
   #changes: Promise<void> = Promise.resolve();
   /** Running and waiting changes. */
   #changing = 0;
@@ -24,7 +24,7 @@ export class ChangeLock {
   constructor(
     queue: WriteQueue,
     context: LogContext,
-    events: { changing(): void; corruption(error: TailraceError): void },
+    events: { changing(): void; corrupted(error: TailraceError): void },
   ) {
     this.#queue = queue;
     this.#context = context;
@@ -71,7 +71,7 @@ export class ChangeLock {
         const rejection = this.#queue.closedBy ?? this.#context.rejection(1);
         if (rejection) throw rejection;
         if (changesBegun === this.#changesBegun) {
-          if (isCorruption(error)) this.#events.corruption(error);
+          if (isCorruption(error)) this.#events.corrupted(error);
           throw error;
         }
       }

@@ -6,21 +6,23 @@
 import { assert } from "../base/assert.ts";
 import type { LogState } from "./log-state.ts";
 
+/** The log of a commit index. */
+interface CommitOwner {
+  /** Reads the offset at an index. */
+  offsetAt(index: number): Promise<number>;
+  /** Called after each change. */
+  commitMoved(): void;
+}
+
 /** The commit index of one log. */
 export class CommitIndex {
   readonly #log: LogState;
-  readonly #lookUp: (index: number) => Promise<number>;
-  readonly #moved: () => void;
+  readonly #owner: CommitOwner;
   #reading: Promise<void> | undefined;
 
-  /**
-   * @param lookUp Reads the offset at an index.
-   * @param moved Called after each change.
-   */
-  constructor(log: LogState, lookUp: (index: number) => Promise<number>, moved: () => void) {
+  constructor(log: LogState, owner: CommitOwner) {
     this.#log = log;
-    this.#lookUp = lookUp;
-    this.#moved = moved;
+    this.#owner = owner;
   }
 
   /** All batches below `index` are committed. */
@@ -51,7 +53,7 @@ export class CommitIndex {
     const log = this.#log;
     const { logNumber } = log;
     // The log was removed, is corrupt, or has failed. Its readers get that error. The next `set` tries again.
-    const offset = await this.#lookUp(index).catch(() => undefined);
+    const offset = await this.#owner.offsetAt(index).catch(() => undefined);
     this.#reading = undefined;
     if (offset === undefined || log.logNumber !== logNumber) return;
     if (index > log.commit.index) this.#move(index, offset);
@@ -60,6 +62,6 @@ export class CommitIndex {
 
   #move(index: number, offset: number): void {
     this.#log.commit = { index, offset };
-    this.#moved();
+    this.#owner.commitMoved();
   }
 }

@@ -23,7 +23,7 @@ import { FolderSyncs } from "./folder-syncs.ts";
 import { digestBytes, frameHeader, noteMaxBytes, RecordKind } from "./format.ts";
 import { type FrameBuilder, recordBytes } from "./frame-writer.ts";
 import { JournaledLog } from "./group-log.ts";
-import { logBeginning, type SegmentPosition, stateBytes, writeState } from "./group-state.ts";
+import { logBeginning, noFloor, type SegmentPosition, stateBytes, writeState } from "./group-state.ts";
 import { IndexMemory } from "./index-memory.ts";
 import { Journal, type JournalHost } from "./journal.ts";
 import { removeJournalIndex, type StoppedJournal, writeJournalIndex } from "./journal-index.ts";
@@ -238,7 +238,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const flushed = { end: start, segment: 0, position: 0, commitIndex: 0 };
     const base = { index: 0, offset: group.startOffset };
     const groupState = {
-      ...{ vote: { term: 0 }, life: 0, floor: { term: 0, index: 0 }, base, hasFiles: false, flushed },
+      ...{ vote: { term: 0 }, life: 0, floor: noFloor, base, hasFiles: false, flushed },
       ...{ end: start, note: group.note, openTruncation: undefined },
     };
     this.#checkSnapshotRoom(recordBytes(stateBytes(groupState)));
@@ -344,6 +344,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
     });
     counts.other += recovered.syncs;
     for (const found of recovered.logs) this.#add(found.state, found.segments);
+    // The logs have taken what they need of it.
+    replayed.groups.clear();
     // rule remove-index-before-writing: if the next frame were lost, the index would hide all frames behind it
     counts.folder += await removeJournalIndex(disk, `${path}/journal`);
     // rule start-with-a-frame: after a clean stop, too, or the next crash could lose what was written after it

@@ -8,8 +8,10 @@
  * - When a flush fails because the disk is full, its bytes are removed before anything else is written.
  * @module
  */
+
 import { assert, present } from "../base/assert.ts";
 import { NoRoomError } from "../base/disk-errors.ts";
+import { none, orNone } from "../base/lists.ts";
 import { hasValidHeader } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
 import { type DirectWrite, type FlushContents, flushContents } from "./flush-contents.ts";
@@ -77,7 +79,7 @@ export class Flusher {
   readonly #context: LogContext;
   readonly #source: FlushSource;
   /** Running flushes, in order. */
-  readonly #flushes: Flush[] = [];
+  #flushes: readonly Flush[] = none;
   #rejection: NoRoomError | undefined;
   /** Error code of the system for the last rejected flush. */
   #lastRejectionCode: string | undefined;
@@ -117,7 +119,7 @@ export class Flusher {
 
   /** Flushes unflushed batches and, if `direct`, queued appends. Resolves when the flush succeeded or failed. */
   async start(direct: boolean): Promise<void> {
-    const before = [...this.#flushes];
+    const before = this.#flushes;
     const [taken, settled] = [signal(), signal()];
     const flush: Flush = {
       direct,
@@ -127,14 +129,14 @@ export class Flusher {
       taken: taken.promise,
       settled: settled.promise,
     };
-    this.#flushes.push(flush);
+    this.#flushes = [...before, flush];
     try {
       await this.#run(flush, before, taken.resolve);
     } catch (error) {
       this.#failed(error);
     }
     if (this.#rejection && direct) this.#rejectsDirectWrite = true;
-    this.#flushes.splice(this.#flushes.indexOf(flush), 1);
+    this.#flushes = orNone(this.#flushes.filter((other) => other !== flush));
     taken.resolve();
     settled.resolve();
     if (this.#rejection && this.#flushes.length === 0) this.#endRejection(this.#rejection);

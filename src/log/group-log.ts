@@ -5,6 +5,7 @@
  */
 import type { BatchHeader, StoredBatch } from "../base/batch.ts";
 import type { TailraceError } from "../base/errors.ts";
+import { Listeners } from "../base/listeners.ts";
 import { corruptLog } from "./admission.ts";
 import { BatchFacts } from "./batch-facts.ts";
 import { firstCorruptBatch } from "./chain-check.ts";
@@ -16,6 +17,7 @@ import { saveHardState } from "./hard-state.ts";
 import { installLog, truncateCorrupt, truncatePrefix, truncateSuffix } from "./log-changes.ts";
 import { LogReader } from "./log-reader.ts";
 import type { LogState } from "./log-state.ts";
+import type { PendingAppend } from "./pending-append.ts";
 import { repairLog } from "./segment-repair.ts";
 import { segmentSizes } from "./segment-sizes.ts";
 import type { Segments } from "./segments.ts";
@@ -37,7 +39,6 @@ import type {
   Vote,
 } from "./types.ts";
 import { UnflushedBatches } from "./unflushed.ts";
-import type { Unsynced } from "./unsynced.ts";
 import { WriteQueue } from "./write-queue.ts";
 
 /** The parts of a log that is in use. */
@@ -60,17 +61,16 @@ export class JournaledLog implements GroupLog {
   #corruptionRead: string | undefined;
   /** Resolves when a removal that has begun succeeded or failed. */
   #removal: Promise<void> | undefined;
-  #removalOver: () => void = () => {};
-  readonly #durableListeners = new Set<() => void>();
-  readonly #rolledBackListeners = new Set<() => void>();
-  readonly #commitListeners = new Set<() => void>();
+  #removalOver: (() => void) | undefined;
+  #durableListeners: Listeners | undefined;
+  #rolledBackListeners: Listeners | undefined;
+  #commitListeners: Listeners | undefined;
 
   constructor(state: LogState, segments: Segments, context: LogContext) {
     this.state = state;
     this.segments = segments;
     this.#context = context;
-    const offsetAt = (index: number) => this.#read(({ reader }) => reader.offsetAt(index));
-    this.#commit = new CommitIndex(state, offsetAt, () => tell(this.#commitListeners));
+    this.#commit = new CommitIndex(state, this);
   }
 
   /** Created on first use: a node opens thousands of logs at its start, and soon uses only a few. */
@@ -82,27 +82,11 @@ export class JournaledLog implements GroupLog {
   #makeWork(): LogWork {
     const { state, segments } = this;
     const context = this.#context;
-    const queue = new WriteQueue(state, segments, context, {
-      durable: (batches) => {
-        for (const { batch, appended } of batches) if (appended) termStarts.durable(batch, appended);
-        tell(this.#durableListeners);
-      },
-      rolledBack: () => tell(this.#rolledBackListeners),
-    });
-    const changeLock = new ChangeLock(queue, context, {
-      changing: () => termStarts.forget(),
-      corruption: ({ why }) => {
-        if (state.corruption !== undefined) return;
-        // Rejects further appends.
-        state.corruption = why;
-        this.#corruptionRead = why;
-        context.corrupted(state.group, why);
-      },
-    });
-    const unsynced: Unsynced = (fromIndex) => queue.unsynced(fromIndex);
-    const reader = new LogReader(state, segments, context, unsynced);
+    const queue = new WriteQueue(state, segments, context, this);
+    const changeLock = new ChangeLock(queue, context, this);
+    const reader = new LogReader(state, segments, context, queue);
     const termStarts = new TermStarts(state, segments, reader);
-    const facts = new BatchFacts(state, reader, termStarts, unsynced);
+    const facts = new BatchFacts(state, reader, termStarts, queue);
     return { queue, reader, termStarts, facts, changeLock };
   }
 
@@ -204,15 +188,18 @@ export class JournaledLog implements GroupLog {
   }
 
   onDurable(listener: () => void): () => void {
-    return listen(this.#durableListeners, listener);
+    this.#durableListeners ??= new Listeners();
+    return this.#durableListeners.add(listener);
   }
 
   onRolledBack(listener: () => void): () => void {
-    return listen(this.#rolledBackListeners, listener);
+    this.#rolledBackListeners ??= new Listeners();
+    return this.#rolledBackListeners.add(listener);
   }
 
   onCommit(listener: () => void): () => void {
-    return listen(this.#commitListeners, listener);
+    this.#commitListeners ??= new Listeners();
+    return this.#commitListeners.add(listener);
   }
 
   read(request: LogReadRequest): Promise<StoredBatch[]> {
@@ -345,14 +332,14 @@ export class JournaledLog implements GroupLog {
   /** Continues after a removal that was rejected. */
   reopen(): void {
     this.#work.queue.reopen();
-    this.#removalOver();
+    this.#removalOver?.();
   }
 
   /** The journal no longer has the log. */
   removed(): void {
     this.state.unflushed = new UnflushedBatches(this.state.durable.index);
     this.segments.leave();
-    this.#removalOver();
+    this.#removalOver?.();
   }
 
   /** Whether batches are being written to a segment. */
@@ -391,6 +378,39 @@ export class JournaledLog implements GroupLog {
     this.#working?.queue.fail(error);
   }
 
+  // Calls of its parts. They are methods, because closures would take memory for each log.
+
+  durable(batches: readonly PendingAppend[]): void {
+    const { termStarts } = this.#work;
+    for (const { batch, appended } of batches) if (appended) termStarts.durable(batch, appended);
+    this.#durableListeners?.call();
+  }
+
+  rolledBack(): void {
+    this.#rolledBackListeners?.call();
+  }
+
+  changing(): void {
+    this.#work.termStarts.forget();
+  }
+
+  corrupted({ why }: TailraceError): void {
+    const { state } = this;
+    if (state.corruption !== undefined) return;
+    // Rejects further appends.
+    state.corruption = why;
+    this.#corruptionRead = why;
+    this.#context.corrupted(state.group, why);
+  }
+
+  offsetAt(index: number): Promise<number> {
+    return this.#read(({ reader }) => reader.offsetAt(index));
+  }
+
+  commitMoved(): void {
+    this.#commitListeners?.call();
+  }
+
   get #parts() {
     return { state: this.state, segments: this.segments, reader: this.#work.reader, context: this.#context };
   }
@@ -408,13 +428,4 @@ export class JournaledLog implements GroupLog {
       await truncatePrefix(this.#parts, checkpointIndex);
     });
   }
-}
-
-function listen(listeners: Set<() => void>, listener: () => void): () => void {
-  listeners.add(listener);
-  return () => listeners.delete(listener);
-}
-
-function tell(listeners: ReadonlySet<() => void>): void {
-  for (const listener of listeners) listener();
 }

@@ -48,8 +48,13 @@ export interface GroupState {
 
 /** The position before the first batch of a log. */
 export function logBeginning(startOffset: number): LogPosition {
-  return { index: 0, offset: startOffset, appendTimeMicros: 0, term: 0, digest: new Uint8Array(digestBytes) };
+  return { index: 0, offset: startOffset, appendTimeMicros: 0, term: 0, digest: noDigest };
 }
+
+const noDigest = new Uint8Array(digestBytes);
+
+/** The floor of most logs. */
+export const noFloor: Floor = { term: 0, index: 0 };
 
 export function writeSegmentPosition(into: Uint8Array, at: number, position: SegmentPosition): void {
   putU64(into, at + markBody.endAt, position.end.index);
@@ -65,13 +70,14 @@ export function writeSegmentPosition(into: Uint8Array, at: number, position: Seg
 // A start reads thousands of states, so their parts are read in place, through one view.
 
 export function readSegmentPosition(body: Uint8Array, at = 0, view = viewOf(body)): SegmentPosition {
+  const index = getU64(view, at + markBody.endAt);
   return {
     end: {
-      index: getU64(view, at + markBody.endAt),
+      index,
       offset: getU64(view, at + markBody.nextOffsetAt),
       appendTimeMicros: getU64(view, at + markBody.appendTimeAt),
       term: getU64(view, at + markBody.termAt),
-      digest: body.slice(at + markBody.digestAt, at + markBody.digestAt + digestBytes),
+      digest: index === 0 ? noDigest : body.slice(at + markBody.digestAt, at + markBody.digestAt + digestBytes),
     },
     segment: getU64(view, at + markBody.segmentAt),
     position: getU64(view, at + markBody.positionAt),
@@ -187,7 +193,8 @@ export function writeFloor(into: Uint8Array, at: number, floor: Floor): void {
 }
 
 export function readFloor(body: Uint8Array, at = 0, view = viewOf(body)): Floor {
-  return { term: getU64(view, at + floorBody.termAt), index: getU64(view, at + floorBody.indexAt) };
+  const floor = { term: getU64(view, at + floorBody.termAt), index: getU64(view, at + floorBody.indexAt) };
+  return floor.term === 0 && floor.index === 0 ? noFloor : floor;
 }
 
 /** Length of the body of a note record. */

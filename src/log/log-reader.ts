@@ -26,13 +26,13 @@ export class LogReader {
   readonly #log: LogState;
   readonly #segments: Segments;
   readonly #context: LogContext;
-  readonly #unsynced: Unsynced;
+  readonly #queue: Unsynced;
 
-  constructor(log: LogState, segments: Segments, context: LogContext, unsynced: Unsynced) {
+  constructor(log: LogState, segments: Segments, context: LogContext, queue: Unsynced) {
     this.#log = log;
     this.#segments = segments;
     this.#context = context;
-    this.#unsynced = unsynced;
+    this.#queue = queue;
   }
 
   /**
@@ -260,7 +260,7 @@ export class LogReader {
   #readUnsynced(wanted: Wanted, limit: { belowIndex: number; maxBytes: number; isFirst: boolean }): StoredBatch[] {
     const batches: StoredBatch[] = [];
     let bytes = 0;
-    for (const unsynced of this.#unsynced(wanted.key === "index" ? wanted.value : 0)) {
+    for (const unsynced of this.#queue.unsynced(wanted.key === "index" ? wanted.value : 0)) {
       if (unsynced.index >= limit.belowIndex) break;
       // Batches that are not returned need no copy.
       const mayPass = limit.isFirst && batches.length === 0;

@@ -5,9 +5,11 @@
  * - A ring position is the number of the journal file times the file size, plus the position in the file.
  * @module
  */
+
 import { assert } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
 import { putU32, putU64, readU32, readU64 } from "../base/bytes.ts";
+import { none, orNone, pushed } from "../base/lists.ts";
 import { unflushedList as list } from "./format.ts";
 
 // rule tail-memory: 16 bytes for each batch
@@ -36,9 +38,9 @@ export class UnflushedBatches {
   #originOffset = 0;
   #originMs = 0;
   /** Indexes of checkpoints, ascending. Each begins a segment, so flushes end before it. */
-  #checkpoints: number[] = [];
+  #checkpoints: readonly number[] = none;
   /** Indexes of control batches, ascending. Checkpoints are control batches. */
-  #controls: number[] = [];
+  #controls: readonly number[] = none;
 
   constructor(startIndex: number) {
     this.#startIndex = startIndex;
@@ -58,8 +60,8 @@ export class UnflushedBatches {
     for (let left = readU32(bytes, at + list.controlsAt); left > 0; left--, next += list.controlBytes) {
       const control = readU32(bytes, next);
       const index = batches.#startIndex + (control >>> 1);
-      batches.#controls.push(index);
-      if (control & 1) batches.#checkpoints.push(index);
+      batches.#controls = pushed(batches.#controls, index);
+      if (control & 1) batches.#checkpoints = pushed(batches.#checkpoints, index);
     }
     return batches;
   }
@@ -122,8 +124,8 @@ export class UnflushedBatches {
     this.#entries[at + 1] = batch.bytes;
     this.#entries[at + 2] = baseOffset - this.#originOffset;
     this.#entries[at + 3] = Math.min(Math.floor(appendTimeMicros / 1000) - this.#originMs, saturated);
-    if (batch.kind === BatchKind.checkpoint) this.#checkpoints.push(this.endIndex);
-    if (batch.kind !== BatchKind.records) this.#controls.push(this.endIndex);
+    if (batch.kind === BatchKind.checkpoint) this.#checkpoints = pushed(this.#checkpoints, this.endIndex);
+    if (batch.kind !== BatchKind.records) this.#controls = pushed(this.#controls, this.endIndex);
     this.#count += 1;
     this.#bytes += batch.bytes;
   }
@@ -188,8 +190,8 @@ export class UnflushedBatches {
     this.#first += count;
     this.#count -= count;
     this.#startIndex = index;
-    this.#checkpoints = this.#checkpoints.filter((checkpoint) => checkpoint >= index);
-    this.#controls = this.#controls.filter((control) => control >= index);
+    this.#checkpoints = orNone(this.#checkpoints.filter((checkpoint) => checkpoint >= index));
+    this.#controls = orNone(this.#controls.filter((control) => control >= index));
     if (this.#count === 0) {
       this.#first = 0;
       if (this.#entries.length > 64 * fields) this.#entries = noEntries;
@@ -204,8 +206,8 @@ export class UnflushedBatches {
     );
     for (let i = index; i < this.endIndex; i++) this.#bytes -= this.entry(i).bytes;
     this.#count = Math.min(this.#count, index - this.#startIndex);
-    this.#checkpoints = this.#checkpoints.filter((checkpoint) => checkpoint < index);
-    this.#controls = this.#controls.filter((control) => control < index);
+    this.#checkpoints = orNone(this.#checkpoints.filter((checkpoint) => checkpoint < index));
+    this.#controls = orNone(this.#controls.filter((control) => control < index));
   }
 
   #at(index: number): number {

@@ -10,7 +10,9 @@ import { batchHeader as at } from "./format.ts";
  * The batches from `fromIndex` on that are not durable at the moment, in order. Their memory may be reused when they are
  * durable: whoever keeps them needs a copy.
  */
-export type Unsynced = (fromIndex: number) => Iterable<StoredBatch>;
+export interface Unsynced {
+  unsynced(fromIndex: number): Iterable<StoredBatch>;
+}
 
 export function copyOf(batch: StoredBatch): StoredBatch {
   const whole = joinBytes([batch.header, batch.payload]);

@@ -9,9 +9,11 @@
  * - When the disk is full, all batches that are not durable lose their positions and are rejected.
  * @module
  */
+
 import { assert } from "../base/assert.ts";
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import type { NoRoomError } from "../base/disk-errors.ts";
+import { none, orNone, pushed } from "../base/lists.ts";
 import { appendRejection } from "./admission.ts";
 import type { LogContext } from "./context.ts";
 import { type DirectWriteLimit, Flusher, type FlushSource } from "./flush.ts";
@@ -38,6 +40,12 @@ interface WriteQueueEvents {
   rolledBack(): void;
 }
 
+interface Waiter {
+  readonly index: number;
+  readonly resolve: () => void;
+  readonly reject: (error: Error) => void;
+}
+
 /** Part of the reserved disk space that replicated batches may use. The rest is for operations that free space. */
 const followerReserve = 0.5;
 
@@ -54,13 +62,13 @@ export class WriteQueue implements Contributor, FlushSource {
   readonly #events: WriteQueueEvents;
   readonly #queued = new QueuedAppends();
   /** Batches in the frame that is being written. */
-  #journaling: PendingAppend[] = [];
+  #journaling: readonly PendingAppend[] = none;
   /** Called when that frame is written or rejected. */
-  readonly #onJournaled: (() => void)[] = [];
+  #onJournaled: readonly (() => void)[] = none;
   /** Batches that are being written directly to a segment. */
-  #flushing: PendingAppend[] = [];
+  #flushing: readonly PendingAppend[] = none;
   /** Calls of `whenDurable`. */
-  #waiters: { readonly index: number; readonly resolve: () => void; readonly reject: (error: Error) => void }[] = [];
+  #waiters: readonly Waiter[] = none;
   /** Running and waiting changes of the log, such as truncations. No write begins while there are any. */
   #holds = 0;
   /** Why appends are rejected: the log was removed, or could not be created. */
@@ -123,7 +131,9 @@ export class WriteQueue implements Contributor, FlushSource {
     if (index < this.#state.durable.index) return Promise.resolve();
     const failure = this.#context.failure();
     if (failure) return Promise.reject(failure);
-    return new Promise((resolve, reject) => this.#waiters.push({ index, resolve, reject }));
+    return new Promise((resolve, reject) => {
+      this.#waiters = pushed(this.#waiters, { index, resolve, reject });
+    });
   }
 
   /** Rejects queued and future appends with `reason`. */
@@ -142,7 +152,7 @@ export class WriteQueue implements Contributor, FlushSource {
    */
   fail(error: Error): void {
     this.#rejectWaiters(error);
-    this.#reject([...this.#journaling.splice(0), ...this.#flushing.splice(0), ...this.#queued.takeAll()], error);
+    this.#reject(this.#takeAll(), error);
   }
 
   /** Begins no write until `release`. */
@@ -188,7 +198,9 @@ export class WriteQueue implements Contributor, FlushSource {
     while (this.isWriting) {
       await this.flusher.idle();
       if (this.#journaling.length > 0) {
-        const settled = new Promise<void>((resolve) => this.#onJournaled.push(resolve));
+        const settled = new Promise<void>((resolve) => {
+          this.#onJournaled = pushed(this.#onJournaled, resolve);
+        });
         await Promise.race([settled, this.#context.journal.idle()]);
       }
       const failure = this.#context.failure();
@@ -209,7 +221,7 @@ export class WriteQueue implements Contributor, FlushSource {
       if (!this.#positions.fits(next, frame)) return false;
       if (!this.#admits(next)) continue;
       this.#positions.assignInFrame(next, frame);
-      this.#journaling.push(this.#queued.takeFirst(next));
+      this.#journaling = pushed(this.#journaling, this.#queued.takeFirst(next));
     }
   }
 
@@ -220,7 +232,7 @@ export class WriteQueue implements Contributor, FlushSource {
   written(): void {
     const { unflushed } = this.#state;
     const written = this.#journaling;
-    this.#journaling = [];
+    this.#journaling = none;
     this.#journaled();
     for (const { appended, batch, bytes, ringPosition } of written) {
       assert(appended !== undefined, "a batch was written without a position");
@@ -255,7 +267,7 @@ export class WriteQueue implements Contributor, FlushSource {
       parts.push(...this.#positions.assignForSegment(next));
       bytes += next.bytes;
       taken.push(this.#queued.takeFirst(next));
-      this.#flushing.push(next);
+      this.#flushing = pushed(this.#flushing, next);
     }
     if (taken.length === 0) return undefined;
     return {
@@ -282,7 +294,7 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   #directWriteDone(written: readonly PendingAppend[]): void {
-    this.#flushing.splice(0, written.length);
+    this.#flushing = orNone(this.#flushing.slice(written.length));
     this.#durable(written);
   }
 
@@ -309,25 +321,35 @@ export class WriteQueue implements Contributor, FlushSource {
   #resolveWaiters(durableIndex: number): void {
     if (this.#waiters.length === 0) return;
     const awaited = this.#waiters;
-    this.#waiters = awaited.filter(({ index }) => index > durableIndex);
+    this.#waiters = orNone(awaited.filter(({ index }) => index > durableIndex));
     for (const { index, resolve } of awaited) if (index <= durableIndex) resolve();
   }
 
   #rejectWaiters(error: Error): void {
-    for (const { reject } of this.#waiters.splice(0)) reject(error);
+    const waiters = this.#waiters;
+    this.#waiters = none;
+    for (const { reject } of waiters) reject(error);
   }
 
   #journaled(): void {
-    for (const settled of this.#onJournaled.splice(0)) settled();
+    const waiting = this.#onJournaled;
+    this.#onJournaled = none;
+    for (const settled of waiting) settled();
+  }
+
+  /** Takes out all appends that are not durable, in order. */
+  #takeAll(): PendingAppend[] {
+    const all = [...this.#journaling, ...this.#flushing, ...this.#queued.takeAll()];
+    this.#journaling = none;
+    this.#flushing = none;
+    return all;
   }
 
   #rejectAll(error: NoRoomError): void {
     this.#context.rejected(error);
     const { end } = this;
-    const rejected = [...this.#journaling, ...this.#flushing, ...this.#queued.takeAll()];
-    this.#journaling = [];
+    const rejected = this.#takeAll();
     this.#journaled();
-    this.#flushing = [];
     this.#state.assigned = this.#state.durable;
     this.#state.machine.truncate(this.#state.durable.index);
     this.rolling.rolledBack();

@@ -6,6 +6,7 @@ import type { StoredCreation } from "../wire/catalogue.ts";
 import {
   type CheckpointState,
   checkpointPrefixBytes,
+  createdStateBytes,
   decodeCheckpoint,
   encodeCheckpoint,
   type StoredReplica,
@@ -39,6 +40,6 @@ export function creationOf(state: GroupState, startOffset: number, voters: reado
 }
 
 /** The voters that a stream began with. A standalone node names itself by its disk only. */
-export function firstVotersOf({ checkpoint }: StoredCreation): readonly StoredReplica[] {
-  return decodeCheckpoint(checkpoint.subarray(checkpointPrefixBytes)).voters;
+export function firstVotersOf(creation: StoredCreation): readonly StoredReplica[] {
+  return decodeCheckpoint(createdStateBytes(creation)).voters;
 }

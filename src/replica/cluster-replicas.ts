@@ -13,7 +13,7 @@ import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { DataFolder, GroupLog, NewGroup } from "../log/types.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import type { StoredCreation, StoredStream } from "../wire/catalogue.ts";
-import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, encodeVoters } from "../wire/checkpoint.ts";
+import { createdStateBytes, decodeCheckpoint, decodeVoters, encodeVoters } from "../wire/checkpoint.ts";
 import { creationOf, firstVotersOf } from "./checkpoints.ts";
 import { hexOf, replicaOf } from "./core-batch.ts";
 import type { FailedRepair } from "./log-repair.ts";
@@ -143,7 +143,7 @@ export class ClusterReplicas implements Replicas {
     const { log: created, made } = folder.create(newGroup(log));
     // A stream that was moved here, or created while this node was down, may have records on other nodes.
     const isComplete = created.life === 0 && this.#isFirstVoter(log.creation) && this.#isCatalogueKnown();
-    const state = decodeCheckpoint(log.creation.checkpoint.subarray(checkpointPrefixBytes));
+    const state = decodeCheckpoint(createdStateBytes(log.creation));
     const { group, replica } = this.#add(created, machine, { created: state, isComplete });
     const opened = this.#start(group, made);
     opened.then(
@@ -346,7 +346,7 @@ function groupOf(stream: StoredStream): NewGroup {
 }
 
 export function newGroup({ group, creation, appendTimeMicros }: NewLog): NewGroup {
-  const checkpointState = creation.checkpoint.subarray(checkpointPrefixBytes);
+  const checkpointState = createdStateBytes(creation);
   const { voters } = decodeCheckpoint(checkpointState);
   const { startOffset } = creation;
   return { group, checkpointState, startOffset, appendTimeMicros, note: encodeVoters(voters) };

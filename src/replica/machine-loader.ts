@@ -5,8 +5,10 @@
  * - Batches that come meanwhile are read, too, until the machine has caught up with the log.
  * @module
  */
+
 import { present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
+import { none } from "../base/lists.ts";
 import type { Slots } from "../base/slots.ts";
 import type { GroupLog } from "../log/types.ts";
 import { type CheckpointState, decodeVoters, type StoredReplica, type TermStart } from "../wire/checkpoint.ts";
@@ -18,8 +20,8 @@ const readBytes = 1 << 20;
 
 export class MachineLoader {
   /** The part of a log's state that concerns the group itself. */
-  voters: readonly StoredReplica[] = [];
-  termStarts: readonly TermStart[] = [];
+  voters: readonly StoredReplica[] = none;
+  termStarts: readonly TermStart[] = none;
   /** Index of the batch that ends the stream. */
   closedAt: number | undefined;
   /** Whether the machine has the producers of the log, too. */

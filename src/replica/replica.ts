@@ -6,10 +6,13 @@
  * Elsewhere: terms and commits of a cluster (`replica-group.ts`) and of a standalone node (`standalone.ts`).
  * @module
  */
+
 import { assert } from "../base/assert.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
 import { limitPassed } from "../base/errors.ts";
 import { type Limits, limitName } from "../base/limits.ts";
+import { Listeners } from "../base/listeners.ts";
+import { none, orNone, pushed } from "../base/lists.ts";
 import { Slots } from "../base/slots.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { AppendedBatch, GroupLog, LogPosition, LogReadRequest, Proposal, SegmentSize } from "../log/types.ts";
@@ -68,11 +71,11 @@ export class Replica implements ReplicaMachine {
   /** The term in which appends go straight to the log. */
   #readyTerm: number | undefined;
   #isPreparing = false;
-  #waiting: WaitingAppend[] = [];
+  #waiting: readonly WaitingAppend[] = none;
   /** Settings by which segments end now. */
   #settings: VersionedSettings | undefined;
-  readonly #wakers = new Set<() => void>();
-  readonly #leadershipListeners = new Set<() => void>();
+  #wakers: Listeners | undefined;
+  #leadershipListeners: Listeners | undefined;
 
   constructor({ consensus, machine, shared, created, isComplete = false }: ReplicaOptions) {
     this.#consensus = consensus;
@@ -96,8 +99,8 @@ export class Replica implements ReplicaMachine {
 
   /** Calls `listener` when `leadership` may have changed, until the returned function is called. */
   onLeadership(listener: () => void): () => void {
-    this.#leadershipListeners.add(listener);
-    return () => this.#leadershipListeners.delete(listener);
+    this.#leadershipListeners ??= new Listeners();
+    return this.#leadershipListeners.add(listener);
   }
 
   /** Requests a leader for a later append. An idle sole voter campaigns only then. */
@@ -301,8 +304,8 @@ export class Replica implements ReplicaMachine {
       this.#loader.forgetProducers();
       this.#limitSegments();
     }
-    for (const wake of [...this.#wakers]) wake();
-    for (const listener of [...this.#leadershipListeners]) listener();
+    this.#wakers?.call();
+    this.#leadershipListeners?.call();
   }
 
   /**
@@ -349,7 +352,7 @@ export class Replica implements ReplicaMachine {
       return;
     }
     shared.waitingBytes += length;
-    this.#waiting.push(append);
+    this.#waiting = pushed(this.#waiting, append);
     if (!this.#isPreparing) void this.#prepare();
   }
 
@@ -409,7 +412,7 @@ export class Replica implements ReplicaMachine {
 
   #takeWaiting(term: number): WaitingAppend[] {
     const taken = this.#waiting.filter((append) => append.term === term);
-    this.#waiting = this.#waiting.filter((append) => append.term !== term);
+    this.#waiting = orNone(this.#waiting.filter((append) => append.term !== term));
     for (const { proposal } of taken) this.#shared.waitingBytes -= proposal.payload.length;
     return taken;
   }
@@ -427,12 +430,11 @@ export class Replica implements ReplicaMachine {
       if (term !== undefined) this.#checkLeads(term);
       await new Promise<void>((resolve) => {
         const wake = () => {
-          this.#wakers.delete(wake);
           for (const stop of stops) stop();
           resolve();
         };
-        const stops = [log.onCommit(wake), log.onDurable(wake)];
-        this.#wakers.add(wake);
+        this.#wakers ??= new Listeners();
+        const stops = [log.onCommit(wake), log.onDurable(wake), this.#wakers.add(wake)];
       });
     }
   }

@@ -13,7 +13,7 @@ import type { Limits } from "../base/limits.ts";
 import type { AppendedBatch, DataFolder, GroupLog, LogPosition, Proposal, StateMachine } from "../log/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import {
-  checkpointPrefixBytes,
+  createdStateBytes,
   decodeCheckpoint,
   decodeVoters,
   encodeCheckpoint,
@@ -73,7 +73,7 @@ export class StandaloneReplicas implements Replicas {
   }
 
   create({ group, creation, appendTimeMicros }: NewLog, machine: GroupMachine) {
-    const checkpointState = creation.checkpoint.subarray(checkpointPrefixBytes);
+    const checkpointState = createdStateBytes(creation);
     const created = decodeCheckpoint(checkpointState);
     const { startOffset } = creation;
     const note = encodeVoters(created.voters);

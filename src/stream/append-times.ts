@@ -3,6 +3,7 @@
  * last one of the oldest segment.
  * @module
  */
+import { none } from "../base/lists.ts";
 import { readSlices } from "./slices.ts";
 import type { StreamLog } from "./stream-log.ts";
 
@@ -15,7 +16,7 @@ export class AppendTimes {
   readonly #log: StreamLog;
   #newest: KnownTime | undefined;
   /** Usually of the first record, and of the last one in the oldest segment. */
-  #lookedUp: readonly KnownTime[] = [];
+  #lookedUp: readonly KnownTime[] = none;
 
   constructor(log: StreamLog) {
     this.#log = log;

@@ -22,12 +22,7 @@ import {
   type Replicas,
 } from "../replica/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import {
-  type CheckpointState,
-  checkpointPrefixBytes,
-  decodeCheckpoint,
-  type StoredProducer,
-} from "../wire/checkpoint.ts";
+import { type CheckpointState, createdStateBytes, decodeCheckpoint, type StoredProducer } from "../wire/checkpoint.ts";
 import { AppendTimes } from "./append-times.ts";
 import { metaGroup } from "./meta-log.ts";
 import type { RecentBatches } from "./producers.ts";
@@ -51,6 +46,8 @@ export interface StreamContext {
   isStopped: boolean;
 }
 
+const noOffsets = { logStart: 0, highWatermark: 0 };
+
 export class StreamLog implements GroupMachine, CountedLog {
   readonly context: StreamContext;
   readonly name: string;
@@ -63,7 +60,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   #machine: StreamMachine | undefined;
   #replica: Replica | undefined;
   #made: Promise<void> | undefined;
-  #lastOffsets = { logStart: 0, highWatermark: 0 };
+  #lastOffsets = noOffsets;
   #phase: "normal" | "deleting" | "deleted" = "normal";
 
   /**
@@ -328,6 +325,6 @@ export class StreamLog implements GroupMachine, CountedLog {
 
 /** The state that a stream was created with. */
 function createdState({ creation }: StoredStream): StreamFacts {
-  const { settings } = decodeCheckpoint(creation.checkpoint.subarray(checkpointPrefixBytes));
+  const { settings } = decodeCheckpoint(createdStateBytes(creation));
   return { ...emptyState, settings };
 }

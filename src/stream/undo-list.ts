@@ -7,10 +7,11 @@ interface Change {
 
 /** The changes that uncommitted batches made, in log order, and how to undo each one if its batch is truncated. */
 export class UndoList {
-  #changes: Change[] = [];
+  /** Undefined while there are none, as in every idle stream. */
+  #changes: Change[] | undefined;
 
   get isEmpty(): boolean {
-    return this.#changes.length === 0;
+    return (this.#changes?.length ?? 0) === 0;
   }
 
   /**
@@ -18,6 +19,7 @@ export class UndoList {
    * @param commit Called when the batch is committed.
    */
   add(index: number, undo: () => void, commit?: () => void): void {
+    this.#changes ??= [];
     // Producers' batches may be read after later control batches, but their changes belong before those.
     let at = this.#changes.length;
     while ((this.#changes[at - 1]?.index ?? -1) > index) at -= 1;
@@ -26,8 +28,8 @@ export class UndoList {
 
   /** Undoes what the batches from `index` on changed, the newest change first. */
   truncate(index: number): void {
-    for (let last = this.#changes.at(-1); last && last.index >= index; last = this.#changes.at(-1)) {
-      this.#changes.pop();
+    for (let last = this.#changes?.at(-1); last && last.index >= index; last = this.#changes?.at(-1)) {
+      this.#changes?.pop();
       last.undo();
     }
   }
@@ -35,17 +37,18 @@ export class UndoList {
   /** Everything below `index` is committed, and can't be undone any more. */
   commit(index: number): void {
     const changes = this.#changes;
+    if (changes === undefined) return;
     let count = 0;
     for (let next = changes[count]; next && next.index < index; next = changes[count]) {
       next.commit?.();
       count += 1;
     }
-    if (count === changes.length) this.#changes = [];
+    if (count === changes.length) this.#changes = undefined;
     else changes.splice(0, count);
   }
 
   /** Forgets all changes without undoing them. */
   clear(): void {
-    this.#changes = [];
+    this.#changes = undefined;
   }
 }

@@ -33,12 +33,12 @@ export class Watchers {
     };
   }
 
-  readonly wake = (): void => {
+  wake(): void {
     for (const listener of [...(this.#listeners ?? [])]) listener();
-  };
+  }
 
   #listen(): void {
-    this.#stopListening ??= this.#replica?.onCommit(this.wake);
+    this.#stopListening ??= this.#replica?.onCommit(() => this.wake());
   }
 
   #unlisten(): void {

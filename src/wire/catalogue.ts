@@ -262,7 +262,9 @@ function toCreated({ name, startOffset, checkpoint }: StoredCreation, nodes: rea
 }
 
 function fromCreated({ name, startOffset, checkpoint }: StreamCreated): StoredCreation {
-  return { name, startOffset: toPosition(startOffset, "stream_created.start_offset"), checkpoint };
+  const offset = toPosition(startOffset, "stream_created.start_offset");
+  // A view would keep all bytes that were read with it.
+  return { name, startOffset: offset, checkpoint: new Uint8Array(checkpoint) };
 }
 
 function toSoleVoter(voter: SoleVoter | undefined): { soleVoter?: MessageInitShape<typeof SoleVoterSchema> } {

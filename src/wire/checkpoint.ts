@@ -2,7 +2,9 @@
  * Payloads of control batches, with numbers where `tailrace.storage.v1` has 64-bit integers.
  * @module
  */
+
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { RecentValues } from "../base/recent-values.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import { decodeCatalogue, encodeCatalogue, type StoredCatalogue } from "./catalogue.ts";
 import {
@@ -105,6 +107,8 @@ function producerOf({ id, epoch, recordCount, digest, ...positions }: Producer):
   };
 }
 
+const noFence = new Uint8Array(0);
+
 /** Reads what follows a checkpoint's first 40 bytes. Throws on bytes that are no Checkpoint. */
 export function decodeCheckpoint(bytes: Uint8Array): CheckpointState {
   const message: Checkpoint = fromBinary(CheckpointSchema, bytes);
@@ -121,7 +125,7 @@ export function decodeCheckpoint(bytes: Uint8Array): CheckpointState {
       index: toPosition(index, "term_starts.index"),
     })),
     producers: message.producers.map(producerOf),
-    fence: message.fence,
+    fence: message.fence.length === 0 ? noFence : new Uint8Array(message.fence),
     ...(catalogue === undefined ? {} : { catalogue }),
   };
 }
@@ -175,6 +179,21 @@ function toReplica({ diskId, life, nodeId = "" }: StoredReplica): Replica {
   return create(ReplicaSchema, { diskId, life, nodeId });
 }
 
+/** Thousands of streams have the same few voters, and share their objects. */
+const knownReplicas = new RecentValues<StoredReplica>(1024);
+
 function fromReplica({ diskId, life, nodeId }: Replica): StoredReplica {
-  return { diskId, life, ...(nodeId === "" ? {} : { nodeId }) };
+  const key = `${diskId.join()} ${life} ${nodeId}`;
+  let replica = knownReplicas.get(key);
+  if (replica === undefined) {
+    // A view would keep all bytes that were read with it.
+    replica = { diskId: new Uint8Array(diskId), life, ...(nodeId === "" ? {} : { nodeId }) };
+    knownReplicas.set(key, replica);
+  }
+  return replica;
+}
+
+/** The state in batch 0 of a stream. It is a copy: a view would give each entry of the catalogue a buffer object of 200 bytes. */
+export function createdStateBytes({ checkpoint }: { readonly checkpoint: Uint8Array }): Uint8Array {
+  return checkpoint.slice(checkpointPrefixBytes);
 }

@@ -1,0 +1,32 @@
+type Listener = () => void;
+
+/** Functions to call at an event. Most events of a stream have one listener or none, and need no set of 500 bytes. */
+export class Listeners {
+  #all: Listener | Set<Listener> | undefined;
+
+  /** Adds a listener, until the returned function is called. */
+  add(listener: Listener): () => void {
+    const all = this.#all;
+    if (all instanceof Set) all.add(listener);
+    else this.#all = all === undefined ? listener : new Set([all, listener]);
+    return () => this.#remove(listener);
+  }
+
+  /** Calls the present listeners in the order in which they were added, except those that are removed meanwhile. */
+  call(): void {
+    const all = this.#all;
+    if (all instanceof Set) {
+      for (const listener of [...all]) if (this.#has(listener)) listener();
+    } else all?.();
+  }
+
+  #has(listener: Listener): boolean {
+    return this.#all instanceof Set ? this.#all.has(listener) : this.#all === listener;
+  }
+
+  #remove(listener: Listener): void {
+    const all = this.#all;
+    if (all === listener) this.#all = undefined;
+    else if (all instanceof Set && all.delete(listener) && all.size <= 1) [this.#all] = all;
+  }
+}

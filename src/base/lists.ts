@@ -1,0 +1,20 @@
+/**
+ * Lists that cost nothing while they are empty. An empty array takes about 64 bytes, and a node has a dozen lists for each of
+ * thousands of idle streams.
+ * @module
+ */
+
+/** The empty list that all share. */
+export const none: readonly never[] = [];
+
+/** Appends to a list that the caller owns, in place unless it is empty. Returns the list to keep. */
+export function pushed<T>(list: readonly T[], item: T): readonly T[] {
+  if (list.length === 0) return [item];
+  (list as T[]).push(item);
+  return list;
+}
+
+/** The list, or the shared one if it is empty. */
+export function orNone<T>(list: readonly T[]): readonly T[] {
+  return list.length === 0 ? none : list;
+}

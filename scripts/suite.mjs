@@ -42,6 +42,7 @@ export const longer = [
   ...names("test/sim/", ["cluster-1", "cluster-2", "cluster-rules", "gossip-rules", "rules", "runs-1", "runs-2"]),
   "test/sim/runs-profiles.test.ts",
   "test/durability/kill.test.ts",
+  "test/durability/memory.test.ts",
   "test/cluster/copied-folders.test.ts",
   "test/cluster/groups.test.ts",
   ...names("test/client/", ["cluster", "leader-changes", "positions", "restarts"]),

@@ -1,0 +1,154 @@
+/**
+ * A node's memory doesn't depend on how much it stores, or on how far its readers are behind. Each test warms the node up with its
+ * load, continues with much more of it, and compares the peaks.
+ */
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import * as net from "node:net";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { RecordsWriter } from "../../src/base/records-writer.ts";
+import { type Connection, connectTo } from "../../src/cli/connection.ts";
+import { Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { temporaryFolder } from "../support/data-folder.ts";
+import { isLong } from "../support/long.ts";
+import { type NodeProcess, startNode } from "../support/node-process.ts";
+import { unless } from "../support/skip.ts";
+
+const megabyte = 1e6;
+const stream = "fast";
+const warmUpBytes = 160 * megabyte;
+/** The peak depends on when garbage is collected. A node that kept what passes through it would grow by 320 MB or more. */
+const growthMaxBytes = 150 * megabyte;
+const options = { timeout: isLong ? 1_800_000 : 300_000, ...unless(process.platform === "linux", "it reads /proc") };
+
+/** Batches of 200 KB, so many at a time that some go through the journal, and others directly to segments. */
+const batchRecords = 20;
+const inFlight = 4;
+const writer = new RecordsWriter();
+for (let record = 0; record < batchRecords; record++) writer.add(new Uint8Array(10_000).fill(97));
+const batch = writer.take().slice();
+
+const storedBytes = isLong ? 10_000 * megabyte : 320 * megabyte;
+
+test(`memory stays flat while ${storedBytes / megabyte} MB are appended and read`, options, async () => {
+  await serving(async (node, { client }) => {
+    await client.streams.createStream({ name: stream, settings: { retentionBytes: 1n << 30n } });
+    let next = 0n;
+    const appendAndRead = async (bytes: number) => {
+      for (let done = 0; done < bytes; done += 40 * megabyte) {
+        const end = await append(client, 40 * megabyte);
+        while (next < end) {
+          const start = { at: { case: "offset", value: next } } as const;
+          next = (await client.log.read({ stream, start, form: Form.PAYLOAD })).nextOffset;
+        }
+      }
+    };
+    await appendAndRead(warmUpBytes);
+    await staysFlat(node, () => appendAndRead(storedBytes));
+    assert.ok(Number(next) * 10_000 >= warmUpBytes + storedBytes);
+  });
+});
+
+test("memory stays flat while slow readers follow a fast stream", options, async () => {
+  await serving(async (node, { client }) => {
+    await client.streams.createStream({ name: stream });
+    const readers = [slowTail, slowTail, slowEvents, slowEvents].map((begin) => begin(node.url));
+    try {
+      await append(client, warmUpBytes);
+      const before = readers.map((reader) => reader.bytes);
+      await staysFlat(node, () => append(client, 320 * megabyte));
+      for (const [i, reader] of readers.entries()) {
+        await node.until("a reader went on", () => reader.bytes > (before[i] ?? 0) || undefined);
+        assert.ok(reader.bytes < warmUpBytes, `a slow reader got ${reader.bytes} bytes`);
+      }
+    } finally {
+      await Promise.all(readers.map((reader) => reader.stop()));
+    }
+  });
+});
+
+async function serving(work: (node: NodeProcess, connection: Connection) => Promise<void>): Promise<void> {
+  const node = await startNode({ data: temporaryFolder() });
+  const connection = connectTo(node.url);
+  try {
+    await work(node, connection);
+  } finally {
+    connection.close();
+    await node.end("SIGKILL");
+  }
+}
+
+/** Returns the offset after the last record. */
+async function append(client: Connection["client"], bytes: number): Promise<bigint> {
+  let left = Math.ceil(bytes / (batchRecords * 10_000));
+  const appendOn = async () => {
+    while (left-- > 0) await client.log.append({ stream, batch });
+  };
+  await Promise.all(Array.from({ length: inFlight }, appendOn));
+  return (await client.streams.getStream({ name: stream })).stream?.highWatermark ?? 0n;
+}
+
+async function staysFlat(node: NodeProcess, work: () => Promise<unknown>): Promise<void> {
+  const peakBytes = () =>
+    1024 * Number(/^VmHWM:\s+(\d+) kB$/m.exec(fs.readFileSync(`/proc/${node.pid}/status`, "utf8"))?.[1]);
+  const before = peakBytes();
+  await work();
+  const after = peakBytes();
+  const said = `the peak was ${Math.round(before / megabyte)} MB after the warm-up, and ${Math.round(after / megabyte)} MB at the end`;
+  console.log(said);
+  assert.ok(after - before < growthMaxBytes, said);
+}
+
+/** A reader that takes less than 0.5 MB a second. */
+interface SlowReader {
+  readonly bytes: number;
+  stop(): Promise<void>;
+}
+
+/** Tail over HTTP/2. */
+function slowTail(url: string): SlowReader {
+  const connection = connectTo(url);
+  const abort = new AbortController();
+  const request = {
+    streams: [{ stream, start: { at: { case: "earliest", value: true } } as const }],
+    form: Form.PAYLOAD,
+  };
+  const follow = async () => {
+    for await (const { frame } of connection.client.log.tail(request, { signal: abort.signal })) {
+      if (frame.case !== "batch") continue;
+      reader.bytes += frame.value.payload.length;
+      await sleep(500, undefined, { signal: abort.signal });
+    }
+  };
+  const following = follow().catch((error: unknown) => assert.ok(abort.signal.aborted, String(error)));
+  const reader = {
+    bytes: 0,
+    async stop() {
+      abort.abort();
+      await following.finally(() => connection.close());
+    },
+  };
+  return reader;
+}
+
+/** Server-Sent Events over HTTP/1.1. */
+function slowEvents(url: string): SlowReader {
+  const { hostname, port, host } = new URL(url);
+  const socket = net.connect(Number(port), hostname);
+  socket.write(`GET /v1/streams/${stream}/records?follow=true&from=0 HTTP/1.1\r\nhost: ${host}\r\n\r\n`);
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  socket.on("data", (chunk: Buffer) => {
+    reader.bytes += chunk.length;
+    socket.pause();
+    timer = setTimeout(() => socket.resume(), chunk.length / 400);
+  });
+  const reader = {
+    bytes: 0,
+    async stop() {
+      clearTimeout(timer);
+      socket.destroy();
+    },
+  };
+  return reader;
+}

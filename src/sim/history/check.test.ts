@@ -133,9 +133,11 @@ function leastMs(batches: number): number {
   ]);
   const logs = new Map([["s", log]]);
   const tookMs = Array.from({ length: 20 }, () => {
-    const begin = performance.now();
+    // CPU time: on a busy machine, only the short checks get through without a pause.
+    const begin = process.cpuUsage();
     assert.deepEqual(checkHistory(history, logs), []);
-    return performance.now() - begin;
+    const { user, system } = process.cpuUsage(begin);
+    return (user + system) / 1000;
   });
   return Math.min(...tookMs);
 }

@@ -11,13 +11,22 @@ import { FileDescriptorProtoSchema, file_google_protobuf_timestamp } from "@bufb
 /** Lists that must be there even if they are empty. */
 const lists = new Set(["messageType", "nestedType", "enumType", "field", "oneofDecl", "service", "extension"]);
 
+const optionalLabel = 1;
+
+/** protoc adds one for each optional field. */
+function isOneofOfOptional({ $typeName, name }) {
+  return $typeName === "google.protobuf.OneofDescriptorProto" && name.startsWith("_");
+}
+
 /** A part of a descriptor without its defaults, and without options that only generators use. */
 function plain(part) {
-  if (Array.isArray(part)) return part.map(plain);
+  if (Array.isArray(part)) return part.filter((each) => !isOneofOfOptional(each)).map(plain);
   if (typeof part !== "object") return part;
   const isMethod = part.$typeName === "google.protobuf.MethodDescriptorProto";
   const fields = Object.entries(part).filter(([name, value]) => {
     if (name === "$typeName" || name === "$unknown" || name === "dependency" || value === undefined) return false;
+    // `complete` puts these back.
+    if ((name === "label" && value === optionalLabel) || (name === "oneofIndex" && part.proto3Optional)) return false;
     if (name === "options") return isMethod || value.mapEntry === true;
     return !Array.isArray(value) || value.length > 0 || lists.has(name);
   });
@@ -44,13 +53,17 @@ writeFileSync(
   `import { createFileRegistry } from "@bufbuild/protobuf";
 import { protoCamelCase } from "@bufbuild/protobuf/reflect";
 
-function addJsonNames({ field, nestedType }) {
-  for (const each of field) each.jsonName ??= protoCamelCase(each.name);
-  nestedType.forEach(addJsonNames);
+function complete({ field, nestedType, oneofDecl }) {
+  for (const each of field) {
+    each.jsonName ??= protoCamelCase(each.name);
+    each.label ??= ${optionalLabel};
+    if (each.proto3Optional) each.oneofIndex = oneofDecl.push({ name: "_" + each.name }) - 1;
+  }
+  nestedType.forEach(complete);
 }
 
 export function fileDesc(literal, imports = []) {
-  literal.messageType.forEach(addJsonNames);
+  literal.messageType.forEach(complete);
   const dependency = imports.map(({ proto }) => proto.name);
   const file = { $typeName: "google.protobuf.FileDescriptorProto", ...literal, dependency };
   return createFileRegistry(file, (name) => imports.find(({ proto }) => proto.name === name)).getFile(file.name);

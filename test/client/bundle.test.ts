@@ -53,5 +53,12 @@ test("the build keeps what the generated code says about messages and services",
     const [source, built] = await Promise.all(files);
     assert.ok(source && built && source !== built);
     assert.equal(described(built), described(source));
+    // Reflection sends these.
+    const fieldsOf = ({ proto }: DescFile) =>
+      proto.messageType.map(({ field, oneofDecl }) => [
+        field.map((each) => [each.label, Object.hasOwn(each, "oneofIndex") && oneofDecl[each.oneofIndex]?.name]),
+        oneofDecl.map((oneof) => oneof.name),
+      ]);
+    assert.deepEqual(fieldsOf(built), fieldsOf(source));
   }
 });

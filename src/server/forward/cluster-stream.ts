@@ -325,8 +325,13 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     }
   }
 
-  /** Errors of a replica that knows no leader. */
+  /** Errors of a replica that knows no leader, or is corrupt. */
   #explain(asked: Asked, error: unknown): unknown {
+    if (error instanceof TailraceError && error.reason === "damaged") {
+      const todo =
+        'Try again, or at another node: a node repairs its copy from the others. "tailrace cluster status" names what it can\'t repair';
+      return new TailraceError("damaged", { what: asked.what, why: error.why, todo }, error.facts);
+    }
     const isLeaderless = error instanceof NotLeaderError || error instanceof RejectedError;
     return isLeaderless ? noLeader(asked, this.#context.limits) : error;
   }

@@ -11,7 +11,15 @@ export const long = [
     ...["kills", "lag", "lagging-names", "leader-kill", "lost-meta", "majority-lost", "moved-away", "moves", "pauses"],
     ...["random-faults", "replication-factor", "restarts", "retention", "slow", "slow-streams", "stops"],
     ...["strange-folders", "tls", "trimmed", "twenty", "voters", "weather"],
-    ...["backup-leaderless", "kubernetes-operations", "lost-copies", "regions", "tail-command", "upgrade-rolling"],
+    ...[
+      "backup-leaderless",
+      "kubernetes-operations",
+      "lost-copies",
+      "only-copy",
+      "regions",
+      "tail-command",
+      "upgrade-rolling",
+    ],
   ]),
   ...names("test/durability/", [
     "full-disk",

@@ -140,10 +140,11 @@ function addRemove(cluster: Command, ended: Ended): void {
     .summary("stop a node from being a voter")
     .description(
       [
-        "Removes a node from the voters. Its streams are then moved to other nodes. Stop it when status shows that it holds none.",
+        "Removes a node from the voters. Its streams are then moved to other nodes. Stop it when status shows that it is up and holds none.",
         "",
         "The node does not become a voter again until tailrace cluster add. The command is refused if the remaining voters have no " +
-          "majority that is up.",
+          "majority that is up. It is also refused, even with --force, if the node is down and no other node that is up has a " +
+          "copy of one of its streams: start it first, or see tailrace cluster recover.",
       ].join("\n"),
     )
     .argument("<node>", "id of the node")

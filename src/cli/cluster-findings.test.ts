@@ -145,6 +145,16 @@ const cases: readonly Case[] = [
     ],
   },
   {
+    name: "a stream without a leader, while a node that was removed is down",
+    nodes: { d: { ...dead(5), role: ServerRole.VOTER, isVoter: false } },
+    cluster: { leaderless: 1n, leaderlessStreams: [{ name: "single", voters: ["b"] }] },
+    said: [
+      "problem: 1 stream has no leader and can't be appended to: single. The only copy may be on a node that was removed and is " +
+        "down: d | Keep its data folder, whatever HOLDS says. If this stays, start it with its data, and stop it when it holds no " +
+        'stream. If its disk is lost for good, run "tailrace cluster recover d" to see what is lost',
+    ],
+  },
+  {
     name: "streams without a leader, whose voters are down",
     nodes: { c: dead(5) },
     cluster: { leaderless: 2n, leaderlessStreams: ["s1", "s2"].map((name) => ({ name, voters: ["c"] })) },

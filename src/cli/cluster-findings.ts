@@ -161,6 +161,17 @@ function leaderless(picture: Picture): Finding[] {
   const isDown = (voters: readonly string[]) => 2 * voters.filter((id) => down.has(id)).length >= voters.length;
   // A copy that is being filled names the voters of an earlier time. One without a name is a standalone node, or a restored one.
   const mayPass = streams.every(({ voters }) => voters.includes("") || !isDown(voters));
+  // Only a node that was removed knows which streams have not moved away from it yet.
+  const removed = picture.servers.flatMap(({ id, role, isVoter }) =>
+    role === ServerRole.VOTER && !isVoter && !up.has(id) ? id : [],
+  );
+  if (mayPass && removed.length > 0) {
+    const why = `The only copy may be on a node that was removed and is down: ${some(removed)}`;
+    const todo =
+      "Keep its data folder, whatever HOLDS says. If this stays, start it with its data, and stop it when it holds no stream. " +
+      `If its disk is lost for good, run "tailrace cluster recover ${removed.join(" ")}" to see what is lost`;
+    return [{ severity: "problem", what: `${what}: ${names}. ${why}`, todo }];
+  }
   if (mayPass) {
     const todo = "Check again in some seconds. If this stays, the nodes that have these streams can't reach each other";
     return [{ severity: "problem", what: `${what}: ${names}`, todo }];

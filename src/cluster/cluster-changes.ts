@@ -132,6 +132,15 @@ export class NodeChanges implements ClusterChanges {
         if (!isNotLeader && !(error instanceof UnreachableError)) throw error;
       }
     }
+    const all = ground.voters();
+    if (2 * voters.length <= all.length) {
+      const why = `it has no leader, and only ${voters.length} of its ${all.length} voters ${voters.length === 1 ? "is" : "are"} up`;
+      throw notYet(
+        what,
+        why,
+        "Run tailrace cluster status: it names the missing voters, and what to do if they are lost",
+      );
+    }
     throw notYet(
       what,
       "no leader of the cluster was found",

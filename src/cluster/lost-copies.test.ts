@@ -18,6 +18,7 @@ interface Case {
   /** By node, its present disk and its copy. */
   readonly copies: Readonly<Record<string, StreamCopy | undefined>>;
   readonly disks?: Readonly<Record<string, string>>;
+  readonly unsure?: readonly string[];
   /** Undefined: the stream did not lose its majority. */
   readonly expected:
     | { readonly best?: string; readonly missing?: readonly string[]; readonly isPending?: true }
@@ -27,6 +28,9 @@ interface Case {
 describe("of a stream whose copies are on lost disks", () => {
   const three = [a, d, e];
   const five = [a, b, c, d, e];
+  /** Its log names the stream's first voter. */
+  const blank = copy("a/01/1", [b], { term: 0, endIndex: 1, endOffset: 0 });
+  const moved = { nodes: ["a"], lost: ["d"], disks: { b: "02" } };
   const cases: readonly Case[] = [
     { name: "the one that is left continues", copies: { a: copy(a, three) }, expected: { best: a } },
     {
@@ -112,8 +116,44 @@ describe("of a stream whose copies are on lost disks", () => {
       expected: { missing: ["b"], isPending: true },
     },
     { name: "a majority may have one", nodes: ["b", "c", "d"], copies: {}, expected: undefined },
+    {
+      name: "all are lost where a new replica knows only a voter from which the stream has moved away",
+      ...moved,
+      copies: { a: blank, b: undefined },
+      expected: {},
+    },
+    {
+      name: "a new replica does not continue while another node may have the stream",
+      ...moved,
+      copies: { a: blank, b: undefined },
+      unsure: ["c"],
+      expected: { missing: ["c"], isPending: true },
+    },
+    {
+      name: "nothing is given up while a stream moves from a node that answers",
+      ...moved,
+      copies: { a: blank, c: copy(c, [c]) },
+      expected: undefined,
+    },
+    {
+      name: "nothing is given up while its first voter is creating it",
+      ...moved,
+      nodes: ["b"],
+      copies: { a: blank, b: undefined },
+      expected: undefined,
+    },
   ];
-  for (const { name, nodes = ["a", "d", "e"], soleVoter, lost = ["d", "e"], copies, disks = {}, expected } of cases) {
+  for (const one of cases) {
+    const {
+      name,
+      nodes = ["a", "d", "e"],
+      soleVoter,
+      lost = ["d", "e"],
+      copies,
+      disks = {},
+      unsure = [],
+      expected,
+    } = one;
     test(name, () => {
       const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
       const stream: StoredStream = {
@@ -129,7 +169,7 @@ describe("of a stream whose copies are on lost disks", () => {
         const disk = disks[node] ?? found?.replica.split("/")[1];
         answers.set(node, { disk: `${node}/${disk}`, copies: found ? [found] : [] });
       }
-      const [found] = lostMajorities({ streams: [stream], lostNodes: lost, answers });
+      const [found] = lostMajorities({ streams: [stream], lostNodes: lost, answers, unsure });
       const told = found && {
         ...(copyLeft(found) && { best: copyLeft(found)?.replica }),
         ...(found.missing.length > 0 && { missing: found.missing }),

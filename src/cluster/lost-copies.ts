@@ -17,6 +17,8 @@ export interface CopiesSeen {
   readonly lostNodes: readonly NodeId[];
   /** The copies of the nodes that answered. */
   readonly answers: ReadonlyMap<NodeId, NodeCopies>;
+  /** Nodes that aren't lost, and may have copies that are not among the answers: they are down, or still starting. */
+  readonly unsure: readonly NodeId[];
 }
 
 /** A stream that lost a majority of its copies. */
@@ -32,7 +34,10 @@ export interface LostMajority {
 }
 
 /** Whether a replica is on a disk that is lost: its node is named, and does not answer with that disk. */
-export function isLostReplica({ lostNodes, answers }: Omit<CopiesSeen, "streams">, replica: ReplicaId): boolean {
+export function isLostReplica(
+  { lostNodes, answers }: Pick<CopiesSeen, "lostNodes" | "answers">,
+  replica: ReplicaId,
+): boolean {
   const node = nodeOf(replica);
   return lostNodes.includes(node) && diskOf(replica) !== answers.get(node)?.disk;
 }
@@ -61,9 +66,11 @@ export function lostMajorities(seen: CopiesSeen): LostMajority[] {
 function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: CopiesSeen): LostMajority | undefined {
   const newest = mostComplete(copies);
   if (newest === undefined) return withoutCopies(stream, seen);
-  const lost = newest.voters.filter((voter) => isLostReplica(seen, voter));
-  const left = newest.voters.filter((voter) => !lost.includes(voter));
-  if (lost.length === 0 || 2 * left.length > newest.voters.length) return undefined;
+  const lostVoters = newest.voters.filter((voter) => isLostReplica(seen, voter));
+  const left = newest.voters.filter((voter) => !lostVoters.includes(voter));
+  const hasMajority = 2 * left.length > newest.voters.length;
+  if (hasMajority && !isStranded(stream, copies, left)) return undefined;
+  const lost = hasMajority ? seen.lostNodes.map(replicaSomewhere) : lostVoters;
   // The leader has not noticed yet that it lost its majority, or the others that they lost their leader.
   if (copies.some(({ isLed }) => isLed)) return lossWith(stream, newest, lost, { missing: [], isPending: true });
   const { soleVoter } = stream;
@@ -73,8 +80,20 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
     if (chosen === undefined) return lossWith(stream, undefined, lost, unseen(seen, [soleVoter.replica]));
     if (chosen.endIndex === soleVoter.endIndex) return lossWith(stream, chosen, lost, { missing: [], isPending: true });
   }
+  if (hasMajority) return lossWith(stream, newest, lost, { missing: seen.unsure, isPending: seen.unsure.length > 0 });
   const others = left.filter((voter) => !copies.some(({ replica }) => replica === voter));
   return lossWith(stream, newest, lost, unseen(seen, others));
+}
+
+/**
+ * Whether the stream has only new replicas that found nothing to copy from. Their logs name the voters of an earlier time, from
+ * which the stream has moved away since. So its present voters are on nodes that don't answer.
+ */
+function isStranded({ nodes }: StoredStream, copies: readonly StreamCopy[], voters: readonly ReplicaId[]): boolean {
+  if (copies.some(({ replica, voters: own }) => own.includes(replica))) return false;
+  // A node of the placement that lists no copy may have one: it is down, or is creating it.
+  const mayVote = (node: NodeId) => nodes.includes(node) && !copies.some(({ replica }) => nodeOf(replica) === node);
+  return !voters.map(nodeOf).some(mayVote) && !copies.some(({ replica }) => voters.includes(replica));
 }
 
 /** Of replicas that nobody told of: nodes that don't answer with their disks. The others are just being opened. */

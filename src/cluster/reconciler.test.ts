@@ -230,6 +230,51 @@ describe("a replica of the catalogue without a leader", () => {
   });
 });
 
+describe("a stream whose only copy is on c, which was removed", () => {
+  /** Runs some rounds on a node whose replica knows this voter. The stream is to be on a. */
+  async function rounds(self: string, voter: string) {
+    const clock = new ManualClock();
+    const did = new Set<string>();
+    const log = { voters: [`${voter}/disk/0`], votersAreCommitted: true, end: 1 };
+    const held = { group: 7, self: `${self}/disk/0`, log, role: { kind: "follower" }, pendingFetches: new Map() };
+    const driver = {
+      options: { node: self, settings: lanSettings },
+      core: { group: (id: number) => (id === 7 ? held : undefined) },
+      group: () => ({ changing: 0, requestLeader: () => did.add("campaigns") }),
+      feed: ({ input }: { input: GroupInput }) => void (input.kind === "hint" && did.add(`asks ${nodeOf(input.from)}`)),
+    };
+    const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
+    const stream = { id: 7, nodes: ["a"], creation, createdMicros: 0, isDeleting: false };
+    const members = ["a", "b", "c"].map((id) => ({ id, role: "voter", region: "", state: "alive" })) as never;
+    const reconciler = new Reconciler({
+      driver: driver as never,
+      clock,
+      logger: pino({ enabled: false }),
+      isObserver: false,
+      hasSeeds: true,
+      votersWanted: 3,
+      streams: {
+        ...{ stored: () => [stream], place: never, leave: never, delete: never, reconcile: async () => {} },
+        ...{ continueAlone: never, caughtUp: never },
+        chosenVoters: { added: [], removed: ["c", "gone"], lostDisks: [] },
+      },
+      membership: { members: () => members, onChange: () => () => {} },
+      ...{ settingsOf: never, canLead: never, replaced: () => {} },
+    });
+    await clock.pass(3_000);
+    reconciler.stop();
+    return [...did];
+  }
+
+  test("is found there by a new replica that knows only an earlier voter", async () => {
+    assert.deepEqual(await rounds("a", "b"), ["asks c"]);
+  });
+
+  test("gets a leader without an append, so that it can move; once it has moved, it waits for an append", async () => {
+    assert.deepEqual([await rounds("c", "c"), await rounds("a", "a")], [["campaigns"], []]);
+  });
+});
+
 describe("leadership goes to the preferred leader", () => {
   /** Node b leads, and a is preferred. Returns how often b transfers leadership within 14 s. Each transfer fails. */
   async function transfers({ durable, canLead }: { durable: number; canLead: boolean }) {

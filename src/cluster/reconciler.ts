@@ -85,7 +85,9 @@ export class Reconciler {
   readonly #hints: Hints;
   /** Groups here of streams that were moved away: since when, and what was committed then. */
   readonly #away = new Map<number, { readonly sinceMs: number; readonly commit: number }>();
-  /** Nodes that may vote and were up in the last round, and when one came up that was not. */
+  /** Nodes that were up in the last round. */
+  #upNodes: ReadonlySet<NodeId> = new Set();
+  /** Those of them that may vote, and when one came up that was not. */
   #upVoters: ReadonlySet<NodeId> = new Set();
   #cameAtMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
@@ -135,6 +137,7 @@ export class Reconciler {
     const alive = (node: NodeId) => up.has(node);
     const upVoters = new Set(members.filter(({ id, role }) => role === "voter" && up.has(id)).map(({ id }) => id));
     if ([...upVoters].some((node) => !this.#upVoters.has(node))) this.#cameAtMs = clock.monotonicMs();
+    this.#upNodes = up;
     this.#upVoters = upVoters;
     const meta = driver.core.group(metaGroup);
     const isLeader = meta?.role.kind === "leader";
@@ -192,6 +195,9 @@ export class Reconciler {
       if (step) this.#do(g.group, () => this.#take(found, step));
       return;
     }
+    // A sole voter campaigns only on request, and only a leader can move a stream.
+    const isSoleVoter = g.log.voters.every((voter) => voter === g.self);
+    if (isSoleVoter && wanted.placement.some((node) => node !== nodeOf(g.self))) found.requestLeader();
     this.#hint(g, wanted.placement);
   }
 
@@ -354,11 +360,13 @@ export class Reconciler {
   }
 
   #hint(g: Group, placement: readonly NodeId[]): void {
-    const { clock, driver } = this.#options;
+    const { clock, driver, streams } = this.#options;
     const meta = driver.core.group(metaGroup);
     const nodes = new Set([...placement, ...(meta?.log.voters ?? []).map(nodeOf)]);
     // The log of a new, wiped or long absent node may name only voters that are gone for good.
     if (g.group === metaGroup) for (const node of this.#upVoters) nodes.add(node);
+    // A removed node has the only copy of a stream until that has moved.
+    for (const node of streams.chosenVoters.removed) if (this.#upNodes.has(node)) nodes.add(node);
     const input = this.#hints.next(g, nodes, clock.monotonicMs());
     if (input) driver.feed({ kind: "group", group: g.group, input });
   }

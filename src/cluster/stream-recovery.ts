@@ -14,8 +14,8 @@ import type { NodeCopies } from "../server/peer/copies.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { ChosenVoters, Placement, StoredStream } from "../wire/catalogue.ts";
 import { type ChangeGround, notYet, refused } from "./change-ground.ts";
-import { copyLeft, isLostReplica, type LostMajority, lostMajorities } from "./lost-copies.ts";
-import { removeVoter } from "./voter-changes.ts";
+import { type CopiesSeen, copyLeft, isLostReplica, type LostMajority, lostMajorities } from "./lost-copies.ts";
+import { takeVote } from "./voter-changes.ts";
 
 const what = "Cannot recover streams";
 /** How long streams are waited for, milliseconds: each of thousands gets a new term. */
@@ -32,8 +32,8 @@ export async function recoverStreams(
   acceptLoss: boolean,
 ): Promise<readonly RecoveredStream[]> {
   const look = async () => {
-    const answers = await askAll(ground, lostNodes);
-    return { answers, found: lostMajorities({ streams: ground.streams.stored(), lostNodes, answers }) };
+    const { answers, unsure } = await askAll(ground, lostNodes);
+    return { answers, found: lostMajorities({ streams: ground.streams.stored(), lostNodes, answers, unsure }) };
   };
   // Right after a start, gossip doesn't know all nodes yet: one that is up must not count as lost.
   const isKnown = (node: NodeId) => ground.members().some(({ id, state }) => id === node && state !== "suspect");
@@ -51,6 +51,7 @@ export async function recoverStreams(
   const { answers, found } = seen;
   checkLost(ground, lostNodes, answers);
   if (!acceptLoss) return found.filter(({ stream }) => !stream.isDeleting).map((loss) => recovered(loss, false));
+  checkDisksKnown(ground, lostNodes, answers, found);
   await giveUpDisks(ground, lostNodes, answers);
   return await letContinue(ground, lostNodes, found);
 }
@@ -66,8 +67,8 @@ async function letContinue(
   const open = new Set<number>();
   await ground.until(async () => {
     const streams = [...ground.streams.stored()];
-    const answers = await askAll(ground, lostNodes);
-    const left = new Map(lostMajorities({ streams, lostNodes, answers }).map((loss) => [loss.stream.id, loss]));
+    const { answers, unsure } = await askAll(ground, lostNodes);
+    const left = new Map(lostMajorities({ streams, lostNodes, answers, unsure }).map((loss) => [loss.stream.id, loss]));
     for (const [id, loss] of left) if (!losses.has(id)) losses.set(id, loss);
     await decide(ground, [...left.values()]);
     await endDeletions(ground, [...left.values()]);
@@ -90,26 +91,39 @@ async function letContinue(
 }
 
 /** All copies on nodes that answer, this one too. */
-async function askAll(ground: ChangeGround, lostNodes: readonly NodeId[]): Promise<ReadonlyMap<NodeId, NodeCopies>> {
+async function askAll(
+  ground: ChangeGround,
+  lostNodes: readonly NodeId[],
+): Promise<Pick<CopiesSeen, "answers" | "unsure">> {
   const answers = new Map<NodeId, NodeCopies>();
+  const started = new Set<NodeId>();
   const members = ground.members().map(({ id }) => id);
   const all = [...new Set([...members, ...lostNodes])];
   const ask = async (node: NodeId) => {
+    // A node that is starting lists only the copies that it has opened so far.
+    const health = node === ground.self ? ground.health() : await ground.askHealthOf(node);
+    if (health?.kind === "serving" || health?.kind === "degraded") started.add(node);
     const copies = await ground.copiesOf(node, all);
     if (copies) answers.set(node, copies);
   };
   await Promise.all(members.map(ask));
-  return answers;
+  const isLost = (node: NodeId) => lostNodes.includes(node) || wasDeclaredLost(ground, node);
+  const isUnsure = (node: NodeId) => (answers.has(node) ? !started.has(node) : !isLost(node));
+  const unsure = ground.members().flatMap(({ id, role }) => (role === "voter" && isUnsure(id) ? id : []));
+  return { answers, unsure };
+}
+
+function wasDeclaredLost(ground: ChangeGround, node: NodeId): boolean {
+  return ground.streams.chosenVoters.lostDisks.some((disk) => disk.startsWith(`${node}/`));
 }
 
 /** Refuses nodes that are not lost, and such as nobody has heard of. */
 function checkLost(ground: ChangeGround, lostNodes: readonly NodeId[], answers: ReadonlyMap<NodeId, NodeCopies>): void {
   const replicas = replicasKnown(ground, answers);
-  const { lostDisks } = ground.streams.chosenVoters;
   const seen = { lostNodes, answers };
   for (const node of lostNodes) {
     const ofNode = replicas.filter((replica) => nodeOf(replica) === node);
-    const wasLost = lostDisks.some((disk) => disk.startsWith(`${node}/`));
+    const wasLost = wasDeclaredLost(ground, node);
     if (ofNode.length === 0 && !wasLost) ground.known(node);
     if (!answers.has(node) && ground.isUp(node)) {
       const todo = "Run the command again in some seconds. If the node hangs, stop it first";
@@ -123,6 +137,26 @@ function checkLost(ground: ChangeGround, lostNodes: readonly NodeId[], answers: 
         "Name only nodes whose disks are lost for good. See tailrace cluster status for what is wrong",
       );
     }
+  }
+}
+
+/** A disk that no log names can't be declared lost. It could come back, and accept appends beside the copy that continues. */
+function checkDisksKnown(
+  ground: ChangeGround,
+  lostNodes: readonly NodeId[],
+  answers: ReadonlyMap<NodeId, NodeCopies>,
+  found: readonly LostMajority[],
+): void {
+  const known = new Set(replicasKnown(ground, answers).map(nodeOf));
+  for (const node of lostNodes.filter((named) => !known.has(named) && !wasDeclaredLost(ground, named))) {
+    const loss = found.find(({ stream, lost }) => !stream.isDeleting && lost.some((one) => nodeOf(one) === node));
+    if (loss === undefined) continue;
+    throw refused(
+      what,
+      `node "${node}" was removed before "${loss.stream.creation.name}" had moved, and the cluster no longer knows its disk`,
+      "Start it with its data. If that is lost for good, delete the streams that this command lists without --accept-loss, " +
+        "then run it again to complete their deletion",
+    );
   }
 }
 
@@ -146,7 +180,7 @@ async function giveUpDisks(
   }
   // One that came back with an empty folder keeps its place, and is filled again.
   const gone = lostNodes.filter((node) => !answers.has(node));
-  for (const node of gone) if (ground.voters().includes(node)) await removeVoter(ground, node, true);
+  for (const node of gone) if (ground.voters().includes(node)) await takeVote(ground, node, true);
 }
 
 function replicasKnown(ground: ChangeGround, answers: ReadonlyMap<NodeId, NodeCopies>): readonly string[] {

@@ -11,6 +11,9 @@ import type { ChosenVoters } from "../wire/catalogue.ts";
 import { type ChangeGround, notYet, refused } from "./change-ground.ts";
 import { followersOf } from "./group-facts.ts";
 
+/** Streams that are named in one error. */
+const namesMax = 5;
+
 /** Resolves with the voters, once the node is one. @throws {TailraceError} */
 export async function addVoter(ground: ChangeGround, node: NodeId): Promise<readonly NodeId[]> {
   const what = `Cannot add node "${node}" to the voters`;
@@ -39,7 +42,13 @@ export async function addVoter(ground: ChangeGround, node: NodeId): Promise<read
 
 /** Resolves with the voters, once the node is none. `force`: whether or not the others are up. @throws {TailraceError} */
 export async function removeVoter(ground: ChangeGround, node: NodeId, force: boolean): Promise<readonly NodeId[]> {
-  const what = `Cannot remove node "${node}" from the voters`;
+  if (ground.voters().includes(node)) await checkCopies(ground, node);
+  return await takeVote(ground, node, force);
+}
+
+/** Like `removeVoter`, but also if streams lose their last copy with the node. @throws {TailraceError} */
+export async function takeVote(ground: ChangeGround, node: NodeId, force: boolean): Promise<readonly NodeId[]> {
+  const what = cannotRemove(node);
   const { streams, self } = ground;
   const meta = ground.meta(what);
   const isVoter = ground.voters().includes(node);
@@ -57,6 +66,36 @@ export async function removeVoter(ground: ChangeGround, node: NodeId, force: boo
   const isDone = await ground.until(() => !ground.voters().includes(node));
   if (isDone) return ground.voters();
   throw notYet(what, "the other voters have not confirmed it", "It will be removed when a majority of them is up");
+}
+
+function cannotRemove(node: NodeId): string {
+  return `Cannot remove node "${node}" from the voters`;
+}
+
+/**
+ * The streams of a removed node are placed on others at once. If no node with a copy is up, they can't move, and the catalogue no
+ * longer says where their records are.
+ */
+async function checkCopies(ground: ChangeGround, node: NodeId): Promise<void> {
+  const placed = [...ground.streams.stored()].filter(({ nodes, isDeleting }) => nodes.includes(node) && !isDeleting);
+  const holders = [...new Set(placed.flatMap(({ nodes }) => nodes))];
+  // Gossip needs some seconds to notice that a node is down.
+  const isServing = async (holder: NodeId) =>
+    holder === ground.self || (await ground.askHealthOf(holder)) !== undefined;
+  const serving = await Promise.all(holders.map(isServing));
+  const down = new Set(holders.filter((_, at) => !serving[at]));
+  const stranded = placed.filter(({ nodes }) => nodes.every((holder) => down.has(holder)));
+  if (stranded.length === 0) return;
+  const names = stranded.slice(0, namesMax).map(({ creation }) => creation.name);
+  const more = stranded.length > namesMax ? ` and ${stranded.length - namesMax} more` : "";
+  const needed = [...new Set(stranded.flatMap(({ nodes }) => nodes))].sort();
+  const has = needed.length === 1 ? "it has the only copy" : "no node that is up has a copy";
+  throw refused(
+    cannotRemove(node),
+    `it does not answer, and ${has} of ${names.join(", ")}${more}`,
+    `Start it with its data, remove it, and stop it when tailrace cluster status shows that it holds no stream. If the data is ` +
+      `lost for good, run "tailrace cluster recover ${needed.join(" ")}"`,
+  );
 }
 
 /** One replica at a time, whether or not the others are up. Where another change is under way, that one ends first. */

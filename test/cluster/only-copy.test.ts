@@ -1,0 +1,78 @@
+/**
+ * A node with the only copy of a stream is removed. The stream has moved before, so new replicas know only voters of the past.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../src/client/index.ts";
+import { runCli } from "../support/cli.ts";
+import { until } from "../support/until.ts";
+import { withCluster } from "./support/cluster.ts";
+import type { ClusterNode } from "./support/node-process.ts";
+import { lead, untilSaid, votesIn } from "./support/servers.ts";
+
+const stream = "single";
+
+test("the only copy of a stream is never given up without a word", { timeout: 400_000 }, async () => {
+  await withCluster({ nodes: 4, args: ["--voters-wanted", "5"] }, async (cluster) => {
+    const holder = async () => {
+      let found: ClusterNode[] = [];
+      await until(async () => {
+        const up = cluster.nodes.filter(({ isUp }) => isUp);
+        const votes = await Promise.all(up.map((node) => votesIn(node, stream)));
+        found = up.filter((_, at) => votes[at]);
+        return found.length === 1;
+      });
+      return found[0] ?? assert.fail();
+    };
+    const leaves = (node: ClusterNode) => until(() => node.output.includes("the copy on this node was removed"));
+    await using client = connect(cluster.node("a").url);
+    await client.services.streams.createStream({ name: stream, settings: { replicationFactor: 1n } });
+    await client.services.log.append({ stream, records: [{}] });
+    const first = await holder();
+    await run(first, ["remove", first.id]);
+    await leaves(first);
+    const second = await holder();
+    const others = cluster.others(second).filter((node) => node !== first);
+    const [asked = assert.fail()] = others;
+    await lead(asked, "_meta");
+
+    await second.end("SIGTERM");
+    for (const flags of [[], ["--force"]]) {
+      const rejected = await run(asked, ["remove", second.id, ...flags], 1);
+      assert.match(rejected, /it does not answer, and it has the only copy of single\. Start it with its data/);
+    }
+    assert.match(await run(asked, ["status"], 1), new RegExp(`"tailrace cluster recover ${second.id}"`));
+    assert.match(await run(asked, ["recover", second.id]), /^single +none +all records/m);
+
+    second.start();
+    await second.ready();
+    await run(asked, ["add", first.id]);
+    // It goes down before the stream has moved, and comes back without a vote.
+    await using remover = connect(asked.url);
+    await remover.services.cluster.removeVoter({ nodeId: second.id });
+    await second.end("SIGKILL");
+    second.start();
+    await leaves(second);
+    const third = await holder();
+    await append(asked, 1n);
+
+    const left = [first, ...others].find((node) => node !== third) ?? assert.fail();
+    await lead(left, "_meta");
+    await third.end("SIGKILL");
+    await untilSaid(left, "the stream has no leader", ({ cluster: told }) => told?.leaderless === 1n);
+    await until(async () => (await runCli(left.url, ["cluster", "recover", third.id])).code === 0);
+    assert.match(await run(left, ["recover", third.id, "--accept-loss"]), /^single +none .* takes appends$/m);
+    await append(left, 0n);
+  });
+});
+
+async function append({ url }: ClusterNode, expectedOffset: bigint): Promise<void> {
+  await using client = connect(url);
+  await client.services.log.append({ stream, records: [{}], expectedOffset });
+}
+
+async function run({ url }: ClusterNode, args: readonly string[], expected = 0): Promise<string> {
+  const { code, stdout, stderr } = await runCli(url, ["cluster", ...args]);
+  assert.equal(code, expected, `${args.join(" ")}: ${stdout}${stderr}`);
+  return `${stdout}${stderr}`;
+}

@@ -123,6 +123,19 @@ describe("ReplicationWatch", () => {
     );
   });
 
+  test("a reelection is an election won after a leader was lost, and no handover", () => {
+    const world = new World();
+    world.happens(1, 1, "started an election", "became leader");
+    world.happens(1, 2, "follows", "stepped up");
+    world.happens(1, 3, "started an election", "became leader without a batch");
+    assert.equal(world.watch.reelections, 0);
+    // This handover fails.
+    world.happens(1, 4, "follows", "stepped up");
+    world.happens(1, 5, "started an election");
+    world.happens(1, 6, "started an election", "became leader");
+    assert.equal(world.watch.reelections, 1);
+  });
+
   test("a group that is gone is forgotten", () => {
     const world = new World();
     world.happens(1, 1, "follows");

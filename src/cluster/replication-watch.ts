@@ -29,7 +29,7 @@ export class ReplicationWatch {
   electionsWon = 0;
   /** Leaders that replicas of this node came to know, themselves among them: one a group and term. */
   leaders = 0;
-  /** Those among them that came after another term of their group: not the first one of a new stream, or after a start. */
+  /** Elections won here after a leader was lost: not the first one of a new stream or after a start, and no handover. */
   reelections = 0;
   /** Replicas that were begun anew at a checkpoint, since they were too far behind. */
   restarted = 0;
@@ -46,6 +46,8 @@ export class ReplicationWatch {
   readonly #options: ReplicationWatchOptions;
   readonly #beats = new Map<NodeId, Beats>();
   readonly #terms = new Map<number, number>();
+  /** By group, the term for which its leader has asked the replica here to take over. */
+  readonly #handovers = new Map<number, number>();
   readonly #listeners = new Set<() => void>();
 
   constructor(options: ReplicationWatchOptions) {
@@ -62,7 +64,10 @@ export class ReplicationWatch {
   stepped(input: Input, effects: readonly Effect[]): void {
     if (input.kind === "fromFollower") this.#heard(input.hello, input.messages);
     else if (input.kind === "ended") this.#beats.delete(input.hello.from);
-    else if (input.kind === "close") this.#terms.delete(input.group);
+    else if (input.kind === "close") {
+      this.#terms.delete(input.group);
+      this.#handovers.delete(input.group);
+    }
     for (const effect of effects) {
       if (effect.kind === "toFollower") this.#said(effect.hello, effect.messages);
       else if (effect.kind === "event") this.#happened(effect);
@@ -75,9 +80,15 @@ export class ReplicationWatch {
       case "started an election":
         this.elections += 1;
         return;
+      case "stepped up":
+        this.#handovers.set(group, term + 1);
+        return;
       case "became leader":
       case "became leader without a batch":
         this.electionsWon += 1;
+        // Only the winner knows whether leadership was handed over, so followers don't count.
+        if (this.#terms.has(group) && this.#handovers.get(group) !== term) this.reelections += 1;
+        this.#handovers.delete(group);
         this.#led(group, term);
         return;
       case "follows":
@@ -100,7 +111,6 @@ export class ReplicationWatch {
   /** A fetch is answered again and again in one term: that is one leader. */
   #led(group: number, term: number): void {
     if (term <= (this.#terms.get(group) ?? -1)) return;
-    if (this.#terms.has(group)) this.reelections += 1;
     this.#terms.set(group, term);
     this.leaders += 1;
     this.#changed();

@@ -212,7 +212,8 @@ function registerCounts(registry: Registry, facts: ClusterFacts, nodes: Names): 
   counter("tailrace_elections_won_total", "Elections that replicas of this node won", (counts) => counts.electionsWon);
   const leadersHelp = "Leader changes seen by replicas of this node: one for each group and term";
   counter("tailrace_leader_changes_total", leadersHelp, (counts) => counts.leaders);
-  const reelectionsHelp = "Leader changes without the first leader of a group, after its creation or this node's start";
+  const reelectionsHelp =
+    "Elections that replicas of this node won after a leader was lost: no first leaders, no handovers";
   counter("tailrace_reelections_total", reelectionsHelp, (counts) => counts.reelections);
   const restartedHelp = "Replicas of this node that lagged too far and restarted from the leader's first checkpoint";
   counter("tailrace_replicas_restarted_total", restartedHelp, (counts) => counts.restarted);

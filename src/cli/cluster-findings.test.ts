@@ -222,6 +222,14 @@ const cases: readonly Case[] = [
     ],
   },
   {
+    name: "a node that is to get copies, as after a restore",
+    nodes: { b: { lag: create(LagSchema, { stream: "orders", streams: 3n }) } },
+    said: [
+      "warning: Node b is getting a copy of orders, and is behind in 2 other streams | " +
+        "Check again in a while. If the copy never begins, see its log: it must reach the leader's peer port",
+    ],
+  },
+  {
     name: "of a node that is down it is not said that it is behind",
     nodes: { b: { ...dead(10), ...lag(LagReason.NOT_FOLLOWING, 99_000, 99_000) } },
     said: [

@@ -241,6 +241,11 @@ function lagging(picture: Picture, { id, lag }: Server): Finding[] {
   // Of one that is down or blocked it is said that it is.
   if (server && (!isUp(picture, server) || server.blockedSerialNumber !== "")) return [];
   const { ms = 0n, batches = 0n, bytes, stream, streams, reason } = lag;
+  if (lag.batches === undefined && reason === LagReason.UNSPECIFIED) {
+    const more = streams > 1n ? `, and is behind in ${counted(streams - 1n, "other stream")}` : "";
+    const todo = "Check again in a while. If the copy never begins, see its log: it must reach the leader's peer port";
+    return [{ severity: "warning", what: `Node ${id} is getting a copy of ${stream}${more}`, todo }];
+  }
   if (ms < lagMaxMs && batches < lagMaxBatches && reason !== LagReason.NOT_FOLLOWING) return [];
   const far = [
     ...(batches > 0n ? [`${counted(batches, "batch", "batches")}`] : []),

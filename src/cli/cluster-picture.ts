@@ -162,7 +162,10 @@ function serverOf(told: Server, own: Server | undefined, rows: readonly Server[]
 /** Each tells of streams that it leads, so that no stream is told of twice. */
 function worstLag(lags: readonly Lag[]): Lag | undefined {
   const [worst] = lags.toSorted(
-    (a, b) => Number(b.ms ?? 0n) - Number(a.ms ?? 0n) || Number(b.batches ?? 0n) - Number(a.batches ?? 0n),
+    (a, b) =>
+      Number(b.ms ?? 0n) - Number(a.ms ?? 0n) ||
+      Number(b.batches ?? 0n) - Number(a.batches ?? 0n) ||
+      b.reason - a.reason,
   );
   return worst && { ...worst, streams: lags.reduce((sum, { streams }) => sum + streams, 0n) };
 }

@@ -20,7 +20,7 @@ export interface LedGroup {
 /** Where a node is the furthest behind. */
 interface Worst {
   readonly led: LedGroup;
-  /** Undefined: it follows nowhere. */
+  /** Undefined: the stream was placed on the node, whose replica has no vote and has not fetched yet. */
   readonly follower: FollowerFacts | undefined;
   readonly batches: number | undefined;
   streams: number;
@@ -50,16 +50,27 @@ function look(led: LedGroup, worst: Map<NodeId, Worst>): void {
     if (batches === 0) continue;
     const known = worst.get(node);
     const streams = (known?.streams ?? 0) + 1;
-    const isWorse = known === undefined || (batches ?? 0) > (known.batches ?? 0);
+    const isWorse = known === undefined || rankOf(follower, batches) > rankOf(known.follower, known.batches);
     worst.set(node, isWorse ? { led, follower, batches, streams } : { ...known, streams });
   }
+}
+
+/** A replica that is yet to be made must not hide a voter that is missing. */
+function rankOf(follower: FollowerFacts | undefined, batches: number | undefined): number {
+  return follower === undefined ? -1 : (batches ?? 0);
+}
+
+function reasonOf(follower: FollowerFacts | undefined): ServerLag["reason"] {
+  if (follower === undefined) return "catching_up";
+  if (!follower.isStanding) return "not_following";
+  return follower.isFull ? "slow" : "catching_up";
 }
 
 async function lagOf({ led, follower, batches, streams }: Worst, nowMicros: number): Promise<ServerLag> {
   const { group, log } = led;
   const held = follower?.held;
   const end = group.log.commit;
-  const reason = follower?.isStanding !== true ? "not_following" : follower.isFull ? "slow" : "catching_up";
+  const reason = reasonOf(follower);
   const appendedMicros = held === undefined ? undefined : await appendTimeAt(log, held, end);
   return {
     ...{ stream: led.name, reason, streams },

@@ -122,7 +122,7 @@ export class NodeCluster implements ClusterView {
     const [lags, told, lacking] = await Promise.all([
       lagsOf(this.#led(meta, stored), clock.nowMicros()),
       healths.of(others),
-      underReplicated(this.#held(stored), voters.length, clock),
+      this.underReplicated(),
     ]);
     const observers = new Set(members.filter(({ role }) => role === "observer").map(({ id }) => id));
     const server = ({ state, isSelf, ...member }: KnownNode): ServerStatus => ({
@@ -143,6 +143,14 @@ export class NodeCluster implements ClusterView {
       underReplicated: { count: lacking.length, first: lacking.slice(0, namesMax) },
       downgrade: downgradeOf(streams),
     };
+  }
+
+  /** Names of the streams that this node leads, and that have fewer replicas than they should. */
+  underReplicated(): Promise<readonly string[]> {
+    const { driver, streams, clock } = this.#options;
+    const stored = [...streams.stored()].filter(({ isDeleting }) => !isDeleting);
+    const voters = nodesOf(driver.core.group(metaGroup)?.log.voters ?? []);
+    return underReplicated(this.#held(stored), voters.length, clock);
   }
 
   onChange(listener: () => void): () => void {

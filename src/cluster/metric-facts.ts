@@ -16,10 +16,12 @@ export interface MetricParts {
   readonly driver: RaftDriver;
   readonly streams: Pick<LocalStreams, "stored">;
   readonly watch: ReplicationWatch;
+  /** Names of the streams led here that lack replicas. */
+  readonly underReplicated: () => Promise<readonly string[]>;
   readonly members: () => readonly { readonly id: NodeId; readonly state: "alive" | "suspect" | "dead" | "left" }[];
 }
 
-export function metricFacts({ driver, streams, watch, members }: MetricParts): ClusterFacts {
+export function metricFacts({ driver, streams, watch, underReplicated, members }: MetricParts): ClusterFacts {
   return {
     *groups() {
       const meta = metricsOf(driver, metaGroup, metaName);
@@ -37,6 +39,7 @@ export function metricFacts({ driver, streams, watch, members }: MetricParts): C
       }
       return count;
     },
+    underReplicated: async () => (await underReplicated()).length,
     counts: () => watch,
     self: driver.options.node,
     nodes() {

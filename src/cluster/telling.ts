@@ -71,12 +71,10 @@ export class Telling {
   begin(told: ToldOf): ClusterView {
     const { driver, streams } = told;
     const nodes = withDeparted(told.nodes, streams, () => driver.core.group(metaGroup));
-    const facts = metricFacts({ driver, streams, watch: this.watch, members: () => nodes.members() });
-    this.#metrics = registerClusterMetrics(this.#registry, facts);
     const changes = new NodeChanges({ ...told, nodes, clock: this.#clock });
     const healths = new PeerHealths(told.askHealthOf, this.#clock);
     const streamOf = (id: number) => streams.byId(id);
-    this.#cluster = new NodeCluster({
+    const cluster = new NodeCluster({
       ...told,
       streamOf,
       nodes,
@@ -85,7 +83,11 @@ export class Telling {
       changes,
       clock: this.#clock,
     });
-    return this.#cluster;
+    this.#cluster = cluster;
+    const underReplicated = () => cluster.underReplicated();
+    const facts = metricFacts({ driver, streams, watch: this.watch, underReplicated, members: () => nodes.members() });
+    this.#metrics = registerClusterMetrics(this.#registry, facts);
+    return cluster;
   }
 
   /** Looks at nothing more. */

@@ -33,6 +33,7 @@ function registered(groups: () => readonly GroupMetrics[], facts: Partial<Cluste
     groups,
     counts: () => nothing,
     unreachable: () => 0,
+    underReplicated: async () => 0,
     members,
     ...facts,
   });

@@ -46,6 +46,8 @@ export interface ClusterFacts {
   groups(): Iterable<GroupMetrics>;
   /** Streams without a replica on this node whose nodes are all down. */
   unreachable(): number;
+  /** Streams that this node leads, and that have fewer voters than they should. */
+  underReplicated(): Promise<number>;
   /** Counters. */
   counts(): ClusterCounts;
   /** Voters and nodes known by gossip, including this one, by state. */
@@ -94,6 +96,10 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
     return [...states].map(([node, state]) => [{ node: nodes.known(node), state }, 1]);
   });
   registerGroups(registry, facts, nodes);
+  const lackingHelp = "Streams led by this node with fewer replicas than their replication factor asks for";
+  scraped.gauges("tailrace_streams_under_replicated", lackingHelp, [], async () => [
+    [{}, await facts.underReplicated()],
+  ]);
   registerCounts(registry, facts, nodes);
   new Gauge({
     name: "tailrace_gossip_members",

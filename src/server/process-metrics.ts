@@ -2,6 +2,12 @@ import { Gauge, type Registry } from "prom-client";
 import type { Clock, Timer } from "../host/clock.ts";
 import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
+/** @param isReady Whether `/readyz` answers 200. */
+export function registerReadinessMetric(registry: Registry, isReady: () => boolean): void {
+  const help = "1 if /readyz answers 200, otherwise 0";
+  new ScrapedMetrics(registry).gauge("tailrace_ready", help, () => (isReady() ? 1 : 0));
+}
+
 /** @param count The number of ways in which the node is open to everybody who can reach its ports. */
 export function registerExposureMetric(registry: Registry, count: () => number): void {
   const help = "Ways in which this node is open to everybody who can reach its ports: its log names them";

@@ -3,14 +3,18 @@ import { test } from "node:test";
 import { connect } from "../../src/client/index.ts";
 import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { runCli } from "../support/cli.ts";
+import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import { lead, untilSaid } from "./support/servers.ts";
 
-test("cluster status warns of a stream until it has all its replicas", { timeout: 240_000 }, async () => {
+test("status and metrics report a stream until it has all its replicas, and metrics a node that is not ready", {
+  timeout: 240_000,
+}, async () => {
   await withCluster({ nodes: 3 }, async (cluster) => {
     const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
     const status = async (...flags: string[]) =>
       (await runCli(b.url, ["cluster", "status", ...flags])).stdout.toString();
+    const metrics = async () => await (await fetch(`${a.url}/metrics`)).text();
     await using client = connect(a.url);
     const { streams } = client.services;
     await c.end("SIGTERM");
@@ -24,10 +28,16 @@ test("cluster status warns of a stream until it has all its replicas", { timeout
     assert.match(await status(), /^warning: 1 stream has fewer replicas than it should: orders\. /m);
     const { underReplicated, underReplicatedStreams } = JSON.parse(await status("--json"));
     assert.deepEqual([underReplicated, underReplicatedStreams], [1, ["orders"]]);
+    assert.match(await metrics(), /^tailrace_streams_under_replicated 1$/m);
 
     c.start();
     await c.ready();
     await untilSaid(a, "no stream lacks replicas", ({ cluster }) => cluster?.underReplicated === 0n);
     assert.doesNotMatch(await status(), /fewer replicas/);
+    assert.match(await metrics(), /^tailrace_streams_under_replicated 0$/m);
+
+    assert.match(await metrics(), /^tailrace_ready 1$/m);
+    a.announceStop();
+    await until(async () => /^tailrace_ready 0$/m.test(await metrics()));
   });
 });

@@ -178,7 +178,9 @@ class ViewedNode {
       blockedSerialNumberOf: () => undefined,
       healths: { of: async (others) => new Map(others.map((other) => [other, healthOf(other)] as const)) },
     });
-    const metrics = registerClusterMetrics(this.registry, metricFacts({ driver, streams, watch, members }));
+    const underReplicated = () => this.cluster.underReplicated();
+    const facts = metricFacts({ driver, streams, watch, underReplicated, members });
+    const metrics = registerClusterMetrics(this.registry, facts);
     this.roundTrip = metrics.roundTrip;
     this.#timer = setInterval(() => this.#follow(), 20);
   }

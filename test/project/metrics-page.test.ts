@@ -16,6 +16,7 @@ import {
   registerExposureMetric,
   registerKeySetMetrics,
   registerProcessMetrics,
+  registerReadinessMetric,
   registerRuntimeMetrics,
 } from "../../src/server/process-metrics.ts";
 
@@ -39,6 +40,7 @@ test("docs/metrics.md has all metrics, with their labels", () => {
   });
   new TlsFailures(registry, systemClock, pino({ enabled: false }));
   registerProcessMetrics(registry, never);
+  registerReadinessMetric(registry, never);
   registerExposureMetric(registry, never);
   registerCertificateMetric(registry, never);
   registerKeySetMetrics(registry, never);

@@ -20,6 +20,7 @@ import { ConsumerLog } from "../../stream/consumer-log.ts";
 import { Cursors } from "../../stream/cursors.ts";
 import { Groups } from "../../stream/groups.ts";
 import type { AuditLog } from "../audit/audit-log.ts";
+import { registerReadinessMetric } from "../process-metrics.ts";
 import { AnswerMemory, readWaitMaxMs } from "./answer-memory.ts";
 import { createApp } from "./app.ts";
 import { AppendTimes } from "./append-times.ts";
@@ -39,6 +40,7 @@ import { createMountedApp } from "./mounted-app.ts";
 import { OpenCalls } from "./open-calls.ts";
 import { PageOrigins } from "./page-origins.ts";
 import { Permissions } from "./permissions.ts";
+import { readinessOf } from "./readiness.ts";
 import { Receivers } from "./receivers.ts";
 import { createRequestListener } from "./request-listener.ts";
 import { createRpcServer } from "./rpc.ts";
@@ -180,6 +182,7 @@ export function createApi(options: ApiOptions): Api {
     nextCallId: callIds(clock),
     reports: new CallReports(logger, options.tracer),
   };
+  registerReadinessMetric(registry, () => readinessOf(api).ready);
   const origins = new PageOrigins(settings.corsOrigins);
   const cors = createCors(origins);
   const rpcs = createRpcServer(api, cors);

@@ -644,8 +644,9 @@ describe("a cluster of three", () => {
     await until(async () => (await told(other)).leader === undefined);
     assert.equal((await refused(get(other).cluster.removeVoter("a", true, client))).reason, "not_ready");
     for (const id of founders) if (id !== other) catalogue.become(id, "dead");
-    const { message } = await refused(get(other).cluster.recoverStreams(["a"], false, client));
-    assert.match(message, /only 1 of its 3 voters is up\. Run tailrace cluster status/);
+    const { message, todo } = await refused(get(other).cluster.recoverStreams(["a"], false, client));
+    assert.match(message, /only 1 of its 3 voters is up$/);
+    assert.match(todo, /^Run tailrace cluster status/);
   });
 
   test("metrics count what was led, elected, and how long beats took", { timeout }, async () => {

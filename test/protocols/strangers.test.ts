@@ -350,20 +350,20 @@ const cases: Case[] = [
   {
     name: "DELETE on records",
     request: { path: "/v1/streams/s/records", method: "DELETE" },
-    answer: /"unimplemented".*"allow":"GET, POST"/s,
-    status: 405,
+    answer: /"invalid_argument".*Add \?before=OFFSET/s,
+    status: 400,
   },
   {
     name: "PATCH on records",
     request: { path: "/v1/streams/s/records", method: "PATCH", headers: json, body: Buffer.from("{}") },
-    answer: /use GET, POST.*"allow":"GET, POST"/s,
+    answer: /use GET, POST.*"allow":"GET, POST, PUT, DELETE"/s,
     status: 405,
   },
   {
-    name: "DELETE on a stream",
-    request: { path: "/v1/streams/s", method: "DELETE" },
-    answer: /"invalid_argument".*\/v1\/streams\/NAME\/records.*streams rm/s,
-    status: 400,
+    name: "POST on a stream",
+    request: { path: "/v1/streams/s", headers: json, body: Buffer.from("{}") },
+    answer: /"unimplemented".*end the path with \/records/s,
+    status: 405,
   },
   {
     name: "POST on settings",

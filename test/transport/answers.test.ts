@@ -152,7 +152,7 @@ for (const { runtime, program } of runtimePrograms)
       for (const { request, status } of cases) {
         const answer = await readAnswer(node.url, request);
         assert.deepEqual([answer.status, answer.headers.get("connection")], [status, "close"]);
-        assert.match(answer.body.toString(), /^\{"code":.*\}$/);
+        assert.match(answer.body.toString(), /^\{.*"code":.*\}$/);
       }
     });
 

@@ -10,7 +10,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import type { Hono } from "hono";
 import { type Logger, pino } from "pino";
-import { collectDefaultMetrics, Registry } from "prom-client";
+import { Registry } from "prom-client";
 import type { JwtSettings } from "./access/jwt.ts";
 import { noPolicy, parsePolicy } from "./access/policy.ts";
 import { present } from "./base/assert.ts";
@@ -55,7 +55,12 @@ import { registerConsumerMetrics } from "./server/consumer-metrics.ts";
 import type { ServedStream } from "./server/forward/served-stream.ts";
 import { registerLogMetrics } from "./server/log-metrics.ts";
 import { NodeSecurity } from "./server/node-security.ts";
-import { registerAuditMetric, registerProcessMetrics, registerRuntimeMetrics } from "./server/process-metrics.ts";
+import {
+  registerAuditMetric,
+  registerDefaultMetrics,
+  registerProcessMetrics,
+  registerRuntimeMetrics,
+} from "./server/process-metrics.ts";
 import { Distribution, secondsBuckets } from "./server/scraped-metrics.ts";
 import { checkedSettings, explainStart, fewThreads, openCredentials, openPeerPort } from "./start-checks.ts";
 import { ClockWatch, type LastTime } from "./stream/clock-watch.ts";
@@ -162,7 +167,7 @@ async function startNode(
   if (few !== undefined) logger.warn({ threads: few.threads }, `${few.why}. ${few.todo}`);
   const dataFolder = path.resolve(options.dataFolder);
   const registry = new Registry();
-  collectDefaultMetrics({ register: registry });
+  registerDefaultMetrics(registry);
   if (options.lostLogLines !== undefined) registerProcessMetrics(registry, options.lostLogLines);
   const createOnAppend = options.createOnAppend ?? true;
   let state: NodeState = { kind: "recovering", progress: "opening the data folder" };

@@ -1,6 +1,27 @@
-import { Gauge, type Registry } from "prom-client";
+import { collectDefaultMetrics, Gauge, type Registry } from "prom-client";
 import type { Clock, Timer } from "../host/clock.ts";
 import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
+
+/** The metrics that prom-client has for every process. */
+export function registerDefaultMetrics(registry: Registry): void {
+  collectDefaultMetrics({ register: registry });
+  if (process.versions["bun"] === undefined) return;
+  // Bun walks all objects for these, which stalls the node for 30 ms or more, and then reports its whole heap as the old space.
+  for (const part of ["total", "used", "available"] as const) {
+    const name = `nodejs_heap_space_size_${part}_bytes`;
+    registry.removeSingleMetric(name);
+    new Gauge({
+      name,
+      help: `Process heap space size ${part} from Node.js in bytes.`,
+      labelNames: ["space"],
+      registers: [registry],
+      collect() {
+        const { heapTotal: total, heapUsed: used } = process.memoryUsage();
+        this.set({ space: "old" }, { total, used, available: Math.max(0, total - used) }[part]);
+      },
+    });
+  }
+}
 
 /** @param isReady Whether `/readyz` answers 200. */
 export function registerReadinessMetric(registry: Registry, isReady: () => boolean): void {

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
+import { getHeapSpaceStatistics } from "node:v8";
 import { timestampMs } from "@bufbuild/protobuf/wkt";
 import { pino } from "pino";
 import { parsePolicy } from "../../src/access/policy.ts";
@@ -101,6 +102,23 @@ describe("a standalone node", () => {
     const lags = (await lines(/^tailrace_cursor_lag/)).map((line) => Number(line.split(" ")[1]));
     assert.deepEqual([lags.length, Math.min(...lags), Math.max(...lags)], [consumerSeriesMax, 21, count]);
     await streams.deleteStream({ name: "many" });
+  });
+
+  test("reports the size of the heap without walking its objects", { timeout }, async () => {
+    const objects = Array.from({ length: 2_000_000 }, (_, at) => ({ at }));
+    const leastCpuMs = async (work: () => unknown) => {
+      const tookMs = [];
+      for (let round = 0; round < 5; round++) {
+        const begin = process.cpuUsage();
+        await work();
+        const { user, system } = process.cpuUsage(begin);
+        tookMs.push((user + system) / 1000);
+      }
+      return Math.min(...tookMs);
+    };
+    const [walkMs, scrapeMs] = [await leastCpuMs(getHeapSpaceStatistics), await leastCpuMs(() => Metrics.of(node.url))];
+    assert.ok(scrapeMs < walkMs / 2, `a scrape takes ${scrapeMs} ms, a walk ${walkMs} ms`);
+    assert.ok((await Metrics.of(node.url)).get('nodejs_heap_space_size_used_bytes{space="old"}') > objects.length);
   });
 
   test("opens no file of a dormant log for a scrape", { timeout, ...needsProc }, async () => {

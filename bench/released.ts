@@ -6,7 +6,7 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { freePorts } from "../src/cli/free-ports.ts";
+import { freePorts } from "../src/cli/serve/free-ports.ts";
 import { AppendRequestSchema, AppendStreamRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
 import { releasedCommit, unpackReleased } from "../test/support/released.ts";
 import { grpcMethod, grpcStreams } from "./cluster/grpc-method.ts";

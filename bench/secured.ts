@@ -12,7 +12,7 @@ import { createAccess } from "../src/access/access.ts";
 import { parsePolicy } from "../src/access/policy.ts";
 import type { Subject } from "../src/access/subject.ts";
 import { administratorRole } from "../src/certs/identity.ts";
-import { freePorts } from "../src/cli/free-ports.ts";
+import { freePorts } from "../src/cli/serve/free-ports.ts";
 import { AppendStreamRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
 import { TestAuthority } from "../test/support/certificates.ts";
 import { keySetText, signingKey, signToken } from "../test/support/key-server.ts";

@@ -44,24 +44,24 @@ import { hasOtherVoters, StandaloneReplicas } from "./replica/standalone.ts";
 import { type Api, createApi } from "./server/api/api.ts";
 import type { ServerHealth } from "./server/api/cluster-view.ts";
 import type { NodeState } from "./server/api/context.ts";
-import type { DebugContext } from "./server/api/debug.ts";
-import { OpenCalls } from "./server/api/open-calls.ts";
-import { Permissions } from "./server/api/permissions.ts";
 import type { ApiSettings } from "./server/api/settings.ts";
 import { StandaloneCluster } from "./server/api/standalone-cluster.ts";
 import { AuditLog } from "./server/audit/audit-log.ts";
 import { type AuditAppend, AuditStream } from "./server/audit/audit-stream.ts";
-import { registerConsumerMetrics } from "./server/consumer-metrics.ts";
+import { NodeSecurity } from "./server/auth/node-security.ts";
+import { OpenCalls } from "./server/auth/open-calls.ts";
+import { Permissions } from "./server/auth/permissions.ts";
 import type { ServedStream } from "./server/forward/served-stream.ts";
-import { registerLogMetrics } from "./server/log-metrics.ts";
-import { NodeSecurity } from "./server/node-security.ts";
+import type { DebugContext } from "./server/handlers/debug.ts";
+import { registerConsumerMetrics } from "./server/metrics/consumer-metrics.ts";
+import { registerLogMetrics } from "./server/metrics/log-metrics.ts";
 import {
   registerAuditMetric,
   registerDefaultMetrics,
   registerProcessMetrics,
   registerRuntimeMetrics,
-} from "./server/process-metrics.ts";
-import { Distribution, secondsBuckets } from "./server/scraped-metrics.ts";
+} from "./server/metrics/process-metrics.ts";
+import { Distribution, secondsBuckets } from "./server/metrics/scraped-metrics.ts";
 import { checkedSettings, explainStart, fewThreads, openCredentials, openPeerPort } from "./start-checks.ts";
 import { ClockWatch, type LastTime } from "./stream/clock-watch.ts";
 import { metaGroup } from "./stream/meta-log.ts";

@@ -16,7 +16,7 @@ import { lookupToConnect } from "./host/name-lookup.ts";
 import { type CertificateUse, type TlsFileError, TlsFiles } from "./host/tls-files.ts";
 import { TrustedProxies, trustedProxiesHint } from "./host/trusted-proxies.ts";
 import type { NodeOptions } from "./node.ts";
-import { withoutKeys } from "./server/security-notices.ts";
+import { withoutKeys } from "./server/auth/security-notices.ts";
 import { builtInSettings, fillSettings } from "./stream/settings.ts";
 
 /** The node can't start as it was asked to. Says what to do. */

@@ -6,7 +6,7 @@ import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { getSecurely } from "../../test/support/certificates.ts";
 
 export const host = "127.0.0.1";

@@ -1,7 +1,7 @@
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { loadSync } from "@grpc/proto-loader";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { host } from "../cluster/node.ts";
 import { grpcCalls } from "./calls.ts";
 import { PeerProcess } from "./peer-process.ts";

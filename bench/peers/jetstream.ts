@@ -1,6 +1,6 @@
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { host } from "../cluster/node.ts";
 import { PeerProcess } from "./peer-process.ts";
 import type { FoundProgram, Program } from "./programs.ts";

@@ -1,5 +1,5 @@
 import * as path from "node:path";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { host } from "../cluster/node.ts";
 import { PeerProcess } from "./peer-process.ts";
 import type { FoundProgram, Program } from "./programs.ts";

@@ -6,8 +6,8 @@
 import * as fs from "node:fs";
 import { isLoopback } from "../base/loopback.ts";
 import { decodeText } from "../base/text-file.ts";
+import { cannotRead } from "./append/line-source.ts";
 import { CommandError, exitCodes } from "./exit.ts";
-import { cannotRead } from "./line-source.ts";
 
 export interface BearerToken {
   /** The variable or file that it comes from. */

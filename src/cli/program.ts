@@ -4,33 +4,33 @@
  */
 import { Command, CommanderError } from "commander";
 import { version } from "../base/version.ts";
-import { addAcl } from "./acl-commands.ts";
-import { addAppend } from "./append-command.ts";
-import { addBackup } from "./backup-commands.ts";
-import { addCerts } from "./certs-commands.ts";
-import { addCluster } from "./cluster-commands.ts";
+import { addAcl } from "./access/acl-commands.ts";
+import { addCerts } from "./access/certs-commands.ts";
+import { addTokens } from "./access/tokens-commands.ts";
+import { addAppend } from "./append/command.ts";
+import { addBackup } from "./backup/commands.ts";
+import { addCluster } from "./cluster/commands.ts";
 import { addCompletion } from "./completion-command.ts";
-import { addConfig } from "./config-command.ts";
+import { addCursors } from "./consumers/cursors-commands.ts";
+import { addGroups } from "./consumers/groups-commands.ts";
 import { addCredentialFlags } from "./credential-flags.ts";
-import { addCursors } from "./cursors-commands.ts";
-import { addDebug } from "./debug-commands.ts";
-import { addDev } from "./dev-command.ts";
-import { addDoctor } from "./doctor-command.ts";
+import { addDebug } from "./debug/commands.ts";
+import { addDoctor } from "./doctor/command.ts";
 import { tidyEnvironment } from "./environment.ts";
 import { CommandError, exitCodes, OutputClosedError } from "./exit.ts";
 import type { Ending } from "./failure.ts";
-import { addGroups } from "./groups-commands.ts";
 import { notice, writeError } from "./notice.ts";
-import { addInspect, addRepair, addVerify } from "./offline-commands.ts";
+import { addInspect, addRepair, addVerify } from "./offline/commands.ts";
 import { terminalSafeJson } from "./one-line.ts";
 import { type Ended, exitCodeHelp } from "./options.ts";
 import { standardOutput } from "./output.ts";
-import { addRead } from "./read-command.ts";
-import { addServe } from "./serve-command.ts";
-import { addStreams } from "./streams-commands.ts";
-import { addTail } from "./tail-command.ts";
-import { addTokens } from "./tokens-commands.ts";
-import { addTop } from "./top-command.ts";
+import { addRead } from "./read/read-command.ts";
+import { addTail } from "./read/tail-command.ts";
+import { addDev } from "./serve/dev-command.ts";
+import { addServe } from "./serve/serve-command.ts";
+import { addConfig } from "./settings/command.ts";
+import { addStreams } from "./streams/commands.ts";
+import { addTop } from "./top/command.ts";
 
 /** Runs one command line; resolves with its exit code when all output is written. Never rejects. */
 export async function runProgram(args: readonly string[]): Promise<number> {

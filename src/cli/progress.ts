@@ -1,4 +1,4 @@
-import type { LineSource } from "./line-source.ts";
+import type { LineSource } from "./append/line-source.ts";
 import { formatBytes, formatCount } from "./units.ts";
 
 /** Shows on stderr how far a command is. */

@@ -8,7 +8,6 @@ import type { Clock } from "../host/clock.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
-import type { ClusterTokens } from "../server/api/access-tokens.ts";
 import type {
   ClusterChanges,
   ClusterStatus,
@@ -20,6 +19,7 @@ import type {
   ServerHealth,
   ServerStatus,
 } from "../server/api/cluster-view.ts";
+import type { ClusterTokens } from "../server/auth/access-tokens.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";
 import type { Client, Stream } from "../stream/types.ts";

@@ -5,7 +5,7 @@
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
-import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "../server/cluster-metrics.ts";
+import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "../server/metrics/cluster-metrics.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";
 import { behind, followersOf, isLed } from "./group-facts.ts";

@@ -7,7 +7,7 @@ import type { Clock } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ClusterChanges, ClusterView, ServerHealth } from "../server/api/cluster-view.ts";
-import { type ClusterMetrics, registerClusterMetrics } from "../server/cluster-metrics.ts";
+import { type ClusterMetrics, registerClusterMetrics } from "../server/metrics/cluster-metrics.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";

@@ -3,10 +3,10 @@ import { describe, test } from "node:test";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
 import { systemHash } from "../host/hash.ts";
-import type { BootstrapState } from "../raft/bootstrap.ts";
 import { SimDisk } from "../sim/disk.ts";
 import { SimRandom } from "../sim/random.ts";
 import { passTime, Timeline } from "../sim/timeline.ts";
+import type { BootstrapState } from "./bootstrap.ts";
 import { BootstrapFile } from "./bootstrap-file.ts";
 
 const nothing: BootstrapState = { accepted: undefined, refused: [] };

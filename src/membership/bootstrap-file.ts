@@ -9,7 +9,7 @@ import { present } from "../base/assert.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { Disk, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
-import type { BootstrapState, Proposal } from "../raft/bootstrap.ts";
+import type { BootstrapState, Proposal } from "./bootstrap.ts";
 
 /** This folder is a copy: a node that has the same disk id took part in the cluster when this folder was started. */
 export interface CopyRecord {

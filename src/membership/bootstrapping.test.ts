@@ -8,7 +8,7 @@ import { DyingDisk } from "../../test/cluster/support/dying-disk.ts";
 import { systemClock } from "../host/clock.ts";
 import { systemHash } from "../host/hash.ts";
 import { nodeDisk } from "../host/node-disk.ts";
-import type { BootstrapMessage } from "../raft/bootstrap.ts";
+import type { BootstrapMessage } from "./bootstrap.ts";
 import { BootstrapFile } from "./bootstrap-file.ts";
 import { Bootstrapping } from "./bootstrapping.ts";
 

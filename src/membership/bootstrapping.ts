@@ -1,12 +1,12 @@
 /**
- * Runs this node's part in beginning a cluster (`raft/bootstrap.ts`): its timer, its promises on disk, and what it says.
+ * Runs this node's part in beginning a cluster (`bootstrap.ts`): its timer, its promises on disk, and what it says.
  * @module
  */
 import type { Logger } from "pino";
 import type { Clock, Timer } from "../host/clock.ts";
-import type { Proposal } from "../raft/bootstrap.ts";
-import { Bootstrap, type BootstrapEffect, type BootstrapInput, type BootstrapMessage } from "../raft/bootstrap.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
+import type { Proposal } from "./bootstrap.ts";
+import { Bootstrap, type BootstrapEffect, type BootstrapInput, type BootstrapMessage } from "./bootstrap.ts";
 import type { BootstrapFile } from "./bootstrap-file.ts";
 
 /** Dependencies. */

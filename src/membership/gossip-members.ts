@@ -7,7 +7,7 @@ import type { GossipSettings } from "../gossip/settings.ts";
 import type { MemberInfo, Message } from "../gossip/types.ts";
 import type { Clock } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
-import { GossipDriver } from "../replica/gossip-driver.ts";
+import { GossipDriver } from "./gossip-driver.ts";
 import type { Member } from "./types.ts";
 
 /** Dependencies. */

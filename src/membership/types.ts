@@ -4,8 +4,8 @@
  * @module
  */
 import type { Message } from "../gossip/types.ts";
-import type { BootstrapMessage } from "../raft/bootstrap.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
+import type { BootstrapMessage } from "./bootstrap.ts";
 
 /** One node as others know it. */
 export interface Member {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { connect, type Tailrace, text } from "../../src/client/index.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { runCli, startCli } from "../support/cli.ts";

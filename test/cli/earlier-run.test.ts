@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Interceptor } from "@connectrpc/connect";
 import { createConnectTransport } from "@connectrpc/connect-node";
-import { findEarlierRun } from "../../src/cli/earlier-run.ts";
+import { findEarlierRun } from "../../src/cli/append/earlier-run.ts";
 import { appendBatch, createClient } from "../../src/client/index.ts";
 import type { ReadRequest, ReadResponse } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { startRealNode } from "../protocols/support/real-node.ts";

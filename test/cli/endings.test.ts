@@ -6,7 +6,7 @@ import * as http from "node:http";
 import * as http2 from "node:http2";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { startChangingProxy } from "../protocols/support/changing-proxy.ts";
 import { runCli } from "../support/cli.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";

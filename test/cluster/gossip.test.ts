@@ -10,7 +10,7 @@ import { gossipSettings } from "../../src/gossip/settings.ts";
 import type { MemberEvent } from "../../src/gossip/types.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { Http2Client } from "../../src/http/http2-client.ts";
-import { GossipDriver } from "../../src/replica/gossip-driver.ts";
+import { GossipDriver } from "../../src/membership/gossip-driver.ts";
 import { gossipService, sendGossip } from "../../src/server/peer/gossip-network.ts";
 import { Transports } from "../../src/server/peer/transports.ts";
 import { GossipService } from "../../src/wire/gen/tailrace/peer/v1/peer_pb.ts";

@@ -7,7 +7,7 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand, type NodeProcess, startNode } from "../support/node-process.ts";
 

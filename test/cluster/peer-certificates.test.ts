@@ -12,9 +12,9 @@ import type { TLSSocket } from "node:tls";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { serialNumberOf } from "../../src/access/serial-number.ts";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { forwardedCallerHeader, forwardedHeader } from "../../src/server/api/call.ts";
-import { encodeCaller } from "../../src/server/api/caller.ts";
+import { encodeCaller } from "../../src/server/auth/caller.ts";
 import {
   CallRequestSchema,
   GossipService,

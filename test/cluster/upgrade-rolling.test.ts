@@ -6,7 +6,7 @@ import { randomBytes } from "node:crypto";
 import * as path from "node:path";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/connection.ts";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { appendBatch } from "../../src/client/append.ts";
 import { pause } from "../../src/client/retry.ts";
 import { runCli } from "../support/cli.ts";

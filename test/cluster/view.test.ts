@@ -19,9 +19,9 @@ import { nodeOf } from "../../src/raft/types.ts";
 import { replicaOf } from "../../src/replica/core-batch.ts";
 import { NotLeaderError } from "../../src/replica/replica-errors.ts";
 import type { ClusterChanges, ServerHealth, ServerStatus } from "../../src/server/api/cluster-view.ts";
-import { registerClusterMetrics } from "../../src/server/cluster-metrics.ts";
 import { clusterAt } from "../../src/server/forward/cluster-changes.ts";
 import { type Patience, type Peers, UnreachableError } from "../../src/server/forward/peers.ts";
+import { registerClusterMetrics } from "../../src/server/metrics/cluster-metrics.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
 import type { Client } from "../../src/stream/types.ts";
 import {

@@ -14,13 +14,13 @@ import { defaultLimits } from "../../src/base/limits.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import type { Exchange } from "../../src/http/exchange.ts";
 import { Port } from "../../src/http/port.ts";
-import { serveByConnect } from "../../src/server/api/adapter.ts";
-import { BodyMemory } from "../../src/server/api/body-memory.ts";
 import { Call } from "../../src/server/api/call.ts";
 import { type ErrorMapper, errorMapper } from "../../src/server/api/errors.ts";
-import { compressions } from "../../src/server/api/packed-body.ts";
-import { requestKind } from "../../src/server/api/protocols.ts";
 import { defaultApiSettings } from "../../src/server/api/settings.ts";
+import { serveByConnect } from "../../src/server/rpc/adapter.ts";
+import { BodyMemory } from "../../src/server/rpc/body-memory.ts";
+import { compressions } from "../../src/server/rpc/compression.ts";
+import { requestKind } from "../../src/server/rpc/protocols.ts";
 import {
   ServerCompatRequestSchema,
   ServerCompatResponseSchema,

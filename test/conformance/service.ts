@@ -6,7 +6,7 @@ import { create, type Message } from "@bufbuild/protobuf";
 import { type Any, anyPack } from "@bufbuild/protobuf/wkt";
 import { ConnectError, type HandlerContext, type ServiceImpl } from "@connectrpc/connect";
 import { present } from "../../src/base/assert.ts";
-import { callKey } from "../../src/server/api/services.ts";
+import { callKey } from "../../src/server/rpc/services.ts";
 import {
   BidiStreamRequestSchema,
   ClientStreamRequestSchema,

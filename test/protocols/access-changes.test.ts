@@ -10,7 +10,7 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
 import { formatPolicy, type Policy, parsePolicy } from "../../src/access/policy.ts";
 import { createClient } from "../../src/client/client.ts";
 import { Http2Session } from "../../src/host/http2-session.ts";
-import { Permissions } from "../../src/server/api/permissions.ts";
+import { Permissions } from "../../src/server/auth/permissions.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";

@@ -6,7 +6,7 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
 import * as net from "node:net";
 import * as path from "node:path";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { temporaryFolder } from "./data-folder.ts";
 import { until } from "./until.ts";
 

@@ -7,7 +7,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { cliCommand, ServerProcess } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 import { startReceiver } from "./support/receiver.ts";

@@ -6,7 +6,7 @@ import * as net from "node:net";
 import * as os from "node:os";
 import * as path from "node:path";
 import { after, describe, test } from "node:test";
-import { freePorts } from "../../src/cli/free-ports.ts";
+import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { envelope, rawRequest } from "../protocols/support/raw-call.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand, startNode } from "../support/node-process.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 import { present } from "../../base/assert.ts";
-import { columns } from "../cluster-printer.ts";
+import { columns } from "../cluster/printer.ts";
 import { withClient } from "../connection.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";

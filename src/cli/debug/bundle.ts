@@ -6,7 +6,7 @@ import { gzipSync } from "node:zlib";
 import { packTar } from "modern-tar";
 import { version } from "../../base/version.ts";
 import { RequestError } from "../../client/index.ts";
-import { columns } from "../cluster-printer.ts";
+import { columns } from "../cluster/printer.ts";
 import { exitCodes } from "../exit.ts";
 import { writeError } from "../notice.ts";
 import { standardOutput } from "../output.ts";

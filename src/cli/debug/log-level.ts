@@ -4,12 +4,12 @@
  */
 import { RequestError } from "../../client/index.ts";
 import type { LogLevel } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { columns } from "../cluster-printer.ts";
+import { columns } from "../cluster/printer.ts";
 import type { CommandClient } from "../connection.ts";
 import { exitCodes } from "../exit.ts";
-import { isoOf } from "../json-printer.ts";
 import { notice } from "../notice.ts";
 import { standardOutput } from "../output.ts";
+import { isoOf } from "../read/json-printer.ts";
 import { callMaxMs, callNode, discover, type Outcome, outcomeOf, targetNamed, whyOf } from "./nodes.ts";
 
 export interface LogLevelOptions {

@@ -6,7 +6,7 @@ import { Code } from "@connectrpc/connect";
 import { redacted } from "../../base/redact.ts";
 import { RequestError } from "../../client/index.ts";
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import { type Answer, namesMax } from "../cluster-picture.ts";
+import { type Answer, namesMax } from "../cluster/overview.ts";
 import { type CommandClient, type ConnectOptions, withClient } from "../connection.ts";
 import { CommandError } from "../exit.ts";
 import { isStranger, whatFailed } from "../failure.ts";

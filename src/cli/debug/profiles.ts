@@ -3,7 +3,7 @@
  * @module
  */
 import type { HeapType } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { columns } from "../cluster-printer.ts";
+import { columns } from "../cluster/printer.ts";
 import type { CommandClient } from "../connection.ts";
 import { exitCodes } from "../exit.ts";
 import { standardOutput } from "../output.ts";

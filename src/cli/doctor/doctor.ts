@@ -5,12 +5,12 @@
 import { pino } from "pino";
 import type { NodeOptions } from "../../node.ts";
 import { checkedSettings } from "../../start-checks.ts";
-import { peerTls } from "../access-flags.ts";
-import { clusterOptions, clusterWarnings } from "../cluster-flags.ts";
 import { CommandError, exitCodes, OutputClosedError } from "../exit.ts";
 import { sentences } from "../failure.ts";
 import { standardOutput } from "../output.ts";
-import { nodeOptions } from "../serve.ts";
+import { nodeOptions } from "../serve/serve.ts";
+import { peerTls } from "../settings/access-flags.ts";
+import { clusterOptions, clusterWarnings } from "../settings/cluster-flags.ts";
 import { checkCombination } from "../settings/combination.ts";
 import type { ResolvedSettings } from "../settings/resolve.ts";
 import { InvalidValue } from "../settings/values.ts";

@@ -5,7 +5,7 @@
 import type * as net from "node:net";
 import { writeHostPort } from "../../base/host-port.ts";
 import { openServers } from "../../http/port.ts";
-import type { ServedNodeOptions } from "../serve.ts";
+import type { ServedNodeOptions } from "../serve/serve.ts";
 import { type Finding, problemOf } from "./finding.ts";
 
 /** @returns `clientAddresses`: the IP addresses of `--listen`. */

@@ -8,11 +8,11 @@ import { Registry } from "prom-client";
 import { exposureWords } from "../../base/exposure.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { TlsFiles, TlsKeys } from "../../host/tls-files.ts";
-import { Permissions } from "../../server/api/permissions.ts";
-import { NodeSecurity } from "../../server/node-security.ts";
+import { NodeSecurity } from "../../server/auth/node-security.ts";
+import { Permissions } from "../../server/auth/permissions.ts";
 import { whyNotOwn } from "../../server/peer/peer-certificate.ts";
 import { type Credentials, openCredentials } from "../../start-checks.ts";
-import type { ServedNodeOptions } from "../serve.ts";
+import type { ServedNodeOptions } from "../serve/serve.ts";
 import { type Finding, problemOf } from "./finding.ts";
 
 /** @param known.addresses IP addresses of the port for clients. */

@@ -3,7 +3,7 @@ import { allZero, getU64, viewOf } from "../../base/bytes.ts";
 import { batchHeader } from "../../log/format.ts";
 import { toBatchMessage } from "../../wire/batch-message.ts";
 import { metaChangesJson } from "../../wire/control-payload.ts";
-import { JsonPrinter } from "../json-printer.ts";
+import { JsonPrinter } from "../read/json-printer.ts";
 import type { BatchPlace } from "./log-findings.ts";
 import { beforeOf } from "./standing.ts";
 import { kindName, messageOf, timeOf } from "./stream-facts.ts";

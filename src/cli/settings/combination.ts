@@ -1,6 +1,6 @@
-import { clientTls, peerTls, tokenSettings } from "../access-flags.ts";
-import { clusterOptions } from "../cluster-flags.ts";
 import { CommandError, exitCodes } from "../exit.ts";
+import { clientTls, peerTls, tokenSettings } from "./access-flags.ts";
+import { clusterOptions } from "./cluster-flags.ts";
 import { SettingsConflict } from "./conflict.ts";
 import type { ResolvedSettings } from "./resolve.ts";
 import { settings } from "./schema.ts";

@@ -2,7 +2,7 @@
  * `tailrace config show`: prints each setting, its value and its source.
  * @module
  */
-import { columns } from "../cluster-printer.ts";
+import { columns } from "../cluster/printer.ts";
 import { exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
 import { standardOutput } from "../output.ts";

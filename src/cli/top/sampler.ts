@@ -4,7 +4,7 @@
  */
 import { RequestError } from "../../client/index.ts";
 import type { GetActivityResponse } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { type Answer, namesMax, type Picture, picture } from "../cluster-picture.ts";
+import { type Answer, namesMax, type Picture, picture } from "../cluster/overview.ts";
 import { withClient } from "../connection.ts";
 import { callMaxMs, callNode, type Outcome, outcomeOf, targetsOf } from "../debug/nodes.ts";
 

@@ -4,8 +4,8 @@
  */
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import type { GetActivityResponse as Activity } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { type Finding, findingsOf, standingWords } from "../cluster-findings.ts";
-import { lagReasonName, roleWords } from "../cluster-printer.ts";
+import { type Finding, findingsOf, standingWords } from "../cluster/findings.ts";
+import { lagReasonName, roleWords } from "../cluster/printer.ts";
 import type { Sample } from "./sampler.ts";
 
 export interface View {

@@ -8,17 +8,17 @@ import type { Registry } from "prom-client";
 import { type ClusterOperation, pageOperations } from "../../access/operations.ts";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import type { Exchange } from "../../http/exchange.ts";
+import type { Cors } from "../auth/cors.ts";
 import { eventRejection } from "../rest/events.ts";
 import { restError, unsupportedMethod } from "../rest/problems.ts";
 import { rejectedFate } from "../rest/request.ts";
 import { addRest } from "../rest/routes.ts";
+import type { RpcServer } from "../rpc/rpc.ts";
 import { Call, traceIdOf } from "./call.ts";
 import { requestIdHeader } from "./call-reports.ts";
 import type { ApiContext } from "./context.ts";
-import type { Cors } from "./cors.ts";
 import { withDetail } from "./errors.ts";
 import { addPages, pagePaths } from "./pages.ts";
-import type { RpcServer } from "./rpc.ts";
 
 /** Bindings of each request. */
 export interface ApiEnv {

@@ -2,9 +2,9 @@
  * What caches may keep, for how long, and how they ask whether it is still valid.
  * @module
  */
-import { stranger } from "./callers.ts";
+import { stranger } from "../auth/callers.ts";
+import type { ReadAnswer } from "../handlers/read.ts";
 import type { ApiContext } from "./context.ts";
-import type { ReadAnswer } from "./read.ts";
 
 /** For answers that may differ next time: empty reads, reads at the end, errors, and reads without a stream id. */
 export const noStore = "no-store";

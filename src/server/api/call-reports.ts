@@ -7,9 +7,9 @@ import type { Logger } from "pino";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import type { Tracer } from "../../base/trace.ts";
 import type { AnswerHeaders } from "../../http/exchange.ts";
+import type { Protocol } from "../metrics/api-metrics.ts";
 import { type Call, forwardedHeader, forwardedSampledHeader } from "./call.ts";
 import { detailOf } from "./errors.ts";
-import type { Protocol } from "./metrics.ts";
 
 export const requestIdHeader = "tailrace-request-id";
 /** Of W3C Trace Context, level 2: the span of the call, in the format of `traceparent`. */

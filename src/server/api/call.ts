@@ -6,7 +6,7 @@ import { parseTraceparent } from "../../base/traceparent.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { Client, Routing } from "../../stream/types.ts";
-import { type Caller, encodeCaller } from "./caller.ts";
+import { type Caller, encodeCaller } from "../auth/caller.ts";
 import { CallEndedError, type ErrorContext } from "./errors.ts";
 
 /** Longest delay of a runtime's timer. Later deadlines are ignored. */

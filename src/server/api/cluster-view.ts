@@ -7,7 +7,7 @@ import type { Notice } from "../../base/notice.ts";
 import type { Client } from "../../stream/types.ts";
 import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
 import type { Downgrade } from "../../wire/downgrade.ts";
-import type { ClusterTokens } from "./access-tokens.ts";
+import type { ClusterTokens } from "../auth/access-tokens.ts";
 
 /** The cluster, as one of its nodes knows it. */
 export interface ClusterStatus {

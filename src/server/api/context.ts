@@ -8,22 +8,22 @@ import type { Exchange } from "../../http/exchange.ts";
 import type { Cursors } from "../../stream/cursors.ts";
 import type { Groups } from "../../stream/groups.ts";
 import type { Streams } from "../../stream/types.ts";
+import type { CallAudit } from "../audit/audited-calls.ts";
+import type { Callers } from "../auth/callers.ts";
+import type { ClientLimits } from "../auth/client-limits.ts";
+import type { OpenCalls } from "../auth/open-calls.ts";
+import type { Permissions } from "../auth/permissions.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
+import type { DebugContext } from "../handlers/debug.ts";
+import type { Receivers } from "../handlers/receivers.ts";
+import type { ApiMetrics } from "../metrics/api-metrics.ts";
+import type { AppendTimes } from "../metrics/append-times.ts";
+import type { BodyMemory } from "../rpc/body-memory.ts";
 import type { AnswerMemory } from "./answer-memory.ts";
-import type { AppendTimes } from "./append-times.ts";
-import type { CallAudit } from "./audit.ts";
-import type { BodyMemory } from "./body-memory.ts";
 import type { CallReports } from "./call-reports.ts";
-import type { Callers } from "./callers.ts";
-import type { ClientLimits } from "./client-limits.ts";
 import type { ClusterView } from "./cluster-view.ts";
-import type { DebugContext } from "./debug.ts";
 import type { Drain } from "./drain.ts";
 import type { ErrorMapper } from "./errors.ts";
-import type { ApiMetrics } from "./metrics.ts";
-import type { OpenCalls } from "./open-calls.ts";
-import type { Permissions } from "./permissions.ts";
-import type { Receivers } from "./receivers.ts";
 
 /** The state of a node between start and stop. */
 export type NodeState =

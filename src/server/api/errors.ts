@@ -15,8 +15,8 @@ import {
   Reason as WireReason,
 } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
-import { bodyTimeoutName } from "./message-body.ts";
-import { settingsMessage } from "./settings-message.ts";
+import { settingsMessage } from "../handlers/settings-message.ts";
+import { bodyTimeoutName } from "../rpc/message-body.ts";
 
 /** The call ended before its answer: its deadline passed, or the client canceled it. */
 export class CallEndedError extends Error {

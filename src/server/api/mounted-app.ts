@@ -9,10 +9,10 @@ import { type Context, Hono } from "hono";
 import type { Exchange } from "../../http/exchange.ts";
 import { FetchExchange } from "../../http/fetch-exchange.ts";
 import { type Incoming, NodeExchange, type Outgoing } from "../../http/node-exchange.ts";
+import { setGrpcStatus } from "../rpc/grpc-status.ts";
 import type { ApiApp } from "./app.ts";
 import type { ApiContext } from "./context.ts";
 import { withDetail } from "./errors.ts";
-import { setGrpcStatus } from "./grpc-status.ts";
 
 /** What servers pass beside the request. */
 interface ServerBindings {

@@ -9,14 +9,14 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { Logger } from "pino";
 import { isLoopback } from "../../base/loopback.ts";
 import type { Exchange } from "../../http/exchange.ts";
+import type { PageOrigins } from "../auth/page-origins.ts";
 import { restError } from "../rest/problems.ts";
 import { rejectedFate } from "../rest/request.ts";
+import type { RpcServer } from "../rpc/rpc.ts";
 import type { ApiApp } from "./app.ts";
 import { traceIdOf } from "./call.ts";
 import type { ApiContext } from "./context.ts";
 import { withDetail } from "./errors.ts";
-import type { PageOrigins } from "./page-origins.ts";
-import type { RpcServer } from "./rpc.ts";
 import { webRequest } from "./web-request.ts";
 
 /** Most rejected origins that are logged: otherwise, pages could fill the log. */

@@ -3,7 +3,7 @@ import type { LocalStreams } from "../../stream/streams.ts";
 import type { Streams } from "../../stream/types.ts";
 import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";
-import type { ClusterTokens } from "./access-tokens.ts";
+import type { ClusterTokens } from "../auth/access-tokens.ts";
 import type { ClusterStatus, ClusterView, LeadershipMoved, RecoveredStream, ServerHealth } from "./cluster-view.ts";
 
 /** Facts about a standalone node. */

@@ -14,7 +14,7 @@ import {
 import type { NodeAddress } from "../../base/errors.ts";
 import type { AppendAnswer, AppendOptions, Client, ReadRequest, ReadResult, Start } from "../../stream/types.ts";
 import type { ReadRequest as ReadMessage } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { nodeIdentity } from "../api/caller.ts";
+import { nodeIdentity } from "../auth/caller.ts";
 
 /** Nothing of the request has left this node. */
 export class UnreachableError extends Error {

@@ -8,8 +8,8 @@ import type { AnswerReader } from "../../http/http2-client.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { AppendStreamRequestSchema, AppendStreamResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { withDetail } from "../api/errors.ts";
-import { setGrpcStatus } from "../api/grpc-status.ts";
-import { enveloped } from "../api/hot-unary.ts";
+import { setGrpcStatus } from "../rpc/grpc-status.ts";
+import { enveloped } from "../rpc/hot-unary.ts";
 import { ForwardSeries } from "./forward-series.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 

@@ -18,10 +18,10 @@ import {
   AppendStreamResponseSchema,
   LogService,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { EnvelopedMessages } from "../api/enveloped-messages.ts";
-import { enveloped } from "../api/hot-unary.ts";
 import { appendAnswer, conditions } from "../forward/append-messages.ts";
 import { LostError, type PeerSeries, pathOf, UnreachableError } from "../forward/peers.ts";
+import { EnvelopedMessages } from "../rpc/enveloped-messages.ts";
+import { enveloped } from "../rpc/hot-unary.ts";
 import type { PeerConnection } from "./peer-network.ts";
 
 export interface ForwardSeriesOptions {

@@ -16,7 +16,6 @@ import {
   forwardedIdHeader,
   forwardedSampledHeader,
 } from "../api/call.ts";
-import { grpcTimeoutHeader } from "../api/timeouts.ts";
 import {
   type ForwardedClient,
   type Patience,
@@ -26,6 +25,7 @@ import {
   type StreamRef,
   UnreachableError,
 } from "../forward/peers.ts";
+import { grpcTimeoutHeader } from "../rpc/timeouts.ts";
 import { ForwardSeries } from "./forward-series.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 import type { PeerConnection } from "./peer-network.ts";

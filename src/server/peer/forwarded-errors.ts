@@ -10,8 +10,8 @@ import { builtInSettings } from "../../stream/settings.ts";
 import { type ErrorDetail, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { detailOf, reasonOf } from "../api/errors.ts";
-import { givenSettings } from "../api/settings-message.ts";
 import { LostError, UnreachableError } from "../forward/peers.ts";
+import { givenSettings } from "../handlers/settings-message.ts";
 
 /**
  * Converts the error of a call to another node.

@@ -9,8 +9,8 @@ import {
   type MessageShape,
   toBinary,
 } from "@bufbuild/protobuf";
+import type { BootstrapMessage } from "../../membership/bootstrap.ts";
 import type { GreetAnswer, Greeting, JoinAnswer } from "../../membership/types.ts";
-import type { BootstrapMessage } from "../../raft/bootstrap.ts";
 import {
   AcquaintanceSchema,
   GreetingSchema,

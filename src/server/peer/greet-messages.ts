@@ -7,8 +7,8 @@ import { foundersMax } from "../../base/cluster-options.ts";
 import { invalidField, TailraceError } from "../../base/errors.ts";
 import { readHostPort } from "../../base/host-port.ts";
 import { isNodeId } from "../../base/node-id.ts";
+import type { BootstrapMessage } from "../../membership/bootstrap.ts";
 import type { Callback, GreetAnswer, Greeting, JoinAnswer } from "../../membership/types.ts";
-import type { BootstrapMessage } from "../../raft/bootstrap.ts";
 import type {
   GreetingSchema,
   GreetRequest,

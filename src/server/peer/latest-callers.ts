@@ -4,7 +4,7 @@
  */
 import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { type Caller, decodeCaller, encodeCaller } from "../api/caller.ts";
+import { type Caller, decodeCaller, encodeCaller } from "../auth/caller.ts";
 
 /** The calls end if the answer comes late. */
 const timeoutMs = 1_000;

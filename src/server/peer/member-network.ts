@@ -4,6 +4,7 @@
  */
 import { type Client, Code, ConnectError, createClient, type ServiceImpl } from "@connectrpc/connect";
 import type { Message } from "../../gossip/types.ts";
+import type { BootstrapMessage } from "../../membership/bootstrap.ts";
 import {
   type Callback,
   ClientPortError,
@@ -14,7 +15,6 @@ import {
   type MemberNet,
   type MemberService,
 } from "../../membership/types.ts";
-import type { BootstrapMessage } from "../../raft/bootstrap.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";

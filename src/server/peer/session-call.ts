@@ -13,8 +13,8 @@ import {
   type SessionResponse,
   SessionResponseSchema,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { Envelopes } from "../api/envelopes.ts";
-import { enveloped } from "../api/hot-unary.ts";
+import { Envelopes } from "../rpc/envelopes.ts";
+import { enveloped } from "../rpc/hot-unary.ts";
 import type { PeerConnection } from "./peer-network.ts";
 import { messageMaxBytes, sessionPath } from "./session-stream.ts";
 

@@ -15,8 +15,8 @@ import {
   type SessionResponse,
   SessionResponseSchema,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { EnvelopedMessages } from "../api/enveloped-messages.ts";
-import { enveloped } from "../api/hot-unary.ts";
+import { EnvelopedMessages } from "../rpc/enveloped-messages.ts";
+import { enveloped } from "../rpc/hot-unary.ts";
 
 /** Answers the messages of another node in a session. */
 export type SessionHandler = (requests: AsyncIterator<SessionRequest>) => AsyncIterable<SessionResponse>;

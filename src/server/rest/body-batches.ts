@@ -8,7 +8,7 @@
 import type { RecordFields } from "../../base/record-fields.ts";
 import { RecordsWriter } from "../../base/records-writer.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
-import { tooSlow } from "../api/message-body.ts";
+import { tooSlow } from "../rpc/message-body.ts";
 import { type OnValue, type SplitFormat, splitterFor } from "./body-splitters.ts";
 
 /** How long the records of a live body wait for more. */

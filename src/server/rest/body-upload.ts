@@ -11,11 +11,11 @@ import { present } from "../../base/assert.ts";
 import { recordsWithin } from "../../base/records.ts";
 import { AppendedPartSchema, ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { type AppendResponse, AppendResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { append } from "../api/append.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { detailOf, withDetail } from "../api/errors.ts";
-import type { AppendCommand } from "../api/requests.ts";
+import { append } from "../handlers/append.ts";
+import type { AppendCommand } from "../handlers/requests.ts";
 import type { BodyBatch } from "./body-batches.ts";
 
 /** Where a body goes, and under which conditions. */

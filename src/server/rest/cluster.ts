@@ -10,8 +10,8 @@ import { GetServersRequestSchema, GetServersResponseSchema } from "../../wire/ge
 import type { ApiEnv } from "../api/app.ts";
 import { noStore } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
-import { getServers } from "../api/cluster.ts";
 import type { ApiContext } from "../api/context.ts";
+import { getServers } from "../handlers/cluster.ts";
 import { allFields, json, numberOf, queryOf } from "./request.ts";
 
 /** Returns the status of all nodes. */

@@ -5,7 +5,7 @@
  */
 import { present, unreachable } from "../../base/assert.ts";
 import type { BatchSlice } from "../../stream/types.ts";
-import type { TailFrame } from "../api/tail.ts";
+import type { TailFrame } from "../handlers/tail.ts";
 import { formatPosition, type ReaderPosition } from "./event-ids.ts";
 import { recordMembers, type ValueForm } from "./record-json.ts";
 

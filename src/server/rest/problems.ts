@@ -6,8 +6,8 @@ import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import { type ErrorDetail, ErrorDetailSchema, Reason, ReasonSchema } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { noStore } from "../api/caching.ts";
 import { detailOf, reasonOf, withDetail } from "../api/errors.ts";
-import { bodyTimeoutName } from "../api/message-body.ts";
-import { acceptedEncodings, isUnsupportedEncoding } from "../api/packed-body.ts";
+import { acceptedEncodings, isUnsupportedEncoding } from "../rpc/compression.ts";
+import { bodyTimeoutName } from "../rpc/message-body.ts";
 
 /** Query parameters, by the names that the fields of requests have in errors. */
 const parameters: ReadonlyMap<string, string> = new Map([

@@ -8,7 +8,7 @@ import { parseWrittenTime } from "../../base/written-time.ts";
 import type { AppendOptions } from "../../stream/types.ts";
 import { AppendRequestSchema, Consistency, type PositionSchema, Routing } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
-import { conditionsOf } from "../api/requests.ts";
+import { conditionsOf } from "../handlers/requests.ts";
 import type { ValueForm } from "./record-json.ts";
 import { bigintOf, numberOf } from "./request.ts";
 

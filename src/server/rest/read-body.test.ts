@@ -4,7 +4,7 @@ import { payloadOf } from "../../../test/support/streams.ts";
 import { BatchKind } from "../../base/batch.ts";
 import { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import type { BatchSlice } from "../../stream/types.ts";
-import type { ReadAnswer } from "../api/read.ts";
+import type { ReadAnswer } from "../handlers/read.ts";
 import { batchesBody, valuesOf } from "./read-body.ts";
 
 const batches = 20;

@@ -12,9 +12,9 @@ import type { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import { ReadResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { BatchSchema, type Record, RecordSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
-import { answerCost } from "../api/answer-size.ts";
-import { readResponse } from "../api/answers.ts";
-import type { ReadAnswer } from "../api/read.ts";
+import { answerCost } from "../handlers/answer-size.ts";
+import { readResponse } from "../handlers/answers.ts";
+import type { ReadAnswer } from "../handlers/read.ts";
 import { recordMembers, type ValueForm } from "./record-json.ts";
 import { allFields } from "./request.ts";
 

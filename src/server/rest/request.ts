@@ -9,9 +9,9 @@ import { toPosition } from "../../wire/position.ts";
 import type { ApiEnv } from "../api/app.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
-import { PlainBody } from "../api/message-body.ts";
-import { encodingsIn, unpack } from "../api/packed-body.ts";
-import { wholeBody } from "../api/whole-body.ts";
+import { encodingsIn, unpack } from "../rpc/compression.ts";
+import { PlainBody } from "../rpc/message-body.ts";
+import { wholeBody } from "../rpc/whole-body.ts";
 
 /** The beginning of all paths of streams. */
 export const restPrefix = "/v1/streams/";

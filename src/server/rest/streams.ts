@@ -22,8 +22,8 @@ import {
 import type { ApiEnv } from "../api/app.ts";
 import { noStore } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
-import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "../api/catalogue.ts";
 import type { ApiContext } from "../api/context.ts";
+import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "../handlers/catalogue.ts";
 import { optional } from "./query.ts";
 import { allFields, bigintOf, bodyOf, json, numberOf, queryOf, streamOf } from "./request.ts";
 

@@ -3,8 +3,8 @@
  * @module
  */
 import { NoRoomError } from "../../base/disk-errors.ts";
-import { hasMovedAway, isLeaving, mayGo, saidCommit } from "../../cluster/moved-away.ts";
 import type { GroupLog, NewGroup } from "../../log/types.ts";
+import { hasMovedAway, isLeaving, mayGo, saidCommit } from "../../placement/moved-away.ts";
 import { type NodeId, nodeOf, replicaId } from "../../raft/types.ts";
 import { hexOf, replicaOf } from "../../replica/core-batch.ts";
 import { emptyState } from "../../replica/types.ts";

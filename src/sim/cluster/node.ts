@@ -4,9 +4,9 @@
  */
 
 import { defaultLimits } from "../../base/limits.ts";
-import { Hints } from "../../cluster/hints.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
 import type { DataFolder } from "../../log/types.ts";
+import { Hints } from "../../placement/leader-hints.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";

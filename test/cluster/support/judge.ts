@@ -10,7 +10,7 @@ import { atOffset } from "../../../src/client/reader.ts";
 import { systemHash } from "../../../src/host/hash.ts";
 import { readHeader } from "../../../src/log/batch-reader.ts";
 import { forwardedCallerHeader, forwardedHeader } from "../../../src/server/api/call.ts";
-import { nodeIdentity } from "../../../src/server/api/caller.ts";
+import { nodeIdentity } from "../../../src/server/auth/caller.ts";
 import { checkHistory } from "../../../src/sim/history/check.ts";
 import type { LogBatch, SeenBatch } from "../../../src/sim/history/history.ts";
 import { Form } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";

@@ -1,6 +1,6 @@
 import * as path from "node:path";
 import type { Policy } from "../../../src/access/policy.ts";
-import { freePorts } from "../../../src/cli/free-ports.ts";
+import { freePorts } from "../../../src/cli/serve/free-ports.ts";
 import { audience, type Credentials, issuer, storePolicy } from "../../protocols/support/secured-node.ts";
 import { type NodeProcess, startNode } from "../../support/node-process.ts";
 

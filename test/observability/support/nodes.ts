@@ -5,7 +5,7 @@
 import { spawnSync } from "node:child_process";
 import * as os from "node:os";
 import * as path from "node:path";
-import { freePorts } from "../../../src/cli/free-ports.ts";
+import { freePorts } from "../../../src/cli/serve/free-ports.ts";
 import { cliCommand, ServerProcess } from "../../support/node-process.ts";
 import { unless } from "../../support/skip.ts";
 

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
-import { freePorts } from "../../../src/cli/free-ports.ts";
+import { freePorts } from "../../../src/cli/serve/free-ports.ts";
 import { ServerProcess } from "../../support/node-process.ts";
 import { until } from "../../support/until.ts";
 import type { ReceivedSpan, Receiver } from "./receiver.ts";

@@ -1,0 +1,200 @@
+/**
+ * `tailrace acl`: show, set, allow, remove, block, unblock, check.
+ * @module
+ */
+
+import { isClusterOperation, type Operation } from "../../access/operations.ts";
+import {
+  blockedCaller,
+  checkOperation,
+  formatPolicy,
+  namedSubject,
+  type Policy,
+  parsePolicy,
+  policyLimits,
+} from "../../access/policy.ts";
+import { decodeText } from "../../base/text-file.ts";
+import { administratorRole } from "../../certs/identity.ts";
+import type { NodeClient } from "../../client/index.ts";
+import type { AccessPolicy } from "../../wire/gen/tailrace/v1/access_pb.ts";
+import { toPosition } from "../../wire/position.ts";
+import { openSources } from "../append/line-source.ts";
+import { withClient } from "../connection.ts";
+import { CommandError, exitCodes } from "../exit.ts";
+import { notice } from "../notice.ts";
+import { standardOutput } from "../output.ts";
+import { differenceOf, withBlocked, withoutBlocked, withoutPermission, withPermission } from "./policy-changes.ts";
+import { policyHints } from "./policy-hints.ts";
+
+export interface AclOptions {
+  readonly server: string;
+  readonly json?: boolean;
+}
+
+export interface SetPolicyOptions extends AclOptions {
+  readonly expectVersion?: number;
+}
+
+export interface CheckOptions extends AclOptions {
+  readonly role?: readonly string[];
+  readonly serial?: string;
+}
+
+/** A permission, as the command line gives it. */
+export interface GivenPermission {
+  readonly subject: string;
+  readonly operations: readonly string[];
+  readonly streams: readonly string[];
+}
+
+const noPolicy: Policy = { roles: new Map(), rules: [] };
+
+/** `tailrace acl show`; resolves with the exit code. */
+export async function showPolicy({ server, json }: AclOptions): Promise<number> {
+  const { policy } = await withClient(server, (client) => client.access.getPolicy({}));
+  if (json) await standardOutput().write(`${jsonOf(policy)}\n`);
+  else if (policy === undefined) notice("there is no access policy yet. Set one with tailrace acl set or acl allow.");
+  else await standardOutput().write(policy.json);
+  return exitCodes.ok;
+}
+
+/** `tailrace acl set`; resolves with the exit code. */
+export async function setPolicy(file: string, options: SetPolicyOptions): Promise<number> {
+  const json = await textOf(file);
+  return await changePolicy(options, () => json, options.expectVersion);
+}
+
+/** `tailrace acl allow`; resolves with the exit code. */
+export async function allow(given: GivenPermission, options: AclOptions): Promise<number> {
+  const { streams } = given;
+  const subject = namedSubject(given.subject);
+  const operations = given.operations.map(operationOf);
+  const onStreams = operations.find((operation) => !isClusterOperation(operation));
+  if (onStreams !== undefined && streams.length === 0) {
+    const message = `name the streams that ${subject} may ${onStreams}, such as 'orders/*', or '*' for all.`;
+    throw new CommandError(message, exitCodes.usage);
+  }
+  return await changePolicy(options, (policy) => {
+    return formatPolicy(withPermission(policy, { subject, allow: operations, streams }));
+  });
+}
+
+/** `tailrace acl remove`; resolves with the exit code. */
+export async function remove(given: GivenPermission, options: AclOptions): Promise<number> {
+  const subject = namedSubject(given.subject);
+  const operations = given.operations.map(operationOf);
+  const removal = {
+    subject,
+    allow: operations.length === 0 ? undefined : operations,
+    streams: given.streams.length === 0 ? undefined : given.streams,
+  };
+  return await changePolicy(options, (policy) => {
+    const changed = withoutPermission(policy, removal);
+    if (changed !== policy) return formatPolicy(changed);
+    throw new CommandError(`no rule for ${subject} names that. "tailrace acl show" prints the rules.`);
+  });
+}
+
+/** `tailrace acl block`; resolves with the exit code. */
+export async function block(caller: string, options: AclOptions): Promise<number> {
+  const entry = blockedCaller(caller, "caller");
+  return await changePolicy(options, (policy) => formatPolicy(withBlocked(policy, entry)));
+}
+
+/** `tailrace acl unblock`; resolves with the exit code. */
+export async function unblock(caller: string, options: AclOptions): Promise<number> {
+  const entry = blockedCaller(caller, "caller");
+  return await changePolicy(options, (policy) => {
+    const changed = withoutBlocked(policy, entry);
+    if (changed !== policy) return formatPolicy(changed);
+    throw new CommandError(`${entry} is not blocked. "tailrace acl show" prints who is.`);
+  });
+}
+
+/** `tailrace acl check`; resolves with the exit code: `failed` if it is denied. */
+export async function checkAccess(
+  { subject, operation, stream = "" }: { subject: string; operation: string; stream: string | undefined },
+  { server, json, role: roles = [], serial: serialNumber = "" }: CheckOptions,
+): Promise<number> {
+  const request = { subject, operation, stream, serialNumber };
+  const isCertificate = subject.startsWith("cert:") && !roles.includes(administratorRole);
+  const [answer, asAdministrator] = await withClient(server, async ({ access }) => {
+    const first = await access.checkAccess({ ...request, roles: [...roles] });
+    if (first.allowed || !isCertificate) return [first];
+    return [first, await access.checkAccess({ ...request, roles: [...roles, administratorRole] })];
+  });
+  const { allowed, why, rule, policyVersion } = answer;
+  const facts = { allowed, why, rule, policyVersion: toPosition(policyVersion, "policy_version") };
+  const line = json ? JSON.stringify(facts) : `${allowed ? "allowed" : "denied"}: ${why}`;
+  await standardOutput().write(`${line}\n`);
+  if (asAdministrator?.allowed) {
+    notice("a certificate with the role admin may do everything. Add --role admin if this one has it.");
+  }
+  return allowed ? exitCodes.ok : exitCodes.failed;
+}
+
+/** Replaces the policy that was read, or fails if another administrator changes it meanwhile. Prints the difference. */
+async function changePolicy(
+  { server, json }: AclOptions,
+  changed: (policy: Policy) => string,
+  expectVersion?: number,
+): Promise<number> {
+  const { before, after } = await withClient(server, (client) => replacePolicy(client, changed, expectVersion));
+  if (json) {
+    await standardOutput().write(`${jsonOf(after)}\n`);
+    return exitCodes.ok;
+  }
+  const difference = differenceOf(policyOf(before), policyOf(after));
+  const version = `the access policy has version ${after?.version}`;
+  const lines = difference.length === 0 ? [`nothing changed: ${version}`] : [...difference, version];
+  await standardOutput().write(`${lines.join("\n")}\n`);
+  const known = policyHints(policyOf(before));
+  for (const hint of policyHints(policyOf(after))) if (!known.includes(hint)) notice(hint);
+  return exitCodes.ok;
+}
+
+async function replacePolicy(
+  { access }: NodeClient,
+  changed: (policy: Policy) => string,
+  expectVersion: number | undefined,
+): Promise<{ before: AccessPolicy | undefined; after: AccessPolicy | undefined }> {
+  const { policy: before } = await access.getPolicy({});
+  const json = changed(policyOf(before));
+  const expectedVersion = expectVersion === undefined ? (before?.version ?? 0n) : BigInt(expectVersion);
+  if (before !== undefined && before.json === json && before.version === expectedVersion)
+    return { before, after: before };
+  const { policy: after } = await access.setPolicy({ policy: json, expectedVersion });
+  return { before, after };
+}
+
+function policyOf(message: AccessPolicy | undefined): Policy {
+  return message === undefined ? noPolicy : parsePolicy(message.json);
+}
+
+function jsonOf(message: AccessPolicy | undefined): string {
+  const policy: unknown = message === undefined ? null : JSON.parse(message.json);
+  return JSON.stringify({ version: toPosition(message?.version ?? 0n, "version"), policy });
+}
+
+function operationOf(name: string): Operation {
+  checkOperation(name, "operation");
+  return name;
+}
+
+async function textOf(file: string): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for (const source of openSources([file])) {
+    for await (const chunk of source.chunks()) {
+      bytes += chunk.length;
+      // As UTF-16 it may have twice as many bytes.
+      if (bytes > 2 * policyLimits.policy_max_bytes) {
+        throw new CommandError(
+          `${source.name} is too long: a policy has at most ${policyLimits.policy_max_bytes} bytes.`,
+        );
+      }
+      chunks.push(chunk.slice());
+    }
+  }
+  return decodeText(Buffer.concat(chunks));
+}

@@ -1,0 +1,412 @@
+/**
+ * `tailrace certs`: makes an authority and its certificates, renews them, and shows certificates of any tool.
+ * @module
+ */
+import * as fs from "node:fs/promises";
+import * as os from "node:os";
+import * as path from "node:path";
+import { present } from "../../base/assert.ts";
+import { isLoopback } from "../../base/loopback.ts";
+import {
+  type Authority,
+  type CertificateRequest,
+  createAuthority,
+  type Host,
+  isAuthority,
+  isIssuedBy,
+  issueCertificate,
+  openAuthority,
+  type PemPair,
+  renewCertificate,
+  type Terms,
+} from "../../certs/authority.ts";
+import { CertificateError } from "../../certs/certificate-error.ts";
+import {
+  type CertificateFacts,
+  type CertificateFile,
+  factsOf,
+  readCertificates,
+} from "../../certs/certificate-facts.ts";
+import { administratorRole, anyNode } from "../../certs/identity.ts";
+import { systemClock } from "../../host/clock.ts";
+import { systemRandom } from "../../host/random.ts";
+import { diskFailure } from "../../host/system-errors.ts";
+import { CommandError, exitCodes } from "../exit.ts";
+import { notice } from "../notice.ts";
+import { nodeIdIn } from "../offline/node-id.ts";
+import { onOneLine } from "../one-line.ts";
+import { printResult, standardOutput } from "../output.ts";
+import { shellWord } from "../shell-word.ts";
+import { formatCount, formatDuration } from "../units.ts";
+import { createFiles, replaceFiles, type WholeFile } from "../whole-files.ts";
+import { readHost } from "./certificate-host.ts";
+
+export interface InitOptions {
+  readonly json?: boolean;
+  readonly out: string;
+  readonly host?: readonly Host[];
+  /** By default that of the data folder, or `n1`. */
+  readonly nodeId?: string;
+  /** Data folder of the node; it need not exist. */
+  readonly data: string;
+}
+
+export interface IssueOptions {
+  readonly json?: boolean;
+  /** Folder of the authority. By default `out` if it has one, otherwise `./certs`. */
+  readonly authority?: string;
+  /** Folder for the new files; that of the authority by default. */
+  readonly out?: string;
+  /** Seconds. */
+  readonly expires: number;
+}
+
+export interface RenewOptions {
+  readonly json?: boolean;
+  /** Folder of the authority; that of each file by default. */
+  readonly authority?: string;
+  /** Seconds. */
+  readonly expires: number;
+}
+
+/** As `tailrace certs init` makes it. */
+const authorityByDefault = "./certs";
+/** As `tailrace serve` has it. */
+const dataByDefault = "./data";
+
+const dayMs = 86_400_000;
+const authorityLifetimeMs = 3650 * dayMs;
+const lifetimeMs = 365 * dayMs;
+/** No file with certificates is as large. The list of a whole operating system has 0.2 MB. */
+const fileMaxBytes = 16 << 20;
+
+const secretMode = 0o600;
+const publicMode = 0o644;
+
+/** `tailrace certs init`; resolves with the exit code. */
+export async function initCerts(options: InitOptions): Promise<number> {
+  const { out, host, data, nodeId: given } = options;
+  const hosts = host ?? ownHosts();
+  const stored = await nodeIdIn(data);
+  const nodeId = given ?? stored ?? "n1";
+  const authorityPair = await createAuthority(newTerms(authorityLifetimeMs));
+  const authority = await openAuthority(certificatesIn(authorityPair), authorityPair.key);
+  const issue = (request: CertificateRequest) => issueCertificate(authority, request, newTerms(lifetimeMs));
+  const files = [
+    ...filesOf(path.join(out, "ca"), authorityPair),
+    ...filesOf(path.join(out, "server"), await issue({ kind: "server", name: nodeId, hosts })),
+    ...filesOf(path.join(out, peerFile(nodeId)), await issue({ kind: "peer", nodeId, hosts })),
+    ...filesOf(
+      path.join(out, "client-admin"),
+      await issue({ kind: "client", name: "admin", roles: [administratorRole] }),
+    ),
+  ];
+  await rejectExisting(files, 'Use another folder with --out, or add certificates with "tailrace certs issue"');
+  await createFiles(files);
+  const facts = { folder: out, nodeId, files: files.map((file) => file.path) };
+  await printResult(options, facts, initText({ out, data, nodeId, hosts }).replace(/\n$/, ""));
+  if (stored !== undefined && stored !== nodeId && nodeId !== anyNode) {
+    notice(`${data} belongs to node ${stored}. Start ${nodeId} with another folder, as --data.`);
+  }
+  return exitCodes.ok;
+}
+
+/** `tailrace certs issue`; resolves with the exit code. */
+export async function issueCert(request: CertificateRequest, options: IssueOptions): Promise<number> {
+  const { out } = options;
+  const hasOwn = out !== undefined && (await exists(path.join(out, "ca.crt")));
+  const folder = options.authority ?? (hasOwn ? out : authorityByDefault);
+  const authority = await readAuthority(folder);
+  const name = request.kind === "peer" ? peerFile(request.nodeId) : `${request.kind}-${request.name}`;
+  const base = path.join(out ?? folder, name);
+  const pair = await issueCertificate(authority, request, newTerms(options.expires * 1000));
+  const files = filesOf(base, pair);
+  await rejectExisting(files, `Replace it with "tailrace certs renew ${shellWord(`${base}.crt`)}"`);
+  await createFiles(files);
+  const facts = jsonOfPair(`${base}.crt`, `${base}.key`, pair);
+  await printResult(options, facts, `created ${base}.crt and ${base}.key, ${expiryOf(pair)}`);
+  return exitCodes.ok;
+}
+
+/** `tailrace certs renew`; resolves with the exit code. Nothing is written before all files have been checked. */
+export async function renewCerts(files: readonly string[], options: RenewOptions): Promise<number> {
+  const renewed: { readonly file: string; readonly key: string; readonly pair: PemPair }[] = [];
+  for (const file of files) {
+    const old = await readCertificateToRenew(file);
+    if (isAuthority(old)) {
+      notice(
+        `${file} is an authority and was not renewed. Its successor is a new one: tailrace certs init --out FOLDER.`,
+      );
+      continue;
+    }
+    const folder = options.authority ?? path.dirname(file);
+    const authority = await readAuthority(folder);
+    if (options.authority === undefined && !(await isIssuedBy(authority, old))) {
+      throw new CommandError(
+        `cannot renew ${file}: the authority in ${folder} did not issue it. Name its new authority with --authority FOLDER.`,
+      );
+    }
+    const pair = await renewCertificate(authority, old, newTerms(options.expires * 1000));
+    renewed.push({ file, key: keyFileOf(file), pair });
+  }
+  for (const { file, key, pair } of renewed) {
+    const { mode } = await fs.stat(key);
+    // The certificate comes last: when a node reads the new one, its key is there.
+    await replaceFiles([
+      { path: key, text: pair.key, mode: secretMode },
+      { path: file, text: pair.certificate, mode: publicMode },
+    ]);
+    await printResult(options, jsonOfPair(file, key, pair), `renewed ${file}, ${expiryOf(pair)}`);
+    if ((mode & 0o077) !== 0) {
+      notice(
+        `${key} was open to other users. Now only its owner can read it: check that this is the user of the node.`,
+      );
+    }
+  }
+  return renewed.length > 0 ? exitCodes.ok : exitCodes.failed;
+}
+
+/** `tailrace certs show`; resolves with the exit code. A file that can't be shown doesn't hide the others. */
+export async function showCerts(files: readonly string[], { json }: { readonly json?: boolean }): Promise<number> {
+  const output = standardOutput();
+  let exitCode: number = exitCodes.ok;
+  let isFirst = true;
+  for (const file of files) {
+    const { certificates, problem } = await readToShow(file, files.length > 1);
+    for (const certificate of certificates) {
+      const facts = factsOf(certificate);
+      const text = json ? `${JSON.stringify(jsonOf(file, facts))}\n` : factsText(file, facts);
+      await output.write(json || isFirst ? text : `\n${text}`);
+      isFirst = false;
+    }
+    if (problem === undefined) continue;
+    notice(problem);
+    exitCode = exitCodes.failed;
+  }
+  return exitCode;
+}
+
+/** @param hasOthers As with "certs/*", where keys lie beside their certificates: they are passed over. */
+async function readToShow(file: string, hasOthers: boolean) {
+  try {
+    const found = await readCertificateFile(file);
+    const isKeyAlone = found.hasKey && found.certificates.length === 0 && found.damaged === 0;
+    const problem = isKeyAlone && hasOthers ? undefined : problemOf(file, found);
+    return { certificates: found.certificates, problem };
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    return { certificates: [], problem: error.message };
+  }
+}
+
+function newTerms(lifetimeMs: number): Terms {
+  return { nowMs: nowMs(), lifetimeMs, serialNumber: systemRandom.bytes(16) };
+}
+
+function nowMs(): number {
+  return Math.floor(systemClock.nowMicros() / 1000);
+}
+
+/** Where programs on this machine, and near it, reach a node. */
+function ownHosts(): readonly Host[] {
+  const hosts = ["localhost", "127.0.0.1", "::1", os.hostname()].map(readHost).filter((host) => host !== undefined);
+  return hosts.filter(({ value }, at) => hosts.findIndex((other) => other.value === value) === at);
+}
+
+function filesOf(base: string, { certificate, key }: PemPair): readonly WholeFile[] {
+  return [
+    { path: `${base}.key`, text: key, mode: secretMode },
+    { path: `${base}.crt`, text: certificate, mode: publicMode },
+  ];
+}
+
+async function rejectExisting(files: readonly WholeFile[], todo: string): Promise<void> {
+  for (const file of files) {
+    if (await exists(file.path)) throw new CommandError(`${file.path} exists, and is not overwritten. ${todo}.`);
+  }
+}
+
+function exists(file: string): Promise<boolean> {
+  return fs.lstat(file).then(
+    () => true,
+    () => false,
+  );
+}
+
+async function readAuthority(folder: string): Promise<Authority> {
+  const [certificateFile, keyFile] = [path.join(folder, "ca.crt"), path.join(folder, "ca.key")];
+  const todo = 'Name the folder with ca.crt and ca.key with --authority, or make it with "tailrace certs init"';
+  const { certificates } = readCertificates(await readFile(certificateFile, todo));
+  const key = new TextDecoder().decode(await readFile(keyFile, todo));
+  try {
+    return await openAuthority(certificates, key);
+  } catch (error) {
+    if (!(error instanceof CertificateError)) throw error;
+    throw new CommandError(`cannot use the authority in ${folder}. ${error.message}. ${error.todo}.`);
+  }
+}
+
+async function readCertificateToRenew(file: string) {
+  const found = await readCertificateFile(file);
+  const problem = problemOf(file, found);
+  if (problem !== undefined) throw new CommandError(`cannot renew it: ${problem}`);
+  const certificate = present(found.certificates[0], "a file without a problem has a certificate");
+  if (isAuthority(certificate)) return certificate;
+  if (found.hasKey) {
+    throw new CommandError(
+      `cannot renew ${file}: it has a private key in it, too. Put the key into a file of its own, ${keyFileOf(file)}.`,
+    );
+  }
+  const key = keyFileOf(file);
+  await fs.access(key).catch(() => {
+    throw new CommandError(
+      `cannot renew ${file}: its key is not in ${key}. Give the key this name, or issue a new pair.`,
+    );
+  });
+  return certificate;
+}
+
+/** `server.crt` has its key in `server.key`. */
+function keyFileOf(file: string): string {
+  return `${file.replace(/\.(crt|cer|cert|pem)$/i, "")}.key`;
+}
+
+async function readCertificateFile(file: string): Promise<CertificateFile> {
+  return readCertificates(await readFile(file, "Check the path"));
+}
+
+async function readFile(file: string, todo: string): Promise<Uint8Array> {
+  try {
+    const { size } = await fs.stat(file);
+    if (size <= fileMaxBytes) return await fs.readFile(file);
+  } catch (error) {
+    throw new CommandError(`${diskFailure("cannot read", file, error).message}. ${todo}.`);
+  }
+  throw new CommandError(`cannot read ${file}: it has more than ${formatCount(fileMaxBytes)} bytes. ${todo}.`);
+}
+
+/** Why a file can't be used for its certificates. */
+function problemOf(file: string, { certificates, hasKey, damaged }: CertificateFile): string | undefined {
+  if (damaged > 0) return `${file} has a damaged certificate. Copy the file again.`;
+  if (certificates.length > 0) return undefined;
+  if (hasKey) return `${file} has a private key and no certificate. Name the file of the certificate.`;
+  return `${file} has no certificate in PEM or DER format. Convert it with "openssl pkcs12 -nokeys" or "openssl pkcs7 -print_certs".`;
+}
+
+function certificatesIn({ certificate }: PemPair) {
+  return readCertificates(new TextEncoder().encode(certificate)).certificates;
+}
+
+function jsonOfPair(file: string, keyFile: string, pair: PemPair): object {
+  return { file, keyFile, notAfter: notAfterOf(pair) };
+}
+
+function expiryOf(pair: PemPair): string {
+  return `valid until ${timeOf(notAfterOf(pair))}`;
+}
+
+function notAfterOf(pair: PemPair): Date {
+  const [certificate] = certificatesIn(pair);
+  return present(certificate, "it was just made").notAfter;
+}
+
+function timeOf(time: Date): string {
+  return time.toISOString().replace(/\.\d+Z$/, "Z");
+}
+
+interface MadeFiles {
+  readonly out: string;
+  readonly data: string;
+  readonly nodeId: string;
+  readonly hosts: readonly Host[];
+}
+
+function initText({ out, data, nodeId, hosts }: MadeFiles): string {
+  const dataFlag = data === dataByDefault ? "" : `--data ${shellWord(data)} `;
+  const file = (name: string) => shellWord(path.join(out, name));
+  const server = serverAddresses(hosts);
+  const peer = peerFile(nodeId);
+  const named = nodeId === anyNode ? "" : `--node-id ${nodeId} `;
+  return `created in ${out}:
+  ca.crt, ca.key                      the authority. Whoever has ca.key can make certificates: keep it off the nodes
+  server.crt, server.key              for clients of the node, at ${hosts.map(({ value }) => value).join(", ")}
+  ${`${peer}.crt, ${peer}.key`.padEnd(34)}  for other nodes of its cluster
+  client-admin.crt, client-admin.key  for the first administrator
+
+Start the node:
+  tailrace serve ${named}${dataFlag}${server.listen}--tls-cert ${file("server.crt")} --tls-key ${file("server.key")} \\
+    --client-ca ${file("ca.crt")} --peer-listen ${server.peerListen} \\
+    --peer-cert ${file(`${peer}.crt`)} --peer-key ${file(`${peer}.key`)} --peer-ca ${file("ca.crt")}
+
+Call it as the administrator:
+  tailrace cluster status --server ${server.url} --ca ${file("ca.crt")} \\
+    --cert ${file("client-admin.crt")} --key ${file("client-admin.key")}
+`;
+}
+
+/** Where a node listens to be reached at one of the hosts. A node listens on 127.0.0.1 by default. */
+function serverAddresses(hosts: readonly Host[]) {
+  const local = hosts.find(({ value }) => isLoopback(value) && value !== "::1");
+  if (local?.type === "dns" || local?.value === "127.0.0.1") {
+    return { listen: "", peerListen: "127.0.0.1:8401", url: `https://${local.value}:8400` };
+  }
+  const { type, value } = present(local ?? hosts[0], "a certificate has a host");
+  const address = value.includes(":") ? `[${value}]` : value;
+  const listen = type === "ip" ? address : "0.0.0.0";
+  const reached = value.replace(/^\*\./, "node.");
+  return {
+    listen: `--listen ${shellWord(`${listen}:8400`)} `,
+    peerListen: shellWord(`${listen}:8401`),
+    url: shellWord(`https://${type === "ip" ? address : reached}:8400`),
+  };
+}
+
+/** The name of its files, without the ending. */
+function peerFile(nodeId: string): string {
+  return nodeId === anyNode ? "peer" : `peer-${nodeId}`;
+}
+
+function factsText(file: string, facts: CertificateFacts): string {
+  const rows: [string, string][] = [
+    ["file", file],
+    ["subject", facts.subject],
+    ["names", facts.names.join(", ")],
+    ["addresses", facts.addresses.join(", ")],
+    ["other names", facts.otherNames.join(", ")],
+    ["role", roleText(facts)],
+    ["issuer", facts.issuer],
+    ["serial number", facts.serialNumber],
+    ["expires", `${timeOf(facts.notAfter)} (${remainingText(facts)})`],
+  ];
+  return rows
+    .filter(([, value]) => value !== "")
+    .map(([name, value]) => `${name.padEnd(15)}${onOneLine(value)}\n`)
+    .join("");
+}
+
+function roleText({ isAuthority, isServer, isClient, nodeId, roles }: CertificateFacts): string {
+  if (isAuthority) return "authority";
+  const uses = [...(isServer ? ["server"] : []), ...(isClient ? ["client"] : [])];
+  return [
+    ...(nodeId === undefined ? uses : [nodeId === anyNode ? "peer (any node)" : `peer ${nodeId}`]),
+    ...roles,
+  ].join(", ");
+}
+
+function remainingText({ notBefore, notAfter }: CertificateFacts): string {
+  if (notBefore.getTime() > nowMs()) return `not valid before ${timeOf(notBefore)}`;
+  const leftMs = notAfter.getTime() - nowMs();
+  if (leftMs <= 0) return "expired";
+  if (leftMs < dayMs) return `${formatDuration(leftMs)} left`;
+  const days = daysLeft(notAfter);
+  return `${formatCount(days)} ${days === 1 ? "day" : "days"} left`;
+}
+
+/** Whole days; negative once it has expired. */
+function daysLeft(notAfter: Date): number {
+  return Math.floor((notAfter.getTime() - nowMs()) / dayMs);
+}
+
+function jsonOf(file: string, facts: CertificateFacts) {
+  return { file, ...facts, nodeId: facts.nodeId ?? null, daysLeft: daysLeft(facts.notAfter) };
+}

@@ -1,0 +1,104 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import type { Policy, Rule } from "../../access/policy.ts";
+import { differenceOf, withoutPermission, withPermission } from "./policy-changes.ts";
+
+const invoices: Rule = { subject: "cert:a", allow: ["append", "read"], streams: ["invoices", "prices"] };
+const status: Rule = { subject: "cert:a", allow: ["observe", "administer"], streams: [] };
+const other: Rule = { subject: "cert:b", allow: ["read"], streams: ["*"] };
+
+function policyOf(...rules: readonly Rule[]): Policy {
+  return { roles: new Map([["ops", ["cert:a"]]]), rules };
+}
+
+describe("withPermission()", () => {
+  const cases: readonly { name: string; added: Rule; rules: readonly Rule[] }[] = [
+    {
+      name: "of another subject adds a rule",
+      added: { subject: "cert:c", allow: ["read"], streams: ["a"] },
+      rules: [invoices, other, { subject: "cert:c", allow: ["read"], streams: ["a"] }],
+    },
+    {
+      name: "with the same operations adds streams",
+      added: { subject: "cert:a", allow: ["read", "append"], streams: ["a"] },
+      rules: [{ ...invoices, streams: ["invoices", "prices", "a"] }, other],
+    },
+    {
+      name: "on the same streams adds operations",
+      added: { subject: "cert:a", allow: ["delete"], streams: ["prices", "invoices"] },
+      rules: [{ ...invoices, allow: ["append", "read", "delete"] }, other],
+    },
+    {
+      name: "with other operations on other streams adds a rule, so that nothing else is allowed",
+      added: { subject: "cert:a", allow: ["read"], streams: ["a"] },
+      rules: [invoices, other, { subject: "cert:a", allow: ["read"], streams: ["a"] }],
+    },
+    {
+      name: "on the cluster adds a rule",
+      added: { subject: "cert:a", allow: ["observe"], streams: [] },
+      rules: [invoices, other, { subject: "cert:a", allow: ["observe"], streams: [] }],
+    },
+  ];
+  for (const { name, added, rules } of cases) {
+    test(name, () => assert.deepEqual(withPermission(policyOf(invoices, other), added), policyOf(...rules)));
+  }
+
+  test("changes nothing if a rule has it", () => {
+    const policy = policyOf(invoices);
+    assert.equal(withPermission(policy, { subject: "cert:a", allow: ["read"], streams: ["prices"] }), policy);
+  });
+});
+
+describe("withoutPermission()", () => {
+  const all = { allow: undefined, streams: undefined };
+  const cases = [
+    { name: "removes all of a subject", removal: all, rules: [other] },
+    {
+      name: "removes an operation on all streams",
+      removal: { ...all, allow: ["append"] },
+      rules: [{ ...invoices, allow: ["read"] }, status, other],
+    },
+    {
+      name: "removes an operation on one of several streams",
+      removal: { allow: ["append"], streams: ["prices"] },
+      rules: [
+        { ...invoices, streams: ["invoices"] },
+        { ...invoices, allow: ["read"], streams: ["prices"] },
+        status,
+        other,
+      ],
+    },
+    {
+      name: "removes an operation on the cluster",
+      removal: { ...all, allow: ["administer"] },
+      rules: [invoices, { ...status, allow: ["observe"] }, other],
+    },
+  ];
+  for (const { name, removal, rules } of cases) {
+    test(name, () => {
+      const changed = withoutPermission(policyOf(invoices, status, other), { subject: "cert:a", ...removal });
+      assert.deepEqual(changed, policyOf(...(rules as Rule[])));
+    });
+  }
+
+  test("changes nothing if no rule names it", () => {
+    const policy = policyOf(invoices, status, other);
+    for (const removal of [
+      { subject: "cert:c", ...all },
+      { subject: "cert:b", allow: ["append"], streams: undefined },
+      { subject: "cert:b", allow: undefined, streams: ["a"] },
+    ]) {
+      assert.equal(withoutPermission(policy, removal), policy);
+    }
+  });
+});
+
+test("differenceOf() has a line for each role and rule that only one policy has", () => {
+  const after = { roles: new Map([["ops", ["cert:b"]]]), rules: [other, invoices] };
+  assert.deepEqual(differenceOf(policyOf(invoices, status), after), [
+    '- "ops": ["cert:a"]',
+    '- { "subject": "cert:a", "allow": ["observe", "administer"] }',
+    '+ "ops": ["cert:b"]',
+    '+ { "subject": "cert:b", "allow": ["read"], "streams": ["*"] }',
+  ]);
+});

@@ -1,0 +1,86 @@
+/**
+ * Changes of an access policy by single permissions, and the difference between two policies.
+ * @module
+ */
+import { formatPolicy, type Policy, type Rule } from "../../access/policy.ts";
+
+/** Undefined removes all operations, or all stream patterns. */
+export interface Removal {
+  readonly subject: string;
+  readonly allow: readonly string[] | undefined;
+  readonly streams: readonly string[] | undefined;
+}
+
+/** Adds a permission, to an existing rule if that one then allows nothing more. Returns the same policy if it has the permission. */
+export function withPermission(policy: Policy, added: Rule): Policy {
+  const { rules } = policy;
+  const own = rules.filter(({ subject }) => subject === added.subject);
+  if (own.some(({ allow, streams }) => hasAll(allow, added.allow) && hasAll(streams, added.streams))) return policy;
+  const extended = own.find(({ allow, streams }) => isSame(allow, added.allow) || isSame(streams, added.streams));
+  if (extended === undefined) return { ...policy, rules: [...rules, added] };
+  const rule: Rule = {
+    subject: added.subject,
+    allow: union(extended.allow, added.allow),
+    streams: union(extended.streams, added.streams),
+  };
+  return { ...policy, rules: rules.map((each) => (each === extended ? rule : each)) };
+}
+
+/** Removes permissions from all rules of the subject that name them as they are given. Returns the same policy if none does. */
+export function withoutPermission(policy: Policy, removal: Removal): Policy {
+  const rules = policy.rules.flatMap((rule) => (rule.subject === removal.subject ? remaining(rule, removal) : [rule]));
+  const isChanged = rules.length !== policy.rules.length || rules.some((rule, at) => rule !== policy.rules[at]);
+  return isChanged ? { ...policy, rules } : policy;
+}
+
+/** Blocks a caller, as `blockedCaller()` returns it. Returns the same policy if it blocks the caller. */
+export function withBlocked(policy: Policy, caller: string): Policy {
+  const { blocked = [] } = policy;
+  return blocked.includes(caller) ? policy : { ...policy, blocked: [...blocked, caller] };
+}
+
+/** Returns the same policy if it doesn't have this entry. */
+export function withoutBlocked(policy: Policy, caller: string): Policy {
+  const { blocked = [] } = policy;
+  return blocked.includes(caller) ? { ...policy, blocked: blocked.filter((entry) => entry !== caller) } : policy;
+}
+
+/** The roles, rules and blocked callers that only one of two policies has, a line for each: `- { ... }` or `+ { ... }`. */
+export function differenceOf(before: Policy, after: Policy): readonly string[] {
+  const [old, now] = [linesOf(before), linesOf(after)];
+  const removed = [...old].filter((line) => !now.has(line)).map((line) => `- ${line}`);
+  const added = [...now].filter((line) => !old.has(line)).map((line) => `+ ${line}`);
+  return [...removed, ...added];
+}
+
+/** The rule without the removed permissions: two rules if only some of its streams lose only some of its operations. */
+function remaining(rule: Rule, { allow, streams }: Removal): readonly Rule[] {
+  const keptOperations = rule.allow.filter((operation) => allow !== undefined && !allow.includes(operation));
+  const keptStreams = rule.streams.filter((pattern) => streams !== undefined && !streams.includes(pattern));
+  const changedStreams = rule.streams.filter((pattern) => !keptStreams.includes(pattern));
+  const namesStreams = streams === undefined || changedStreams.length > 0;
+  if (keptOperations.length === rule.allow.length || !namesStreams) return [rule];
+  return [
+    ...(keptStreams.length === 0 ? [] : [{ ...rule, streams: keptStreams }]),
+    ...(keptOperations.length === 0 ? [] : [{ ...rule, allow: keptOperations, streams: changedStreams }]),
+  ];
+}
+
+/** `formatPolicy()` writes each role and rule on a line of its own, indented by four. */
+function linesOf({ blocked = [], roles, rules }: Policy): ReadonlySet<string> {
+  const lines = formatPolicy({ roles, rules }).split("\n");
+  const ofRules = lines.filter((line) => line.startsWith("    ")).map((line) => line.trim().replace(/,$/, ""));
+  return new Set([...blocked.map((caller) => `"blocked": ${JSON.stringify(caller)}`), ...ofRules]);
+}
+
+function hasAll<T>(items: readonly T[], wanted: readonly T[]): boolean {
+  return wanted.every((item) => items.includes(item));
+}
+
+function isSame<T>(one: readonly T[], other: readonly T[]): boolean {
+  return hasAll(one, other) && hasAll(other, one);
+}
+
+function union<T>(one: readonly T[], other: readonly T[]): readonly T[] {
+  return [...new Set([...one, ...other])];
+}

@@ -1,0 +1,59 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parsePolicy } from "../../access/policy.ts";
+import { policyHints } from "./policy-hints.ts";
+
+type Roles = Readonly<Record<string, readonly string[]>>;
+
+function hintsOf(roles: Roles, ...subjects: readonly string[]) {
+  return hintsOfRules(
+    roles,
+    subjects.map((subject) => ({ subject, allow: ["read"], streams: ["a"] })),
+  );
+}
+
+function hintsOfRules(roles: Roles, rules: readonly object[]) {
+  return policyHints(parsePolicy(JSON.stringify({ roles, rules })));
+}
+
+test("a policy whose rules can reach callers has no hints", () => {
+  const subjects = [
+    "role:ops",
+    "cert:billing",
+    "cert:b*",
+    "jwt:https://login:ana",
+    "jwt:*",
+    "token:a",
+    "*",
+    "anonymous",
+  ];
+  assert.deepEqual(hintsOf({ ops: ["cert:ana"] }, ...subjects), []);
+});
+
+const hints = {
+  "a role without a rule": { hints: hintsOf({ ops: ["cert:ana"] }), says: /^No rule names role:ops/ },
+  "a role without members": { hints: hintsOf({}, "role:ops"), says: /^The policy lists no members of role:ops/ },
+  "a token without its issuer": { hints: hintsOf({}, "jwt:ana"), says: /^jwt:ana has no issuer.* jwt:ISSUER:SUBJECT/ },
+  "a distinguished name": { hints: hintsOf({}, "cert:CN=ana"), says: /^cert:CN=ana is .* such as cert:ana\.$/ },
+  "the name of a file": { hints: hintsOf({}, "cert:client-ana.crt"), says: /such as cert:ana\.$/ },
+  "an anonymous administrator": {
+    hints: hintsOfRules({}, [{ subject: "anonymous", allow: ["administer"] }]),
+    says: /^Everybody who can reach a node.* may change this access policy\. .* "tailrace acl remove anonymous administer"/,
+  },
+  "an anonymous member of a role that deletes": {
+    hints: hintsOfRules({ all: ["anonymous"] }, [
+      { subject: "role:all", allow: ["read", "delete", "configure"], streams: ["a"] },
+    ]),
+    says: /^Everybody who can reach a node.* may configure and delete streams\. /,
+  },
+  "any caller as an administrator": {
+    hints: hintsOfRules({}, [{ subject: "*", allow: ["observe", "administer"] }]),
+    says: /^Everybody with any valid certificate or token may .* "tailrace acl remove '\*' administer"/,
+  },
+  "spaces around a name": { hints: hintsOf({}, "cert: ana"), says: /^"cert: ana" has spaces/ },
+};
+for (const [name, { hints: found, says }] of Object.entries(hints))
+  test(`${name} is named`, () => {
+    assert.equal(found.length, 1);
+    assert.match(found[0] ?? "", says);
+  });

@@ -1,0 +1,79 @@
+/**
+ * `tailrace tokens`: create, ls, revoke.
+ * @module
+ */
+import { accessTokenId } from "../../access/access-token.ts";
+import type { AccessToken } from "../../wire/gen/tailrace/v1/access_pb.ts";
+import { columns } from "../cluster/printer.ts";
+import { withClient } from "../connection.ts";
+import { exitCodes } from "../exit.ts";
+import { notice } from "../notice.ts";
+import { printResult, standardOutput } from "../output.ts";
+import { isoOf } from "../read/json-printer.ts";
+
+export interface TokensOptions {
+  readonly server: string;
+  readonly json?: boolean;
+}
+
+export interface CreateTokenOptions extends TokensOptions {
+  readonly allow: readonly string[];
+  readonly streams?: readonly string[];
+  /** Seconds. */
+  readonly expires: number;
+}
+
+/** `tailrace tokens create`; resolves with the exit code. Only the token goes to standard output, for scripts. */
+export async function createToken({ server, json, allow, streams = [], expires }: CreateTokenOptions): Promise<number> {
+  const request = { allow: [...allow], streams: [...streams], expiresInS: expires };
+  const { token, accessToken } = await withClient(server, (client) => client.access.createToken(request));
+  await standardOutput().write(`${json ? JSON.stringify({ token, ...jsonOf(accessToken) }) : token}\n`);
+  if (accessToken?.expires === undefined || accessToken.created === undefined) return exitCodes.ok;
+  const lifetimeS = Number(accessToken.expires.seconds - accessToken.created.seconds);
+  // The two times are rounded.
+  const isShorter = lifetimeS < expires - 1;
+  const why = isShorter ? " with the credential that created it, earlier than asked for" : "";
+  const until = `it expires at ${shortTime(accessToken.expires)}${why}`;
+  if (!json) notice(`keep this token, which is shown only once: ${until}. Its id is ${accessToken.id}.`);
+  else if (isShorter) notice(`${until}.`);
+  return exitCodes.ok;
+}
+
+/** `tailrace tokens ls`; resolves with the exit code. */
+export async function listTokens({ server, json }: TokensOptions): Promise<number> {
+  const { tokens } = await withClient(server, (client) => client.access.listTokens({}));
+  const lines = json ? tokens.map((token) => JSON.stringify(jsonOf(token))) : [table(tokens)];
+  await standardOutput().write(lines.map((line) => `${line}\n`).join(""));
+  return exitCodes.ok;
+}
+
+/** `tailrace tokens revoke`; resolves with the exit code. The first that can't be revoked ends it. */
+export async function revokeTokens(ids: readonly string[], options: TokensOptions): Promise<number> {
+  await withClient(options.server, async (client) => {
+    for (const id of ids.map(accessTokenId)) {
+      await client.access.revokeToken({ id });
+      await printResult(options, { id }, `revoked ${id}`);
+    }
+  });
+  return exitCodes.ok;
+}
+
+function table(tokens: readonly AccessToken[]): string {
+  const rows = tokens.map(({ id, expires, creator, allow, streams, blocked }) => {
+    return [id, expires ? shortTime(expires) : "-", creator, allow.join(","), streams.join(","), blocked];
+  });
+  const head = ["ID", "EXPIRES", "CREATOR", "ALLOW", "STREAMS"];
+  if (tokens.some(({ blocked }) => blocked !== "")) head.push("BLOCKED");
+  return columns([head, ...rows]);
+}
+
+function shortTime(time: Parameters<typeof isoOf>[0]): string {
+  return isoOf(time).replace(/\.\d+Z$/, "Z");
+}
+
+function jsonOf(token: AccessToken | undefined): object {
+  if (token === undefined) return {};
+  const { id, allow, streams, creator, created, expires, blocked } = token;
+  const times = { created: created && isoOf(created), expires: expires && isoOf(expires) };
+  return { id, allow, streams, creator, ...times, ...(blocked === "" ? {} : { blocked }) };
+}

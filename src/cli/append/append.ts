@@ -1,0 +1,175 @@
+/**
+ * `tailrace append`: lines in, records out.
+ * @module
+ */
+import { TailraceError } from "../../base/errors.ts";
+import { type FieldPaths, RecordFields } from "../../base/record-fields.ts";
+import { checkStreamName, isSystemName } from "../../base/stream-name.ts";
+import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestError } from "../../client/index.ts";
+import { connectTo } from "../connection.ts";
+import { connectionNotices } from "../connection-notices.ts";
+import { CommandError, exitCodes } from "../exit.ts";
+import { isStranger, sentences } from "../failure.ts";
+import { notice } from "../notice.ts";
+import { standardOutput } from "../output.ts";
+import { openProgress } from "../progress.ts";
+import { stopSignal } from "../stop-signal.ts";
+import { type EarlierRun, findEarlierRun, OtherInputError } from "./earlier-run.ts";
+import { LineFeed, type SentBatch } from "./line-feed.ts";
+import { type LineSource, openSources } from "./line-source.ts";
+import { findLongLine, LongLineError, placeOf } from "./long-line.ts";
+import type { Rate } from "./rate.ts";
+import { cutShort, missingNotices, refused, Tally } from "./report.ts";
+
+export interface AppendCommandOptions extends FieldPaths {
+  readonly server: string;
+  /** Each input is one record. */
+  readonly whole?: boolean;
+  readonly rate?: Rate;
+  /** 16 bytes; absent: nothing is sent twice. */
+  readonly producer?: Uint8Array;
+  /** Of the producer. */
+  readonly epoch?: number;
+  /** Tries of one batch beyond the first, with a producer. */
+  readonly retries?: number;
+  readonly expectedOffset?: number;
+  readonly fence?: Uint8Array;
+  readonly routing?: "pass-on" | "refuse";
+  readonly quiet?: boolean;
+  readonly json?: boolean;
+}
+
+const retriesByDefault = 10;
+
+/** Runs the command; resolves with the exit code. */
+export async function append(stream: string, files: readonly string[], options: AppendCommandOptions): Promise<number> {
+  checkFlags(options);
+  const sources = openSources(files);
+  const stop = stopSignal();
+  const startedMs = performance.now();
+  const tally = new Tally(stream, options.producer !== undefined);
+  const progress = await openProgress(sources, options.quiet === true);
+  const connection = connectTo(options.server);
+  let inputError: CommandError | undefined;
+  let feed: LineFeed | undefined;
+  const { fence, expectedOffset, retries = retriesByDefault } = options;
+  const triesMax = 1 + retries;
+  const fields = RecordFields.of(options);
+  try {
+    const earlier = await earlierRun(connection.client, stream, triesMax, options);
+    feed = new LineFeed(connection.client, {
+      ...{ stream, earlier, fence, expectedOffset, triesMax, refuseElsewhere: options.routing === "refuse" },
+      ...(options.quiet ? {} : connectionNotices()),
+      format: { isWhole: options.whole, fields },
+      rate: options.rate,
+      hasNewCredential: connection.hasNewCredential,
+      onAppended: (batch, appended, wasThere) => {
+        tally.add(batch, appended, wasThere);
+        progress.update(tally.bytes + tally.bytesBefore, tally.records + tally.recordsBefore);
+      },
+    });
+    inputError = await takeInputs(feed, sources, stop.signal);
+    await feed.finish();
+  } catch (error) {
+    if (!(error instanceof AppendError)) throw error instanceof RequestError ? refused(error, stream) : error;
+    const sent = feed?.firstUnacknowledged;
+    const longLine = sent && findLongLine(error, sent.batch);
+    if (longLine === undefined) throw await explained(error, sent, tally, connection.client);
+    const { before } = longLine;
+    if (before.records > 0) {
+      const { producer: id, epoch } = options;
+      const producer = id && { id, epoch, sequence: sent?.number ?? 0 };
+      const append = { stream, fence, triesMax, producer, expectedOffset: sent?.batch.expectedOffset };
+      const appended = await appendBatch(connection.client, { ...append, ...before }).catch((failure: unknown) => {
+        const unfinished = new AppendError(toRequestError(failure), tally.records, before.records);
+        throw cutShort(unfinished, placeOf(before, 0), tally);
+      });
+      tally.add(before, appended, false);
+    }
+    inputError = longLine.error;
+  } finally {
+    progress.stop();
+    feed?.close();
+    connection.close();
+  }
+  if (inputError instanceof LongLineError)
+    throw new CommandError(sentences(inputError.message, splitHint(options), tally.soFar()));
+  if (inputError !== undefined) throw new CommandError(sentences(inputError.message, tally.soFar()));
+  // Without input nothing was sent, so no node has checked it.
+  if (tally.records === 0) checkName(stream);
+  const elapsedMs = performance.now() - startedMs;
+  const missing = fields?.missing ?? {};
+  if (options.json) await standardOutput().write(`${JSON.stringify({ ...tally.receipt(elapsedMs), ...missing })}\n`);
+  else if (!options.quiet) {
+    await standardOutput().write(`${tally.summary(elapsedMs)}\n`);
+    for (const text of missingNotices(missing, options)) notice(text);
+  }
+  if (tally.hasProducer && feed?.isCutShort && !options.quiet) {
+    notice("stopped before the end of the input. Run the same command again to append the rest.");
+  }
+  return stop.exitCode ?? exitCodes.ok;
+}
+
+function checkName(stream: string): void {
+  try {
+    checkStreamName(stream, "stream");
+    if (isSystemName(stream)) throw new CommandError(`${stream} is a system stream, which can't be appended to.`);
+  } catch (error) {
+    throw error instanceof TailraceError ? new CommandError(sentences(error.message, error.todo)) : error;
+  }
+}
+
+function splitHint({ producer, whole }: AppendCommandOptions): string {
+  if (whole) return "Split it, or leave out --whole for a record for each line";
+  if (producer !== undefined) return "Split it, then run the same command again";
+  return "Split it, then append the input from this line on";
+}
+
+/**
+ * Explains a failed append. If the server doesn't seem to be a node, it asks once more by a simple call: the peer port of a node
+ * answers that one in words.
+ */
+async function explained(
+  error: AppendError,
+  sent: SentBatch | undefined,
+  tally: Tally,
+  client: TailraceClient,
+): Promise<CommandError> {
+  if (error.acknowledged === 0 && isStranger(error.cause)) {
+    const answer = await client.streams.getStream({ name: tally.stream }).catch((failure) => toRequestError(failure));
+    if (answer instanceof RequestError && isStranger(answer)) return refused(answer, tally.stream);
+  }
+  return cutShort(error, sent && placeOf(sent.batch, 0), tally);
+}
+
+/** Flags that mean something with another only. */
+function checkFlags({ producer, epoch, retries }: AppendCommandOptions): void {
+  if (producer !== undefined) return;
+  const flag = epoch !== undefined ? "--epoch" : retries !== undefined ? "--retries" : undefined;
+  if (flag !== undefined)
+    throw new CommandError(`${flag} needs --producer. Add it, or leave out ${flag}.`, exitCodes.usage);
+}
+
+async function earlierRun(
+  client: TailraceClient,
+  stream: string,
+  triesMax: number,
+  { producer: id, epoch }: AppendCommandOptions,
+): Promise<EarlierRun | undefined> {
+  return id === undefined ? undefined : await findEarlierRun(client, { stream, producer: { id, epoch }, triesMax });
+}
+
+/** Gives what is wrong with the input, since the lines before it are good and on their way. */
+async function takeInputs(
+  feed: LineFeed,
+  sources: readonly LineSource[],
+  signal: AbortSignal,
+): Promise<CommandError | undefined> {
+  try {
+    for (const source of sources) await feed.takeAll(source, signal);
+    return undefined;
+  } catch (error) {
+    if (error instanceof CommandError && !(error instanceof OtherInputError)) return error;
+    throw error;
+  }
+}

@@ -1,0 +1,46 @@
+/**
+ * Lines that are longer than a record may be, by the limit of the format, of the node or of the stream.
+ * @module
+ */
+import { cutRecords, eachRecord } from "../../base/records.ts";
+import type { AppendError } from "../../client/index.ts";
+import { CommandError } from "../exit.ts";
+import type { LineBatch } from "./line-batcher.ts";
+
+/** The lines before it can be appended. */
+export class LongLineError extends CommandError {
+  constructor(place: string, maxBytes: number) {
+    super(`${place} is longer than a record may be (record_max_bytes is ${maxBytes})`);
+  }
+}
+
+/** The line that made a batch too large, and the lines before it. */
+export interface LongLine {
+  readonly error: LongLineError;
+  readonly before: LineBatch;
+}
+
+/** The first line that is too long, if a batch was rejected for one. */
+export function findLongLine({ cause }: AppendError, batch: LineBatch): LongLine | undefined {
+  const limit = cause.detail?.limit;
+  if (limit?.name !== "record_max_bytes") return undefined;
+  let records = 0;
+  let inputBytes = 0;
+  let isFound = false;
+  eachRecord(batch.payload, (start, end) => {
+    isFound ||= end - start > Number(limit.value);
+    if (isFound) return;
+    records++;
+    inputBytes += end - start;
+  });
+  if (!isFound) return undefined;
+  const before = { ...batch, records, inputBytes, payload: cutRecords(batch.payload, 0, records) };
+  return { error: new LongLineError(placeOf(batch, records), Number(limit.value)), before };
+}
+
+/** The line of a record: `app.log, line 17`. */
+export function placeOf({ origins }: LineBatch, record: number): string {
+  const origin = origins.findLast((begin) => begin.record <= record);
+  if (origin?.line === undefined) return origin?.source ?? "the input";
+  return `${origin.source}, line ${origin.line + record - origin.record}`;
+}

@@ -1,0 +1,168 @@
+/**
+ * What `append` reports at its end: what is in the stream, and what to do if part of the input is not.
+ * @module
+ */
+import { Code } from "@connectrpc/connect";
+import type { FieldPaths, MissingFields } from "../../base/record-fields.ts";
+import type { AppendError, RequestError } from "../../client/index.ts";
+import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { toPosition } from "../../wire/position.ts";
+import { CommandError, exitCodes } from "../exit.ts";
+import { requestExitCode, requestMessage, sentences, whatFailed } from "../failure.ts";
+import { formatBytes, formatCount, formatRecords, formatSeconds } from "../units.ts";
+import type { LineBatch } from "./line-batcher.ts";
+
+/** For less input than this a rate tells nothing. */
+const rateMinBytes = 1e6;
+
+/** Counts the durable part of an input. */
+export class Tally {
+  readonly stream: string;
+  /** A producer appends: what was there already counts apart, and a second run is safe. */
+  readonly hasProducer: boolean;
+  /** Appended by this run. */
+  records = 0;
+  bytes = 0;
+  /** There before. */
+  recordsBefore = 0;
+  bytesBefore = 0;
+  #first: AppendResponse | undefined;
+  #last: AppendResponse | undefined;
+
+  constructor(stream: string, hasProducer: boolean) {
+    this.stream = stream;
+    this.hasProducer = hasProducer;
+  }
+
+  /** Where the last batch that is durable is; its receipt. */
+  get last(): AppendResponse | undefined {
+    return this.#last;
+  }
+
+  /** A batch is durable. */
+  add(batch: LineBatch, appended: AppendResponse | undefined, wasThere: boolean): void {
+    this.#last = appended ?? this.#last;
+    if (wasThere) {
+      this.recordsBefore += batch.records;
+      this.bytesBefore += batch.inputBytes;
+      return;
+    }
+    this.#first ??= appended;
+    this.records += batch.records;
+    this.bytes += batch.inputBytes;
+  }
+
+  /** For a person. */
+  summary(elapsedMs: number): string {
+    const { stream, records, bytes, recordsBefore } = this;
+    const before = this.hasProducer && recordsBefore > 0 ? `, ${this.#before()}` : "";
+    const appended = `appended ${formatRecords(records)} to ${stream}${before}`;
+    const [start, next] = [this.#first?.startOffset, this.#last?.nextOffset];
+    if (start === undefined || next === undefined) return appended;
+    // Others may have appended in between.
+    const isDense = toPosition(next - start, "thoseoffset") === records;
+    const [from, to] = [formatCount(Number(start)), formatCount(Number(next - 1n))];
+    const offsets = records === 1 ? `offset ${from}` : `offsets ${from} to ${to}`;
+    const place = isDense ? offsets : `between offsets ${from} and ${to}`;
+    const size = formatBytes(bytes);
+    if (bytes < rateMinBytes) return `${appended}: ${place}, ${size}`;
+    const rate = `${formatBytes(Math.round((bytes / elapsedMs) * 1000))}/s`;
+    return `${appended}: ${place}, ${size} in ${formatSeconds(elapsedMs)}, ${rate}`;
+  }
+
+  /** For a program: with the digest it is a receipt. */
+  receipt(elapsedMs: number): object {
+    const start = this.#first?.startOffset;
+    const { nextOffset, streamId, index, digest } = this.#last ?? {};
+    return {
+      stream: this.stream,
+      records: this.records,
+      ...(this.hasProducer ? { recordsBefore: this.recordsBefore } : {}),
+      bytes: this.bytes,
+      seconds: Math.round(elapsedMs) / 1000,
+      ...(start === undefined ? {} : { startOffset: Number(start) }),
+      ...(nextOffset === undefined ? {} : { nextOffset: Number(nextOffset) }),
+      ...(streamId === undefined ? {} : { streamId: Number(streamId) }),
+      ...(index === undefined ? {} : { index: Number(index) }),
+      ...(digest === undefined || digest.length === 0 ? {} : { digest: Buffer.from(digest).toString("hex") }),
+    };
+  }
+
+  /** How much of an input is in the stream when a run ended early: one sentence. */
+  soFar(): string {
+    const { records, recordsBefore } = this;
+    const before = recordsBefore > 0 ? ` (${this.#before()})` : "";
+    if (records === 0) return `Nothing was appended${before}`;
+    const next = this.#last?.nextOffset;
+    const end = next === undefined ? "" : `, the last one at offset ${next - 1n}`;
+    return `${formatRecords(records)} ${records === 1 ? "was" : "were"} appended${before}${end}`;
+  }
+
+  #before(): string {
+    return `${formatCount(this.recordsBefore)} ${this.recordsBefore === 1 ? "was" : "were"} there already`;
+  }
+}
+
+/** Reports the records whose value had no usable field for `--key-field` or `--time-field`. */
+export function missingNotices(missing: MissingFields, { keyField, timeField }: FieldPaths): string[] {
+  const fields = [
+    { name: "key", path: keyField, count: missing.withoutKey ?? 0 },
+    { name: "time", path: timeField, count: missing.withoutTime ?? 0 },
+  ];
+  return fields
+    .filter(({ count }) => count > 0)
+    .map(({ name, path, count }) => {
+      const why = `the value is not a JSON object, or has no usable field ${JSON.stringify(path)}`;
+      return `${formatRecords(count)} got no ${name}: ${why}.`;
+    });
+}
+
+/**
+ * Says which part of the input is in the stream, and which is not or may not be.
+ * @param place The first line that is not acknowledged.
+ */
+export function cutShort(error: AppendError, place: string | undefined, tally: Tally): CommandError {
+  const { cause } = error;
+  if (cause.kind === "unreachable" && error.acknowledged === 0) return refused(cause, tally.stream);
+  if (error.nothingWritten) {
+    const rest = place === undefined || tally.records === 0 ? "" : `The rest was not, from ${place} on`;
+    return refused(cause, tally.stream, sentences(tally.soFar(), rest));
+  }
+  const from = place === undefined ? "" : `, from ${place} on`;
+  const those = error.unacknowledged === 1 ? "record was" : `${formatRecords(error.unacknowledged)} were`;
+  const outcome = `It is not known whether the next ${those} appended${from}`;
+  const byCause = hintOf(cause, tally.stream) ?? (cause.code === Code.FailedPrecondition ? cause.todo : undefined);
+  const next = tally.last?.nextOffset;
+  const byReading = `Read the stream${next === undefined ? "" : ` from offset ${next} on`} to see which of them arrived`;
+  const byRunning = "Run the same command again: it appends only what is missing";
+  const hint = byCause ?? (tally.hasProducer ? byRunning : byReading);
+  const soFar = tally.records === 0 ? "" : tally.soFar();
+  return new CommandError(sentences(whatFailed(cause), soFar, outcome, hint), exitCodes.fateUnknown);
+}
+
+/** A request's failure, with a hint for this command line. */
+export function refused(cause: RequestError, stream: string, soFar = ""): CommandError {
+  const hint = hintOf(cause, stream);
+  const message = hint === undefined ? requestMessage(cause) : sentences(whatFailed(cause), hint);
+  return new CommandError(sentences(message, soFar), requestExitCode(cause));
+}
+
+/** What to do about a condition that did not hold. The node doesn't know the flags that it came from. */
+function hintOf({ conflict }: RequestError, stream: string): string | undefined {
+  switch (conflict?.kind) {
+    case undefined:
+      return undefined;
+    case "offsetTaken":
+      return `See what is there with "tailrace read ${stream}", then append with --expected-offset ${conflict.nextOffset}`;
+    case "fenced":
+      return conflict.fence.length === 0
+        ? 'Leave out --fence, or set the token first with "tailrace streams fence"'
+        : 'Stop if another writer owns the stream now. To take it over, set a token with "tailrace streams fence" and give it with --fence';
+    case "staleEpoch":
+      return `Stop if another writer has taken over. To go on with the input that was appended last, give --epoch ${conflict.expected.epoch}`;
+    case "sequenceGap":
+      return "Run the same command again: it goes on where the stream is";
+    case "unknownProducer":
+      return "The stream is new, or has forgotten the producer. Read it first: the same command would append the whole input";
+  }
+}

@@ -1,0 +1,428 @@
+/** What is said of a cluster, by what its nodes tell. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import {
+  ClusterSchema,
+  Exposure,
+  LagReason,
+  LagSchema,
+  type Notice,
+  NoticeSchema,
+  type Server,
+  ServerHealth,
+  ServerRole,
+  ServerSchema,
+  ServerState,
+} from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { fromMicros } from "../../wire/timestamp.ts";
+import { findingsOf } from "./findings.ts";
+import type { Picture, Unreached } from "./overview.ts";
+
+const nowMs = 1_000_000_000;
+const ago = (seconds: number) => fromMicros((nowMs - seconds * 1000) * 1000);
+type ServerInit = Partial<Omit<Server, "$typeName" | "$unknown">>;
+
+interface Case {
+  readonly name: string;
+  readonly voters?: readonly string[];
+  readonly cluster?: MessageInitShape<typeof ClusterSchema>;
+  /** What of nodes is not as usual, by id; another id: one node more. */
+  readonly nodes?: { readonly [id: string]: ServerInit };
+  readonly answered?: readonly string[];
+  readonly unreached?: readonly Unreached[];
+  readonly said: readonly string[];
+}
+
+const dead = (seconds: number): ServerInit => ({ state: ServerState.DEAD, stateSince: ago(seconds) });
+const lag = (reason: LagReason, ms: number, batches: number, streams = 1): ServerInit => ({
+  lag: create(LagSchema, {
+    ...{ stream: "orders", batches: BigInt(batches), ms: BigInt(ms), reason, streams: BigInt(streams) },
+  }),
+});
+
+const refusing = (id: string): Unreached => {
+  return { id, url: `http://${id}:8400`, why: `http://${id}:8400 refuses connections`, isRefused: true };
+};
+const startOrRepair =
+  "Start them with their data folders. If a majority of the disks is lost for good, stop the other nodes, and run " +
+  '"tailrace repair DIR --alone" on the data folder that has the most: see "A majority is lost" in docs/cluster.md';
+
+const cases: readonly Case[] = [
+  { name: "all is well", said: [] },
+  { name: "who is asked does not know the leader, but follows", cluster: { leader: "" }, said: [] },
+  { name: "a lone node", voters: ["a"], said: [] },
+  {
+    name: "more streams lack replicas than the nodes name",
+    cluster: { underReplicated: 2000n, underReplicatedStreams: ["orders", "users"] },
+    said: [
+      "warning: 2,000 streams have fewer replicas than they should: orders, users and 1,998 more | " +
+        "Replicas are added automatically while the voters are up. Until then, stop no node: a lost disk may lose records",
+    ],
+  },
+  {
+    name: "a majority is missing",
+    nodes: { b: dead(700), c: { state: ServerState.UNSPECIFIED } },
+    cluster: { leader: "" },
+    said: [
+      "problem: The cluster has no majority: 1 of 3 voters is up, and 2 are needed. Missing: b (dead for 11 min), c (not heard of) | " +
+        startOrRepair,
+    ],
+  },
+  {
+    name: "a majority refuses connections, and gossip has not noticed",
+    nodes: { b: { state: ServerState.SUSPECT }, c: {} },
+    cluster: {
+      ...{ leader: "", streams: 1n, leaderless: 2n },
+      leaderlessStreams: ["_meta", "orders"].map((name) => ({ name, voters: ["a", "b", "c"] })),
+    },
+    unreached: [refusing("b"), refusing("c")],
+    said: [
+      "problem: The cluster has no majority: 1 of 3 voters is up, and 2 are needed. Missing: b (no answer), c (no answer) | " +
+        startOrRepair,
+      "problem: 1 stream has no leader and can't be appended to: orders. A majority of its copies is on nodes that are down " +
+        "or lost their data: b, c | " +
+        "Start these nodes with their data. Streams can be recovered without them once the cluster has a leader",
+    ],
+  },
+  {
+    name: "one node refuses connections, and gossip has not noticed",
+    unreached: [refusing("c")],
+    said: [
+      "warning: Voter c is down: no answer | Start it again. If its disk is lost, start it with an empty data folder",
+    ],
+  },
+  {
+    name: "a suspect node that answers is up",
+    nodes: { c: { state: ServerState.SUSPECT } },
+    answered: ["c"],
+    said: [],
+  },
+  {
+    name: "a voter that nobody has heard of since the others started",
+    voters: ["a", "b", "x"],
+    said: [
+      "warning: Voter x is down: not heard of | Start it again. If its disk is lost, start it with an empty data folder",
+    ],
+  },
+  {
+    name: "a node that is blocked, though clients reach it",
+    nodes: { c: { ...dead(700), ...lag(LagReason.NOT_FOLLOWING, 0, 5), blockedSerialNumber: "1c5e" } },
+    answered: ["c"],
+    said: [
+      "warning: Other nodes reject node c, because the access policy blocks its certificate (serial:1c5e) | " +
+        'Renew it with "tailrace certs renew", and the node joins them again. If the block was a mistake, run ' +
+        '"tailrace acl unblock serial:1c5e". If the node was stolen, run "tailrace cluster remove c"',
+    ],
+  },
+  {
+    name: "a copy that stays out",
+    nodes: { b: { copyAddress: "10.0.0.9:8401" } },
+    said: [
+      "warning: The node at 10.0.0.9:8401 was started on a copy of the data folder of node b, and stays out of the cluster | " +
+        "Its log and its /readyz say how to go on",
+    ],
+  },
+  {
+    name: "a copy that became a node of its own",
+    nodes: { b: { copyAddress: "10.0.0.9:8401" }, c: { peerAddress: "10.0.0.9:8401" } },
+    said: [],
+  },
+  {
+    name: "a voter of whom nobody tells is missing too",
+    voters: ["a", "x", "y"],
+    said: [
+      "problem: The cluster has no majority: 1 of 3 voters is up, and 2 are needed. Missing: x (not heard of), y (not heard of) | " +
+        startOrRepair,
+    ],
+  },
+  {
+    name: "no leader, though they are up",
+    cluster: { leader: "", leaderless: 1n, leaderlessStreams: [{ name: "_meta", voters: ["a", "b", "c"] }] },
+    said: [
+      "problem: The cluster has no leader, though 3 of 3 voters are up | " +
+        "Check again in some seconds. If this stays, they can't reach each other's peer ports",
+    ],
+  },
+  {
+    name: "a stream without a leader, while a node that was removed is down",
+    nodes: { d: { ...dead(5), role: ServerRole.VOTER, isVoter: false } },
+    cluster: { leaderless: 1n, leaderlessStreams: [{ name: "single", voters: ["b"] }] },
+    said: [
+      "problem: 1 stream has no leader and can't be appended to: single. The only copy may be on a node that was removed and is " +
+        "down: d | Keep its data folder, whatever HOLDS says. If this stays, start it with its data, and stop it when it holds no " +
+        'stream. If its disk is lost for good, run "tailrace cluster recover d" to see what is lost',
+    ],
+  },
+  {
+    name: "streams without a leader, whose voters are down",
+    nodes: { c: dead(5) },
+    cluster: { leaderless: 2n, leaderlessStreams: ["s1", "s2"].map((name) => ({ name, voters: ["c"] })) },
+    said: [
+      "problem: 2 streams have no leader and can't be appended to: s1, s2. A majority of their copies is on nodes that " +
+        "are down or lost their data: c | Start these nodes with their data. If the disks are lost for good, " +
+        'run "tailrace cluster recover c" to see what is lost',
+      "warning: Voter c is down: dead for 5.0 s | Start it again. If its disk is lost, start it with an empty data folder",
+    ],
+  },
+  {
+    name: "many streams without a leader",
+    cluster: {
+      leaderless: 1234n,
+      leaderlessStreams: Array.from({ length: 7 }, (_, at) => ({ name: `s${at}`, voters: ["a", "b", "c"] })),
+    },
+    said: [
+      "problem: 1,234 streams have no leader and can't be appended to: s0, s1, s2, s3, s4 and 2 more | " +
+        "Check again in some seconds. If this stays, the nodes that have these streams can't reach each other",
+    ],
+  },
+  {
+    name: "a node that is degraded comes before one that is dead",
+    nodes: { a: dead(20), b: { health: ServerHealth.DEGRADED, healthReason: "no room" } },
+    said: [
+      "problem: Node b is degraded: no room | See the log of that node",
+      "warning: Voter a is down: dead for 20 s | Start it again. If its disk is lost, start it with an empty data folder",
+    ],
+  },
+  {
+    name: "a node that stops",
+    nodes: { c: { health: ServerHealth.STOPPING, healthReason: "it was told to" } },
+    said: ["warning: Node c is stopping: it was told to | "],
+  },
+  { name: "an observer may be dead", nodes: { o: { ...dead(10), role: ServerRole.OBSERVER } }, said: [] },
+  {
+    name: "others do not hear one that answers",
+    nodes: { c: { ...dead(10), peerAddress: "10.0.0.3:8401" } },
+    answered: ["c"],
+    said: [
+      "warning: Node c answers here, but other nodes can't reach it | " +
+        "Check that they can reach its peer port, 10.0.0.3:8401",
+    ],
+  },
+  { name: "a little behind is nothing", nodes: { b: lag(LagReason.UNSPECIFIED, 9999, 999) }, said: [] },
+  {
+    name: "behind for long",
+    nodes: { b: lag(LagReason.UNSPECIFIED, 10_000, 1) },
+    said: ["warning: Node b is 1 batch, 10 s behind in orders: it is catching up | Check again in a while"],
+  },
+  {
+    name: "far behind, and slow",
+    nodes: { b: lag(LagReason.SLOW, 100, 12_000, 4) },
+    said: [
+      "warning: Node b is 12,000 batches, 0.1 s behind in orders, and less in 3 other streams: its disk or its " +
+        "network is slower than the appends | Check that node's disk and network",
+    ],
+  },
+  {
+    name: "does not follow, though it is up; nobody knows how far it is behind",
+    nodes: { b: { lag: create(LagSchema, { stream: "orders", reason: LagReason.NOT_FOLLOWING, streams: 1n }) } },
+    said: [
+      "warning: Node b is behind in orders: it does not follow the leader | " +
+        "See its log. It and the leader must reach each other's peer ports",
+    ],
+  },
+  {
+    name: "a node that is to get copies, as after a restore",
+    nodes: { b: { lag: create(LagSchema, { stream: "orders", streams: 3n }) } },
+    said: [
+      "warning: Node b is getting a copy of orders, and is behind in 2 other streams | " +
+        "Check again in a while. If the copy never begins, see its log: it must reach the leader's peer port",
+    ],
+  },
+  {
+    name: "of a node that is down it is not said that it is behind",
+    nodes: { b: { ...dead(10), ...lag(LagReason.NOT_FOLLOWING, 99_000, 99_000) } },
+    said: [
+      "warning: Voter b is down: dead for 10 s | Start it again. If its disk is lost, start it with an empty data folder",
+    ],
+  },
+  {
+    name: "two voters",
+    voters: ["a", "b"],
+    said: [
+      'warning: There are two voters: while one of them is down, nothing can be appended | Run "tailrace cluster add c"',
+    ],
+  },
+  {
+    name: "four voters",
+    voters: ["a", "b", "c", "d"],
+    nodes: { d: {} },
+    said: [
+      "warning: There are 4 voters: the cluster survives no more lost nodes than with 3 | " +
+        'Start another node with --seeds that name these, or remove a voter with "tailrace cluster remove"',
+    ],
+  },
+  {
+    name: "fewer voters than are wanted",
+    voters: ["a", "b", "c"],
+    cluster: { votersWanted: 5 },
+    nodes: { d: {}, o: { role: ServerRole.OBSERVER } },
+    said: [
+      "warning: The cluster has 3 of 5 voters. Not a voter yet: d | " +
+        'Wait until it has caught up. If it was removed, run "tailrace cluster add d"',
+    ],
+  },
+  {
+    name: "voters that were restarted as observers, and a node to take their place",
+    nodes: { b: { role: ServerRole.OBSERVER }, c: { role: ServerRole.OBSERVER }, d: {} },
+    said: [
+      "warning: Started as an observer, but still a voter: b, c | " +
+        'Run "tailrace cluster add d", then "tailrace cluster remove b"',
+    ],
+  },
+  {
+    name: "a voter that was restarted as an observer, and no node to take its place",
+    nodes: { c: { role: ServerRole.OBSERVER } },
+    said: [
+      "warning: Started as an observer, but still a voter: c | " +
+        'Start c with --role voter, or add another voter and run "tailrace cluster remove c"',
+    ],
+  },
+  {
+    name: "a voter without streams",
+    nodes: { c: { holds: 0n } },
+    said: [
+      "warning: Node c holds no stream, though there are 9 | " +
+        "Check again in some seconds: streams are moved there automatically",
+    ],
+  },
+  {
+    name: "a voter without streams, where there are few",
+    nodes: { c: { holds: 0n } },
+    cluster: { streams: 2n },
+    said: [],
+  },
+  {
+    name: "a node that other nodes reach can't be asked from here",
+    nodes: { b: { health: ServerHealth.SERVING } },
+    unreached: [refusing("b")],
+    said: [
+      "warning: Node b is up, but does not answer at http://b:8400: http://b:8400 refuses connections | " +
+        "Set its --advertise-api to a URL that works from here. The streams that it leads were not checked",
+    ],
+  },
+  {
+    name: "a node has a certificate that is not trusted here",
+    nodes: { b: { health: ServerHealth.SERVING } },
+    unreached: [{ id: "b", url: "https://b", why: "untrusted", isRefused: false, hint: "Name it with --ca" }],
+    said: [
+      "warning: Node b is up, but does not answer at https://b: untrusted | " +
+        "Name it with --ca. The streams that it leads were not checked",
+    ],
+  },
+  {
+    name: "a node gives no answer in time, and gossip says that it is alive",
+    unreached: [{ id: "b", url: "http://10.0.0.2:8400", why: "timed out", isRefused: false }],
+    said: [
+      "warning: Node b does not answer at http://10.0.0.2:8400: timed out | Check again in some seconds. If this stays, " +
+        "set its --advertise-api to a URL that works from here. The streams that it leads were not checked",
+    ],
+  },
+  {
+    name: "a node that other nodes reach gives no answer in time",
+    nodes: { b: { health: ServerHealth.SERVING } },
+    unreached: [{ id: "b", url: "http://10.0.0.2:8400", why: "timed out", isRefused: false }],
+    said: [
+      "warning: Node b is up, but does not answer at http://10.0.0.2:8400: timed out | Check again in some seconds. If this " +
+        "stays, set its --advertise-api to a URL that works from here. The streams that it leads were not checked",
+    ],
+  },
+  {
+    name: "a node that starts can't be asked, and others know why",
+    nodes: { b: { health: ServerHealth.STARTING, healthReason: "3 of 9 streams are read", stateSince: ago(5) } },
+    unreached: [{ id: "b", url: "http://10.0.0.2:8400", why: "the node starts", isRefused: false }],
+    said: ["warning: Node b is starting: 3 of 9 streams are read | Check again in some seconds"],
+  },
+  {
+    name: "a node that starts for long",
+    nodes: { b: { health: ServerHealth.STARTING, healthReason: "waiting for a leader", stateSince: ago(121) } },
+    said: ["problem: Node b is starting: waiting for a leader | See the log of that node"],
+  },
+  {
+    name: "a restored stream whose new copy has come as far as the restore",
+    cluster: { leaderless: 1n, leaderlessStreams: [{ name: "s", voters: [""] }] },
+    said: [
+      "problem: 1 stream has no leader and can't be appended to: s | Check again in some seconds. If this stays, the nodes that have " +
+        "these streams can't reach each other",
+    ],
+  },
+  {
+    name: "a restored stream whose new copy still names the disks of the old cluster",
+    cluster: { leaderless: 1n, leaderlessStreams: [{ name: "s", voters: ["a", "b"], replacedVoters: ["a", "b"] }] },
+    said: [
+      "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies is on nodes that are down or lost their " +
+        "data: a, b | If these nodes have just joined, check again in a minute. Start these nodes with their data. If the disks are " +
+        'lost for good, run "tailrace cluster recover a b" to see what is lost',
+    ],
+  },
+  {
+    name: "a stream that had copies on a disk that was replaced, and on a node that is not known any more",
+    cluster: {
+      leaderless: 1n,
+      leaderlessStreams: [{ name: "s", voters: ["a", "c", "x"], replacedVoters: ["c"] }],
+    },
+    said: [
+      "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies is on nodes that " +
+        "are down or lost their data: c, x | Start these nodes with their data. If the disks are lost for good, " +
+        'run "tailrace cluster recover c x" to see what is lost',
+    ],
+  },
+  {
+    name: "versions differ",
+    nodes: { b: { version: "2.0.0" } },
+    said: ["warning: Nodes run versions 1.0.0 and 2.0.0 | Upgrade all nodes to the newer one"],
+  },
+  {
+    name: "nodes that strangers can use",
+    nodes: {
+      a: { exposures: [Exposure.CLIENTS_TLS_OPTIONAL, Exposure.PEERS_WITHOUT_CERTIFICATES] },
+      c: { exposures: [Exposure.PEERS_WITHOUT_CERTIFICATES, 99 as Exposure] },
+    },
+    said: [
+      "warning: On node a, clients may connect without TLS | Remove --tls-mode optional when all have certificates. " +
+        "If this is meant, add --insecure-no-tls",
+      "warning: On nodes a, c, everybody who can reach the peer port can act as a node of the cluster | " +
+        'Run "tailrace certs init": it prints how to start a node with certificates. ' +
+        "If this is meant, add --insecure-no-tls and --insecure-no-authentication",
+    ],
+  },
+  {
+    name: "nodes that report something about their security",
+    nodes: {
+      a: { notices: [noticeOf({ what: "it expires", todo: "Renew it" })] },
+      b: { notices: [noticeOf({ what: "it has expired", todo: "Renew it", isProblem: true })] },
+      c: { notices: [noticeOf({ what: "it expires", todo: "Renew it" })] },
+    },
+    said: ["problem: On node b, it has expired | Renew it", "warning: On nodes a, c, it expires | Renew it"],
+  },
+];
+
+describe("findingsOf()", () => {
+  for (const { name, said, ...made } of cases) {
+    test(name, () =>
+      assert.deepEqual(
+        findingsOf(pictureOf(made), nowMs).map(({ severity, what, todo }) => `${severity}: ${what} | ${todo}`),
+        said,
+      ),
+    );
+  }
+});
+
+function noticeOf(notice: MessageInitShape<typeof NoticeSchema>): Notice {
+  return create(NoticeSchema, notice);
+}
+
+function pictureOf({
+  voters = ["a", "b", "c"],
+  cluster,
+  nodes = {},
+  answered = [],
+  unreached = [],
+}: Partial<Case>): Picture {
+  const ids = [...new Set(["a", "b", "c", ...Object.keys(nodes)])].filter((id) => voters.length > 1 || id === "a");
+  const usual = { role: ServerRole.VOTER, state: ServerState.ALIVE, version: "1.0.0", holds: 9n };
+  const servers = ids.map((id) => create(ServerSchema, { ...usual, id, isVoter: voters.includes(id), ...nodes[id] }));
+  const votersWanted = Math.min(voters.length, 3);
+  const common = { leader: "a", term: 4n, voters: [...voters], votersWanted, streams: 9n };
+  return { cluster: create(ClusterSchema, { ...common, ...cluster }), servers, answered: new Set(answered), unreached };
+}

@@ -1,0 +1,171 @@
+/**
+ * A cluster according to all of its nodes. Only the node itself knows its health, the streams that it leads, and how far their
+ * followers are behind. So this module asks each node and combines the answers.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { isRefused, type TlsProblem, tlsProblem } from "../../base/http2-errors.ts";
+import { RequestError } from "../../client/index.ts";
+import {
+  type Cluster,
+  ClusterSchema,
+  type Downgrade,
+  type GetServersResponse,
+  type Lag,
+  type LeaderlessStream,
+  type Server,
+  ServerHealth,
+  ServerState,
+} from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { withClient } from "../connection.ts";
+import { tlsHintOf } from "../failure.ts";
+
+/** The answer of one node. */
+export type Answer = Pick<GetServersResponse, "cluster" | "servers">;
+
+/** A node that could not be asked. */
+export interface Unreached {
+  readonly id: string;
+  readonly url: string;
+  readonly why: string;
+  /** Its machine says that nobody listens there. */
+  readonly isRefused: boolean;
+  /** The remedy, if its certificate is the reason, or if it has rejected the call. */
+  readonly hint?: string | undefined;
+}
+
+/** A cluster. */
+export interface Picture {
+  readonly cluster: Cluster;
+  /** In the order of their ids. States are those that the first one that was asked tells. */
+  readonly servers: readonly Server[];
+  /** Ids of the nodes that answered. */
+  readonly answered: ReadonlySet<string>;
+  readonly unreached: readonly Unreached[];
+}
+
+/** Names that are asked for in each list. */
+export const namesMax = 1000;
+/** Those that don't depend on the URL. */
+const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired", "not valid yet", "not for servers"];
+/** A node that is there answers well within it. */
+const askTimeoutMs = 2000;
+
+/** Asks the other nodes that one node tells of. */
+export async function picture(first: Answer): Promise<Picture> {
+  const others = first.servers.filter(
+    ({ isSelf, apiUrl, state }) => !isSelf && URL.canParse(apiUrl) && state !== ServerState.LEFT,
+  );
+  const outcomes = await Promise.all(others.map(ask));
+  const answers = outcomes.flatMap((outcome) => ("servers" in outcome ? [outcome] : []));
+  const unreached = outcomes.flatMap((outcome) => ("servers" in outcome ? [] : [outcome]));
+  return assemble([first, ...answers], unreached);
+}
+
+/** Combines the answers of nodes. The first answer is that of the node that was asked first. */
+export function assemble(answers: readonly Answer[], unreached: readonly Unreached[]): Picture {
+  const own = new Map(
+    answers.flatMap(({ servers }) => servers.filter(({ isSelf }) => isSelf)).map((row) => [row.id, row]),
+  );
+  const ids = [...new Set(answers.flatMap(({ servers }) => servers.map(({ id }) => id)))].sort();
+  const cluster = clusterOf(answers, own);
+  const servers = ids.flatMap((id) => {
+    const rows = answers.flatMap((answer) => answer.servers.filter((row) => row.id === id));
+    const [told] = rows;
+    return told === undefined ? [] : [serverOf(told, own.get(id), rows, cluster)];
+  });
+  return { cluster, servers, answered: new Set(own.keys()), unreached };
+}
+
+async function ask({ id, apiUrl: url }: Server): Promise<Answer | Unreached> {
+  try {
+    return await withClient(url, (client) => client.cluster.getServers({ namesMax }, { timeoutMs: askTimeoutMs }));
+  } catch (error) {
+    const problem = tlsProblem(error);
+    const isCertificate = problem !== undefined && serverCertificateProblems.includes(problem);
+    const told = error instanceof RequestError && error.todo !== "" ? error.todo : undefined;
+    const hint = isCertificate ? tlsHintOf(problem) : told;
+    return { id, url, why: reasonOf(error), isRefused: isRefused(error), hint };
+  }
+}
+
+function reasonOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}
+
+/** The node that knows the newest leader has the newest voters. A stream has a leader if any node says that it leads it. */
+function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>): Cluster {
+  const clusters = answers.flatMap(({ cluster }) => cluster ?? []);
+  const [newest = create(ClusterSchema)] = clusters.toSorted((a, b) => rank(b) - rank(a));
+  const led = new Set([...own.values()].flatMap(({ leadsStreams }) => leadsStreams));
+  const leaderless = new Map<string, LeaderlessStream>();
+  for (const stream of clusters.flatMap(({ leaderlessStreams }) => leaderlessStreams)) {
+    const { name, replacedVoters } = stream;
+    if (led.has(name) || (name === metaName && newest.leader !== "")) continue;
+    // A node that answered one of them late was left out by that one.
+    const replaced = new Set([...replacedVoters, ...(leaderless.get(name)?.replacedVoters ?? [])]);
+    leaderless.set(name, { ...stream, replacedVoters: [...replaced].sort() });
+  }
+  const most = Math.max(0, ...clusters.map(({ leaderless: count }) => Number(count)));
+  const downgrade = combinedDowngrade(clusters.flatMap((cluster) => cluster.downgrade ?? []));
+  return {
+    ...newest,
+    ...(downgrade && { downgrade }),
+    // Each node reports the streams that it leads.
+    underReplicated: clusters.reduce((sum, { underReplicated }) => sum + underReplicated, 0n),
+    underReplicatedStreams: [...new Set(clusters.flatMap((cluster) => cluster.underReplicatedStreams))].sort(),
+    leaderlessStreams: [...leaderless.values()],
+    // Beyond what has a name here, the number that was told is all that is known.
+    leaderless: BigInt(leaderless.size < namesMax ? leaderless.size : most),
+  };
+}
+
+/** A node that lags may not know of a feature yet, so one node that names it is enough. */
+function combinedDowngrade(answers: readonly Downgrade[]): Downgrade | undefined {
+  const [first] = answers;
+  // Nodes of different versions may answer about different releases.
+  const blockers = answers.filter(({ version }) => version === first?.version).flatMap(({ blockedBy }) => blockedBy);
+  return first && { ...first, blockedBy: [...new Set(blockers)] };
+}
+
+const metaName = "_meta";
+
+/** A term without a leader counts less than the same with one. */
+function rank({ term, leader }: Cluster): number {
+  return 2 * Number(term) + (leader === "" ? 0 : 1);
+}
+
+/** A node, from what others say of it (`rows`, `told` first) and it says of itself. */
+function serverOf(told: Server, own: Server | undefined, rows: readonly Server[], cluster: Cluster): Server {
+  const isVoter = cluster.voters.includes(told.id);
+  const { lag: _, ...rest } = told;
+  const lag = worstLag(rows.flatMap((row) => row.lag ?? []));
+  const itself = own && { leads: own.leads, leadsStreams: own.leadsStreams, holds: own.holds, version: own.version };
+  // One that serves no clients now, or can't be reached from here, has told other nodes.
+  const { health, healthReason, exposures, notices } =
+    own ?? rows.find((row) => row.health !== ServerHealth.UNSPECIFIED) ?? told;
+  return {
+    ...rest,
+    isVoter,
+    isLeader: cluster.leader === told.id,
+    ...itself,
+    health,
+    healthReason,
+    exposures,
+    notices,
+    copyAddress: rows.find((row) => row.copyAddress !== "")?.copyAddress ?? "",
+    blockedSerialNumber: rows.find((row) => row.blockedSerialNumber !== "")?.blockedSerialNumber ?? "",
+    ...(lag && { lag }),
+  };
+}
+
+/** Each tells of streams that it leads, so that no stream is told of twice. */
+function worstLag(lags: readonly Lag[]): Lag | undefined {
+  const [worst] = lags.toSorted(
+    (a, b) =>
+      Number(b.ms ?? 0n) - Number(a.ms ?? 0n) ||
+      Number(b.batches ?? 0n) - Number(a.batches ?? 0n) ||
+      b.reason - a.reason,
+  );
+  return worst && { ...worst, streams: lags.reduce((sum, { streams }) => sum + streams, 0n) };
+}

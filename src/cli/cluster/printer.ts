@@ -1,0 +1,201 @@
+/**
+ * A cluster for the terminal, and for a program.
+ * @module
+ */
+import { toExposures } from "../../wire/exposure.ts";
+import {
+  type Downgrade,
+  LagReason,
+  type Server,
+  ServerHealth,
+  ServerRole,
+} from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { toNotices } from "../../wire/notice.ts";
+import { toPosition } from "../../wire/position.ts";
+import { sentences } from "../failure.ts";
+import { onOneLine } from "../one-line.ts";
+import { isoOf } from "../read/json-printer.ts";
+import { formatCount, formatDuration } from "../units.ts";
+import { type Finding, findingsOf, standingWords, stateName, stateWords } from "./findings.ts";
+import type { Picture } from "./overview.ts";
+
+/** What is wrong, then each node with what it leads and how far it is behind. */
+export function statusText(picture: Picture, nowMs: number): string {
+  const { cluster, servers } = picture;
+  const findings = findingsOf(picture, nowMs);
+  const head = [
+    `cluster ${cluster.id}`,
+    `${servers.length} ${servers.length === 1 ? "node" : "nodes"}`,
+    `${cluster.voters.length} ${cluster.voters.length === 1 ? "voter" : "voters"}`,
+    `leader ${cluster.leader === "" ? "none" : cluster.leader}`,
+    `${formatCount(Number(cluster.streams))} ${cluster.streams === 1n ? "stream" : "streams"}`,
+  ].join(", ");
+  const said = findings.map((finding) => `${finding.severity}: ${sentences(finding.what, finding.todo)}`);
+  const rows = servers.map((server) => [
+    server.id,
+    server.region === "" ? "-" : server.region,
+    roleWords(server),
+    standingWords(picture, server, nowMs),
+    formatCount(Number(server.leads)),
+    formatCount(Number(server.holds)),
+    lagWords(server),
+  ]);
+  const table = columns([["ID", "REGION", "ROLE", "STATE", "LEADS", "HOLDS", "BEHIND"], ...rows]);
+  const lines = [head, ...(said.length === 0 ? ["nothing is wrong"] : said), "", table];
+  if (cluster.downgrade) lines.push("", downgradeWords(cluster.downgrade));
+  return lines.map((line) => `${line}\n`).join("");
+}
+
+const blockerWords = new Map([
+  ["policy", "an access policy was set"],
+  ["tokens", "an access token was created"],
+  ["recover", "disks were declared lost by cluster recover"],
+]);
+
+function downgradeWords({ version, blockedBy }: Downgrade): string {
+  const reasons = blockedBy.map((name) => blockerWords.get(name) ?? `the feature "${name}" was used`);
+  const answer = reasons.length === 0 ? "possible" : `not possible, because ${reasons.join(", and ")}`;
+  return onOneLine(`downgrade to ${version}: ${answer}`);
+}
+
+/** Each node and where it is found. */
+export function membersText({ servers }: Picture, nowMs: number): string {
+  const rows = servers.map((server) => [
+    server.id,
+    server.region === "" ? "-" : server.region,
+    roleWords(server),
+    stateWords(server, nowMs),
+    server.version,
+    server.apiUrl === "" ? "-" : server.apiUrl,
+    server.peerAddress === "" ? "-" : server.peerAddress,
+  ]);
+  return `${columns([["ID", "REGION", "ROLE", "STATE", "VERSION", "API", "PEER"], ...rows])}\n`;
+}
+
+/** All of it as JSON, on one line. */
+export function statusJson(picture: Picture, nowMs: number): string {
+  const { cluster, servers, unreached } = picture;
+  const { downgrade } = cluster;
+  return `${JSON.stringify({
+    id: cluster.id,
+    leader: cluster.leader === "" ? null : cluster.leader,
+    term: toPosition(cluster.term, "term"),
+    voters: cluster.voters,
+    votersWanted: cluster.votersWanted,
+    streams: toPosition(cluster.streams, "streams"),
+    leaderless: toPosition(cluster.leaderless, "leaderless"),
+    leaderlessStreams: cluster.leaderlessStreams.map(({ name, voters }) => ({ name, voters })),
+    underReplicated: toPosition(cluster.underReplicated, "under_replicated"),
+    underReplicatedStreams: cluster.underReplicatedStreams,
+    downgrade: downgrade && {
+      version: downgrade.version,
+      isPossible: downgrade.blockedBy.length === 0,
+      blockedBy: downgrade.blockedBy,
+    },
+    servers: servers.map(serverJson),
+    unreached: unreached.map(({ id, url, why }) => ({ id, url, why })),
+    findings: findingsOf(picture, nowMs),
+  })}\n`;
+}
+
+/** Whether something is in somebody's way. */
+export function hasProblem(picture: Picture, nowMs: number): boolean {
+  return findingsOf(picture, nowMs).some(({ severity }: Finding) => severity === "problem");
+}
+
+/** A node as JSON. */
+export function serverJson(server: Server): object {
+  const { id, apiUrl, peerAddress, region, isVoter, isLeader, version, state, stateSince, leadsStreams, lag } = server;
+  return {
+    ...{ id, apiUrl, peerAddress, region, role: roleName(server), isVoter, isLeader, version },
+    state: stateName(state),
+    ...(stateSince && { stateSince: isoOf(stateSince) }),
+    leads: toPosition(server.leads, "leads"),
+    leadsStreams,
+    holds: toPosition(server.holds, "holds"),
+    health: healthName(server.health),
+    ...(server.healthReason === "" ? {} : { healthReason: server.healthReason }),
+    ...(server.exposures.length === 0 ? {} : { exposures: toExposures(server.exposures) }),
+    ...(server.notices.length === 0 ? {} : { notices: toNotices(server.notices) }),
+    ...(server.copyAddress === "" ? {} : { copyAddress: server.copyAddress }),
+    ...(server.blockedSerialNumber === "" ? {} : { blockedSerialNumber: server.blockedSerialNumber }),
+    ...(lag && {
+      lag: {
+        stream: lag.stream,
+        ...(lag.batches === undefined ? {} : { batches: toPosition(lag.batches, "batches") }),
+        ...(lag.bytes === undefined ? {} : { bytes: toPosition(lag.bytes, "bytes") }),
+        ...(lag.ms === undefined ? {} : { ms: toPosition(lag.ms, "ms") }),
+        reason: lagReasonName(lag.reason),
+        streams: toPosition(lag.streams, "streams"),
+      },
+    }),
+  };
+}
+
+function roleName({ role }: Server): string {
+  switch (role) {
+    case ServerRole.VOTER:
+      return "voter";
+    case ServerRole.OBSERVER:
+      return "observer";
+    default:
+      return "unknown";
+  }
+}
+
+/** The vote counts, not the flag: a node may not have its vote yet, or keep it after a restart as an observer. */
+export function roleWords(server: Server): string {
+  if (server.isLeader) return "leader";
+  if (server.isVoter) return "voter";
+  return server.role === ServerRole.VOTER && !server.isVoter ? "not a voter" : roleName(server);
+}
+
+function healthName(health: ServerHealth): string {
+  switch (health) {
+    case ServerHealth.SERVING:
+      return "serving";
+    case ServerHealth.STARTING:
+      return "starting";
+    case ServerHealth.DEGRADED:
+      return "degraded";
+    case ServerHealth.STOPPING:
+      return "stopping";
+    default:
+      return "unknown";
+  }
+}
+
+export function lagReasonName(reason: LagReason): string {
+  switch (reason) {
+    case LagReason.NOT_FOLLOWING:
+      return "not following";
+    case LagReason.SLOW:
+      return "slow";
+    default:
+      return "catching up";
+  }
+}
+
+function lagWords({ lag }: Server): string {
+  if (lag === undefined) return "-";
+  const { stream, batches, ms, reason } = lag;
+  const far = [
+    ...(batches === undefined ? [] : [`${formatCount(Number(batches))} ${batches === 1n ? "batch" : "batches"}`]),
+    ...(ms === undefined || ms === 0n ? [] : [formatDuration(Number(ms))]),
+  ].join(", ");
+  return `${stream}:${far === "" ? "" : ` ${far}`} (${lagReasonName(reason)})`;
+}
+
+/** Rows as columns, each as wide as it must be. */
+export function columns(rows: readonly (readonly string[])[]): string {
+  const clean = rows.map((row) => row.map(onOneLine));
+  const widths = (clean[0] ?? []).map((_, at) => Math.max(...clean.map((row) => row[at]?.length ?? 0)));
+  return clean
+    .map((row) =>
+      row
+        .map((cell, at) => cell.padEnd(widths[at] ?? 0))
+        .join("  ")
+        .trimEnd(),
+    )
+    .join("\n");
+}

@@ -1,0 +1,71 @@
+/**
+ * What `tailrace cluster recover` prints: streams that lost a majority of their copies, and what is lost with them.
+ * @module
+ */
+import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
+import { toPosition } from "../../wire/position.ts";
+import { columns } from "./printer.ts";
+
+/** For a person. @param isDone The loss was accepted; false: it is only told. */
+export function recoveryText(
+  streams: readonly RecoveredStream[],
+  lostNodes: readonly string[],
+  isDone: boolean,
+): string {
+  const nodes = lostNodes.join(", ");
+  if (streams.length === 0)
+    return `No stream has lost a majority of its copies with ${nodes}. There is nothing to recover.\n`;
+  const rows = streams.map((stream) => [
+    stream.stream,
+    stream.nodeId === "" ? "none" : stream.nodeId,
+    stream.nodeId === "" ? "all records" : `records from offset ${stream.endOffset} on`,
+    stream.lostNodeIds.join(", "),
+    stateOf(stream, isDone),
+  ]);
+  const table = columns([["STREAM", "COPY LEFT", "MAY BE LOST", "LOST COPIES", "STATE"], ...rows]);
+  return `${table}\n\n${adviceOn(streams, lostNodes, isDone)}\n`;
+}
+
+/** For a program, an object a line. */
+export function recoveryJson(streams: readonly RecoveredStream[]): string {
+  return streams
+    .map(({ stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered }) => {
+      const copy = nodeId === "" ? null : { node: nodeId, endOffset: toPosition(endOffset, "end_offset") };
+      return `${JSON.stringify({ stream, copy, lost: lostNodeIds, missing: missingNodeIds, recovered })}\n`;
+    })
+    .join("");
+}
+
+function stateOf({ recovered, missingNodeIds }: RecoveredStream, isDone: boolean): string {
+  if (recovered) return "takes appends";
+  if (missingNodeIds.length > 0) return `waits for ${missingNodeIds.join(", ")}`;
+  return isDone ? "not done yet" : "takes no appends";
+}
+
+function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly string[], isDone: boolean): string {
+  const lines: string[] = [];
+  const isAnyEmpty = streams.some(({ nodeId, missingNodeIds }) => nodeId === "" && missingNodeIds.length === 0);
+  if (isAnyEmpty) lines.push(`A stream without a copy ${isDone ? "has begun" : "would begin"} again, empty.`);
+  const missing = [...new Set(streams.flatMap(({ missingNodeIds }) => missingNodeIds))].sort().join(", ");
+  if (missing !== "") {
+    lines.push(`Start ${missing}: the records may be there. If their disks are lost, too, name them as well.`);
+  }
+  if (!isDone) {
+    lines.push(
+      `Nothing was changed. If the disks of ${lostNodes.join(", ")} are lost for good, run this again with --accept-loss.`,
+      "If a disk still exists, start its node with it instead: nothing is lost then.",
+    );
+  } else if (streams.some(({ recovered, missingNodeIds }) => !recovered && missingNodeIds.length === 0)) {
+    lines.push("Not all streams take appends yet. Run the command again in some seconds.");
+  } else if (missing === "") {
+    lines.push(
+      "Streams with several replicas are copied to other nodes now. See tailrace cluster status for how far they are.",
+    );
+  }
+  if (isDone) {
+    lines.push(
+      "Consumers that were further would skip new records: set their cursors and groups back. See tailrace cursors ls and tailrace groups ls.",
+    );
+  }
+  return lines.join("\n");
+}

@@ -1,0 +1,50 @@
+/**
+ * The live view of a cluster. It goes on with another node when the one that it asks goes away.
+ * @module
+ */
+import { Code } from "@connectrpc/connect";
+import { RequestError } from "../../client/index.ts";
+import { withClient } from "../connection.ts";
+import { whatFailed } from "../failure.ts";
+import type { Output } from "../output.ts";
+import { isTerminal, redrawn } from "../terminal.ts";
+import { namesMax, type Picture, picture } from "./overview.ts";
+
+const intervalMs = 2000;
+/** Before another node is asked. */
+const pauseMs = 200;
+
+/**
+ * Prints the cluster again and again, in place where a terminal watches, until the process is ended.
+ * @throws {RequestError} No node ever answered.
+ */
+export async function watchCluster(server: string, output: Output, text: (seen: Picture) => string): Promise<never> {
+  const isLive = isTerminal();
+  const show = (shown: string) => output.write(isLive ? redrawn(shown) : shown);
+  let urls: readonly string[] = [server];
+  let last: string | undefined;
+  for (let at = 0; ; at++) {
+    const url = urls[at % urls.length] ?? server;
+    try {
+      await withClient(url, async (client) => {
+        for await (const answer of client.cluster.watchServers({ namesMax, intervalMs })) {
+          const seen = await picture(answer);
+          const known = seen.servers.map(({ apiUrl }) => apiUrl).filter((found) => URL.canParse(found));
+          urls = [...new Set([url, ...known, server])];
+          at = 0;
+          last = text(seen);
+          await show(last);
+        }
+      });
+    } catch (failure) {
+      if (!(failure instanceof RequestError) || last === undefined) throw failure;
+      // A call ends with the credential that it began with. The next one shows the newest.
+      if (failure.code === Code.Unauthenticated && at === 0) continue;
+      // While a cluster moves to TLS, only some nodes want it.
+      const isLasting = !failure.isPassing && (failure.kind !== "unreachable" || at >= urls.length);
+      if (isLasting) throw failure;
+      if (isLive) await show(`${url}: ${whatFailed(failure)}; asking another node\n${last}`);
+    }
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
+  }
+}

@@ -1,0 +1,144 @@
+/**
+ * The commands that work on a data folder: their flags and help. The implementation is imported when a command runs.
+ * @module
+ */
+import { type Command, Option } from "commander";
+import { type Ended, exitCodeHelp, parseOffset, serverOption } from "../options.ts";
+import type { VerifyReceiptsOptions } from "../receipts/verify-receipts.ts";
+import { parseName } from "../settings/cluster-flags.ts";
+import type { InspectOptions } from "./inspect.ts";
+import type { RepairOptions } from "./repair.ts";
+import type { VerifyOptions } from "./verify.ts";
+
+interface VerifyFlags extends VerifyOptions {
+  readonly server: string;
+  readonly receipt?: string;
+}
+
+/** Adds `verify`. */
+export function addVerify(program: Command, ended: Ended): void {
+  program
+    .command("verify")
+    .summary("check a stopped node's data folder, or check that acknowledged records are stored")
+    .description(
+      [
+        "Checks the data folder of a stopped node. It changes nothing.",
+        "",
+        "It reads everything: checksums, the chain of digests of each stream, indexes and offsets, and the journal. For each " +
+          "damage it prints the file, the first bad byte, and the batches and offsets that are lost. What a crash leaves is " +
+          "listed too, but is no damage. The exit code is 0 if nothing is damaged, otherwise 1.",
+        "",
+        "With --receipt it checks a running node instead: it reads the stream, computes the digests again, and compares them " +
+          "with the receipts of earlier appends. The exit code is 0 if all receipts match.",
+      ].join("\n"),
+    )
+    .argument("<what>", "a data folder; with --receipt, a stream")
+    .option("--receipt <file>", "file with receipts of appends, one JSON object per line; - is standard input")
+    .addOption(serverOption())
+    .option("-q, --quiet", "print only damage, and receipts that don't match")
+    .option("--json", "print JSON")
+    .addHelpText(
+      "after",
+      `
+Receipts: {"stream_id":2,"index":7,"next_offset":40,"digest":"..."}, the digest in hexadecimal or base64
+  The output of "append --json" and the answer to an append over HTTP are such receipts.
+
+Examples:
+  tailrace verify /var/lib/tailrace
+  tailrace append orders today.log --json > receipt.json
+  tailrace verify orders --receipt receipt.json
+${exitCodeHelp}`,
+    )
+    .action(async (what: string, options: VerifyFlags) => {
+      const { receipt } = options;
+      if (receipt === undefined) {
+        const { verifyFolder } = await import("./verify.ts");
+        ended(await verifyFolder(what, options));
+        return;
+      }
+      const { verifyReceipts } = await import("../receipts/verify-receipts.ts");
+      const asked: VerifyReceiptsOptions = { ...options, receipt };
+      ended(await verifyReceipts(what, asked));
+    });
+}
+
+/** Adds `repair`. */
+export function addRepair(program: Command, ended: Ended): void {
+  program
+    .command("repair")
+    .summary("repair a damaged data folder, and list what is lost")
+    .description(
+      [
+        "Shows what a repair of a stopped node's data folder would keep and what it would lose. Without a flag it changes " +
+          "nothing.",
+        "",
+        "With --accept-loss it repairs the folder. Segment files with wrong names, as after a restore, are renamed first, and " +
+          "nothing is lost by that. A damaged stream keeps everything before the damage, and takes appends " +
+          "again. The rest is moved to aside/ in the folder, and nothing is deleted. A damaged journal is rebuilt, and the " +
+          "folder then counts as a new disk. An interrupted repair can be run again. Back up the folder first, and restore " +
+          "an undamaged backup instead if you have one.",
+      ].join("\n"),
+    )
+    .argument("<folder>", "the data folder")
+    .option("--accept-loss", "repair the folder, and accept the loss, if any, that is listed without this flag")
+    .option(
+      "--new-disk-id",
+      "give a copied folder a new disk id and node id, so that the original and the copy can both run. The copy of a node that " +
+        "was alone also gets a new cluster id",
+    )
+    .addOption(new Option("--node-id <id>", "with --new-disk-id: the new node id (random)").argParser(parseName))
+    .option("--keep-disk-id", "with --accept-loss: let a folder that was found to be a copy take the other one's place")
+    .option(
+      "--alone",
+      "start a new cluster with the data of this folder, when a majority of the old one is lost for good",
+    )
+    .option("--json", "print JSON: whether a repair is still needed, the findings of a plan, and the report")
+    .addHelpText(
+      "after",
+      `
+Examples:
+  tailrace repair /var/lib/tailrace
+  tailrace repair /var/lib/tailrace --accept-loss
+  cp -a /var/lib/tailrace /tmp/second && tailrace repair /tmp/second --new-disk-id --node-id second
+  tailrace repair /var/lib/tailrace --alone
+${exitCodeHelp}`,
+    )
+    .action(async (folder: string, options: RepairOptions) => {
+      const { repairFolder } = await import("./repair.ts");
+      ended(await repairFolder(folder, options));
+    });
+}
+
+/** Adds `inspect`. */
+export function addInspect(program: Command, ended: Ended): void {
+  program
+    .command("inspect")
+    .summary("show the content of a stopped node's data folder")
+    .description(
+      [
+        "Shows the content of a stopped node's data folder. It changes nothing.",
+        "",
+        "By default it lists the folder's ids, the journal files and the streams. With --stream it shows one stream: its " +
+          "offsets, segments, checkpoints, settings, producers, fence token, vote and voters. With --batch it shows one batch: " +
+          "its header and its records.",
+      ].join("\n"),
+    )
+    .argument("<folder>", "the data folder")
+    .option("--stream <name>", "one stream, by name or id")
+    .option("--batch <index>", "one batch of that stream, by its index", parseOffset)
+    .option("--frames", "list the frames of the journal, too")
+    .option("--json", "print JSON")
+    .addHelpText(
+      "after",
+      `
+Examples:
+  tailrace inspect /var/lib/tailrace
+  tailrace inspect /var/lib/tailrace --stream orders
+  tailrace inspect /var/lib/tailrace --stream orders --batch 7 --json | jq .digest
+${exitCodeHelp}`,
+    )
+    .action(async (folder: string, options: InspectOptions) => {
+      const { inspectFolder } = await import("./inspect.ts");
+      ended(await inspectFolder(folder, options));
+    });
+}

@@ -1,0 +1,292 @@
+/**
+ * Follows all streams that match some patterns, for `tailrace tail`.
+ * - A watch finds the streams. They share tails, as many in each as the node allows, so every record comes at once. `follow()` of the
+ *   client has one tail and polls for the rest, because a browser has few connections.
+ * - Whatever ends a tail, the next one continues at the positions: no record is missing or comes twice.
+ * - What happens to one stream doesn't end the others: it is reported on stderr.
+ * @module
+ */
+import { Code } from "@connectrpc/connect";
+import { RecentValues } from "../../base/recent-values.ts";
+import { isSystemName } from "../../base/stream-name.ts";
+import { coversStream } from "../../base/stream-pattern.ts";
+import { hasTooManyOpen } from "../../client/errors.ts";
+import { partOf } from "../../client/follower.ts";
+import { atOffset, RequestError, type StartPosition, type TailraceClient, toRequestError } from "../../client/index.ts";
+import { backoffMs, pause, Watchdog } from "../../client/retry.ts";
+import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
+import { Form, TailEndReason, type TailResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
+import { toPosition } from "../../wire/position.ts";
+import { connectionNotices } from "../connection-notices.ts";
+import { shownCredential } from "../credentials.ts";
+import { CommandError, OutputClosedError } from "../exit.ts";
+import { isStranger } from "../failure.ts";
+import { notice } from "../notice.ts";
+
+export interface PatternFollowerOptions {
+  readonly patterns: readonly string[];
+  /** For the streams that exist. Later ones are read from their first record. */
+  readonly start: StartPosition;
+  /** The stream's next batch waits until this has resolved. */
+  readonly onBatch: (stream: string, batch: Batch) => Promise<void>;
+}
+
+/** Where the follower is in a stream. */
+interface Place {
+  readonly stream: string;
+  readonly streamId: bigint;
+  readonly start: StartPosition;
+  /** Undefined until the node has resolved `start`. */
+  nextOffset: number | undefined;
+  /** Tails that this stream has made fail since its last batch. */
+  failures: number;
+}
+
+/** Streams that share a tail. */
+interface Group {
+  readonly places: Set<Place>;
+  /** False for the group of a stream that is unavailable: it would keep others waiting. */
+  readonly isShared: boolean;
+  /** Ends the open tail, so that the next one has the present streams. */
+  outdated: AbortController;
+}
+
+/** The default of `tail_max_streams`. A node with a lower limit names it. */
+const groupMaxStreams = 100;
+/** Streams that are found within this time share one new call. */
+const gatherMs = 50;
+/** Most positions that are kept of streams that have ended, which a lagging node or a new policy may show again. */
+const endedMax = 10_000;
+/** A stream that makes so many tails fail gets one of its own. */
+const failuresMax = 2;
+const earliest: StartPosition = { case: "earliest", value: true };
+
+export class PatternFollower {
+  readonly #client: TailraceClient;
+  readonly #options: PatternFollowerOptions;
+  readonly #stopped = new AbortController();
+  #failure: unknown;
+  /** The streams that are followed, by name. */
+  readonly #places = new Map<string, Place>();
+  /** Ids of streams that wait until the stream of their name has ended. */
+  readonly #successors = new Map<string, bigint>();
+  readonly #ended = new RecentValues<Place>(endedMax);
+  readonly #groups = new Set<Group>();
+  #groupMaxStreams = groupMaxStreams;
+
+  constructor(client: TailraceClient, options: PatternFollowerOptions) {
+    this.#client = client;
+    this.#options = options;
+  }
+
+  /** Resolves after `stop`. @throws {RequestError} No node answers at first, or the node rejects the caller. */
+  async run(): Promise<void> {
+    const { patterns } = this.#options;
+    // A watch of other streams leaves out the system's.
+    const kinds = [patterns.filter(isSystemName), patterns.filter((pattern) => !isSystemName(pattern))];
+    const watches = kinds.filter((some) => some.length > 0).map((some) => this.#watch(some));
+    await Promise.all(watches).finally(() => this.stop());
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  stop(): void {
+    this.#stopped.abort();
+  }
+
+  async #watch(patterns: readonly string[]): Promise<void> {
+    const { signal } = this.#stopped;
+    const request = { prefix: commonPrefix(patterns) };
+    const notices = connectionNotices();
+    let isListed = false;
+    let isLost = false;
+    for (let failedTries = 0; !signal.aborted; ) {
+      const watchdog = new Watchdog(signal);
+      let wasAnswered = false;
+      try {
+        for await (const { changes, caughtUp } of this.#client.streams.watch(request, { signal: watchdog.signal })) {
+          watchdog.reset();
+          if (isLost) notices.onReconnected();
+          [wasAnswered, isLost, failedTries] = [true, false, 0];
+          for (const { name, id, deleted } of changes) {
+            // A tail reports a deletion, after the records before it.
+            if (deleted || !patterns.some((pattern) => coversStream(pattern, name))) continue;
+            this.#found(name, id, isListed ? earliest : this.#options.start);
+          }
+          if (caughtUp && !isListed) this.#reportUnmatched(patterns);
+          isListed ||= caughtUp;
+        }
+        throw new RequestError("lost", Code.Unavailable, "the watch ended early");
+      } catch (error) {
+        if (signal.aborted) return;
+        const failure = toRequestError(error, watchdog.signal);
+        if (isStranger(failure)) throw withoutWatch();
+        const canWait = isListed && (failure.isPassing || hasTooManyOpen(failure));
+        // A call ends with a right or a credential. The next one shows whether the caller has others.
+        if (!canWait && !wasAnswered && !failure.isThrottled) throw failure;
+        if (canWait) notices.onDisconnected(failure);
+        isLost ||= canWait;
+        await pause(Math.max(failure.retryAfterMs, backoffMs(failedTries++)), signal);
+      } finally {
+        watchdog.end();
+      }
+    }
+  }
+
+  #reportUnmatched(patterns: readonly string[]): void {
+    const names = [...this.#places.keys()];
+    const which = shownCredential() === undefined ? "" : ' that this caller may "read"';
+    for (const pattern of patterns) {
+      if (!names.some((name) => coversStream(pattern, name)))
+        notice(`no stream${which} matches "${pattern}" yet. Waiting for one.`);
+    }
+  }
+
+  #found(stream: string, streamId: bigint, start: StartPosition): void {
+    const present = this.#places.get(stream);
+    if (present !== undefined) {
+      if (present.streamId !== streamId) this.#successors.set(stream, streamId);
+      return;
+    }
+    const place = this.#ended.get(`${streamId} ${stream}`) ?? {
+      stream,
+      streamId,
+      start,
+      nextOffset: undefined,
+      failures: 0,
+    };
+    this.#places.set(stream, place);
+    this.#assign(place, true);
+  }
+
+  #end(group: Group, place: Place, why: string): void {
+    const { stream, streamId } = place;
+    notice(`stream "${stream}" ${why}`);
+    group.places.delete(place);
+    this.#places.delete(stream);
+    this.#ended.set(`${streamId} ${stream}`, place);
+    const successor = this.#successors.get(stream);
+    this.#successors.delete(stream);
+    if (successor !== undefined) this.#found(stream, successor, earliest);
+  }
+
+  /** Puts a stream into a group that has room, or into a new one. */
+  #assign(place: Place, isShared: boolean): void {
+    for (const group of isShared ? this.#groups : []) {
+      if (!group.isShared || group.places.size >= this.#groupMaxStreams) continue;
+      group.places.add(place);
+      group.outdated.abort();
+      return;
+    }
+    const group = { places: new Set([place]), isShared, outdated: new AbortController() };
+    this.#groups.add(group);
+    this.#follow(group).catch((error: unknown) => {
+      this.#failure ??= error;
+      this.stop();
+    });
+  }
+
+  /** Tails the streams of a group, again and again, until it has none. */
+  async #follow(group: Group): Promise<void> {
+    const stopped = this.#stopped.signal;
+    const notices = connectionNotices();
+    await pause(gatherMs, stopped);
+    for (let failedTries = 0; group.places.size > 0 && !stopped.aborted; ) {
+      group.outdated = new AbortController();
+      const signal = AbortSignal.any([stopped, group.outdated.signal]);
+      const watchdog = new Watchdog(signal);
+      const places = [...group.places];
+      const streams = places.map(({ stream, streamId, start, nextOffset }) => {
+        return { stream, streamId, start: { at: nextOffset === undefined ? start : atOffset(nextOffset) } };
+      });
+      let wasAnswered = false;
+      let waitMs = gatherMs;
+      try {
+        for await (const frame of this.#client.log.tail({ streams, form: Form.PAYLOAD }, { signal: watchdog.signal })) {
+          [wasAnswered, failedTries] = [true, 0];
+          // The output may take long.
+          watchdog.rest();
+          const place = places[frame.stream];
+          if (place !== undefined) await this.#take(group, place, frame);
+          watchdog.reset();
+        }
+      } catch (error) {
+        if (error instanceof CommandError || error instanceof OutputClosedError) throw error;
+        const failure = toRequestError(error, watchdog.signal);
+        if (!signal.aborted && !this.#adapt(group, failure)) {
+          const isRenewable = failure.code === Code.Unauthenticated && wasAnswered;
+          if (!failure.isPassing && !failure.isThrottled && !hasTooManyOpen(failure) && !isRenewable) throw failure;
+          // The watch reports what concerns the whole node.
+          if (failure.detail?.stream || hasTooManyOpen(failure)) notices.onDisconnected(failure);
+          waitMs = Math.max(failure.retryAfterMs, backoffMs(failedTries++));
+        }
+      } finally {
+        watchdog.end();
+      }
+      await pause(waitMs, stopped);
+    }
+    this.#groups.delete(group);
+  }
+
+  async #take(group: Group, place: Place, { frame }: TailResponse): Promise<void> {
+    switch (frame.case) {
+      case "heartbeat":
+        place.nextOffset ??= toPosition(frame.value.nextOffset, "next_offset");
+        return;
+      case "batch":
+        place.failures = 0;
+        place.nextOffset = partOf(frame.value, place.nextOffset ?? 0, place.streamId).nextOffset;
+        return await this.#options.onBatch(place.stream, frame.value);
+      case "gap":
+        return skipTo(place, frame.value.nextOffset);
+      case "end":
+        // After any other reason, the node ends the call.
+        if (frame.value.reason === TailEndReason.DELETED) this.#end(group, place, "was deleted");
+        return;
+      case undefined:
+        return;
+    }
+  }
+
+  /** Changes the group so that its next tail doesn't fail in the same way. Returns false if no change helps. */
+  #adapt(group: Group, { detail, isPassing }: RequestError): boolean {
+    const { reason, stream = "", limit, logStart = 0n } = detail ?? {};
+    if (limit?.name === "tail_max_streams" && group.places.size > limit.value) {
+      this.#groupMaxStreams = Number(limit.value);
+      const excess = [...group.places].slice(this.#groupMaxStreams);
+      for (const place of excess) group.places.delete(place);
+      for (const place of excess) this.#assign(place, true);
+      return true;
+    }
+    const place = this.#places.get(stream);
+    if (place === undefined || !group.places.has(place)) return false;
+    if (reason === Reason.STREAM_NOT_FOUND || reason === Reason.STREAM_REPLACED) this.#end(group, place, "was deleted");
+    else if (reason === Reason.DENIED) this.#end(group, place, "may no longer be read by this caller");
+    else if (reason === Reason.BELOW_LOG_START) skipTo(place, logStart);
+    else if (isPassing && group.isShared && ++place.failures >= failuresMax) {
+      group.places.delete(place);
+      this.#assign(place, false);
+    } else return false;
+    return true;
+  }
+}
+
+function skipTo(place: Place, logStart: bigint): void {
+  notice(
+    `stream "${place.stream}" was trimmed before its records below offset ${logStart} were read. Continuing there.`,
+  );
+  place.nextOffset = toPosition(logStart, "log_start");
+}
+
+function commonPrefix(patterns: readonly string[]): string {
+  let prefix = patterns[0]?.replace(/\*$/, "") ?? "";
+  while (!patterns.every((pattern) => pattern.startsWith(prefix))) prefix = prefix.slice(0, -1);
+  return prefix;
+}
+
+function withoutWatch(): CommandError {
+  return new CommandError(
+    "cannot watch for streams: the server is a node of version 0.1, or no node. " +
+      'Give a newer node with --server, or follow one stream with "tailrace read --follow".',
+  );
+}

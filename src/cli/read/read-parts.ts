@@ -1,0 +1,91 @@
+/**
+ * Fetches the records for `tailrace read`, through restarts of the node.
+ * @module
+ */
+import {
+  atOffset,
+  type Freshness,
+  followParts,
+  type ReadPart,
+  readParts,
+  type StartPosition,
+  type TailraceClient,
+  toRequestError,
+} from "../../client/index.ts";
+import { pause } from "../../client/retry.ts";
+import type { Connection } from "../connection.ts";
+import { connectionNotices } from "../connection-notices.ts";
+
+/** The records that the command prints. */
+export interface ReadRange extends Freshness {
+  readonly stream: string;
+  readonly streamId?: bigint;
+  readonly start: StartPosition;
+  /** Earlier batches are left out: a start at a time in the future is the end of the stream. */
+  readonly notBeforeMicros: number;
+  /** Exclusive. */
+  readonly untilOffset: number | undefined;
+  /** An append time; exclusive. */
+  readonly untilMicros: number | undefined;
+  readonly maxRecords: number | undefined;
+  readonly follows: boolean;
+  readonly signal?: AbortSignal;
+}
+
+/** Following goes on so long after the time of `--until`, for appends that got an earlier time and weren't committed yet. */
+const untilGraceMs = 1_000;
+/** The wall clock is read again after so long: it may be set, and timers can't wait for months. */
+const clockCheckMs = 60_000;
+
+/** Parts in order and without a gap, from the start of the range. They may go beyond its end. @throws {RequestError} */
+export async function* partsOf({ client, hasNewCredential }: Connection, range: ReadRange): AsyncGenerator<ReadPart> {
+  const { stream, maxRecords, untilMicros, atLeastOffset, signal } = range;
+  let { start, streamId, linearizable } = range;
+  const endMs = untilMicros === undefined ? Number.POSITIVE_INFINITY : untilMicros / 1_000 + untilGraceMs;
+  if (range.follows && Date.now() < endMs) {
+    const ended = AbortSignal.any([abortedAt(endMs), ...(signal ? [signal] : [])]);
+    const options = { stream, start, streamId, linearizable, atLeastOffset, hasNewCredential, signal: ended };
+    for await (const part of followParts(client, { ...options, ...connectionNotices() })) {
+      start = atOffset(part.nextOffset);
+      streamId = part.streamId;
+      yield part;
+    }
+    if (signal?.aborted) return;
+    // The tail may have been behind.
+    linearizable = true;
+  }
+  const options = { stream, start, streamId, linearizable, atLeastOffset, maxRecords, signal, isPatient: true };
+  yield* readParts(withNotices(client), options);
+}
+
+function abortedAt(wallMs: number): AbortSignal {
+  const abort = new AbortController();
+  void (async () => {
+    while (Date.now() < wallMs) await pause(Math.min(wallMs - Date.now(), clockCheckMs), undefined, true);
+    abort.abort();
+  })();
+  return abort.signal;
+}
+
+/** A client that tells on stderr when `readParts` waits for the node, and when it goes on. */
+function withNotices(client: TailraceClient): TailraceClient {
+  const notices = connectionNotices();
+  let state: "new" | "connected" | "lost" = "new";
+  const read: TailraceClient["log"]["read"] = async (request, options) => {
+    try {
+      const response = await client.log.read(request, options);
+      if (state === "lost") notices.onReconnected(Number(request.start?.at?.value));
+      state = "connected";
+      return response;
+    } catch (error) {
+      const failure = toRequestError(error, options?.signal);
+      if (failure.isThrottled) notices.onThrottled(failure);
+      else if (state !== "new" && failure.isPassing) {
+        state = "lost";
+        notices.onDisconnected(failure);
+      }
+      throw error;
+    }
+  };
+  return { ...client, log: { ...client.log, read } };
+}

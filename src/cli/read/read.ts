@@ -1,0 +1,261 @@
+/**
+ * `tailrace read`: prints the records of a stream, or writes them to a file.
+ * @module
+ */
+import { present } from "../../base/assert.ts";
+import { checkSameLog } from "../../client/follower.ts";
+import { atOffset, type ReadPart, RequestError, recordsOf } from "../../client/index.ts";
+import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
+import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
+import { toMicros } from "../../wire/timestamp.ts";
+import { type Connection, connectTo, requestFailure } from "../connection.ts";
+import { CommandError, exitCodes } from "../exit.ts";
+import { notice } from "../notice.ts";
+import { standardOutput } from "../output.ts";
+import { openBar } from "../progress.ts";
+import { exitOnSignals, stopSignal } from "../stop-signal.ts";
+import { formatBytes, formatCount, formatRecords } from "../units.ts";
+import { isoOf, JsonPrinter } from "./json-printer.ts";
+import { LinePrinter } from "./line-printer.ts";
+import type { OutputFile, ReadProgress } from "./output-file.ts";
+import { RawPrinter } from "./raw-printer.ts";
+import { partsOf, type ReadRange } from "./read-parts.ts";
+import type { RecordPrinter } from "./record-printer.ts";
+import { endOf, notBeforeOf, startOf } from "./start-position.ts";
+
+export interface ReadCommandOptions {
+  readonly server: string;
+  /** As typed. */
+  readonly from: string;
+  /** As typed. */
+  readonly until?: string;
+  readonly follow?: boolean;
+  readonly count: number | undefined;
+  readonly consistency?: "local" | "linearizable";
+  readonly atLeastOffset?: number;
+  readonly json?: boolean;
+  readonly raw?: boolean;
+  readonly output?: string;
+  readonly quiet?: boolean;
+}
+
+/** Where the printed records go. */
+interface Destination {
+  /** Called once, before the first write, when the first offset is known. */
+  begin?(progress: ReadProgress): Promise<void>;
+  /** @param progress After these pieces. */
+  write(pieces: readonly Uint8Array[], progress: ReadProgress): Promise<void>;
+}
+
+/** Output is written when so much of it waits, and whenever nothing more has come. */
+const writeBytes = 256 << 10;
+
+/** Runs the command; resolves with the exit code. */
+export async function read(stream: string, options: ReadCommandOptions): Promise<number> {
+  const { output, atLeastOffset } = options;
+  const range = rangeOf(stream, options);
+  const connection = connectTo(options.server);
+  try {
+    if (output !== undefined && output !== "-") return await readToFile(connection, range, output, options);
+    exitOnSignals();
+    const stdout = standardOutput();
+    await print(partsOf(connection, range), range, printerOf(options), {
+      async write(pieces) {
+        for (const piece of pieces) await stdout.write(piece);
+      },
+    });
+    return exitCodes.ok;
+  } catch (error) {
+    throw atLeastOffset === undefined ? error : explainTooShort(error, stream, atLeastOffset);
+  } finally {
+    connection.close();
+  }
+}
+
+function rangeOf(stream: string, options: ReadCommandOptions): ReadRange {
+  const nowMs = Date.now();
+  const start = startOf(options.from, nowMs);
+  const end = options.until === undefined ? {} : endOf(options.until, nowMs);
+  const isReversed =
+    (start.case === "offset" && start.value > (end.untilOffset ?? Number.POSITIVE_INFINITY)) ||
+    (start.case === "appendTime" && Number(start.value.seconds) * 1e6 > (end.untilMicros ?? Number.POSITIVE_INFINITY));
+  if (isReversed) {
+    throw new CommandError(`--until ${options.until} is before --from ${options.from}. Swap them.`, exitCodes.usage);
+  }
+  return {
+    stream,
+    start,
+    notBeforeMicros: notBeforeOf(options.from),
+    untilOffset: end.untilOffset,
+    untilMicros: end.untilMicros,
+    maxRecords: options.count,
+    follows: options.follow === true,
+    linearizable: options.consistency === "linearizable",
+    atLeastOffset: options.atLeastOffset,
+  };
+}
+
+function printerOf({ json, raw }: ReadCommandOptions, earlier?: ReadProgress): RecordPrinter {
+  if (json) return new JsonPrinter();
+  return raw ? new RawPrinter() : new LinePrinter(earlier?.owesNewline);
+}
+
+/** Begins the file, or continues it. SIGINT and SIGTERM end this after a last checkpoint. */
+async function readToFile(
+  connection: Connection,
+  whole: ReadRange,
+  path: string,
+  options: ReadCommandOptions,
+): Promise<number> {
+  const { stream } = whole;
+  const { client } = connection;
+  const answer = await client.streams
+    .getStream({ name: stream })
+    .catch((error) => Promise.reject(requestFailure(error)));
+  const { id: streamId, created, highWatermark } = present(answer.stream, "the node describes the stream");
+  const { OutputFile } = await import("./output-file.ts");
+  const identity = `${streamId} ${created && isoOf(created)}`;
+  const file = await OutputFile.open(path, { stream, identity, flags: flagsOf(options) });
+  const earlier = file.progress;
+  const stop = stopSignal();
+  const { signal } = stop;
+  const range = { ...(earlier ? restOf(whole, earlier) : whole), streamId, signal };
+  const shown = withProgress(file, range, Number(highWatermark), options.quiet === true);
+  try {
+    if (earlier?.digest !== undefined) {
+      const last = { offset: earlier.nextOffset - 1, digest: Buffer.from(earlier.digest, "hex").join() };
+      await checkSameLog(client, stream, { streamId, last }, signal);
+    }
+    await print(partsOf(connection, range), range, printerOf(options, earlier), shown, earlier);
+    if (!signal.aborted) file.checkComplete();
+  } catch (error) {
+    if (!signal.aborted || !(error instanceof RequestError)) throw explainTrimmed(error, path, file.progress);
+  } finally {
+    shown.stop();
+    await file.close();
+  }
+  const { records = 0 } = file.progress ?? {};
+  const added = earlier?.records ? `, ${formatCount(records - earlier.records)} of them from this run` : "";
+  const rest = signal.aborted ? ". Run the same command again to continue" : "";
+  if (!options.quiet) notice(`${path} has ${formatRecords(records)} (${formatBytes(file.bytes)})${added}${rest}`);
+  return stop.exitCode ?? exitCodes.ok;
+}
+
+/** The flags that determine the bytes of the output. */
+function flagsOf({ from, until, count, json, raw }: ReadCommandOptions): string {
+  const flags = [
+    `--from ${from}`,
+    until && `--until ${until}`,
+    count && `--count ${count}`,
+    json && "--json",
+    raw && "--raw",
+  ];
+  return flags.filter(Boolean).join(" ");
+}
+
+function restOf(whole: ReadRange, { nextOffset, records, untilMicros }: ReadProgress): ReadRange {
+  const maxRecords = whole.maxRecords === undefined ? undefined : whole.maxRecords - records;
+  return { ...whole, start: atOffset(nextOffset), untilMicros, maxRecords };
+}
+
+/** The file, with a progress bar on a terminal. */
+function withProgress(file: OutputFile, range: ReadRange, highWatermark: number, isQuiet: boolean) {
+  const { follows, untilOffset = Number.POSITIVE_INFINITY, untilMicros, maxRecords = Number.POSITIVE_INFINITY } = range;
+  let bar: Awaited<ReturnType<typeof openBar>> | undefined;
+  return {
+    async begin(progress: ReadProgress) {
+      await file.begin(progress);
+      const left = Math.min(Math.min(highWatermark, untilOffset) - progress.nextOffset, maxRecords);
+      const total = follows || untilMicros !== undefined ? Number.NaN : progress.records + left;
+      bar = await openBar(total, isQuiet, { unit: "records", doneBytes: file.bytes });
+    },
+    async write(pieces: readonly Uint8Array[], progress: ReadProgress) {
+      await file.write(pieces, progress);
+      bar?.update(file.bytes, progress.records);
+    },
+    stop: () => bar?.stop(),
+  };
+}
+
+/** The node answers `NOT_READY` with its next offset if the stream did not reach `atLeastOffset` in time. */
+function explainTooShort(error: unknown, stream: string, atLeastOffset: number): unknown {
+  const { reason, nextOffset } = (error instanceof RequestError && error.detail) || {};
+  if (reason !== Reason.NOT_READY || nextOffset === undefined) return error;
+  return new CommandError(
+    `Cannot read stream "${stream}" as of offset ${atLeastOffset}: after 10 s its next offset on this node is ${nextOffset}. ` +
+      "Check the offset, or run the command again to wait longer.",
+  );
+}
+
+function explainTrimmed(error: unknown, path: string, progress: ReadProgress | undefined): unknown {
+  const { reason, logStart } = (error instanceof RequestError && error.detail) || {};
+  if (reason !== Reason.BELOW_LOG_START || progress === undefined) return error;
+  return new CommandError(
+    `cannot continue ${path} at offset ${progress.nextOffset}: the records below ${logStart} were trimmed. ` +
+      "The file stays as it is. Write the rest to another file.",
+  );
+}
+
+/** Prints the records of the parts that are in the range. @param earlier What an earlier run has printed. */
+async function print(
+  parts: AsyncGenerator<ReadPart>,
+  range: ReadRange,
+  printer: RecordPrinter,
+  destination: Destination,
+  earlier?: ReadProgress,
+): Promise<void> {
+  const { untilMicros, untilOffset = Number.POSITIVE_INFINITY } = range;
+  let left = range.maxRecords ?? Number.POSITIVE_INFINITY;
+  let { nextOffset = 0, records = 0 } = earlier ?? {};
+  let last: Batch | undefined;
+  const progress = (): ReadProgress => {
+    const digest = last === undefined ? earlier?.digest : Buffer.from(last.digest).toString("hex");
+    return { nextOffset, records, untilMicros, owesNewline: printer.owesNewline, digest };
+  };
+  if (earlier !== undefined && nextOffset >= untilOffset) return;
+  try {
+    for (let isFirst = true; left > 0; isFirst = false) {
+      const next = parts.next();
+      next.catch(() => {}); // It is thrown where it is awaited, unless writing fails before.
+      if (printer.byteLength >= writeBytes || !(await isThere(next)))
+        await destination.write(printer.takeAll(), progress());
+      const { done, value: part } = await next;
+      if (done) break;
+      if (isFirst) {
+        nextOffset = part.startOffset;
+        left = Math.min(left, untilOffset - nextOffset);
+        await destination.begin?.(progress());
+      }
+      for (const batch of part.batches) {
+        // Append times never go back within a stream.
+        const micros = batch.appendTime === undefined ? 0 : toMicros(batch.appendTime, "append_time");
+        if (untilMicros !== undefined && micros >= untilMicros) return;
+        const isEarly = micros < range.notBeforeMicros;
+        const take = Math.min(recordsOf(batch), isEarly ? untilOffset - nextOffset : left);
+        if (take <= 0) continue;
+        last = batch;
+        nextOffset += take;
+        if (isEarly) {
+          left = Math.min(left, untilOffset - nextOffset);
+          continue;
+        }
+        printer.add(batch, batch.skip, take);
+        left -= take;
+        records += take;
+      }
+    }
+  } finally {
+    await destination.write(printer.takeAll(), progress());
+  }
+}
+
+/** Whether the promise settles within this turn. */
+function isThere(promise: Promise<unknown>): Promise<boolean> {
+  return new Promise((resolve) => {
+    setImmediate(() => resolve(false));
+    promise.then(
+      () => resolve(true),
+      () => resolve(true),
+    );
+  });
+}

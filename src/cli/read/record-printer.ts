@@ -1,0 +1,13 @@
+import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
+
+/** Turns records into output, and keeps it in memory until it is taken. */
+export interface RecordPrinter {
+  /** Prints `take` records of the batch after the first `skip`. */
+  add(batch: Batch, skip: number, take: number): void;
+  /** Bytes that wait. */
+  readonly byteLength: number;
+  /** Whether the last line has no newline yet. No other state carries over from one record to the next. */
+  readonly owesNewline?: boolean;
+  /** The output so far, in order. The caller owns the pieces. */
+  takeAll(): Uint8Array[];
+}

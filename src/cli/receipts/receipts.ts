@@ -1,0 +1,123 @@
+/**
+ * Receipts: the answers to appends, which prove later that the records are still there.
+ * @module
+ */
+import fs from "node:fs";
+import { decodeText } from "../../base/text-file.ts";
+import { cannotRead } from "../append/line-source.ts";
+import { CommandError, exitCodes } from "../exit.ts";
+
+/** The answer to an append. */
+export interface Receipt {
+  readonly streamId: number;
+  readonly index: number;
+  readonly nextOffset: number;
+  /** 32 bytes. */
+  readonly digest: Uint8Array;
+}
+
+/** Largest file of receipts. */
+const fileMaxBytes = 256 << 20;
+
+/**
+ * Reads receipts: JSON objects one after the other, on one line or on several, or a list of them. Their members are named as
+ * `append --json` prints them, as an answer over HTTP has them, or as in the proto. Other members are ignored.
+ * @param path `-` is standard input.
+ * @throws {CommandError} One of them is not a receipt.
+ */
+export function readReceipts(path: string): Receipt[] {
+  const text = textOf(path);
+  const list = listOf(text);
+  const receipts =
+    list?.map((value, at) => parseReceipt(value, `${path}, entry ${at + 1},`)) ??
+    objectsOf(text).map(({ json, line }) => parseReceipt(parsed(json), `${path}, line ${line},`));
+  if (receipts.length === 0) {
+    throw new CommandError(`${path} has no receipt. Give the output of "tailrace append --json".`, exitCodes.usage);
+  }
+  return receipts.sort((a, b) => a.index - b.index);
+}
+
+function textOf(path: string): string {
+  try {
+    const file = path === "-" ? 0 : path;
+    if (path !== "-" && fs.statSync(path).size > fileMaxBytes) {
+      throw new CommandError(`cannot read ${path}: it is larger than ${fileMaxBytes} bytes.`, exitCodes.usage);
+    }
+    return decodeText(fs.readFileSync(file));
+  } catch (error) {
+    throw error instanceof CommandError ? error : cannotRead(path, error, exitCodes.usage);
+  }
+}
+
+function listOf(text: string): unknown[] | undefined {
+  if (!/^\s*\[/.test(text)) return undefined;
+  const value = parsed(text);
+  return Array.isArray(value) ? value : undefined;
+}
+
+/** JSON strings, whose braces don't count; braces; other text up to the end of its line. */
+const jsonParts = /"(?:[^"\\]|\\.)*"|[{}]|[^\s{}"][^\n\r{}"]*|\r\n?|\n/gs;
+
+/**
+ * Cuts a text into its JSON objects, each with the line on which it begins. Text outside of the objects is returned in pieces of
+ * its own.
+ */
+function objectsOf(text: string): { readonly json: string; readonly line: number }[] {
+  const objects: { json: string; line: number }[] = [];
+  let [depth, start, line, startLine] = [0, 0, 1, 1];
+  for (const { 0: part, index } of text.matchAll(jsonParts)) {
+    if (/^[\r\n]/.test(part)) {
+      line++;
+      continue;
+    }
+    if (depth === 0) [start, startLine] = [index, line];
+    if (part === "{") depth++;
+    if (part === "}") depth--;
+    if (depth <= 0) {
+      objects.push({ json: text.slice(start, index + part.length), line: startLine });
+      depth = 0;
+    }
+  }
+  if (depth > 0) objects.push({ json: text.slice(start), line: startLine });
+  return objects;
+}
+
+function parsed(json: string): unknown {
+  try {
+    return JSON.parse(json);
+  } catch {
+    return undefined; // As any other JSON that is no object.
+  }
+}
+
+function parseReceipt(value: unknown, place: string): Receipt {
+  if (typeof value !== "object" || value === null) throw noReceipt(place, "it is not a JSON object");
+  const members = new Map<string, unknown>(Object.entries(value));
+  const number = (...names: string[]): number => {
+    const found = Number(names.map((name) => members.get(name)).find((member) => member !== undefined) ?? Number.NaN);
+    if (!Number.isSafeInteger(found) || found < 0) throw noReceipt(place, `it has no ${names[0]}`);
+    return found;
+  };
+  return {
+    streamId: number("stream_id", "streamId"),
+    index: number("index"),
+    nextOffset: number("next_offset", "nextOffset"),
+    digest: digestOf(members.get("digest")) ?? fail(place),
+  };
+}
+
+/** 32 bytes in hexadecimal or base64. */
+function digestOf(text: unknown): Uint8Array | undefined {
+  if (typeof text !== "string") return undefined;
+  const bytes = Buffer.from(text, /^[0-9a-f]{64}$/i.test(text) ? "hex" : "base64");
+  return bytes.length === 32 ? bytes : undefined;
+}
+
+function fail(place: string): never {
+  throw noReceipt(place, "it has no digest of 32 bytes, in hexadecimal or base64");
+}
+
+function noReceipt(place: string, why: string): CommandError {
+  const form = `{"stream_id":2,"index":7,"next_offset":40,"digest":"..."}`;
+  return new CommandError(`${place} is not a receipt: ${why}. Give JSON of the form ${form}.`, exitCodes.usage);
+}

@@ -1,0 +1,35 @@
+import type { Command } from "commander";
+import { type Ended, exitCodeHelp } from "../options.ts";
+import { addSettingFlags, settingsOf } from "../settings/flags.ts";
+
+/** Adds `serve`. */
+export function addServe(program: Command, ended: Ended): void {
+  const command = program.command("serve").summary("run a node").description(description);
+  addSettingFlags(command);
+  command.addHelpText("after", examples).action(async () => {
+    const settings = await settingsOf(command);
+    const { serve } = await import("./serve.ts");
+    ended(await serve(settings, () => settingsOf(command)));
+  });
+}
+
+const description = [
+  "Runs a node. It stores streams in a data folder and serves gRPC, gRPC-Web, Connect and REST on one port.",
+  "",
+  "SIGINT or SIGTERM stops the node cleanly. Another one, a second later, ends it at once; acknowledged records are safe then " +
+    "too. SIGUSR2 announces a stop: the node is no longer ready and hands its leadership over, but still serves. " +
+    "SIGHUP reads the file of --config again, and applies its log level. " +
+    "The node logs to stdout: as text on a terminal, as JSON elsewhere. Log lines that can't be written are counted in a " +
+    "metric. Sizes are given as 64MiB or 1000000, times as 90s, 12h or 7d.",
+  "",
+  'Flags override variables, and variables override the file of --config. "tailrace config show" prints the result.',
+].join("\n");
+
+const examples = `
+Examples:
+  tailrace serve
+  tailrace serve --data /var/lib/tailrace --listen 0.0.0.0:8400
+  tailrace serve --config /etc/tailrace/tailrace.yaml
+  tailrace serve --listen 10.0.0.1:8400 --peer-listen 10.0.0.1:8401 --seeds 10.0.0.2,10.0.0.3 --bootstrap-expect 3
+  TAILRACE_LOG_LEVEL=debug tailrace serve --create-on-append off
+${exitCodeHelp}`;

@@ -1,0 +1,142 @@
+/**
+ * `tailrace serve`: runs a node until it is told to stop, or can't go on.
+ * @module
+ */
+
+import type { Logger } from "pino";
+import { present } from "../../base/assert.ts";
+import type { ClusterOptions } from "../../base/cluster-options.ts";
+import { defaultLimits, type Limits } from "../../base/limits.ts";
+import { isOutOfMemory, outOfMemoryMessage } from "../../base/out-of-memory.ts";
+import { systemClock } from "../../host/clock.ts";
+import { LineOutput } from "../../host/line-output.ts";
+import { LogLevel } from "../../host/log-level.ts";
+import { RecentLines } from "../../host/recent-lines.ts";
+import { createNode, type NodeOptions, type TailraceNode } from "../../node.ts";
+import { exitCodes } from "../exit.ts";
+import { clientTls, peerTls, tokenSettings } from "../settings/access-flags.ts";
+import { clusterOptions, clusterWarnings } from "../settings/cluster-flags.ts";
+import { checkCombination } from "../settings/combination.ts";
+import { parseHeader } from "../settings/kinds.ts";
+import { parseAddress } from "../settings/listen-address.ts";
+import { reloadOnHangup } from "../settings/reload.ts";
+import type { ResolvedSettings } from "../settings/resolve.ts";
+import type { Settings } from "../settings/schema.ts";
+import { stopSignal } from "../stop-signal.ts";
+import { greet } from "./banner.ts";
+import { clientFiles } from "./client-files.ts";
+import { createLogger } from "./logger.ts";
+
+/** Runs the command; resolves with the exit code. @param read Reads the settings again. */
+export async function serve(settings: ResolvedSettings, read: () => Promise<ResolvedSettings>): Promise<number> {
+  checkCombination(settings);
+  const { values: options, warnings } = settings;
+  const cluster = clusterOptions(options, peerTls(options));
+  const output = new LineOutput(1);
+  const recentLog = new RecentLines();
+  const logger = await createLogger(options.logLevel, output, recentLog);
+  const logLevel = new LogLevel(logger, systemClock);
+  const debug = { logLevel, recentLog, settings: reloadOnHangup({ started: settings, read, logLevel, logger }) };
+  endAtBugs(logger);
+  for (const warning of warnings) logger.warn(warning);
+  const stop = stopSignal();
+  // Node opens its debugger on SIGUSR1.
+  const stopAnnounced = new Promise((resolve) => process.on("SIGUSR2", resolve));
+  // It may wait for other nodes for as long as there are none.
+  const node = await Promise.race([
+    start(options, cluster, logger, { lostLogLines: () => output.lost, debug }),
+    aborted(stop.signal),
+  ]);
+  if (node === undefined) {
+    // The node has acknowledged nothing yet. The next start recovers the data folder as after a kill.
+    logger.info("Stopped before the node was ready");
+    return exitCodes.ok;
+  }
+  void stopAnnounced.then(() => node.prepareToStop());
+  const ended = Promise.race([node.failed, aborted(stop.signal)]);
+  const isReady = await Promise.race([node.ready.then(() => true), ended.then(() => false)]);
+  if (isReady) greet(node, logger, output, clientFiles(options));
+  const failure = await ended;
+  // The node has logged why: that is to be the last line.
+  if (failure !== undefined) return exitCodes.failed;
+  await node.close();
+  return exitCodes.ok;
+}
+
+function start(
+  options: Settings,
+  cluster: ClusterOptions | undefined,
+  logger: Logger,
+  more: Pick<NodeOptions, "lostLogLines" | "debug">,
+): Promise<TailraceNode> {
+  const node = nodeOptions(options, cluster, logger);
+  if (cluster !== undefined) for (const warning of clusterWarnings(cluster)) logger.warn(warning);
+  return createNode({ ...node, ...more });
+}
+
+/** A node that the command line starts always has a port and a logger. */
+export type ServedNodeOptions = NodeOptions & Required<Pick<NodeOptions, "listen" | "logger">>;
+
+/** The node that the settings describe, once their combination is checked. */
+export function nodeOptions(options: Settings, cluster: ClusterOptions | undefined, logger: Logger): ServedNodeOptions {
+  const { data, listen, createOnAppend, segmentMaxBytes, segmentMaxAge, retentionBytes, retentionAge } = options;
+  const { retentionInterval, journalFiles, journalFileBytes, shutdownGrace, nodeId, corsOrigins, trustedProxies } =
+    options;
+  const address = present(parseAddress(listen), "the setting was checked");
+  const tls = clientTls(options);
+  const tokens = tokenSettings(options);
+  return {
+    dataFolder: data,
+    listen: address,
+    logger,
+    createOnAppend,
+    limits: limitsOf(options),
+    streamDefaults: { segmentMaxBytes, segmentMaxAgeS: segmentMaxAge, retentionBytes, retentionAgeS: retentionAge },
+    retentionIntervalMs: retentionInterval * 1000,
+    log: { journalFiles, journalFileBytes },
+    shutdownGraceMs: shutdownGrace * 1000,
+    ...(tls === undefined ? {} : { tls }),
+    ...(tokens === undefined ? {} : { tokens }),
+    insecure: {
+      noTls: options.insecureNoTls,
+      noAuthentication: options.insecureNoAuthentication,
+    },
+    ...(trustedProxies === undefined ? {} : { trustedProxies }),
+    ...(nodeId === undefined ? {} : { nodeId }),
+    api: { corsOrigins },
+    tracing: tracingOf(options),
+    ...(cluster === undefined ? {} : { cluster }),
+  };
+}
+
+function tracingOf(options: Settings): NodeOptions["tracing"] {
+  const { traceEndpoint: endpoint, traceSampleRatio: sampleRatio, traceCallerMaxPerS: callerMaxPerS } = options;
+  if (endpoint === undefined) return undefined;
+  const headers = Object.fromEntries(options.traceHeaders?.map(parseHeader) ?? []);
+  return { endpoint, sampleRatio, callerMaxPerS, headers };
+}
+
+/** Each limit is a setting of its own name, among the others. */
+function limitsOf(options: Limits): Limits {
+  const limits: Record<keyof Limits, number> = { ...defaultLimits };
+  for (const name of Object.keys(defaultLimits) as (keyof Limits)[]) limits[name] = options[name];
+  return limits;
+}
+
+function aborted(signal: AbortSignal): Promise<undefined> {
+  return new Promise((resolve) => {
+    if (signal.aborted) resolve(undefined);
+    signal.addEventListener("abort", () => resolve(undefined));
+  });
+}
+
+/** A bug must not leave a node that half works: it is logged and ends the process, and the next start recovers. */
+function endAtBugs(logger: Logger): void {
+  const end = (error: unknown) => {
+    const why = isOutOfMemory(error) ? outOfMemoryMessage : "The node failed because of a bug: please report it";
+    logger.fatal({ err: error }, why);
+    process.exit(exitCodes.failed);
+  };
+  process.on("uncaughtException", end);
+  process.on("unhandledRejection", end);
+}

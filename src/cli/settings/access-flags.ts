@@ -1,0 +1,58 @@
+/**
+ * Turns the settings for certificates and tokens into the options of a node.
+ * @module
+ */
+import type { JwtSettings } from "../../access/jwt.ts";
+import type { TlsOptions } from "../../base/tls-options.ts";
+import { SettingsConflict } from "./conflict.ts";
+import { type SettingKey, type Settings, settings } from "./schema.ts";
+
+/** How tokens are checked. Undefined if the node accepts none. @throws {SettingsConflict} A setting is missing. */
+export function tokenSettings(flags: Settings): JwtSettings | undefined {
+  const { jwtKeys, jwtIssuers, jwtAudiences, jwtRolesClaim } = flags;
+  if ([jwtKeys, jwtIssuers, jwtAudiences, jwtRolesClaim].every((flag) => flag === undefined)) return undefined;
+  if (jwtKeys === undefined || jwtIssuers === undefined || jwtAudiences === undefined) {
+    throw missing(["jwtKeys", "jwtIssuers", "jwtAudiences"], ["jwtRolesClaim"]);
+  }
+  return {
+    keySet: /^https?:/i.test(jwtKeys) ? { url: jwtKeys } : { file: jwtKeys },
+    issuers: jwtIssuers,
+    audiences: jwtAudiences,
+    ...(jwtRolesClaim === undefined ? {} : { rolesClaim: jwtRolesClaim }),
+  };
+}
+
+/** TLS for clients. Undefined if there is no certificate. @throws {SettingsConflict} A setting is missing. */
+export function clientTls({ tlsCert, tlsKey, clientCa, peerCert, tlsMode }: Settings): TlsOptions | undefined {
+  if (tlsMode === "optional" && tlsCert === undefined && peerCert === undefined) {
+    const todo = "add --tls-cert and --tls-key, or --peer-cert and the flags beside it";
+    throw new SettingsConflict(`--tls-mode optional is only for a node with certificates: ${todo}`, ["tlsMode"]);
+  }
+  if (tlsCert === undefined && tlsKey === undefined && clientCa === undefined) return undefined;
+  if (tlsCert === undefined && tlsKey === undefined) {
+    throw new SettingsConflict("--client-ca is only for a node with TLS: add --tls-cert and --tls-key", ["clientCa"]);
+  }
+  if (tlsCert === undefined || tlsKey === undefined) throw missing(["tlsCert", "tlsKey"]);
+  return { cert: tlsCert, key: tlsKey, ...(clientCa === undefined ? {} : { ca: clientCa }), ...modeOf(tlsMode) };
+}
+
+/** TLS between nodes. Undefined if there is no certificate. @throws {SettingsConflict} A setting is missing. */
+export function peerTls({ peerCert, peerKey, peerCa, tlsMode }: Settings): TlsOptions | undefined {
+  if (peerCert === undefined && peerKey === undefined && peerCa === undefined) return undefined;
+  if (peerCert === undefined || peerKey === undefined || peerCa === undefined) {
+    throw missing(["peerCert", "peerKey", "peerCa"]);
+  }
+  return { cert: peerCert, key: peerKey, ca: peerCa, ...modeOf(tlsMode) };
+}
+
+function modeOf(mode: Settings["tlsMode"]): { isRequired: boolean } {
+  return { isRequired: mode === "required" };
+}
+
+/** @param dependents Optional settings that need the others. */
+function missing(keys: readonly SettingKey[], dependents: readonly SettingKey[] = []): SettingsConflict {
+  const flags = settings.filter(({ key }) => keys.includes(key)).map(({ name }) => `--${name}`);
+  const list = `${flags.slice(0, -1).join(", ")} and ${flags.at(-1)}`;
+  const all = flags.length === 2 ? "both" : "all of them";
+  return new SettingsConflict(`${list} belong together: give ${all}`, [...keys, ...dependents]);
+}

@@ -1,0 +1,94 @@
+/**
+ * Turns the settings for a cluster into the options of a node.
+ * @module
+ */
+import { InvalidArgumentError } from "commander";
+import { present } from "../../base/assert.ts";
+import { type ClusterOptions, foundersMax } from "../../base/cluster-options.ts";
+import type { TlsOptions } from "../../base/tls-options.ts";
+import { SettingsConflict } from "./conflict.ts";
+import { parseAddress } from "./listen-address.ts";
+import type { Settings } from "./schema.ts";
+
+/** Where other nodes may be. Without a port: the same one as this node's. */
+export interface Seed {
+  readonly host: string;
+  readonly port: number | undefined;
+}
+
+/** A node's id, a region: what goes into addresses of replicas, file names and labels of metrics. */
+export function parseName(text: string): string {
+  if (!/^[a-zA-Z0-9._-]{1,63}$/.test(text)) {
+    throw new InvalidArgumentError("Give 1 to 63 of the characters a-z, A-Z, 0-9, '.', '_' and '-'.");
+  }
+  return text;
+}
+
+/**
+ * Undefined for a standalone node.
+ * @throws {SettingsConflict}
+ */
+export function clusterOptions(settings: Settings, peerTls?: TlsOptions): ClusterOptions | undefined {
+  if (settings.peerListen === undefined) return undefined;
+  const peerListen = present(parseAddress(settings.peerListen), "the setting was checked");
+  const { seeds = [], bootstrapExpect, region, role, votersWanted, advertisePeer, advertiseApi } = settings;
+  if (role === "observer" && bootstrapExpect !== undefined) {
+    const message = "An observer can't start a cluster: remove --bootstrap-expect or --role observer";
+    throw new SettingsConflict(message, ["role", "bootstrapExpect"]);
+  }
+  if (role === "observer" && seeds.length === 0) {
+    throw new SettingsConflict("An observer needs a cluster to follow: name some of its nodes with --seeds", ["role"]);
+  }
+  if (bootstrapExpect !== undefined && bootstrapExpect > foundersMax) {
+    throw new SettingsConflict(
+      `A cluster can start with ${foundersMax} voters at most: lower --bootstrap-expect, and let other nodes join later`,
+      ["bootstrapExpect"],
+    );
+  }
+  return {
+    peerListen,
+    seeds: seeds.map((seed) => seedText(parseSeed(seed), peerListen.port)),
+    ...(bootstrapExpect === undefined ? {} : { bootstrapExpect }),
+    region,
+    role,
+    votersWanted,
+    ...(peerTls === undefined ? {} : { peerTls }),
+    ...(advertisePeer === undefined ? {} : { advertisePeer }),
+    ...(advertiseApi === undefined ? {} : { advertiseApi }),
+  };
+}
+
+/** Warnings about valid but risky choices. */
+export function clusterWarnings({ bootstrapExpect, votersWanted }: ClusterOptions): string[] {
+  const warnings: string[] = [];
+  const even = (flag: string, count: number) =>
+    `${flag} ${count}: ${count} voters survive no more lost nodes than ${count - 1}. Use an odd number`;
+  if (bootstrapExpect !== undefined && bootstrapExpect % 2 === 0) {
+    warnings.push(even("--bootstrap-expect", bootstrapExpect));
+  }
+  if (votersWanted % 2 === 0) warnings.push(even("--voters-wanted", votersWanted));
+  return warnings;
+}
+
+/** @throws {InvalidArgumentError} */
+export function parseSeed(text: string): Seed {
+  const address = parseAddress(text);
+  if (address !== undefined && address.port > 0) return address;
+  // A host alone is what an address with a port begins with.
+  const alone = parseAddress(`${text}:1`);
+  if (alone === undefined || address !== undefined) {
+    throw new InvalidArgumentError(
+      `"${text}" is not a valid seed. Give NAME, NAME:PORT, 10.0.0.1:PORT or [fd00::1]:PORT.`,
+    );
+  }
+  return { host: alone.host, port: undefined };
+}
+
+function seedText({ host, port }: Seed, ownPort: number): string {
+  const shown = host.includes(":") ? `[${host}]` : host;
+  if (port === undefined && ownPort === 0) {
+    const message = `The seed ${shown} has no port, and --peer-listen uses a free one: give ${shown}:PORT`;
+    throw new SettingsConflict(message, ["peerListen", "seeds"]);
+  }
+  return `${shown}:${port ?? ownPort}`;
+}

@@ -1,0 +1,128 @@
+/**
+ * `tailrace streams ls --watch`: lists the streams again and again, with how fast each one grows.
+ * @module
+ */
+import { toRequestError } from "../../client/index.ts";
+import { pause } from "../../client/retry.ts";
+import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { connectTo } from "../connection.ts";
+import { connectionNotices } from "../connection-notices.ts";
+import { sentences, whatFailed } from "../failure.ts";
+import { terminalSafeJson } from "../one-line.ts";
+import { standardOutput } from "../output.ts";
+import { exitOnSignals } from "../stop-signal.ts";
+import { isTerminal, redrawn } from "../terminal.ts";
+import { formatBytes, formatCount } from "../units.ts";
+import { isUnavailable, jsonOf, type ListOptions, tableHead, tableRow } from "./streams.ts";
+
+/** A stream at one time. Rates are since the list before, and undefined where that doesn't tell. */
+interface Sample {
+  readonly stream: Stream;
+  /** Monotonic. */
+  readonly atMs: number;
+  readonly recordsPerS?: number | undefined;
+  readonly bytesPerS?: number | undefined;
+}
+
+const intervalMsByDefault = 2_000;
+const pageSize = 1_000;
+/** A page that takes so long is on a dead connection. */
+const pageMaxMs = 30_000;
+
+/** Runs until a signal ends the process. @throws {RequestError} No node answers at first, or the node rejects the caller. */
+export async function watchStreams(options: ListOptions): Promise<never> {
+  const { prefix, json, interval: intervalMs = intervalMsByDefault } = options;
+  exitOnSignals();
+  const { client } = connectTo(options.server);
+  const output = standardOutput();
+  const notices = connectionNotices();
+  const isLive = isTerminal() && !json;
+  let last: ReadonlyMap<bigint, Sample> | undefined;
+  let isLost = false;
+  for (; ; await pause(intervalMs)) {
+    const samples = new Map<bigint, Sample>();
+    try {
+      let pageToken = "";
+      do {
+        const page = await client.streams.listStreams({ prefix, pageSize, pageToken }, { timeoutMs: pageMaxMs });
+        const atMs = performance.now();
+        for (const stream of page.streams) samples.set(stream.id, sampleOf(stream, atMs, last?.get(stream.id)));
+        pageToken = page.nextPageToken;
+      } while (pageToken !== "");
+    } catch (error) {
+      const failure = toRequestError(error);
+      if (!failure.isThrottled && (last === undefined || !failure.isPassing)) throw failure;
+      if (isLive)
+        await output.write(screen(sentences(whatFailed(failure), "Trying again"), [...(last?.values() ?? [])]));
+      else notices.onDisconnected(failure);
+      isLost = true;
+      continue;
+    }
+    if (isLost && !isLive) notices.onReconnected();
+    isLost = false;
+    const time = new Date().toISOString();
+    const listed = [...samples.values()];
+    if (json) await output.write(listed.map((sample) => jsonLine(time, sample)).join(""));
+    else if (isLive) await output.write(screen(summary(time, listed), listed));
+    else await output.write(lines(time, listed, last === undefined));
+    last = samples;
+  }
+}
+
+function sampleOf(stream: Stream, atMs: number, before: Sample | undefined): Sample {
+  if (before === undefined || isUnavailable(stream) || isUnavailable(before.stream)) return { stream, atMs };
+  const perS = (grown: bigint) =>
+    grown < 0n ? undefined : Math.round((Number(grown) * 1e5) / (atMs - before.atMs)) / 100;
+  const recordsPerS = perS(stream.highWatermark - before.stream.highWatermark);
+  // A trim frees bytes, and hides how many were appended.
+  const isTrimmed = stream.logStart !== before.stream.logStart;
+  return {
+    stream,
+    atMs,
+    recordsPerS,
+    bytesPerS: isTrimmed ? undefined : perS(stream.storedBytes - before.stream.storedBytes),
+  };
+}
+
+function jsonLine(time: string, { stream, recordsPerS, bytesPerS }: Sample): string {
+  const line = { time, ...jsonOf(stream), recordsPerS: recordsPerS ?? null, bytesPerS: bytesPerS ?? null };
+  return `${terminalSafeJson(JSON.stringify(line))}\n`;
+}
+
+/** For a pipe: each line has the time, so that it can be filtered. */
+function lines(time: string, samples: readonly Sample[], withHead: boolean): string {
+  const rows = samples.map((sample) => `${time}  ${row(sample)}\n`);
+  return `${withHead ? `${"TIME".padEnd(time.length)}  ${head}\n` : ""}${rows.join("")}`;
+}
+
+/** For a terminal. If not all streams fit, it shows the busiest: lines that scroll or wrap can't be drawn again. */
+function screen(title: string, samples: readonly Sample[]): string {
+  const [height, width] = [process.stdout.rows || 24, process.stdout.columns || 80];
+  const room = Math.max(height - 4, 1);
+  const busiest = new Set(samples.toSorted((a, b) => (b.recordsPerS ?? 0) - (a.recordsPerS ?? 0)).slice(0, room));
+  // The name matters more than the time of the last append.
+  const withTime = samples.every((sample) => row(sample).length < width);
+  const rows = samples.filter((sample) => busiest.has(sample)).map((sample) => row(sample, withTime));
+  const more = samples.length > room ? [`and ${formatCount(samples.length - room)} more that are not busier`] : [];
+  const all = [title, `${rateHead}${tableHead(withTime)}`, ...rows, ...more];
+  return redrawn(all.map((line) => `${line.slice(0, width - 1)}\n`).join(""));
+}
+
+function summary(time: string, samples: readonly Sample[]): string {
+  const sum = (rate: "recordsPerS" | "bytesPerS") => samples.reduce((total, sample) => total + (sample[rate] ?? 0), 0);
+  const count = `${formatCount(samples.length)} ${samples.length === 1 ? "stream" : "streams"}`;
+  return `${time.replace(/\.\d+Z$/, "Z")}  ${count}, ${formatRate(sum("recordsPerS"))} records/s, ${formatBytes(Math.round(sum("bytesPerS")))}/s`;
+}
+
+const rateHead = "RECORDS/S   BYTES/S  ";
+const head = `${rateHead}${tableHead()}`;
+
+function row({ stream, recordsPerS, bytesPerS }: Sample, withTime = true): string {
+  const records = recordsPerS === undefined ? "-" : formatRate(recordsPerS);
+  const bytes = bytesPerS === undefined ? "-" : formatBytes(Math.round(bytesPerS));
+  return `${records.padStart(9)}  ${bytes.padStart(8)}  ${tableRow(stream, withTime)}`;
+}
+
+function formatRate(perS: number): string {
+  return perS > 0 && perS < 10 ? perS.toFixed(1) : formatCount(Math.round(perS));
+}

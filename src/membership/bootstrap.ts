@@ -1,0 +1,290 @@
+/**
+ * Forms a cluster of N nodes without data. Gossip is no agreement, because each node may see different members. So a cluster
+ * exists if and only if **all** N replicas of a proposal have durably accepted it.
+ * - A node decides each proposal once and for good, and saves the decision before it answers. It accepts one proposal at a
+ *   time.
+ * - A single rejection ends a proposal. The nodes that accepted it are free again, because that cluster can never exist.
+ * - Nodes that accepted a proposal ask the others until they know the outcome, so the proposer may fail at any moment.
+ * - A node that has a cluster or data rejects all proposals.
+ * Like `RaftNode`, this is pure: inputs and the time come in, and the driver executes the returned effects in order.
+ * @module
+ */
+import { assert } from "../base/assert.ts";
+import type { NodeId, ReplicaId } from "../raft/types.ts";
+import { nodeOf } from "../raft/types.ts";
+
+/** A proposed cluster. */
+export interface Proposal {
+  /** Random id of the cluster. */
+  readonly clusterId: string;
+  /** The first voters. All of them must accept. */
+  readonly replicas: readonly ReplicaId[];
+}
+
+/** Durable state of a node: saved before any message that depends on it is sent. */
+export interface BootstrapState {
+  readonly accepted: Proposal | undefined;
+  /** Ids of clusters that this node rejected, or gave up after another node's rejection. */
+  readonly refused: readonly string[];
+}
+
+/** Messages between the nodes. */
+export type BootstrapMessage =
+  | { readonly kind: "propose"; readonly from: ReplicaId; readonly proposal: Proposal }
+  | { readonly kind: "accepted"; readonly from: ReplicaId; readonly clusterId: string }
+  | { readonly kind: "refused"; readonly from: ReplicaId; readonly clusterId: string; readonly why: string };
+
+export type BootstrapInput =
+  | { readonly kind: "tick" }
+  /** The replicas without a cluster that gossip sees now, including this one. */
+  | { readonly kind: "seen"; readonly replicas: readonly ReplicaId[] }
+  | { readonly kind: "message"; readonly message: BootstrapMessage }
+  /** A member of the cluster was found, so all its replicas have accepted it. */
+  | { readonly kind: "exists"; readonly clusterId: string }
+  /** This node may not take part any more. It must not have accepted a proposal. */
+  | { readonly kind: "taken"; readonly why: string }
+  /** The latest `save` is durable. */
+  | { readonly kind: "saved" };
+
+export type BootstrapEffect =
+  /** Persists the state. Later messages wait for `saved`. */
+  | { readonly kind: "save"; readonly state: BootstrapState }
+  | { readonly kind: "send"; readonly to: NodeId; readonly message: BootstrapMessage }
+  /** The cluster exists, so its `_meta` stream can be created. Emitted once. */
+  | { readonly kind: "exists"; readonly proposal: Proposal }
+  /** A proposal failed: for the node's log. */
+  | { readonly kind: "ended"; readonly proposal: Proposal; readonly by: ReplicaId; readonly why: string }
+  | { readonly kind: "wake"; readonly atMs: number };
+
+export interface BootstrapOptions {
+  readonly self: ReplicaId;
+  /** Number of voters in the new cluster. */
+  readonly expect: number;
+  /** Why this node takes no part, if so: it has a cluster, or data. */
+  readonly taken: string | undefined;
+  readonly state: BootstrapState;
+  readonly random: () => number;
+  readonly newClusterId: () => string;
+}
+
+/** Interval at which the other replicas are asked again, in milliseconds. */
+const proposeAgainMs = 500;
+/** Random delay after a failed proposal, in milliseconds. */
+const retryMinMs = 500;
+const retryMaxMs = 3_000;
+/** Most failed proposals that a node stores. */
+const rejectedMax = 64;
+const exhausted = `${rejectedMax} proposals have failed. Start one node without --seeds, and let the others join it`;
+
+/** A node's part in forming a cluster. */
+export class Bootstrap {
+  readonly #options: BootstrapOptions;
+  /** Why this node takes no part, if so. */
+  #taken: string | undefined;
+  #accepted: Proposal | undefined;
+  #refused: readonly string[];
+  #exists = false;
+  #seen: readonly ReplicaId[] = [];
+  /** Replicas that accepted the same proposal as this node. */
+  #acceptedBy = new Set<ReplicaId>();
+  #saving = 0;
+  #unsent: BootstrapEffect[] = [];
+  #out: BootstrapEffect[] = [];
+  #proposeAgainAtMs = Number.POSITIVE_INFINITY;
+  #proposeAtMs: number;
+  #nowMs = 0;
+
+  constructor(options: BootstrapOptions, nowMs: number) {
+    const { state, taken } = options;
+    this.#options = options;
+    this.#taken = taken;
+    this.#accepted = state.accepted;
+    this.#refused = state.refused;
+    this.#nowMs = nowMs;
+    this.#proposeAtMs = nowMs;
+    if (this.#accepted && taken === undefined) this.#proposeAgainAtMs = nowMs;
+  }
+
+  /** Replicas that haven't answered the proposal which this node accepted. The cluster needs each of them. */
+  get waitsFor(): readonly ReplicaId[] {
+    if (!this.#accepted || this.#exists) return [];
+    return this.#accepted.replicas.filter((replica) => !this.#acceptedBy.has(replica));
+  }
+
+  /** The accepted proposal. Undefined again after a rejection by another node. */
+  get accepted(): Proposal | undefined {
+    return this.#accepted;
+  }
+
+  /** Applies one input. `nowMs` is the time of a monotonic clock. */
+  step(input: BootstrapInput, nowMs: number): BootstrapEffect[] {
+    this.#nowMs = Math.max(nowMs, this.#nowMs);
+    switch (input.kind) {
+      case "tick":
+        break;
+      case "seen":
+        this.#seen = input.replicas;
+        break;
+      case "message":
+        this.#onMessage(input.message);
+        break;
+      case "exists":
+        this.#onExists(input.clusterId);
+        break;
+      case "taken":
+        assert(this.#accepted === undefined, "a node that accepted a cluster may be a member of it");
+        this.#taken = input.why;
+        break;
+      case "saved":
+        this.#saving -= 1;
+        if (this.#saving === 0) this.#out.push(...this.#unsent.splice(0));
+        break;
+    }
+    this.#passTime();
+    const out = this.#out;
+    this.#out = [];
+    out.push({
+      kind: "wake",
+      atMs: Math.min(this.#proposeAgainAtMs, this.#mayPropose() ? this.#proposeAtMs : Number.POSITIVE_INFINITY),
+    });
+    return out;
+  }
+
+  #onMessage(message: BootstrapMessage): void {
+    switch (message.kind) {
+      case "propose":
+        this.#onPropose(message);
+        return;
+      case "accepted":
+        if (this.#accepted?.clusterId === message.clusterId) this.#countAcceptance(message.from);
+        return;
+      case "refused":
+        this.#onRefused(message);
+        return;
+    }
+  }
+
+  #onPropose({ proposal, from }: Extract<BootstrapMessage, { kind: "propose" }>): void {
+    const { self } = this.#options;
+    const { clusterId, replicas } = proposal;
+    const to = nodeOf(from);
+    if (this.#accepted?.clusterId === clusterId) {
+      this.#send({ kind: "send", to, message: { kind: "accepted", from: self, clusterId } });
+      this.#countAcceptance(from);
+      return;
+    }
+    const why = this.#rejectionOf(proposal);
+    if (why !== undefined) {
+      // Above the limit, rejections aren't stored: the node rejects every proposal then.
+      if (!this.#isExhausted && !this.#refused.includes(clusterId)) this.#reject(clusterId);
+      this.#send({ kind: "send", to, message: { kind: "refused", from: self, clusterId, why } });
+      return;
+    }
+    this.#accept(proposal);
+    if (replicas.includes(from)) this.#acceptedBy.add(from);
+    this.#send({ kind: "send", to, message: { kind: "accepted", from: self, clusterId } });
+  }
+
+  #rejectionOf({ clusterId, replicas }: Proposal): string | undefined {
+    const { self } = this.#options;
+    if (this.#taken !== undefined) return this.#taken;
+    if (this.#refused.includes(clusterId)) return "it rejected this cluster before";
+    if (this.#isExhausted) return exhausted;
+    if (this.#exists || this.#accepted) return `it agreed to begin cluster ${this.#accepted?.clusterId}`;
+    return replicas.includes(self) ? undefined : "the proposal names another disk of its node";
+  }
+
+  #accept(proposal: Proposal): void {
+    this.#accepted = proposal;
+    this.#acceptedBy = new Set([this.#options.self]);
+    this.#save();
+    this.#proposeAgainAtMs = this.#nowMs;
+  }
+
+  #reject(clusterId: string): void {
+    // Rejections are permanent. A node that can't store more of them takes part in no further proposal.
+    if (!this.#isExhausted) this.#refused = [...this.#refused, clusterId];
+    this.#save();
+  }
+
+  #onRefused({ from, clusterId, why }: Extract<BootstrapMessage, { kind: "refused" }>): void {
+    const accepted = this.#accepted;
+    // Only the replicas of the proposal can reject it. If a node's disk was replaced, its former replica may have accepted.
+    if (accepted?.clusterId !== clusterId || !accepted.replicas.includes(from) || this.#exists) return;
+    this.#giveUp(accepted, from, why);
+  }
+
+  /** Gives up a proposal that another node rejected, so that this node can accept another one. */
+  #giveUp(proposal: Proposal, by: ReplicaId, why: string): void {
+    this.#accepted = undefined;
+    this.#proposeAgainAtMs = Number.POSITIVE_INFINITY;
+    this.#reject(proposal.clusterId);
+    this.#out.push({ kind: "ended", proposal, by, why });
+    this.#proposeAtMs = this.#nowMs + retryMinMs + this.#options.random() * (retryMaxMs - retryMinMs);
+  }
+
+  #countAcceptance(from: ReplicaId): void {
+    const accepted = this.#accepted;
+    if (!accepted?.replicas.includes(from) || this.#exists) return;
+    this.#acceptedBy.add(from);
+    this.#checkAccepted(accepted);
+  }
+
+  #onExists(clusterId: string): void {
+    const accepted = this.#accepted;
+    if (accepted?.clusterId !== clusterId || this.#taken !== undefined) return;
+    // The cluster exists, so every replica has accepted it. Some may not be able to answer any more.
+    for (const replica of accepted.replicas) this.#acceptedBy.add(replica);
+    this.#checkAccepted(accepted);
+  }
+
+  #checkAccepted(accepted: Proposal): void {
+    // This node's own acceptance counts once it is durable.
+    if (this.#exists || this.#saving > 0 || !accepted.replicas.every((replica) => this.#acceptedBy.has(replica)))
+      return;
+    this.#exists = true;
+    this.#proposeAgainAtMs = Number.POSITIVE_INFINITY;
+    this.#out.push({ kind: "exists", proposal: accepted });
+  }
+
+  #passTime(): void {
+    const { self, newClusterId, expect } = this.#options;
+    if (this.#mayPropose() && this.#nowMs >= this.#proposeAtMs) {
+      const replicas = [...this.#seen].sort().slice(0, expect);
+      this.#accept({ clusterId: newClusterId(), replicas });
+    }
+    const accepted = this.#accepted;
+    if (!accepted || this.#taken !== undefined) return;
+    this.#acceptedBy.add(self);
+    this.#checkAccepted(accepted);
+    if (this.#nowMs < this.#proposeAgainAtMs) return;
+    this.#proposeAgainAtMs = this.#nowMs + proposeAgainMs;
+    for (const replica of accepted.replicas) {
+      if (this.#acceptedBy.has(replica)) continue;
+      this.#send({ kind: "send", to: nodeOf(replica), message: { kind: "propose", from: self, proposal: accepted } });
+    }
+  }
+
+  /** Whether this node proposes a cluster: it sees enough nodes, and has the lowest name among them. */
+  #mayPropose(): boolean {
+    const { self, expect } = this.#options;
+    if (this.#taken !== undefined || this.#isExhausted || this.#accepted || this.#exists) return false;
+    if (this.#seen.length < expect) return false;
+    return [...this.#seen].sort()[0] === self;
+  }
+
+  get #isExhausted(): boolean {
+    return this.#refused.length >= rejectedMax;
+  }
+
+  #save(): void {
+    this.#saving += 1;
+    this.#out.push({ kind: "save", state: { accepted: this.#accepted, refused: this.#refused } });
+  }
+
+  /** Sends a message as soon as all earlier saves are durable. */
+  #send(effect: BootstrapEffect): void {
+    if (this.#saving > 0) this.#unsent.push(effect);
+    else this.#out.push(effect);
+  }
+}

@@ -1,0 +1,68 @@
+/**
+ * How a cluster begins on a disk: `_meta`, the group of its catalogue, is made there, byte for byte the same on each.
+ * @module
+ */
+import { present } from "../base/assert.ts";
+import { clusterTimeMicros } from "../base/cluster-id.ts";
+import { DataFolderError } from "../base/disk-errors.ts";
+import type { DataFolder } from "../log/types.ts";
+import type { ReplicaId } from "../raft/types.ts";
+import { creationOf, decodeStoredCheckpoint } from "../replica/checkpoints.ts";
+import { newGroup } from "../replica/cluster-replicas.ts";
+import { bytesOf, hexOf, nameOf, replicaOf } from "../replica/core-batch.ts";
+import { emptyState } from "../replica/types.ts";
+import { metaGroup, metaName } from "../stream/meta-log.ts";
+import { builtInSettings } from "../stream/settings.ts";
+import { noneChosen } from "../wire/catalogue.ts";
+import type { ClusterBirth } from "./types.ts";
+
+/** A cluster that a data folder is of. */
+export interface FolderCluster {
+  /** Hexadecimal. */
+  readonly clusterId: string;
+  /**
+   * The first batch of `_meta` on a node that joins. Nothing drops the beginning of `_meta`, but a catalogue that was repaired
+   * begins above all that was, on every node: then it is any batch 0, which the leader's own beginning takes the place of.
+   */
+  readonly birth: ClusterBirth;
+}
+
+/** The first batch of `_meta` in a new cluster. */
+export function birthOf(clusterId: string, voters: readonly ReplicaId[]): ClusterBirth {
+  const part = {
+    ...{ name: metaName, settings: { version: 1, ...builtInSettings }, ...emptyState },
+    catalogue: { clusterId: bytesOf(clusterId), streams: [], chosen: noneChosen },
+  };
+  const { checkpoint, startOffset } = creationOf(part, 0, voters.map(replicaOf));
+  return { checkpoint, startOffset, appendTimeMicros: clusterTimeMicros(clusterId) };
+}
+
+/** Makes `_meta`; resolves when it is durable. @throws {NoRoomError} Nothing was made. */
+export async function makeMeta(folder: DataFolder, birth: ClusterBirth): Promise<void> {
+  const { checkpoint, startOffset, appendTimeMicros } = birth;
+  const creation = { name: metaName, startOffset, checkpoint };
+  await folder.create(newGroup({ group: metaGroup, creation, appendTimeMicros })).made;
+}
+
+/** The cluster that a folder is of; undefined: of none yet. @throws {DataFolderError} @throws {TailraceError} `damaged`. */
+export async function clusterOf(folder: DataFolder): Promise<FolderCluster | undefined> {
+  const log = folder.log(metaGroup);
+  if (log === undefined) {
+    for (const group of folder.groups())
+      throw unreadable(`the folder has group ${group}, but not ${metaName}, group 0`);
+    return undefined;
+  }
+  const { index } = log.base;
+  const [base] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
+  if (base === undefined) throw unreadable(`${metaName} has no batch at its base, index ${index}`);
+  const { catalogue, voters } = decodeStoredCheckpoint(base);
+  const clusterId = hexOf(present(catalogue, "a checkpoint of _meta has the catalogue").clusterId);
+  const { baseOffset: startOffset, appendTimeMicros, payload } = base;
+  if (index > 0) return { clusterId, birth: { ...birthOf(clusterId, voters.map(nameOf)), appendTimeMicros } };
+  return { clusterId, birth: { checkpoint: payload.slice(), startOffset, appendTimeMicros } };
+}
+
+function unreadable(why: string): DataFolderError {
+  const todo = "Restore the folder from a backup, or start with an empty one: it is filled from the other nodes";
+  return new DataFolderError(`Cannot read which cluster the data folder belongs to: ${why}`, todo);
+}

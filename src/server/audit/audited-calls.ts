@@ -1,0 +1,114 @@
+/**
+ * Decides which calls the audit records: those that change more than records, whatever their outcome, and all that are
+ * denied. The node that the client called records them, when they have ended.
+ * @module
+ */
+import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
+import { Code, type ConnectError } from "@connectrpc/connect";
+import { codeToString } from "@connectrpc/connect/protocol-connect";
+import { pageOperations, restRpcs, rpcRequirements } from "../../access/operations.ts";
+import { anonymous } from "../../access/subject.ts";
+import { networkOf } from "../../base/client-address.ts";
+import type { Exchange } from "../../http/exchange.ts";
+import { detailOf, reasonOf } from "../api/errors.ts";
+import type { Caller } from "../auth/caller.ts";
+import { type Callers, subjectOf, unverifiedNames } from "../auth/callers.ts";
+import { apiServices } from "../rpc/public-services.ts";
+import type { AuditLog, RequestIds } from "./audit-log.ts";
+
+/** A call that has ended. */
+export interface EndedCall extends RequestIds {
+  /** The RPC, the REST route or the path's pattern. */
+  readonly rpc: string;
+  readonly exchange: Exchange;
+  /** Undefined if the node doesn't know the caller. */
+  readonly caller?: Pick<Caller, "subject"> | undefined;
+  /** The stream that the call was to change. */
+  readonly stream?: string | undefined;
+  /** The access token or the policy that the call was to change. */
+  readonly target?: string | undefined;
+  /** The error that the client got. */
+  readonly failure: ConnectError | undefined;
+}
+
+/** Stands for the method of a request that the peer port has rejected. */
+const peerRequest = "request to the peer port";
+
+/** Operations whose success is not recorded. */
+const quietOperations: readonly string[] = ["append", "read", "observe"];
+
+const changingPaths = apiServices
+  .flatMap(({ methods }) => methods)
+  .filter(({ idempotency }) => idempotency !== MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS)
+  .map(({ name, parent }) => `/${parent.typeName}/${name}`)
+  .filter((path) => !quietOperations.includes(operationOf(path)));
+
+const shortName = (path: string) => path.replace("/tailrace.v1.", "");
+
+/** RPCs and REST routes that change more than records. */
+export const changes: ReadonlySet<string> = new Set([
+  ...changingPaths.map(shortName),
+  ...[...restRpcs].flatMap(([route, path]) => (changingPaths.includes(path) ? [route] : [])),
+]);
+
+const operationsByName: ReadonlyMap<string, string> = new Map([
+  ...[...rpcRequirements.keys()].map((path) => [shortName(path), operationOf(path)] as const),
+  ...[...restRpcs].map(([route, path]) => [route, operationOf(path)] as const),
+  ...pageOperations,
+]);
+
+/** Empty if the RPC needs none. */
+function operationOf(path: string): string {
+  const requirement = rpcRequirements.get(path);
+  return requirement === undefined || requirement.of === "caller" ? "" : requirement.operation;
+}
+
+export class CallAudit {
+  readonly #log: AuditLog | undefined;
+  readonly #callers: Pick<Callers, "isOpen">;
+
+  /** @param log Left out: nothing is recorded. */
+  constructor(log: AuditLog | undefined, callers: Pick<Callers, "isOpen">) {
+    this.#log = log;
+    this.#callers = callers;
+  }
+
+  /** The peer port has rejected a request, because its sender is no node, or not the one that it names. */
+  peerDenied(exchange: Exchange, failure: ConnectError): void {
+    const { certificate } = exchange;
+    const isKnown = certificate !== undefined && certificate.problem === undefined;
+    const caller = isKnown ? { subject: subjectOf(certificate, []) } : undefined;
+    this.ended({ rpc: peerRequest, exchange, caller, failure }, codeToString(failure.code));
+  }
+
+  /** @param code The Connect code of the outcome, or `ok`. */
+  ended(call: EndedCall, code: string): void {
+    const { rpc, exchange, caller, stream, target, failure } = call;
+    // After too many failed logins, the node doesn't check who calls.
+    const isLoginLimited = failure?.code === Code.ResourceExhausted && caller === undefined && !exchange.isExcess;
+    const isDenied =
+      failure?.code === Code.Unauthenticated || failure?.code === Code.PermissionDenied || isLoginLimited;
+    if (!isDenied && !changes.has(rpc)) return;
+    // Where anybody may do everything, it isn't known who does it.
+    if (this.#log === undefined || this.#callers.isOpen || exchange.isPassedOn) return;
+    const detail = failure && detailOf(failure);
+    const remote = exchange.clientAddress;
+    const network = networkOf(remote);
+    // An IPv4 address may be written as one of IPv6.
+    const address = network.includes(":") ? remote : network;
+    const { name: subject = "", roles = [], serialNumber: serial = "" } = caller?.subject ?? {};
+    const facts = {
+      ...{ address, subject, roles, serial },
+      unverified: caller === undefined ? unverifiedNames(exchange) : "",
+      ...{ method: rpc, operation: operationsByName.get(rpc) ?? "" },
+      stream: stream ?? detail?.stream ?? "",
+      target: target ?? "",
+      outcome: (detail && reasonOf(detail)) ?? code,
+      // These messages name no part of a credential. What failed comes before the colon.
+      why: failure?.code === Code.Unauthenticated ? failure.rawMessage.replace(/^[^:]*: /, "") : "",
+      requestId: detail?.requestId ?? "",
+    };
+    const ids = { requestId: call.requestId, traceId: call.traceId };
+    this.#log.add(facts, subject === "" || subject === anonymous.name ? network : subject, ids);
+  }
+}

@@ -1,0 +1,78 @@
+/**
+ * Sessions for web pages of the node's own origin. EventSource and links can't send headers, so a token can be turned into a
+ * cookie, which the browser sends with each request. Scripts can't read it, and other sites can't use it.
+ * @module
+ */
+import type { Context } from "hono";
+import { deleteCookie, setCookie } from "hono/cookie";
+import { parse } from "hono/utils/cookie";
+import { bearerToken } from "../../access/bearer-token.ts";
+import { invalidField, TailraceError } from "../../base/errors.ts";
+import type { ApiEnv } from "../api/app.ts";
+import { noStore } from "../api/caching.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { grantsEndMicros } from "./caller.ts";
+import type { Credentials } from "./callers.ts";
+
+/** Browsers accept this prefix only for cookies with Secure, with Path=/ and without Domain. */
+const cookieName = "__Host-tailrace";
+/** Browsers drop a larger cookie without a word. The limit includes its name. */
+const cookieMaxBytes = 4096;
+/** Browsers keep no cookie for longer than 400 days. */
+const cookieMaxAgeMs = 399 * 86_400_000;
+const attributes = { path: "/", secure: true, httpOnly: true, sameSite: "Strict" } as const;
+
+/** Begins a session with the bearer token of the request. It ends when the token expires. */
+export async function beginSession(c: Context<ApiEnv>, { clock }: ApiContext, call: Call): Promise<Response> {
+  const site = c.req.header("sec-fetch-site");
+  const isFromBrowser = site !== undefined || c.req.header("origin") !== undefined;
+  if (isFromBrowser && !isOwnPage(site)) {
+    throw new TailraceError("denied", {
+      what: "Cannot begin a session",
+      why: "its cookie would count only for pages of the node's own origin, and this request is from another page",
+      todo: "Send the token in the header authorization of each request instead",
+    });
+  }
+  const header = c.req.header("authorization");
+  const token = header === undefined ? undefined : bearerToken([header]);
+  const { caller } = call;
+  if (token === undefined || caller === undefined) {
+    const todo = "Send the header authorization: Bearer TOKEN, to a node that accepts tokens";
+    throw invalidField("authorization", "a session begins with a token", todo);
+  }
+  const maxBytes = cookieMaxBytes - cookieName.length;
+  if (token.length > maxBytes) {
+    const why = `the token has ${token.length} bytes, but browsers keep only ${maxBytes} in a cookie`;
+    throw invalidField("authorization", why, "Use a token with fewer claims");
+  }
+  const expiresMs = Math.min(grantsEndMicros(caller, clock), clock.nowMicros() + cookieMaxAgeMs * 1_000) / 1_000;
+  setCookie(c, cookieName, token, { ...attributes, expires: new Date(expiresMs) });
+  return c.body(null, 204, { "cache-control": noStore });
+}
+
+/** Makes the browser forget the token. */
+export async function endSession(c: Context<ApiEnv>): Promise<Response> {
+  deleteCookie(c, cookieName, attributes);
+  return c.body(null, 204, { "cache-control": noStore });
+}
+
+/** The token in the cookie of a request, if a page of the node itself makes it. */
+export function sessionToken(request: Credentials): string | undefined {
+  return isOwnPage(request.header("sec-fetch-site")) ? tokenInCookie(request) : undefined;
+}
+
+/** Whether a request has a cookie that doesn't count, because no page of the node itself makes it. */
+export function hasIgnoredSession(request: Credentials): boolean {
+  return !isOwnPage(request.header("sec-fetch-site")) && tokenInCookie(request) !== undefined;
+}
+
+function tokenInCookie(request: Credentials): string | undefined {
+  const cookie = request.header("cookie");
+  return cookie?.includes(cookieName) ? parse(cookie, cookieName)[cookieName] : undefined;
+}
+
+/** @param site The header `Sec-Fetch-Site`. `none`: the user opened the address. */
+function isOwnPage(site: string | undefined): boolean {
+  return site === "same-origin" || site === "none";
+}

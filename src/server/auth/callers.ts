@@ -1,0 +1,337 @@
+/**
+ * Finds out who makes a request: by the client's certificate or a bearer token. A token counts more than a certificate:
+ * a gateway shows its own certificate, and the tokens of its users.
+ * @module
+ */
+import { isAccessToken } from "../../access/access-token.ts";
+import { bearerToken } from "../../access/bearer-token.ts";
+import type { JwtVerifier } from "../../access/jwt.ts";
+import { serialNumberOf, serialPrefix } from "../../access/serial-number.ts";
+import { anonymous, type Subject } from "../../access/subject.ts";
+import { TokenError } from "../../access/token-error.ts";
+import { present } from "../../base/assert.ts";
+import { type ErrorFacts, TailraceError } from "../../base/errors.ts";
+import { administratorRole, nodeIdsIn, rolesIn } from "../../certs/identity.ts";
+import type { Clock } from "../../host/clock.ts";
+import type { ClientCertificate, Exchange } from "../../http/exchange.ts";
+import { forwardedCallerHeader } from "../api/call.ts";
+import { hasIgnoredSession, sessionToken } from "./browser-session.ts";
+import { type Caller, decodeCaller } from "./caller.ts";
+import type { OpenCalls } from "./open-calls.ts";
+import type { Permissions } from "./permissions.ts";
+
+/** What a request has to show. */
+export type Credentials = Pick<Exchange, "certificate" | "header" | "isPassedOn"> &
+  Partial<Pick<Exchange, "isPastProxies" | "closeConnection">>;
+
+export interface CallersOptions {
+  readonly clock: Clock;
+  /** Whether callers may show a certificate. */
+  readonly takesCertificates: boolean;
+  /** Left out: the node accepts no tokens but those of the cluster. */
+  readonly tokens?: JwtVerifier | undefined;
+  /** Whether a node that starts may have an access policy that it doesn't know yet. Left out: no. */
+  readonly expectsPolicy?: boolean | undefined;
+  readonly permissions: Pick<Permissions, "hasPolicy" | "servesAnonymous" | "isStarting" | "isOnCopy" | "whyBlocked">;
+  readonly openCalls: Pick<OpenCalls, "renewals" | "accessTokens">;
+}
+
+/** A caller without a credential, on a node that serves some. */
+export const stranger: Caller = { subject: anonymous, expiresAtMicros: Number.MAX_SAFE_INTEGER };
+const cannot = "Cannot serve the request";
+const retryAfterMs = 1_000;
+const bearerScheme = /^bearer +(.*)/i;
+
+export class Callers {
+  readonly #options: CallersOptions;
+  /** Those of certificates: a connection has one for all its requests. */
+  readonly #byCertificate = new WeakMap<ClientCertificate, Caller>();
+  readonly #admitted = new WeakMap<Credentials, Caller>();
+  readonly #blocked = new WeakMap<Credentials, Caller>();
+
+  constructor(options: CallersOptions) {
+    this.#options = options;
+  }
+
+  /** Whether anybody may do everything, because the node can't tell callers apart and has no policy. */
+  get isOpen(): boolean {
+    const { takesCertificates, tokens, permissions, expectsPolicy } = this.#options;
+    const hasPolicy = permissions.hasPolicy || (expectsPolicy === true && permissions.isStarting);
+    return !takesCertificates && tokens === undefined && !hasPolicy;
+  }
+
+  /** The caller of a request that was admitted. Undefined if the node is open. */
+  of(request: Credentials): Caller | undefined {
+    return this.isOpen && !request.isPassedOn ? undefined : this.#admitted.get(request);
+  }
+
+  /** The caller of a request, whether or not it was admitted. Undefined if the node doesn't know the caller. */
+  identified(request: Credentials): Caller | undefined {
+    return this.#admitted.get(request) ?? this.#blocked.get(request);
+  }
+
+  /** Whether a request comes from somebody whom the node doesn't know: it must not learn anything. */
+  isStranger(request: Credentials): boolean {
+    return request.isPastProxies || (!this.isOpen && !this.#admitted.has(request));
+  }
+
+  /**
+   * Calls `serve` if the node serves the caller of this request: at once, unless a token has to be checked first. A
+   * request that another node forwarded was admitted there, and names its caller.
+   */
+  admit(request: Credentials, serve: () => void, reject: (error: unknown) => void): void {
+    const rejectCaller = (error: unknown) => {
+      const { certificate, isPassedOn } = request;
+      // The client can show a renewed certificate only on a new connection.
+      if (certificate !== undefined && !isPassedOn && authorizationOf(request) === undefined)
+        request.closeConnection?.();
+      reject(error);
+    };
+    const admitted = (caller: Caller) => {
+      const blocked = this.#options.permissions.whyBlocked(caller);
+      if (blocked !== undefined) {
+        this.#blocked.set(request, caller);
+        return rejectCaller(blocked);
+      }
+      this.#admitted.set(request, caller);
+      serve();
+    };
+    if (request.isPassedOn) {
+      const caller = request.header(forwardedCallerHeader);
+      if (caller === undefined) serve();
+      else admitted(decodeCaller(caller));
+      return;
+    }
+    if (this.isOpen || this.#admitted.has(request)) {
+      serve();
+      return;
+    }
+    let caller: Caller | Promise<Caller>;
+    try {
+      caller = this.identify(request);
+    } catch (error) {
+      rejectCaller(error);
+      return;
+    }
+    if (caller instanceof Promise) {
+      caller.then((known) => {
+        this.#options.openCalls.renewals.add(known);
+        admitted(known);
+      }, reject);
+    } else admitted(caller);
+  }
+
+  /**
+   * Returns the caller, or a promise if a token has to be checked.
+   * @throws {TailraceError} `unauthenticated`, also from the promise.
+   */
+  identify(credentials: Credentials): Caller | Promise<Caller> {
+    const { tokens, takesCertificates } = this.#options;
+    const header = credentials.header("authorization");
+    const shown = authorizationOf(credentials);
+    const byToken = shown === undefined ? undefined : this.#fromToken(shown);
+    if (byToken !== undefined) return byToken;
+    const knowsCallers = takesCertificates || tokens !== undefined;
+    // Also beside a certificate: a gateway passes on the headers of its users, who must not get its rights.
+    if (header !== undefined && knowsCallers) {
+      const todo = "Leave out the header authorization, or send a token that tailrace tokens create has printed";
+      throw unauthenticated("this node accepts only access tokens of the cluster", todo);
+    }
+    if (credentials.certificate !== undefined) return this.#fromCertificate(credentials.certificate);
+    if (header === undefined && this.#options.permissions.servesAnonymous) return stranger;
+    if (hasIgnoredSession(credentials)) {
+      throw unauthenticated(
+        "the session cookie counts only for pages of the node's own origin, and the browser must say that it comes from " +
+          "one (Sec-Fetch-Site: same-origin)",
+        "Use a page of the node's origin and a current browser, or send the token in the header authorization",
+      );
+    }
+    const { isStarting, isOnCopy } = this.#options.permissions;
+    throw isStarting
+      ? policyUnknown(isOnCopy)
+      : strange({ certificates: takesCertificates, tokens: tokens !== undefined });
+  }
+
+  /** Undefined if the node doesn't take tokens of this kind. */
+  #fromToken(header: string): Promise<Caller> | undefined {
+    const { tokens, openCalls } = this.#options;
+    const verify = async (): Promise<Caller> => {
+      const token = bearerToken([header]);
+      if (token === undefined)
+        throw new TokenError("malformed", "the authorization header is empty", "Send a token in it");
+      if (isAccessToken(token)) return await openCalls.accessTokens.verify(token);
+      return await present(tokens, "only these two kinds are checked").verify(token);
+    };
+    return tokens !== undefined || namesAccessToken(header) ? explained(verify) : undefined;
+  }
+
+  #fromCertificate(certificate: ClientCertificate): Caller {
+    const known = this.#byCertificate.get(certificate) ?? callerOf(certificate);
+    this.#byCertificate.set(certificate, known);
+    if (known.expiresAtMicros <= this.#options.clock.nowMicros()) {
+      throw expired();
+    }
+    return known;
+  }
+}
+
+/** The header `authorization`, or what it would be with the token of the session or of basic authentication. */
+function authorizationOf(credentials: Credentials): string | undefined {
+  const header = credentials.header("authorization");
+  const token = header === undefined ? sessionToken(credentials) : passwordToken(header);
+  return token === undefined ? header : `Bearer ${token}`;
+}
+
+/** The password of basic authentication, if it is an access token: some log shippers can send nothing else. */
+function passwordToken(header: string): string | undefined {
+  const [, encoded] = /^basic +([\w+/]+=*)$/i.exec(header) ?? [];
+  if (encoded === undefined) return undefined;
+  const [, password = ""] = /^[^:]*:(.*)$/.exec(Buffer.from(encoded, "base64").toString()) ?? [];
+  return isAccessToken(password) ? password : undefined;
+}
+
+/**
+ * What tells an operator whose credentials a request has, although the node doesn't accept them: the id of an access token, and
+ * the serial number and the name in a certificate. Anybody can make credentials with these.
+ */
+export function unverifiedNames(credentials: Credentials): string {
+  const { certificate } = credentials;
+  const [, id] = /^bearer +tailrace_([0-9a-f]{16})_/i.exec(authorizationOf(credentials) ?? "") ?? [];
+  const names = id === undefined ? [] : [`token:${id}`];
+  if (certificate !== undefined) {
+    const { name, serialNumber } = subjectOf(certificate, []);
+    // Only a name can have a space in it.
+    names.push(`${serialPrefix}${serialNumber}`, name);
+  }
+  return names.join(" ");
+}
+
+function namesAccessToken(header: string): boolean {
+  return isAccessToken(bearerScheme.exec(header)?.[1] ?? "");
+}
+
+/** The subject of a trusted certificate. */
+export function subjectOf(certificate: ClientCertificate, roles: readonly string[]): Subject {
+  return {
+    name: `cert:${nameOf(certificate)}`,
+    roles,
+    isAdministrator: roles.includes(administratorRole),
+    serialNumber: serialNumberOf(certificate.serialNumber) ?? "",
+  };
+}
+
+/** @throws {TailraceError} The certificate is not trusted. */
+function callerOf(certificate: ClientCertificate): Caller {
+  const { alternativeNames, problem, expiresMs } = certificate;
+  if (problem !== undefined) {
+    throw untrusted(problem);
+  }
+  const uris = alternativeNames.flatMap((name) => (name.startsWith("URI:") ? [name.slice("URI:".length)] : []));
+  if (nodeIdsIn(uris).length > 0) {
+    throw unauthenticated(
+      "the certificate is that of a node, which counts only between nodes",
+      'Use the certificate of a client, such as one of "tailrace certs issue client"',
+    );
+  }
+  return { subject: subjectOf(certificate, rolesIn(uris)), expiresAtMicros: expiresMs * 1_000 };
+}
+
+/** Kinds of alternative names that can name a caller, in this order. */
+const namingKinds = ["URI:", "DNS:", "email:"];
+
+/**
+ * The common name. Without one, the first alternative name with its kind, such as `URI:spiffe://example.org/billing`. A common name that looks
+ * like that doesn't count: not all authorities check it, and it could be the alternative name of somebody else.
+ */
+function nameOf({ commonName, alternativeNames }: ClientCertificate): string {
+  if (commonName !== "" && !namingKinds.some((kind) => commonName.startsWith(kind))) return commonName;
+  const names = alternativeNames.filter((name) => !name.startsWith("URI:tailrace:"));
+  return namingKinds.flatMap((kind) => names.find((name) => name.startsWith(kind)) ?? [])[0] ?? "";
+}
+
+/** @param problem OpenSSL's name for it. */
+function untrusted(problem: string): TailraceError {
+  switch (problem) {
+    case "CERT_HAS_EXPIRED":
+      return unauthenticated("the client's certificate has expired", 'Renew it, such as with "tailrace certs renew"');
+    case "CERT_NOT_YET_VALID":
+      return unauthenticated("the client's certificate is not valid yet", "Check the clocks of both machines");
+    case "INVALID_PURPOSE":
+      return unauthenticated(
+        "the client's certificate is not for clients",
+        'Use one that is, such as "tailrace certs issue client" makes',
+      );
+    default:
+      return unauthenticated(
+        `the client's certificate is not trusted (${problem})`,
+        "Put any intermediate certificates behind it in its file, or use one that an authority in --client-ca of this node has signed",
+      );
+  }
+}
+
+async function explained(verify: () => Promise<Caller>): Promise<Caller> {
+  try {
+    return await verify();
+  } catch (error) {
+    if (!(error instanceof TokenError)) throw error;
+    const { reason, message: why, todo } = error;
+    if (reason !== "key_set_unavailable") throw unauthenticated(why, todo);
+    throw new TailraceError("not_ready", { what: cannot, why, todo }, { retryAfterMs });
+  }
+}
+
+/** The credentials that a node was started to check. It can always check access tokens of the cluster. */
+export interface CheckedCredentials {
+  readonly certificates: boolean;
+  /** JWT. */
+  readonly tokens: boolean;
+}
+
+/** The request has no credential. */
+export function strange(checked: CheckedCredentials, facts: Pick<ErrorFacts, "stream"> = {}): TailraceError {
+  if (!checked.certificates && !checked.tokens) {
+    return unauthenticated(
+      "this node can't tell who calls it, because it was started without --client-ca and --jwt-keys",
+      "Have it started with --tls-cert, --tls-key and --client-ca, or with --jwt-keys. Until then, call another node if there is one",
+      facts,
+    );
+  }
+  const token = "a token in the header authorization: Bearer TOKEN (tailrace --token-file)";
+  const todo = checked.certificates
+    ? `Connect with a client certificate (tailrace --cert and --key), or send ${token}`
+    : `Send ${token}`;
+  return unauthenticated("the caller is not known", todo, facts);
+}
+
+/** The request came directly to a node that takes requests only from proxies. */
+export function pastProxies(): TailraceError {
+  return new TailraceError("denied", {
+    what: cannot,
+    why: "this node has no certificate, so it takes requests only from its --trusted-proxies and its own machine",
+    todo: "Call it through a proxy",
+  });
+}
+
+/**
+ * The node can't tell yet whether the caller may be served.
+ * @param isOnCopy It never will: it runs on a copied data folder.
+ */
+export function policyUnknown(isOnCopy: boolean): TailraceError {
+  const words = isOnCopy
+    ? {
+        // Strangers learn no more. Administrators get the whole reason.
+        why: "the node stays out of its cluster",
+        todo: "Call another node. The log of this one says why, and how to go on",
+      }
+    : { why: "the node is starting, and may not know the access policy yet", todo: "Try again in a moment" };
+  return new TailraceError("not_ready", { what: cannot, ...words }, { retryAfterMs });
+}
+
+/** The caller's credential was accepted before, and has expired. */
+export function expired(): TailraceError {
+  return unauthenticated("the caller's credential has expired", "Call again with a new one");
+}
+
+function unauthenticated(why: string, todo: string, facts: ErrorFacts = {}): TailraceError {
+  return new TailraceError("unauthenticated", { what: cannot, why, todo }, facts);
+}

@@ -1,0 +1,212 @@
+/**
+ * Limits what each client takes of the node, so that there is enough for the others. A client is the subject of a
+ * credential with all access tokens that it has created, or an address if there is no credential. A request that another
+ * node forwarded was counted there.
+ * @module
+ */
+import { anonymous, clientOf } from "../../access/subject.ts";
+import { networkOf } from "../../base/client-address.ts";
+import { ClientUse } from "../../base/client-use.ts";
+import { limitPassed, TailraceError } from "../../base/errors.ts";
+import { type Limits, limitName } from "../../base/limits.ts";
+import { RecentValues } from "../../base/recent-values.ts";
+import type { Clock } from "../../host/clock.ts";
+import type { TrustedProxies } from "../../host/trusted-proxies.ts";
+import type { Exchange } from "../../http/exchange.ts";
+import type { ClientConnection } from "../../http/port.ts";
+import type { Call } from "../api/call.ts";
+import { sessionToken } from "./browser-session.ts";
+import { type Callers, pastProxies } from "./callers.ts";
+
+/** Most clients that are remembered while they have nothing open. */
+const clientsMax = 10_000;
+/** Most failed logins in a second from one address: checking a signature takes up to 0.3 ms. */
+const failedLoginsMaxPerS = 1_000;
+/** When to try again if too much is open. */
+const retryAfterMs = 1_000;
+
+/** Hints for clients that reach a limit. */
+const hints = {
+  clientConnectionsMax: "Send several calls over one connection",
+  clientCallsMax: "Wait until other calls have ended",
+  clientTailsMax: "Follow several streams with one tail",
+  clientRequestsMaxPerS: "Put several records into one request",
+  clientAppendsMaxBytesPerS: "Append more slowly",
+} as const satisfies Partial<Record<keyof Limits, string>>;
+
+export interface ClientLimitsOptions {
+  readonly limits: Limits;
+  readonly clock: Clock;
+  readonly callers: Callers;
+  readonly proxies: TrustedProxies | undefined;
+}
+
+export class ClientLimits {
+  readonly #limits: Limits;
+  readonly #clock: Clock;
+  readonly #callers: Callers;
+  readonly #proxies: TrustedProxies | undefined;
+  readonly #clients = new RecentValues<ClientUse>(clientsMax, ({ calls, connections }) => calls + connections > 0);
+  readonly #connected = new Set<ClientUse>();
+  /** Networks of addresses. */
+  readonly #networks = new RecentValues<string>(clientsMax);
+
+  constructor({ limits, clock, callers, proxies }: ClientLimitsOptions) {
+    this.#limits = limits;
+    this.#clock = clock;
+    this.#callers = callers;
+    this.#proxies = proxies;
+  }
+
+  /** Counts a connection. Those of trusted proxies have many clients, and are not limited. */
+  connected(address: string): ClientConnection {
+    if (this.#proxies?.has(address)) return { isExcess: false, closed() {} };
+    const client = this.#at(address);
+    const isExcess = this.#isReached("clientConnectionsMax", client.connections);
+    client.connections++;
+    this.#connected.add(client);
+    return {
+      isExcess,
+      closed: () => {
+        if (--client.connections === 0) this.#connected.delete(client);
+      },
+    };
+  }
+
+  /** Connections of the client that has the most. */
+  get mostConnections(): number {
+    let most = 0;
+    for (const { connections } of this.#connected) most = Math.max(most, connections);
+    return most;
+  }
+
+  /** Calls `serve` if the node knows the caller of the request, and the caller is within its limits. */
+  admit(request: Exchange, serve: () => void, reject: (error: unknown) => void): void {
+    const callers = this.#callers;
+    if (request.isPassedOn) {
+      callers.admit(request, serve, reject);
+      return;
+    }
+    const begin = () => {
+      const error = this.#begin(request);
+      if (error === undefined) serve();
+      else reject(error);
+    };
+    if (request.isExcess) reject(this.#error("clientConnectionsMax", retryAfterMs));
+    else if (request.isPastProxies) reject(pastProxies());
+    else if (callers.isOpen) begin();
+    else this.#authenticate(request, begin, reject);
+  }
+
+  /** Like `admit`, for requests that need no credential. None is checked, so the client is the address. */
+  admitAnybody(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
+    const error = exchange.isExcess ? this.#error("clientConnectionsMax", retryAfterMs) : this.#begin(exchange);
+    if (error === undefined) serve();
+    else reject(error);
+  }
+
+  /**
+   * Counts a request within an open call.
+   * @throws {TailraceError} `limit`.
+   */
+  requesting({ exchange }: Call): void {
+    const waitMs = exchange.client?.requests.take(1, this.#clock.monotonicMs()) ?? 0;
+    if (waitMs > 0) throw this.#error("clientRequestsMaxPerS", waitMs);
+  }
+
+  /**
+   * Counts an append before it is passed to its stream.
+   * @param requests Requests of the call that were not counted when it began.
+   * @throws {TailraceError} `limit`.
+   */
+  appending({ exchange }: Call, payloadBytes: number, requests = 0): void {
+    const client = exchange.client;
+    if (client === undefined) return;
+    const nowMs = this.#clock.monotonicMs();
+    const requestsWaitMs = requests === 0 ? 0 : client.requests.take(requests, nowMs);
+    if (requestsWaitMs > 0) throw this.#error("clientRequestsMaxPerS", requestsWaitMs);
+    const bytesWaitMs = client.appendedBytes.take(payloadBytes, nowMs);
+    if (bytesWaitMs > 0) throw this.#error("clientAppendsMaxBytesPerS", bytesWaitMs);
+  }
+
+  /**
+   * Counts a tail until the returned function is called.
+   * @throws {TailraceError} `limit`.
+   */
+  tailing({ exchange }: Call): () => void {
+    const client = exchange.client;
+    if (client === undefined) return () => {};
+    if (this.#isReached("clientTailsMax", client.tails)) throw this.#error("clientTailsMax", retryAfterMs);
+    client.tails++;
+    return () => {
+      client.tails--;
+    };
+  }
+
+  /** Counts a request, and its call until that ends. Returns the error if there are too many. */
+  #begin(exchange: Exchange): TailraceError | undefined {
+    const name = clientOf(this.#callers.of(exchange)?.subject ?? anonymous);
+    const client = name === undefined ? this.#at(exchange.clientAddress) : this.#of(name);
+    if (this.#isReached("clientCallsMax", client.calls)) return this.#error("clientCallsMax", retryAfterMs);
+    const waitMs = client.requests.take(1, this.#clock.monotonicMs());
+    if (waitMs > 0) return this.#error("clientRequestsMaxPerS", waitMs);
+    client.calls++;
+    exchange.client = client;
+    exchange.whenClosed(() => {
+      client.calls--;
+    });
+    return undefined;
+  }
+
+  /**
+   * Failed logins and requests of blocked callers count as requests of the address, but for more of them. When there are
+   * too many, no token from there is checked for a while.
+   */
+  #authenticate(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
+    const hasToken = exchange.header("authorization") !== undefined || sessionToken(exchange) !== undefined;
+    // Anybody can make a certificate that the node doesn't trust, so such a one counts as none.
+    const isByCertificate =
+      !hasToken && exchange.certificate !== undefined && exchange.certificate.problem === undefined;
+    const waitMs = isByCertificate ? 0 : this.#at(exchange.clientAddress).requests.waitMs(this.#clock.monotonicMs());
+    if (waitMs > 0) {
+      reject(this.#error("clientRequestsMaxPerS", waitMs));
+      return;
+    }
+    this.#callers.admit(exchange, serve, (error) => {
+      // A client that causes internal errors must not be able to repeat that without a limit.
+      const isFailed =
+        !(error instanceof TailraceError) || error.reason === "unauthenticated" || error.reason === "denied";
+      if (!isFailed) return reject(error);
+      const cost = Math.max(1, this.#limits.clientRequestsMaxPerS / failedLoginsMaxPerS);
+      const failedWaitMs = this.#at(exchange.clientAddress).requests.take(cost, this.#clock.monotonicMs());
+      reject(failedWaitMs === 0 ? error : this.#error("clientRequestsMaxPerS", failedWaitMs));
+    });
+  }
+
+  /** The client at an address. */
+  #at(address: string): ClientUse {
+    const known = this.#networks.get(address);
+    const network = known ?? networkOf(address);
+    if (known === undefined) this.#networks.set(address, network);
+    return this.#of(network);
+  }
+
+  #of(name: string): ClientUse {
+    const known = this.#clients.get(name);
+    if (known !== undefined) return known;
+    const client = new ClientUse(this.#limits, this.#clock.monotonicMs());
+    this.#clients.set(name, client);
+    return client;
+  }
+
+  #isReached(limit: keyof typeof hints, used: number): boolean {
+    const most = this.#limits[limit];
+    return most !== 0 && used >= most;
+  }
+
+  #error(limit: keyof typeof hints, waitMs: number): TailraceError {
+    const facts = { name: limitName(limit), value: this.#limits[limit] };
+    const todo = `Try again in ${waitMs} ms. ${hints[limit]}`;
+    return limitPassed("Cannot serve the client", facts, todo, { retryAfterMs: waitMs });
+  }
+}

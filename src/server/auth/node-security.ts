@@ -1,0 +1,152 @@
+/**
+ * Reports to the operator about the node's own security: in its log, in `tailrace cluster status` and in metrics.
+ * @module
+ */
+import { X509Certificate } from "node:crypto";
+import type { Logger } from "pino";
+import type { Registry } from "prom-client";
+import type { JwtVerifier } from "../../access/jwt.ts";
+import { serialNumberOf } from "../../access/serial-number.ts";
+import { type Exposure, exposuresOf, exposureWords, type Openness, type TlsUse } from "../../base/exposure.ts";
+import { isLoopback } from "../../base/loopback.ts";
+import type { Notice } from "../../base/notice.ts";
+import type { Clock } from "../../host/clock.ts";
+import type { TlsFiles } from "../../host/tls-files.ts";
+import type { ClusterView, SecurityReport } from "../api/cluster-view.ts";
+import {
+  registerCertificateMetric,
+  registerExposureMetric,
+  registerKeySetMetrics,
+} from "../metrics/process-metrics.ts";
+import { NoticeWatch } from "./notice-watch.ts";
+import type { Permissions } from "./permissions.ts";
+import {
+  callersUnknown,
+  certificateNotice,
+  certificatesOf,
+  exposedKeyNotices,
+  keySetNotice,
+  type UsedCertificate,
+} from "./security-notices.ts";
+
+export interface OpenPort {
+  /** IP addresses, or the host of the peer port. */
+  readonly addresses: readonly string[];
+  /** Undefined without a certificate. */
+  readonly tls: { readonly files: TlsFiles; readonly isRequired: boolean } | undefined;
+}
+
+export interface NodeSecurityOptions {
+  readonly clients: OpenPort;
+  /** Undefined for a standalone node. */
+  readonly peers: OpenPort | undefined;
+  /** Whether proxies terminate TLS. */
+  readonly hasProxies: boolean;
+  readonly tokens: JwtVerifier | undefined;
+  readonly permissions: Permissions;
+  readonly accepted: Openness["accepted"];
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+export class NodeSecurity {
+  readonly #options: NodeSecurityOptions;
+  readonly #watch: NoticeWatch;
+  #isPolicyKnown = false;
+
+  constructor(options: NodeSecurityOptions, registry: Registry) {
+    this.#options = options;
+    const { tokens, clock, logger } = options;
+    registerExposureMetric(registry, () => this.#exposures.length);
+    registerCertificateMetric(registry, () => this.#certificates);
+    if (tokens !== undefined) registerKeySetMetrics(registry, () => tokens.keySetStatus);
+    const notices = () => [...(this.#isPolicyKnown ? this.#exposures.map(noticeOf) : []), ...this.#notices];
+    this.#watch = new NoticeWatch({ clock, logger, notices });
+  }
+
+  get report(): SecurityReport {
+    const { clients, peers } = this.#options;
+    const cert = peers?.tls?.files.keys.cert;
+    return {
+      exposures: this.#exposures,
+      notices: this.#notices,
+      peerSerialNumber: cert && serialNumberOf(new X509Certificate(cert).serialNumber),
+      takesClientCertificates: clients.tls?.files.keys.ca !== undefined,
+    };
+  }
+
+  /** Warns if nobody can administer the cluster: tokens don't make administrators unless the policy says so. */
+  async checkAdministrators(cluster: Pick<ClusterView, "describe">): Promise<void> {
+    const { tokens, permissions, logger } = this.#options;
+    if (tokens === undefined || permissions.namesAdministrators) return;
+    // A node that is stopping may not be able to tell.
+    const servers = (await cluster.describe(0).catch(() => undefined))?.servers ?? [];
+    // Nodes that don't answer may take certificates.
+    if (!servers.every(({ health }) => health?.takesClientCertificates === false)) return;
+    logger.warn(
+      "Nobody can administer the cluster: tokens make no administrators until the access policy names some, and no node takes " +
+        "client certificates. Start this node, or another one of the cluster, with --tls-cert, --tls-key and --client-ca, too",
+    );
+  }
+
+  /** The node knows whether there is an access policy. Until then, it can't tell whether it is open. */
+  policyKnown(): void {
+    this.#isPolicyKnown = true;
+    this.#watch.check();
+  }
+
+  close(): void {
+    this.#watch.stop();
+  }
+
+  get #knowsCallers(): boolean {
+    const { clients, tokens } = this.#options;
+    return tokens !== undefined || clients.tls?.files.keys.ca !== undefined;
+  }
+
+  get #exposures(): readonly Exposure[] {
+    const { clients, peers, permissions, hasProxies, accepted } = this.#options;
+    return exposuresOf({
+      clients: {
+        isReachable: isReachable(clients) || hasProxies,
+        // Where the node has no certificate, its proxies terminate TLS.
+        tls: clients.tls === undefined && hasProxies ? "required" : tlsUseOf(clients),
+        knowsCallers: this.#knowsCallers,
+        anonymousMay: permissions.anonymousMay,
+      },
+      peers: peers && { isReachable: isReachable(peers), tls: tlsUseOf(peers) },
+      accepted,
+    });
+  }
+
+  get #notices(): readonly Notice[] {
+    const { clients, peers, tokens, permissions, clock } = this.#options;
+    const nowMs = clock.nowMicros() / 1_000;
+    const { anonymousMay } = permissions;
+    const isLockedOut = anonymousMay !== undefined && !this.#knowsCallers && !anonymousMay.includes("administer");
+    return [
+      ...this.#certificates.map((certificate) => certificateNotice(certificate, nowMs)),
+      ...exposedKeyNotices({ clients: clients.tls?.files, peers: peers?.tls?.files }),
+      tokens && keySetNotice(tokens.keySetStatus),
+      isLockedOut ? callersUnknown : undefined,
+    ].filter((notice) => notice !== undefined);
+  }
+
+  get #certificates(): readonly UsedCertificate[] {
+    const { clients, peers, clock } = this.#options;
+    return certificatesOf({ clients: clients.tls?.files, peers: peers?.tls?.files }, clock.nowMicros() / 1_000);
+  }
+}
+
+function noticeOf(exposure: Exposure): Notice {
+  return { kind: exposure, severity: "warning", ...exposureWords[exposure] };
+}
+
+function isReachable({ addresses }: OpenPort): boolean {
+  return !addresses.every(isLoopback);
+}
+
+function tlsUseOf({ tls }: OpenPort): TlsUse {
+  if (tls === undefined) return "none";
+  return tls.isRequired ? "required" : "optional";
+}

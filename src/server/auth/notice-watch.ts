@@ -1,0 +1,55 @@
+import type { Logger } from "pino";
+import type { Notice } from "../../base/notice.ts";
+import type { Clock, Timer } from "../../host/clock.ts";
+
+/** How often notices are checked. Certificates and key sets are read as often. */
+const checkIntervalMs = 5_000;
+/** A notice that lasts is logged again after so long: logs are rotated. */
+export const repeatIntervalMs = 86_400_000;
+
+export interface NoticeWatchOptions {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Those that are true now. */
+  readonly notices: () => readonly Notice[];
+}
+
+/** Logs each notice when it begins and when it is over, and once a day in between. */
+export class NoticeWatch {
+  readonly #options: NoticeWatchOptions;
+  /** By kind. */
+  readonly #logged = new Map<string, { readonly notice: Notice; readonly atMs: number }>();
+  #timer: Timer | undefined;
+
+  constructor(options: NoticeWatchOptions) {
+    this.#options = options;
+    this.check();
+  }
+
+  /** Checks now, and from then on at intervals. */
+  check(): void {
+    const { clock, logger, notices } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const current = new Map(notices().map((notice) => [notice.kind, notice]));
+    for (const [kind, { notice }] of this.#logged) {
+      if (current.has(kind)) continue;
+      this.#logged.delete(kind);
+      logger.info({ notice: kind }, `Resolved: ${notice.what}`);
+    }
+    for (const [kind, notice] of current) {
+      const last = this.#logged.get(kind);
+      const isKnown = last?.notice.severity === notice.severity && nowMs - last.atMs < repeatIntervalMs;
+      if (isKnown) continue;
+      this.#logged.set(kind, { notice, atMs: nowMs });
+      const text = `${notice.what.slice(0, 1).toUpperCase()}${notice.what.slice(1)}. ${notice.todo}`;
+      if (notice.severity === "problem") logger.error({ notice: kind }, text);
+      else logger.warn({ notice: kind }, text);
+    }
+    this.#timer?.cancel();
+    this.#timer = clock.after(checkIntervalMs, () => this.check());
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+}

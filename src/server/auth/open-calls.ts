@@ -1,0 +1,175 @@
+/**
+ * Ends open calls when the policy changes and no longer allows them, or when the caller's credential expires or is revoked.
+ * @module
+ */
+import type { Operation } from "../../access/operations.ts";
+import type { TailraceError } from "../../base/errors.ts";
+import type { Clock } from "../../host/clock.ts";
+import type { Call } from "../api/call.ts";
+import { AccessTokens } from "./access-tokens.ts";
+import type { Caller } from "./caller.ts";
+import { expired } from "./callers.ts";
+import type { Permissions } from "./permissions.ts";
+import { isRenewable, Renewals } from "./renewals.ts";
+
+/** An operation that an open call goes on with. */
+interface Use {
+  readonly call: Call;
+  /** The error if the caller may no longer do it. */
+  readonly whyNot: () => TailraceError | undefined;
+  /** Stops waiting for the expiry of the caller's credential. */
+  stop: () => void;
+}
+
+/** Longest delay of a runtime's timer. */
+const timerMaxMs = 2 ** 31 - 1;
+/** A later token is looked for so long before one expires. Reads that other nodes serve for the call then have time to end. */
+const renewBeforeMicros = 3e6;
+/** Most calls that are checked in one turn of the event loop. A check by a new policy takes up to 0.1 ms. */
+const checkedPerTurnMax = 100;
+
+export class OpenCalls {
+  readonly accessTokens: AccessTokens;
+  readonly renewals: Renewals;
+  readonly #clock: Clock;
+  readonly #permissions: Permissions;
+  readonly #open = new Set<Use>();
+
+  constructor(clock: Clock, permissions: Permissions) {
+    this.#clock = clock;
+    this.#permissions = permissions;
+    this.accessTokens = new AccessTokens(clock, () => void this.#review(({ call }) => this.#whyRevoked(call)));
+    this.renewals = new Renewals(clock);
+    permissions.onChange = () => void this.#review((use) => use.whyNot());
+  }
+
+  /** Ends the open calls for which `whyNot` returns a reason. */
+  async #review(whyNot: (use: Use) => TailraceError | undefined): Promise<void> {
+    for (const [at, use] of [...this.#open].entries()) {
+      if (at > 0 && at % checkedPerTurnMax === 0) await this.#nextTurn();
+      const why = this.#open.has(use) ? whyNot(use) : undefined;
+      if (why !== undefined) use.call.end(why);
+    }
+  }
+
+  #nextTurn(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#clock.after(0, resolve);
+    });
+  }
+
+  /**
+   * Like `Permissions.require`, for a call that goes on: ends it once the caller may no longer do this, or its credential has
+   * expired and there is no later one.
+   * @throws {TailraceError} `denied`, or `unauthenticated`: the caller's credential was revoked or has expired since the call
+   * began.
+   */
+  follow(call: Call, operation: Operation, stream?: string): Promise<void> {
+    return this.#follow(call, () => this.#permissions.whyNot(call, operation, stream));
+  }
+
+  /**
+   * Like `follow`, for a call that checks the caller's rights itself: ends it only if the caller is blocked or its credential ends.
+   * @param onNewRights Called when the policy has changed, or the credential was renewed.
+   */
+  followCaller(call: Call, onNewRights: () => void): Promise<void> {
+    return this.#follow(call, () => {
+      onNewRights();
+      return call.caller && this.#permissions.whyBlocked(call.caller);
+    });
+  }
+
+  async #follow(call: Call, whyNot: Use["whyNot"]): Promise<void> {
+    if (call.caller !== undefined && this.#hasExpired(call.caller)) {
+      call.renew(await call.race(this.#latest(call.caller)));
+    }
+    const why = whyNot() ?? this.#whyRevoked(call);
+    if (why !== undefined) throw why;
+    const { caller, exchange } = call;
+    const use: Use = { call, whyNot, stop: () => {} };
+    this.#open.add(use);
+    if (caller !== undefined) this.#endAtExpiry(use, caller);
+    exchange.whenClosed(() => {
+      this.#open.delete(use);
+      use.stop();
+    });
+  }
+
+  /**
+   * For a unary call whose request has arrived, which may have taken long.
+   * @throws {TailraceError} The caller's credential has expired since the call began, or was revoked or blocked.
+   */
+  requireCaller(call: Call): void {
+    const { caller, exchange } = call;
+    if (caller === undefined || exchange.isPassedOn) return;
+    const why = this.#hasExpired(caller) ? expired() : (this.#whyRevoked(call) ?? this.#permissions.whyBlocked(caller));
+    if (why !== undefined) throw why;
+  }
+
+  /** The node that a client called checks its token: another one may not know the token yet. */
+  #whyRevoked({ caller, exchange }: Call): TailraceError | undefined {
+    return caller === undefined || exchange.isPassedOn ? undefined : this.accessTokens.whyNot(caller);
+  }
+
+  #hasExpired({ expiresAtMicros }: Caller): boolean {
+    return expiresAtMicros <= this.#clock.nowMicros();
+  }
+
+  /**
+   * The caller as its latest token identifies it, which it may have shown to another node.
+   * @throws {TailraceError} `unauthenticated`: that one has expired, too.
+   */
+  async #latest(caller: Caller): Promise<Caller> {
+    const known = this.renewals.after(caller) ?? caller;
+    if (this.#hasExpired(known) && isRenewable(known)) await this.renewals.seek(known);
+    const latest = this.renewals.after(known) ?? known;
+    if (this.#hasExpired(latest)) throw expired();
+    return latest;
+  }
+
+  #endAtExpiry(use: Use, caller: Caller): void {
+    const { expiresAtMicros } = caller;
+    const endThen = () => {
+      use.stop = this.#at(expiresAtMicros, () => {
+        if (!this.#renew(use, caller)) use.call.end(expired());
+      });
+    };
+    if (!isRenewable(caller)) {
+      endThen();
+      return;
+    }
+    use.stop = this.#at(expiresAtMicros - renewBeforeMicros, () => {
+      endThen();
+      void this.renewals.seek(caller).then(() => this.#renew(use, caller));
+    });
+  }
+
+  /** Lets the call go on with a later credential of its caller, and the rights of that one. Returns false if there is none. */
+  #renew(use: Use, expiring: Caller): boolean {
+    const { call } = use;
+    // The call may have several uses, and the first one renews it.
+    const caller = call.caller === expiring ? this.renewals.after(expiring) : call.caller;
+    if (caller === undefined) return false;
+    use.stop();
+    if (!this.#open.has(use)) return true;
+    call.renew(caller);
+    const why = use.whyNot();
+    if (why === undefined) this.#endAtExpiry(use, caller);
+    else call.end(why);
+    return true;
+  }
+
+  /** Calls `act` at a wall time, until the returned function is called. */
+  #at(micros: number, act: () => void): () => void {
+    const leftMs = (micros - this.#clock.nowMicros()) / 1_000;
+    let stop = () => {};
+    const timer = this.#clock.after(Math.min(Math.max(leftMs, 0), timerMaxMs), () => {
+      if (this.#clock.nowMicros() >= micros) act();
+      else stop = this.#at(micros, act);
+    });
+    return () => {
+      timer.cancel();
+      stop();
+    };
+  }
+}

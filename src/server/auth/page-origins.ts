@@ -1,0 +1,119 @@
+/**
+ * Decides which web pages may call a port. A node that only its own machine can reach serves only pages of that machine.
+ * Otherwise, any page that the user visits could read and delete streams. For the same reason, pages of other origins can't
+ * use the certificate that the user has in the browser, unless they are named.
+ *
+ * Browsers send headers about a page's origin, which the page can't change. Other programs send none of them, and are
+ * always served.
+ * @module
+ */
+import { isLoopback } from "../../base/loopback.ts";
+import type { Exchange } from "../../http/exchange.ts";
+import { hostOf } from "../api/web-request.ts";
+
+/** Decides by the origin of the calling page. */
+export class PageOrigins {
+  readonly #listed: readonly string[] | undefined;
+  #loopbackPort: number | undefined;
+
+  /** @param listed Origins that are allowed, `*` for all. `undefined`: all, unless the port is for this machine only. */
+  constructor(listed: readonly string[] | undefined) {
+    this.#listed = listed?.map((origin) => origin.toLowerCase().replace(/\/$/, ""));
+  }
+
+  /** The port listens on these addresses. */
+  listening(addresses: readonly string[], port: number): void {
+    if (addresses.every(isLoopback)) this.#loopbackPort = port;
+  }
+
+  /** Whether pages of every origin may call. */
+  get isOpen(): boolean {
+    return this.#listed === undefined ? this.#loopbackPort === undefined : this.#listed.includes("*");
+  }
+
+  /** Whether pages of this origin may call, wherever the port is. */
+  includes(origin: string): boolean {
+    return this.isOpen || this.#isNamed(origin);
+  }
+
+  #isNamed(origin: string, isByCertificate = false): boolean {
+    if (this.#listed?.includes("*") || this.#listed?.includes(origin.toLowerCase())) return true;
+    return this.#loopbackPort !== undefined && !isByCertificate && isOfThisMachine(origin);
+  }
+
+  /** The origin of the page whose request must be rejected; `undefined` if the request is allowed. */
+  rejected(exchange: Exchange): string | undefined {
+    const byCertificate = isByCertificate(exchange);
+    if (this.isOpen && (this.#listed !== undefined || !byCertificate)) return undefined;
+    if (!isFromBrowser(exchange)) return undefined;
+    const host = hostOf(exchange);
+    const origin = exchange.header("origin");
+    const site = exchange.header("sec-fetch-site");
+    const rebound = this.#reboundOrigin(host);
+    if (rebound !== undefined) return this.#isNamed(rebound, byCertificate) ? undefined : rebound;
+    if (origin !== undefined) {
+      const isSame = site === undefined ? isAtHost(origin, host) : site === "same-origin";
+      return isSame || this.#isNamed(origin, byCertificate) ? undefined : origin;
+    }
+    const isOther =
+      site === "cross-site" || (site === "same-site" && (byCertificate || !isLoopback(hostnameOf(host) ?? "")));
+    return isOther && !isNavigation(exchange) ? "another site" : undefined;
+  }
+
+  /**
+   * The origin of a page whose owner has pointed its host name at this machine (DNS rebinding). The browser believes
+   * that such a page calls its own server, but `Host` reveals it. A proxy sends another port there, or none.
+   */
+  #reboundOrigin(host: string | undefined): string | undefined {
+    if (this.#loopbackPort === undefined) return undefined;
+    const url = parse(`http://${host}`);
+    if (url === undefined || Number(url.port || 80) !== this.#loopbackPort) return undefined;
+    const isName = !/^\[|^[\d.]+$/.test(url.hostname);
+    return isName && !isLoopback(url.hostname) ? url.origin : undefined;
+  }
+}
+
+/**
+ * Browsers trust only localhost and hosts with TLS. To others they send no `Sec-Fetch-…` and accept no Brotli, but they
+ * always send `Accept-Language`. That distinguishes them from `fetch()` in Node and Deno.
+ */
+function isFromBrowser(exchange: Exchange): boolean {
+  if (exchange.header("origin") !== undefined || exchange.header("sec-fetch-site") !== undefined) return true;
+  if (exchange.header("accept-language") === undefined || exchange.header("sec-fetch-mode") !== undefined) return false;
+  return !/\bbr\b/.test(exchange.header("accept-encoding") ?? "");
+}
+
+/**
+ * Browsers show the user's certificate for requests of any page, but only a page that has a token can send it. A preflight
+ * changes nothing, and announces the token's header.
+ */
+function isByCertificate(exchange: Exchange): boolean {
+  const isPreflight = exchange.method === "OPTIONS";
+  return exchange.certificate !== undefined && exchange.header("authorization") === undefined && !isPreflight;
+}
+
+/** The user followed a link: the user sees the answer, but the page with the link doesn't. */
+function isNavigation(exchange: Exchange): boolean {
+  const isRead = exchange.method === "GET" || exchange.method === "HEAD";
+  const isFollowed = exchange.header("sec-fetch-mode") === "navigate";
+  return isRead && isFollowed && exchange.header("sec-fetch-dest") === "document";
+}
+
+function isOfThisMachine(origin: string): boolean {
+  const hostname = parse(origin)?.hostname;
+  // Development servers that listen everywhere are often opened by the address that they print.
+  return hostname !== undefined && (isLoopback(hostname) || hostname === "0.0.0.0" || hostname === "[::]");
+}
+
+function isAtHost(origin: string, host: string | undefined): boolean {
+  const url = parse(origin);
+  return url !== undefined && host !== undefined && url.host === parse(`${url.protocol}//${host}`)?.host;
+}
+
+function hostnameOf(host: string | undefined): string | undefined {
+  return parse(`http://${host}`)?.hostname;
+}
+
+function parse(url: string): URL | undefined {
+  return URL.canParse(url) ? new URL(url) : undefined;
+}

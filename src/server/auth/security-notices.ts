@@ -1,0 +1,151 @@
+/**
+ * Finds out what the operator of a node should change about its certificates and the ways in which callers authenticate.
+ * @module
+ */
+import type { KeySetStatus } from "../../access/key-set.ts";
+import type { Notice } from "../../base/notice.ts";
+import type { TlsFiles, Validity } from "../../host/tls-files.ts";
+
+/** The flag that names a certificate's file, as a label. */
+export type CertificateName = "tls_cert" | "client_ca" | "peer_cert" | "peer_ca";
+
+/** A certificate in use. Of several authorities, the one that expires next. */
+export interface UsedCertificate extends Validity {
+  readonly name: CertificateName;
+  readonly path: string;
+}
+
+/** An operator is warned for so long before a certificate expires. */
+export const expiryWarningMs = 21 * 86_400_000;
+/** Certificates of a short life are renewed late. They are reported when only this share of it is left. */
+export const expiryWarningShare = 0.2;
+/** Keys of a set that are named in one notice. */
+const ignoredKeysMax = 3;
+
+type Files = Pick<TlsFiles, "paths" | "validity" | "authorities">;
+type KeyFiles = Pick<TlsFiles, "paths" | "exposedKeys">;
+
+export function certificatesOf(
+  ports: { readonly clients: Files | undefined; readonly peers: Files | undefined },
+  nowMs: number,
+): readonly UsedCertificate[] {
+  const of = (files: Files | undefined, cert: CertificateName, ca: CertificateName): UsedCertificate[] => {
+    if (files === undefined) return [];
+    const { paths, validity, authorities } = files;
+    const own = { name: cert, path: paths.cert, ...validity };
+    const next = nextToExpire(authorities, nowMs);
+    return next === undefined ? [own] : [own, { name: ca, path: paths.ca ?? "", ...next }];
+  };
+  return [...of(ports.clients, "tls_cert", "client_ca"), ...of(ports.peers, "peer_cert", "peer_ca")];
+}
+
+/** Private keys that others may know. */
+export function exposedKeyNotices(ports: {
+  readonly clients: KeyFiles | undefined;
+  readonly peers: KeyFiles | undefined;
+}): readonly Notice[] {
+  const notices: Notice[] = [];
+  const check = (files: KeyFiles | undefined, key: string, ca: string) => {
+    if (files?.exposedKeys.isReadable) {
+      notices.push({
+        kind: `${key}_readable`,
+        severity: "warning",
+        what: `every user of this machine can read the private key in ${files.paths.key} (--${key.replace("_", "-")})`,
+        todo: `Run "chmod 600 ${files.paths.key}". The user of the node must own the file`,
+      });
+    }
+    if (files?.exposedKeys.isInCa) {
+      notices.push({
+        kind: `${ca}_has_key`,
+        severity: "warning",
+        what: `${files.paths.ca} (--${ca.replace("_", "-")}) has a private key, which can make certificates if it is the authority's`,
+        todo: "Leave only certificates in the file, and move to another authority if others could read it",
+      });
+    }
+  };
+  check(ports.clients, "tls_key", "client_ca");
+  check(ports.peers, "peer_key", "peer_ca");
+  return notices;
+}
+
+/** An expired authority does no harm beside its successor. */
+function nextToExpire(authorities: readonly Validity[], nowMs: number): Validity | undefined {
+  const inOrder = authorities.toSorted((a, b) => a.endMs - b.endMs);
+  return inOrder.find(({ endMs }) => endMs > nowMs) ?? inOrder.at(-1);
+}
+
+export function certificateNotice(certificate: UsedCertificate, nowMs: number): Notice | undefined {
+  const { name, path, beginMs, endMs } = certificate;
+  const isAuthority = name === "client_ca" || name === "peer_ca";
+  const which = `the ${isAuthority ? "authority" : "certificate"} in ${path} (--${name.replace("_", "-")})`;
+  const effect = isAuthority ? "certificates that it issued are rejected" : "others reject it";
+  const todo = isAuthority
+    ? 'Move to another one: see "Move to another authority" in docs/security.md'
+    : `Renew it, such as with "tailrace certs renew ${path}"`;
+  if (beginMs > nowMs) {
+    const what = `${which} is not valid before ${timeOf(beginMs)}: ${effect}`;
+    return { kind: `${name}_not_yet_valid`, severity: "problem", what, todo: "Check the clock of this machine" };
+  }
+  if (endMs <= nowMs) {
+    return {
+      kind: `${name}_expired`,
+      severity: "problem",
+      what: `${which} expired at ${timeOf(endMs)}: ${effect}`,
+      todo,
+    };
+  }
+  const warningMs = Math.min(expiryWarningMs, (endMs - beginMs) * expiryWarningShare);
+  if (endMs - nowMs > warningMs) return undefined;
+  return { kind: `${name}_expires`, severity: "warning", what: `${which} expires at ${timeOf(endMs)}`, todo };
+}
+
+export function keySetNotice(status: KeySetStatus): Notice | undefined {
+  const { source, keys, hasPrivateKeys, failure, isUsable } = status;
+  if (failure !== undefined) {
+    const effect = isUsable ? "the earlier keys stay in use" : "all tokens are rejected";
+    return {
+      kind: "jwt_keys_unreadable",
+      severity: isUsable ? "warning" : "problem",
+      what: `the key set ${source} (--jwt-keys) can't be used: ${failure}. Until it can, ${effect}`,
+      todo: "Check that this machine can read it, and what it contains",
+    };
+  }
+  if (!isUsable) return undefined;
+  if (keys > 0) {
+    if (!hasPrivateKeys) return undefined;
+    return {
+      kind: "jwt_keys_private",
+      severity: "warning",
+      what: `the key set ${source} (--jwt-keys) has private keys, so whoever reads it can sign tokens`,
+      todo: "Leave only public keys in it, and replace the private ones if others could read them",
+    };
+  }
+  return {
+    kind: "jwt_keys_missing",
+    severity: "problem",
+    what: `the key set ${source} (--jwt-keys) ${withoutKeys(status)}`,
+    todo: "Get the public keys of the issuer",
+  };
+}
+
+/** Completes a sentence about a key set of no use. */
+export function withoutKeys({ ignored }: KeySetStatus): string {
+  const why = ignored.slice(0, ignoredKeysMax).join("; ");
+  return `has no key that can check tokens${why === "" ? "" : `: ${why}`}`;
+}
+
+/** For a node that enforces an access policy, but was started without any way to identify callers. */
+export const callersUnknown: Notice = {
+  kind: "callers_unknown",
+  severity: "problem",
+  what:
+    "every caller counts as anonymous to the access policy, because the node was started without --client-ca and " +
+    "--jwt-keys",
+  todo:
+    "Start the node with --tls-cert, --tls-key and --client-ca, or with --jwt-keys. Use the authorities and key sets of the other " +
+    "nodes or, after a restore, of the cluster that was backed up",
+};
+
+function timeOf(ms: number): string {
+  return `${new Date(ms).toISOString().slice(0, 16)}Z`;
+}

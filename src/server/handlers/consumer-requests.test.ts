@@ -1,0 +1,25 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MemoryFolder } from "../../../test/support/memory-folder.ts";
+import { payloadOf, streamsOf } from "../../../test/support/streams.ts";
+import type { LogStream } from "../../stream/log-stream.ts";
+import type { ApiContext } from "../api/context.ts";
+import { checkEnd } from "./consumer-requests.ts";
+
+test("a position that the leader has is accepted by a node that lags", async () => {
+  const streams = await streamsOf(new MemoryFolder());
+  const led = await streams.getForAppend("a");
+  await led.append(payloadOf("1", "2", "3"));
+  const lagging = new Proxy<LogStream>(led, {
+    get(_, name) {
+      if (name === "highWatermark") return 1;
+      if (name === "confirm") return () => Promise.reject(new Error("this node lags"));
+      return Reflect.get(led, name, led);
+    },
+  });
+  const state = () => ({ kind: "serving", streams: { get: () => led } });
+  const api = { state, drain: { isDraining: false } } as unknown as ApiContext;
+  await checkEnd(api, lagging, 3, "the cursor");
+  await assert.rejects(checkEnd(api, lagging, 4, "the cursor"), /this node lags/);
+  await assert.rejects(checkEnd(api, led, 4, "the cursor"), /Cannot move the cursor to offset 4/);
+});

@@ -1,0 +1,278 @@
+/**
+ * The handlers of DebugService. They don't need the streams or the cluster, so they work on a node that is stuck in its start.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import type { Registry } from "prom-client";
+import type { ClusterOperation } from "../../access/operations.ts";
+import { invalidField, TailraceError } from "../../base/errors.ts";
+import { logLevelMaxS, logLevels } from "../../base/log-levels.ts";
+import { cpuProfileMaxMs } from "../../base/profile-limits.ts";
+import { redactedJson } from "../../base/redact.ts";
+import type { Inspection } from "../../host/inspection.ts";
+import type { LogLevel } from "../../host/log-level.ts";
+import type { RecentLines } from "../../host/recent-lines.ts";
+import {
+  type GetActivityRequest,
+  type GetActivityResponse,
+  GetActivityResponseSchema,
+  type GetDiagnosticsRequest,
+  type GetDiagnosticsResponse,
+  GetDiagnosticsResponseSchema,
+  type GetLogLevelRequest,
+  type GetLogLevelResponse,
+  GetLogLevelResponseSchema,
+  type GetRecentLogRequest,
+  type GetRecentLogResponse,
+  GetRecentLogResponseSchema,
+  type LaggingConsumer,
+  LaggingConsumerSchema,
+  type LogLevel as LogLevelMessage,
+  LogLevelSchema,
+  type ProfileRequest,
+  type ProfileResponse,
+  ProfileResponseSchema,
+  type SetLogLevelRequest,
+  type SetLogLevelResponse,
+  SetLogLevelResponseSchema,
+} from "../../wire/gen/tailrace/v1/debug_pb.ts";
+import { fromMicros } from "../../wire/timestamp.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext, NodeState } from "../api/context.ts";
+
+/** A setting as it may be shown: without secrets. */
+export interface ShownSetting {
+  readonly name: string;
+  readonly value: string;
+  readonly source: string;
+}
+
+/** What DebugService shows of a node. */
+export interface DebugContext {
+  /** Empty while it isn't known. */
+  readonly nodeId: () => string;
+  readonly version: string;
+  readonly started: { readonly micros: number; readonly monotonicMs: number };
+  readonly registry: Registry;
+  readonly inspection: Inspection;
+  readonly logLevel: LogLevel;
+  readonly recentLog: RecentLines | undefined;
+  readonly settings: (() => readonly ShownSetting[]) | undefined;
+}
+
+const laggingConsumersMax = 20;
+
+export async function getActivity(
+  api: ApiContext,
+  request: GetActivityRequest,
+  call: Call,
+): Promise<GetActivityResponse> {
+  const { started, registry, inspection } = admitted(api, request, call, "observe");
+  // First, because it may wait for other nodes: the counters and the time must belong to one moment.
+  const laggingConsumers = await laggingConsumersIn(registry);
+  const samples = (name: string) => samplesOf(registry, name);
+  const sum = (some: readonly { value: number }[]) => some.reduce((total, { value }) => total + value, 0);
+  const calls = await samples("calls_total");
+  const [disk] = await samples("disk_available_bytes");
+  const { cpuMicros, residentBytes } = inspection.usage();
+  const { appendTimes } = api;
+  return create(GetActivityResponseSchema, {
+    started: fromMicros(started.micros),
+    uptimeMs: whole(api.clock.monotonicMs() - started.monotonicMs),
+    calls: whole(sum(calls)),
+    failedCalls: whole(sum(calls.filter(({ labels }) => labels["code"] !== "ok" && labels["code"] !== "canceled"))),
+    appendedRecords: whole(sum(await samples("appended_records_total"))),
+    appendedBytes: whole(sum(await samples("appended_bytes_total"))),
+    readRecords: whole(sum(await samples("read_records_total"))),
+    readBytes: whole(sum(await samples("read_bytes_total"))),
+    timedAppends: whole(appendTimes.count),
+    appendMicros: whole(appendTimes.sumMs * 1000),
+    cpuMicros: whole(cpuMicros),
+    residentBytes: whole(residentBytes),
+    ...(disk && Number.isFinite(disk.value) ? { diskAvailableBytes: whole(disk.value) } : {}),
+    connections: sum(await samples("connections")),
+    tails: sum(await samples("tails")),
+    slowStreams: appendTimes
+      .slowest()
+      .map(({ stream, longestMs }) => ({ stream, longestAppendMicros: whole(longestMs * 1000) })),
+    laggingConsumers,
+  });
+}
+
+async function laggingConsumersIn(registry: Registry): Promise<LaggingConsumer[]> {
+  const lags = await Promise.all(["cursor", "consumer_group"].map((of) => samplesOf(registry, `${of}_lag_records`)));
+  const lagging = lags.flat().filter(({ value }) => value > 0);
+  const largest = lagging.sort((a, b) => b.value - a.value).slice(0, laggingConsumersMax);
+  return largest.map(({ labels: { stream, cursor, group }, value }) =>
+    create(LaggingConsumerSchema, {
+      stream: String(stream),
+      name: String(cursor ?? group),
+      isGroup: group !== undefined,
+      records: whole(value),
+    }),
+  );
+}
+
+/** Empty for a metric that is registered later in the start. */
+async function samplesOf(registry: Registry, name: string) {
+  return (await registry.getSingleMetric(`tailrace_${name}`)?.get())?.values ?? [];
+}
+
+export async function getDiagnostics(
+  api: ApiContext,
+  request: GetDiagnosticsRequest,
+  call: Call,
+): Promise<GetDiagnosticsResponse> {
+  const debug = admitted(api, request, call, "observe");
+  const facts = debug.inspection.facts();
+  const volume = await call.race(debug.inspection.volume());
+  return create(GetDiagnosticsResponseSchema, {
+    nodeId: debug.nodeId(),
+    version: debug.version,
+    state: stateWords(api.state()),
+    started: fromMicros(debug.started.micros),
+    now: fromMicros(api.clock.nowMicros()),
+    logLevel: levelMessage(debug.logLevel),
+    process: {
+      ...facts,
+      memoryMaxBytes: whole(facts.memoryMaxBytes),
+      memoryAvailableBytes: whole(facts.memoryAvailableBytes),
+      residentBytes: whole(facts.residentBytes),
+      heapUsedBytes: whole(facts.heapUsedBytes),
+    },
+    ...(volume && {
+      volume: {
+        fileSystemType: volume.fileSystemType,
+        sizeBytes: whole(volume.sizeBytes),
+        freeBytes: whole(volume.freeBytes),
+        freeInodes: whole(Math.min(volume.freeInodes, Number.MAX_SAFE_INTEGER)),
+      },
+    }),
+    settings: [...(debug.settings?.() ?? [])],
+    metrics: await call.race(debug.registry.metrics()),
+  });
+}
+
+export async function getLogLevel(
+  api: ApiContext,
+  request: GetLogLevelRequest,
+  call: Call,
+): Promise<GetLogLevelResponse> {
+  const { logLevel } = admitted(api, request, call, "observe");
+  return create(GetLogLevelResponseSchema, { logLevel: levelMessage(logLevel) });
+}
+
+export async function setLogLevel(
+  api: ApiContext,
+  request: SetLogLevelRequest,
+  call: Call,
+): Promise<SetLogLevelResponse> {
+  const { logLevel } = admitted(api, request, call, "administer");
+  const { level, durationS } = request;
+  if (!logLevels.some((known) => known === level)) {
+    throw invalidField("level", "it is not a log level", `Use one of ${logLevels.join(", ")}`);
+  }
+  if (durationS > logLevelMaxS) {
+    throw invalidField("duration_s", `${durationS} is more than ${logLevelMaxS}`, "Use a shorter time, or 0 for none");
+  }
+  call.target = durationS === 0 ? `log level ${level}` : `log level ${level} for ${durationS} s`;
+  logLevel.set(level, { cause: `set by call ${call.id}`, durationS: durationS === 0 ? undefined : durationS });
+  return create(SetLogLevelResponseSchema, { logLevel: levelMessage(logLevel) });
+}
+
+/** The log has the entries of the audit, which name callers: `observe` is not enough. */
+export async function getRecentLog(
+  api: ApiContext,
+  request: GetRecentLogRequest,
+  call: Call,
+): Promise<GetRecentLogResponse> {
+  const { recentLog } = admitted(api, request, call, "administer");
+  if (recentLog === undefined) throw embedded("Cannot return the recent log");
+  const { lines, omitted } = recentLog.read();
+  return create(GetRecentLogResponseSchema, {
+    lines: lines.map((line) => redactedJson(JSON.parse(line))),
+    omitted: whole(omitted),
+  });
+}
+
+export async function profile(api: ApiContext, request: ProfileRequest, call: Call): Promise<ProfileResponse> {
+  const { inspection } = admitted(api, request, call, "administer");
+  const { kind } = request;
+  switch (kind.case) {
+    case "cpuMs": {
+      if (kind.value < 1 || kind.value > cpuProfileMaxMs) {
+        throw invalidField(
+          "cpu_ms",
+          `${kind.value} is not between 1 and ${cpuProfileMaxMs}`,
+          "Use a time in that range",
+        );
+      }
+      call.target = `CPU profile of ${kind.value} ms`;
+      const cpuProfile = await inspection.profileCpu(() => sleep(api, kind.value, call));
+      if (call.ended !== undefined) throw call.ended;
+      return create(ProfileResponseSchema, { cpuProfile });
+    }
+    case "heap": {
+      if (!kind.value) throw invalidField("heap", "it is false", "Set it to true, or set cpu_ms");
+      call.target = "heap summary";
+      const types = await inspection.summarizeHeap();
+      const heapTypes = types.map(({ name, count, bytes }) => ({ name, count: whole(count), bytes: whole(bytes) }));
+      return create(ProfileResponseSchema, { heapTypes });
+    }
+    case undefined:
+      throw invalidField("kind", "it is missing", "Set one of cpu_ms and heap");
+  }
+}
+
+/** Resolves early if the client leaves or the node stops. */
+async function sleep(api: ApiContext, delayMs: number, call: Call): Promise<void> {
+  const stops: (() => void)[] = [];
+  await new Promise<void>((resolve) => {
+    const timer = api.clock.after(delayMs, resolve);
+    const wake = () => resolve();
+    stops.push(() => timer.cancel(), call.onEnd(wake), api.drain.onDrain(wake));
+  });
+  for (const stop of stops) stop();
+}
+
+/** @throws {TailraceError} The caller may not do this, or the request is meant for another node. */
+function admitted(api: ApiContext, { nodeId }: { nodeId: string }, call: Call, needs: ClusterOperation): DebugContext {
+  api.permissions.require(call, needs);
+  const { debug } = api;
+  if (debug === undefined) throw embedded("Cannot inspect the node");
+  const own = debug.nodeId();
+  if (nodeId === "" || nodeId === own) return debug;
+  throw new TailraceError("cluster_refused", {
+    what: `Cannot inspect node ${JSON.stringify(nodeId.slice(0, 63))}`,
+    why:
+      own === "" ? "the request reached a node that is opening its data folder" : `the request reached node "${own}"`,
+    todo: "Use the address of that node instead of a load balancer's",
+  });
+}
+
+function embedded(what: string): TailraceError {
+  const why = "the node is a part of another program";
+  return new TailraceError("not_built", { what, why, todo: "Use the tools of that program" });
+}
+
+function stateWords(state: NodeState): string {
+  switch (state.kind) {
+    case "serving": {
+      const why = state.notReadyFor?.();
+      return why === undefined ? "serving" : `not ready: ${why}`;
+    }
+    case "recovering":
+      return `starting: ${state.progress}`;
+    case "failed":
+      return `failed: ${state.why}`;
+  }
+}
+
+function levelMessage({ state: { level, limit } }: LogLevel): LogLevelMessage {
+  if (limit === undefined) return create(LogLevelSchema, { level });
+  return create(LogLevelSchema, { level, until: fromMicros(limit.untilMicros), returnsTo: limit.returnsTo });
+}
+
+function whole(value: number): bigint {
+  return BigInt(Math.max(Math.round(value), 0));
+}

@@ -1,0 +1,35 @@
+import { create } from "@bufbuild/protobuf";
+import { checkStreamName } from "../../base/stream-name.ts";
+import {
+  type FenceRequest,
+  type FenceResponse,
+  FenceResponseSchema,
+  LogService,
+} from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { fromPosition } from "../../wire/position.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { atLeader, forwarded, type LeaderRequest } from "../forward/served-stream.ts";
+import { withStream } from "./renamed.ts";
+import { fenceToken, streamIdOf } from "./requests.ts";
+
+/** Lets a writer take over a stream. */
+export async function fence(api: ApiContext, request: FenceRequest, call: Call): Promise<FenceResponse> {
+  checkStreamName(request.stream, "stream");
+  api.permissions.require(call, "append", request.stream, "fence");
+  const token = fenceToken(request.token, "token");
+  const { streamId } = streamIdOf(request.streamId, "stream_id");
+  const fencing: LeaderRequest<FenceResponse> = {
+    verb: "fence stream",
+    here: async (stream) => {
+      const nextOffset = await stream.fence(token);
+      return create(FenceResponseSchema, { streamId: fromPosition(stream.id), nextOffset: fromPosition(nextOffset) });
+    },
+    there: forwarded(LogService.method.fence, request),
+    // A second try could replace a fence that another writer set in between.
+    repeats: false,
+  };
+  return await withStream(api, { name: request.stream, streamId }, call, (stream) =>
+    call.race(atLeader(stream, fencing)),
+  );
+}

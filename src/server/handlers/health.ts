@@ -1,0 +1,88 @@
+/**
+ * The handlers of grpc.health.v1.Health. They answer everybody, so they tell the status and never its reason.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { Code } from "@connectrpc/connect";
+import {
+  type HealthCheckResponse,
+  HealthCheckResponseSchema,
+  type HealthListResponse,
+  HealthListResponseSchema,
+  HealthCheckResponse_ServingStatus as Status,
+} from "../../wire/gen/health/v1/health_pb.ts";
+import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
+import type { Call } from "../api/call.ts";
+import { type ApiContext, stopping } from "../api/context.ts";
+import { withDetail } from "../api/errors.ts";
+import { type ReadinessWatch, readinessOf } from "../api/readiness.ts";
+import { apiServices } from "../rpc/public-services.ts";
+import { Waker } from "./waker.ts";
+
+/** The name that follows `/healthz`. */
+const liveness = "liveness";
+/** All other names follow `/readyz`. The empty one means the whole node. */
+const names = ["", "readiness", liveness, ...apiServices.map(({ typeName }) => typeName)];
+
+/** How long a node that stops waits for a watcher that doesn't read its last status. */
+const lastStatusMaxMs = 1_000;
+
+export function checkHealth(api: ApiContext, service: string, call: Call): HealthCheckResponse {
+  const status = statusOf(service, readinessOf(api).ready);
+  if (status !== Status.SERVICE_UNKNOWN) return create(HealthCheckResponseSchema, { status });
+  throw withDetail(Code.NotFound, "Cannot check the health of the service: the node has none of this name", {
+    requestId: call.id,
+    reason: Reason.INVALID_FIELD,
+    field: "service",
+    todo: `Leave the name out, or use one of ${names.slice(1).join(", ")}`,
+  });
+}
+
+export function listHealth(api: ApiContext): HealthListResponse {
+  const { ready } = readinessOf(api);
+  const statuses = Object.fromEntries(names.map((name) => [name, { status: statusOf(name, ready) }]));
+  return create(HealthListResponseSchema, { statuses });
+}
+
+/** Yields the status, and each change of it. When the node stops, the call fails after the last change. */
+export async function* watchHealth(
+  api: ApiContext,
+  readiness: ReadinessWatch,
+  service: string,
+  call: Call,
+): AsyncGenerator<HealthCheckResponse> {
+  const waker = new Waker();
+  let isReady = false;
+  const stops = [
+    call.onEnd(waker.wake),
+    api.drain.onDrain(() => {
+      call.exchange.hurry(lastStatusMaxMs);
+      waker.wake();
+    }),
+    readiness.follow((ready) => {
+      isReady = ready;
+      waker.wake();
+    }),
+  ];
+  try {
+    let sent: Status | undefined;
+    while (call.ended === undefined) {
+      const { isDraining } = api.drain;
+      const status = statusOf(service, isReady && !isDraining);
+      if (status !== sent) yield create(HealthCheckResponseSchema, { status });
+      sent = status;
+      if (isDraining) throw stopping();
+      await waker.sleep();
+    }
+    throw call.ended;
+  } catch (error) {
+    throw api.mapError(error, call.context);
+  } finally {
+    for (const stop of stops) stop();
+  }
+}
+
+function statusOf(service: string, isReady: boolean): Status {
+  if (!names.includes(service)) return Status.SERVICE_UNKNOWN;
+  return isReady || service === liveness ? Status.SERVING : Status.NOT_SERVING;
+}

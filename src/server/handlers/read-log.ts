@@ -1,0 +1,61 @@
+/**
+ * The handler of ReadLog, with which backups copy a log as it is stored.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { joinBytes } from "../../base/bytes.ts";
+import { invalidField } from "../../base/errors.ts";
+import { checkStreamName } from "../../base/stream-name.ts";
+import type { Stream } from "../../stream/types.ts";
+import {
+  type ReadLogRequest,
+  type ReadLogResponse,
+  ReadLogResponseSchema,
+  StreamService,
+} from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { fromPosition, toPosition } from "../../wire/position.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { atLeader, forwarded } from "../forward/served-stream.ts";
+import { hold } from "./read.ts";
+import { withStream } from "./renamed.ts";
+import { streamIdOf } from "./requests.ts";
+
+/** Soft limit: a larger first batch is returned alone. */
+const answerMaxBytes = 2 << 20;
+
+export async function readLog(api: ApiContext, request: ReadLogRequest, call: Call): Promise<ReadLogResponse> {
+  // It returns records that a trim has hidden from readers.
+  api.permissions.require(call, "administer");
+  checkStreamName(request.name, "name");
+  const { streamId } = streamIdOf(request.streamId, "stream_id");
+  const [startIndex, endIndex] = [
+    toPosition(request.startIndex, "start_index"),
+    toPosition(request.endIndex, "end_index"),
+  ];
+  if (startIndex > endIndex) throw invalidField("end_index", "it is below start_index", "Give a range of batches");
+  const here = async (stream: Stream) => {
+    const id = fromPosition(stream.id);
+    if (endIndex === 0) {
+      const { baseIndex, index, digest } = await stream.extent();
+      return create(ReadLogResponseSchema, {
+        streamId: id,
+        baseIndex: fromPosition(baseIndex),
+        endIndex: fromPosition(index),
+        digest,
+      });
+    }
+    const batches = await stream.readLog({ startIndex, endIndex, maxBytes: answerMaxBytes });
+    return create(ReadLogResponseSchema, {
+      streamId: id,
+      batches: joinBytes(batches.flatMap(({ header, payload }) => [header, payload])),
+    });
+  };
+  const there = forwarded(StreamService.method.readLog, request);
+  return await withStream(api, { name: request.name, streamId }, call, async (stream) => {
+    if (endIndex > 0) await hold(api, call, answerMaxBytes);
+    return await call.race(
+      atLeader(stream, { verb: "read the log of stream", here, there, repeats: true, isRead: true }),
+    );
+  });
+}

@@ -1,0 +1,203 @@
+import { TailraceError } from "../../base/errors.ts";
+import type { BatchSlice } from "../../stream/types.ts";
+import type { Call } from "../api/call.ts";
+import { type ApiContext, openStreams } from "../api/context.ts";
+import type { ServedReadResult } from "../forward/peers.ts";
+import type { ServedStream } from "../forward/served-stream.ts";
+import { answerMaxBytes, fitting } from "./answer-size.ts";
+import { renamed } from "./renamed.ts";
+import type { ReadQuery } from "./requests.ts";
+import { Waker } from "./waker.ts";
+
+/** The result of a read. */
+export interface ReadAnswer {
+  readonly batches: readonly BatchSlice[];
+  /** A serialized ReadResponse of another node. It has the batches, and `batches` is empty. Only for queries with a `message`. */
+  readonly response?: Uint8Array | undefined;
+  readonly streamId: number;
+  readonly nextOffset: number;
+  readonly logStart: number;
+  readonly highWatermark: number;
+  /** How long ago this node had everything that was committed; undefined if no leader is known. */
+  readonly lagMs: number | undefined;
+  /** True if every later read with the same stream id, start and end returns the same records. */
+  readonly isImmutable: boolean;
+  /** The stream's setting; 0: no limit. */
+  readonly retentionAgeS: number;
+}
+
+/**
+ * Reads committed records once, and waits for the first one as long as the query allows. Fails with a ConnectError.
+ * @param request Returns the query, or throws if the request is invalid.
+ */
+export async function read(api: ApiContext, request: () => ReadQuery, call: Call): Promise<ReadAnswer> {
+  try {
+    const query = request();
+    if (query.waitMs > 0) await api.openCalls.follow(call, "read", query.stream);
+    else api.permissions.require(call, "read", query.stream);
+    let stream = await call.race(openStreams(api).find(query.stream, query.streamId, call));
+    call.stream = query.stream;
+    const endMs = api.clock.monotonicMs() + query.waitMs;
+    let startOffset: number | undefined;
+    for (let isLast = query.streamId !== undefined; startOffset === undefined; isLast = true) {
+      try {
+        if (query.isLinearizable) await call.race(stream.confirm());
+        if (query.atLeastOffset !== undefined) await waitForOffset(api, stream, query.atLeastOffset, endMs, call);
+        startOffset = await call.race(stream.resolve(query.start));
+      } catch (error) {
+        if (isLast) throw error;
+        stream = await renamed(api, stream, error, call);
+      }
+    }
+    await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);
+    if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
+    // A node that forwarded the read gets everything, and returns to its client what fits.
+    const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : answerMaxBytes(query.maxBytes);
+    await hold(api, call, Math.min(query.maxBytes, fits));
+    const answer = await call.race(readOnce(stream, startOffset, query, fits));
+    const bytes = answer.response?.length ?? answer.batches.reduce((sum, { batch }) => sum + batch.payload.length, 0);
+    api.answerMemory.correct(call.exchange, Math.max(bytes, retainedBytes(answer)));
+    api.metrics.read(call, answer.nextOffset - startOffset, bytes);
+    call.span?.set({
+      "tailrace.start_offset": startOffset,
+      "tailrace.next_offset": answer.nextOffset,
+      "tailrace.bytes": bytes,
+    });
+    const turn = api.turns.take(bytes);
+    if (turn !== undefined) await turn;
+    return answer;
+  } catch (error) {
+    throw api.mapError(error, call.context);
+  }
+}
+
+/** Reserves memory for the answer. A forwarded read doesn't wait: the node that forwarded it has waited already. */
+export async function hold({ answerMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
+  const { exchange, routing } = call;
+  if (routing === "forwarded") answerMemory.correct(exchange, bytes);
+  else await answerMemory.take(exchange, bytes, call);
+}
+
+/** Payloads are sent without a copy, so a slow client keeps all that was read with them in memory. */
+function retainedBytes({ batches }: ReadAnswer): number {
+  let bytes = 0;
+  let last: ArrayBufferLike | undefined;
+  for (const { batch } of batches) {
+    if (batch.payload.buffer !== last) bytes += batch.payload.buffer.byteLength;
+    last = batch.payload.buffer;
+  }
+  return bytes;
+}
+
+/** Whether a read would return records now, or never will. */
+function isReadable(stream: ServedStream, startOffset: number, { endOffset }: ReadQuery): boolean {
+  return stream.deleted || stream.highWatermark > startOffset || (endOffset !== undefined && endOffset <= startOffset);
+}
+
+/** @param fitsBytes Limit for the batches in the answer. */
+async function readOnce(
+  stream: ServedStream,
+  startOffset: number,
+  query: ReadQuery,
+  fitsBytes: number,
+): Promise<ReadAnswer> {
+  const { endOffset, startIndex, maxRecords, form, message } = query;
+  const { highWatermark: seenBefore } = stream;
+  const found: ServedReadResult = await stream.read({
+    startOffset,
+    ...(endOffset === undefined ? {} : { endOffset }),
+    ...(startIndex === undefined ? {} : { startIndex }),
+    ...(maxRecords === undefined ? {} : { maxRecords }),
+    maxBytes: Math.min(query.maxBytes, fitsBytes),
+    controlBatches: form === "stored",
+    ...(message === undefined ? {} : { forClient: { request: message, responseMaxBytes: fitsBytes } }),
+  });
+  const batches = fitting(found.batches, form, fitsBytes);
+  const nextOffset = batches === found.batches ? found.nextOffset : endOf(batches, startOffset);
+  const { id, logStart, highWatermark, lagMs } = stream;
+  // The answer may lack batches that were committed during the read. If another node served it, this node may know the
+  // high watermark only from the answer.
+  const isBounded = query.start.at === "offset" && endOffset !== undefined;
+  const isWhole = isBounded && (endOffset <= seenBefore || endOffset <= nextOffset);
+  // The answer to a linearizable read also tells the present end of the stream, which changes.
+  const isImmutable = isWhole && batches.length > 0 && !query.isLinearizable;
+  const { response } = found;
+  const { retentionAgeS } = stream.settings;
+  return { batches, response, streamId: id, nextOffset, logStart, highWatermark, lagMs, isImmutable, retentionAgeS };
+}
+
+/** The offset after the last record. */
+function endOf(batches: readonly BatchSlice[], startOffset: number): number {
+  const last = batches.findLast(({ take }) => take > 0);
+  return last === undefined ? startOffset : last.batch.baseOffset + last.skip + last.take;
+}
+
+/** Waits until this node has everything below an offset. @throws {TailraceError} `not_ready`: not in time. */
+async function waitForOffset(
+  api: ApiContext,
+  stream: ServedStream,
+  atLeast: number,
+  endMs: number,
+  call: Call,
+): Promise<void> {
+  await call.race(stream.ready());
+  await waitUntil(api, stream, () => stream.deleted || stream.highWatermark >= atLeast, endMs, call);
+  if (stream.deleted) throw deleted(stream);
+  const { highWatermark: nextOffset, name, logStart } = stream;
+  if (nextOffset < atLeast) throw notHereYet(name, atLeast, { nextOffset, logStart });
+}
+
+/** Waits until `holds` returns true, the time is over, or the node stops. */
+async function waitUntil(
+  api: ApiContext,
+  stream: ServedStream,
+  holds: () => boolean,
+  endMs: number,
+  call: Call,
+): Promise<void> {
+  const leftMs = endMs - api.clock.monotonicMs();
+  if (leftMs <= 0 || holds()) return;
+  const waker = new Waker();
+  let isOver = false;
+  const timer = api.clock.after(leftMs, () => {
+    isOver = true;
+    waker.wake();
+  });
+  const stops = [stream.watch(waker.wake), api.drain.onDrain(waker.wake), call.onEnd(waker.wake)];
+  try {
+    while (!isOver && !holds()) {
+      if (call.ended !== undefined) throw call.ended;
+      // A stopping node returns no records at once, so that the client asks another node.
+      if (api.drain.isDraining) return;
+      await waker.sleep();
+    }
+  } finally {
+    timer.cancel();
+    for (const stop of stops) stop();
+  }
+}
+
+function deleted({ name }: ServedStream): TailraceError {
+  const words = {
+    what: `Cannot read stream "${name}"`,
+    why: "it was deleted",
+    todo: "Create it again, or read another stream",
+  };
+  return new TailraceError("stream_not_found", words, { stream: name });
+}
+
+/** When a client should retry if this node lags. */
+const lagRetryAfterMs = 200;
+
+export function notHereYet(
+  name: string,
+  atLeast: number,
+  facts: { nextOffset: number; logStart: number },
+): TailraceError {
+  const words = {
+    what: `Cannot read stream "${name}" as of offset ${atLeast}`,
+    why: `the next offset that this node has is ${facts.nextOffset}`,
+    todo: "Try again, use a higher wait_ms, or ask the leader of the stream",
+  };
+  return new TailraceError("not_ready", words, { stream: name, ...facts, retryAfterMs: lagRetryAfterMs });
+}

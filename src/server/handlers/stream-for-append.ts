@@ -1,0 +1,87 @@
+/**
+ * Finds the stream that an append names. If there is none, the append creates it, unless a new stream would reject the append:
+ * then the client gets that rejection, and no empty stream is left behind.
+ * @module
+ */
+import { TailraceError } from "../../base/errors.ts";
+import type { Limits } from "../../base/limits.ts";
+import { checkRecords } from "../../base/records.ts";
+import { checkStreamName, isSystemName } from "../../base/stream-name.ts";
+import type { StreamSettings } from "../../base/stream-settings.ts";
+import { emptyState } from "../../replica/types.ts";
+import { RecordsProposal } from "../../stream/records-proposal.ts";
+import { StreamMachine } from "../../stream/stream-machine.ts";
+import type { Call } from "../api/call.ts";
+import { type ApiContext, openStreams } from "../api/context.ts";
+import type { ServedStream } from "../forward/served-stream.ts";
+import type { AppendCommand } from "./requests.ts";
+
+/**
+ * The stream that an append names, without waiting. Undefined if that takes longer, or if anything is wrong:
+ * `streamForAppend` is for these cases.
+ */
+export function knownStream(
+  api: ApiContext,
+  { stream, streamId }: AppendCommand,
+  call: Call,
+): ServedStream | undefined {
+  if (call.ended !== undefined || isSystemName(stream)) return undefined;
+  try {
+    const known = openStreams(api).get(stream, streamId, call);
+    return api.permissions.allows(call, "append", stream) ? known : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** @throws {TailraceError} */
+export async function streamForAppend(api: ApiContext, command: AppendCommand, call: Call): Promise<ServedStream> {
+  const { stream: name, streamId } = command;
+  checkStreamName(name, "stream");
+  api.permissions.require(call, "append", name);
+  const streams = openStreams(api);
+  if (api.newStreamSettings === undefined || streamId !== undefined || isSystemName(name)) {
+    return await streams.getForAppend(name, streamId, call);
+  }
+  try {
+    return streams.get(name, undefined, call);
+  } catch (error) {
+    if (!isNotFound(error)) throw error;
+  }
+  const rejection =
+    api.permissions.whyNot(call, "create", name) ?? rejectionByNewStream(command, api.newStreamSettings, api.limits);
+  if (rejection === undefined) return await streams.getForAppend(name, undefined, call);
+  try {
+    // It may have been created through another node.
+    return await streams.find(name, undefined, call);
+  } catch (error) {
+    throw isNotFound(error) ? rejection : error;
+  }
+}
+
+/** Why a stream without records would reject the append; undefined if it would accept it. */
+function rejectionByNewStream(
+  { stream, payload, options }: AppendCommand,
+  settings: StreamSettings,
+  nodeLimits: Limits,
+): TailraceError | undefined {
+  const machine = new StreamMachine(stream, { ...emptyState, settings: { version: 1, ...settings } }, nodeLimits);
+  machine.restoreProducers([]);
+  const { limits } = machine;
+  try {
+    const recordCount = checkRecords(payload, limits, options.field ?? "batch");
+    const proposal = new RecordsProposal(payload, recordCount, { options, number: 0, limits });
+    const judgement = machine.judge(proposal, beginning);
+    return judgement?.kind === "rejected" ? judgement.error : undefined;
+  } catch (error) {
+    if (error instanceof TailraceError) return error;
+    throw error;
+  }
+}
+
+/** Position of the first batch in a stream. */
+const beginning = { index: 0, offset: 0, appendTimeMicros: 0, term: 0, digest: new Uint8Array(32) };
+
+function isNotFound(error: unknown): boolean {
+  return error instanceof TailraceError && error.reason === "stream_not_found";
+}

@@ -1,0 +1,391 @@
+/**
+ * Follows streams: yields batches as they are committed, heartbeats when there are none, and a last frame for each
+ * stream.
+ * - Streams take turns; in its turn, a stream sends at most `max_bytes` of batches. Nothing is read before the client
+ *   has received the previous batches, so a slow client costs the memory of one read.
+ * - All tails share the memory for these reads. A tail that waits for memory still sends heartbeats.
+ * - Waits end with the call, and when the node stops: then each stream gets a last frame.
+ * @module
+ */
+import { TailraceError } from "../../base/errors.ts";
+import type { CatalogueEvent } from "../../stream/catalogue.ts";
+import type { BatchSlice } from "../../stream/types.ts";
+import type { AnswerMemory } from "../api/answer-memory.ts";
+import type { Call } from "../api/call.ts";
+import { type ApiContext, openStreams } from "../api/context.ts";
+import type { ServedStream } from "../forward/served-stream.ts";
+import { answerMaxBytes, partsOf } from "./answer-size.ts";
+import { withStream } from "./renamed.ts";
+import type { TailedStream, TailQuery } from "./requests.ts";
+import { Waker } from "./waker.ts";
+
+/** A frame of a tail. `stream` is the stream's number in the request. */
+export type TailFrame =
+  | { readonly kind: "batch"; readonly stream: number; readonly slice: BatchSlice }
+  | { readonly kind: "heartbeat"; readonly stream: number; readonly heartbeat: TailHeartbeat }
+  /** The heartbeat of a stream that doesn't exist yet. */
+  | { readonly kind: "absent"; readonly stream: number }
+  | { readonly kind: "gap"; readonly stream: number; readonly startOffset: number; readonly nextOffset: number }
+  | {
+      readonly kind: "end";
+      readonly stream: number;
+      readonly reason: "reached_end" | "deleted" | "reconnect";
+      readonly nextOffset: number;
+    }
+  /** `retryUrl`: URL of another node; empty if none is known. */
+  | { readonly kind: "end_all"; readonly retryAfterMs: number; readonly retryUrl: string };
+
+/** The reader's position in a stream, and where the stream starts and ends. */
+export interface TailHeartbeat {
+  readonly streamId: number;
+  readonly nextOffset: number;
+  readonly highWatermark: number;
+  readonly caughtUp: boolean;
+  readonly logStart: number;
+}
+
+/** When a client should reconnect. */
+const retryAfterMs = 1000;
+/** When the node stops, it doesn't wait longer for a client that reads nothing: the client can continue at another node. */
+const lastFramesStallMaxMs = 2_000;
+/** Most bytes of small batches that a tail reads at once: a slow client holds them for long. */
+const readMaxBytes = 256 << 10;
+/** A batch that is being sent takes its size several times: as it is stored, as a message, and encoded. */
+const memoryPerByte = 4;
+/** A heartbeat follows larger batches. Until the next frame, the generators on its way to the client keep the last one in memory. */
+const keptMaxBytes = 16 << 10;
+
+/** What the streams of one tail share. */
+interface TailContext {
+  readonly api: ApiContext;
+  readonly query: TailQuery;
+  readonly call: Call;
+  readonly memory: ReadMemory;
+  readonly waker: Waker;
+  /** Called when the tail ends. */
+  readonly stops: (() => void)[];
+}
+
+/**
+ * Yields frames until all streams have ended, the node stops, or the call ends. Fails with a ConnectError.
+ * The first frames are one for each stream, in order.
+ */
+export async function* tail(api: ApiContext, request: () => TailQuery, call: Call): AsyncGenerator<TailFrame> {
+  const waker = new Waker();
+  const memory = new ReadMemory(api.tailMemory, call, waker);
+  const leave = () => {
+    waker.wake();
+    call.exchange.hurry(lastFramesStallMaxMs);
+  };
+  const stops = [call.onEnd(waker.wake), api.drain.onDrain(leave)];
+  api.metrics.tailOpened();
+  try {
+    const query = request();
+    stops.push(api.clients.tailing(call));
+    const context = { api, query, call, memory, waker, stops };
+    const followed: Followed[] = [];
+    for (const [number, stream] of query.streams.entries()) followed.push(await begin(context, number, stream));
+    yield* follow(context, followed);
+  } catch (error) {
+    throw api.mapError(error, call.context);
+  } finally {
+    for (const stop of stops) stop();
+    api.metrics.tailClosed();
+  }
+}
+
+type Followed = FollowedStream | MissingStream;
+
+async function* follow(context: TailContext, followed: readonly Followed[]): AsyncGenerator<TailFrame> {
+  const { api, call, memory } = context;
+  for (const stream of followed) yield stream.heartbeat();
+  let open = followed;
+  while (open.length > 0) {
+    if (call.ended !== undefined) throw call.ended;
+    if (api.drain.isDraining) {
+      for (const stream of open) yield stream.end("reconnect");
+      yield { kind: "end_all", retryAfterMs, retryUrl: api.elsewhere() };
+      return;
+    }
+    let isIdle = true;
+    for (const stream of open) {
+      for await (const frame of stream.turn()) {
+        isIdle = false;
+        yield frame;
+      }
+    }
+    open = open.flatMap((stream) => stream.successor ?? []);
+    if (!isIdle) continue;
+    memory.release();
+    await sleepUntilDue(context, open);
+  }
+}
+
+/** Sleeps until something may have changed, or the next heartbeat is due. */
+async function sleepUntilDue({ api, query, waker }: TailContext, open: readonly Followed[]): Promise<void> {
+  const lastFrameMs = Math.min(...open.map((stream) => stream.lastFrameMs));
+  const timer = api.clock.after(Math.max(0, lastFrameMs + query.heartbeatMs - api.clock.monotonicMs()), waker.wake);
+  await waker.sleep();
+  timer.cancel();
+}
+
+/** Memory for the batches that a tail is sending. */
+class ReadMemory {
+  readonly #memory: AnswerMemory;
+  readonly #call: Call;
+  readonly #waker: Waker;
+  #state: "none" | "waiting" | "held" = "none";
+
+  constructor(memory: AnswerMemory, call: Call, waker: Waker) {
+    this.#memory = memory;
+    this.#call = call;
+    this.#waker = waker;
+    const { exchange } = call;
+    // A client that pauses must not keep others from reading.
+    exchange.mayPause = () => !memory.isWanted(exchange);
+  }
+
+  /** Returns whether there is memory for batches of `bytes`. If not, wakes the tail when there is. */
+  take(bytes: number): boolean {
+    const { exchange } = this.#call;
+    if (this.#state === "none") {
+      const room = this.#memory.take(exchange, memoryPerByte * bytes, this.#call);
+      this.#state = room === undefined ? "held" : "waiting";
+      const begin = () => {
+        this.#state = "held";
+        this.#waker.wake();
+      };
+      // It fails only if the call ends, which wakes the tail, too.
+      room?.then(begin, () => {});
+    }
+    return this.#state === "held";
+  }
+
+  /** Corrects the reservation to the size of what was read. */
+  correct(bytes: number): void {
+    this.#memory.correct(this.#call.exchange, memoryPerByte * bytes);
+  }
+
+  release(): void {
+    if (this.#state !== "held") return;
+    this.#state = "none";
+    this.correct(0);
+  }
+}
+
+/** One stream of a tail, with the reader's position. */
+class FollowedStream {
+  /** When the last frame was sent: the next heartbeat is due an interval later. */
+  lastFrameMs = 0;
+  readonly stream: ServedStream;
+  readonly #api: ApiContext;
+  readonly #call: Call;
+  readonly #number: number;
+  readonly #request: TailedStream;
+  readonly #query: TailQuery;
+  readonly #memory: ReadMemory;
+  #hasEnded = false;
+  #nextOffset: number;
+  /** Control batches have no offset, so their index tells which of them were sent. */
+  #nextIndex: number | undefined;
+  /** Whether a heartbeat has reported that the client has all records. */
+  #wasCaughtUp = false;
+
+  constructor(context: TailContext, number: number, request: TailedStream, stream: ServedStream, startOffset: number) {
+    this.#api = context.api;
+    this.#call = context.call;
+    this.#number = number;
+    this.#request = request;
+    this.#query = context.query;
+    this.stream = stream;
+    this.#nextOffset = startOffset;
+    this.#memory = context.memory;
+    context.stops.push(stream.watch(context.waker.wake));
+  }
+
+  /** What takes the next turn. Undefined after the last frame. */
+  get successor(): Followed | undefined {
+    return this.#hasEnded ? undefined : this;
+  }
+
+  heartbeat(): TailFrame {
+    const { id, highWatermark, logStart } = this.stream;
+    const caughtUp = this.#nextOffset >= highWatermark;
+    this.#wasCaughtUp ||= caughtUp;
+    const heartbeat = { streamId: id, nextOffset: this.#nextOffset, highWatermark, caughtUp, logStart };
+    return this.#frame({ kind: "heartbeat", stream: this.#number, heartbeat });
+  }
+
+  end(reason: "reached_end" | "deleted" | "reconnect"): TailFrame {
+    this.#hasEnded = true;
+    return this.#frame({ kind: "end", stream: this.#number, reason, nextOffset: this.#nextOffset });
+  }
+
+  /** The frames that are due now: none if nothing has changed. */
+  async *turn(): AsyncGenerator<TailFrame> {
+    const { stream } = this;
+    if (stream.deleted) {
+      yield this.end("deleted");
+      return;
+    }
+    const sentBytes = yield* this.#batches(this.#call);
+    if (this.#hasEnded) return;
+    const { endOffset } = this.#request;
+    if (endOffset !== undefined && this.#nextOffset >= endOffset) yield this.end("reached_end");
+    else if (sentBytes > keptMaxBytes) yield this.heartbeat();
+    else if (!this.#wasCaughtUp && this.#nextOffset >= stream.highWatermark) yield this.heartbeat();
+    else if (this.#api.clock.monotonicMs() - this.lastFrameMs >= this.#query.heartbeatMs) yield this.heartbeat();
+  }
+
+  /** Returns the number of bytes that were sent. */
+  async *#batches(call: Call): AsyncGenerator<TailFrame, number> {
+    const slices = await this.#read(call);
+    if (!Array.isArray(slices)) {
+      yield slices;
+      return 0;
+    }
+    if (slices.length === 0) return 0;
+    const bytes = slices.reduce((sum, { batch }) => sum + batch.payload.length, 0);
+    this.#memory.correct(bytes);
+    for (const slice of slices) {
+      this.#api.metrics.read(call, slice.take, slice.batch.payload.length);
+      for (const part of partsOf(slice, this.#query.form, answerMaxBytes(this.#query.maxBytes))) {
+        const { batch, skip, take } = part;
+        await this.#api.turns.take(batch.payload.length);
+        if (take > 0) this.#nextOffset = batch.baseOffset + skip + take;
+        yield this.#frame({ kind: "batch", stream: this.#number, slice: part });
+        if (call.ended !== undefined) throw call.ended;
+      }
+      this.#nextIndex = slice.batch.index + 1;
+    }
+    this.#memory.release();
+    return bytes;
+  }
+
+  /** The next batches, or a frame if the stream has ended or has a gap. */
+  async #read(call: Call): Promise<BatchSlice[] | TailFrame> {
+    const { maxBytes, form } = this.#query;
+    const { endOffset } = this.#request;
+    const isStored = form === "stored";
+    const startOffset = this.#nextOffset;
+    if (endOffset !== undefined && startOffset >= endOffset) return [];
+    if (!isStored && startOffset >= this.stream.highWatermark) return [];
+    // A single batch may be larger than `readMaxBytes`.
+    if (!this.#memory.take(maxBytes)) return [];
+    const bound = {
+      ...(endOffset === undefined ? {} : { endOffset }),
+      ...(this.#nextIndex === undefined ? {} : { startIndex: this.#nextIndex }),
+    };
+    try {
+      const read = this.stream.read({
+        startOffset,
+        ...bound,
+        maxBytes: Math.min(maxBytes, readMaxBytes),
+        controlBatches: isStored,
+      });
+      const { batches } = await call.race(read);
+      return [...batches];
+    } catch (error) {
+      if (this.stream.deleted) return this.end("deleted");
+      const logStart = isTrimmed(error) ? Math.max(this.stream.logStart, error.facts.logStart ?? 0) : 0;
+      const skipsGaps = this.#request.skipsGaps === true || this.#request.start.at === "earliest";
+      if (logStart <= startOffset || !skipsGaps) throw error;
+      this.#nextOffset = logStart;
+      this.#nextIndex = undefined;
+      return this.#frame({ kind: "gap", stream: this.#number, startOffset, nextOffset: logStart });
+    }
+  }
+
+  #frame(frame: TailFrame): TailFrame {
+    this.lastFrameMs = this.#api.clock.monotonicMs();
+    return frame;
+  }
+}
+
+/** A stream of a tail that doesn't exist: it was deleted, or the tail waits for it. */
+class MissingStream {
+  lastFrameMs = 0;
+  successor: Followed | undefined = this;
+  readonly #context: TailContext;
+  readonly #number: number;
+  readonly #request: TailedStream;
+
+  constructor(context: TailContext, number: number, request: TailedStream) {
+    this.#context = context;
+    this.#number = number;
+    this.#request = request;
+    const { api, waker, stops } = context;
+    const isCreation = ({ kind, stream }: CatalogueEvent) =>
+      kind === "created" && stream.creation.name === request.stream;
+    stops.push(openStreams(api).onChange((events) => events.some(isCreation) && waker.wake()));
+  }
+
+  heartbeat(): TailFrame {
+    this.lastFrameMs = this.#context.api.clock.monotonicMs();
+    return { kind: "absent", stream: this.#number };
+  }
+
+  end(reason: "deleted" | "reconnect"): TailFrame {
+    const { start } = this.#request;
+    this.successor = undefined;
+    return { kind: "end", stream: this.#number, reason, nextOffset: start.at === "offset" ? start.offset : 0 };
+  }
+
+  async *turn(): AsyncGenerator<TailFrame> {
+    const { api, query } = this.#context;
+    if (this.#request.ifMissing === "end") {
+      yield this.end("deleted");
+    } else if (this.#exists()) {
+      // All its records are later than the beginning of the tail.
+      const request = { ...this.#request, start: { at: "offset", offset: 0 } } as const;
+      this.successor = (await find(this.#context, this.#number, request)) ?? this;
+      yield this.successor.heartbeat();
+    } else if (api.clock.monotonicMs() - this.lastFrameMs >= query.heartbeatMs) {
+      yield this.heartbeat();
+    }
+  }
+
+  #exists(): boolean {
+    const state = this.#context.api.state();
+    const { stream: prefix } = this.#request;
+    return state.kind === "serving" && state.streams.list({ prefix, limit: 1 }).streams[0]?.name === prefix;
+  }
+}
+
+async function begin(context: TailContext, number: number, request: TailedStream): Promise<Followed> {
+  const { api, call } = context;
+  try {
+    await api.openCalls.follow(call, "read", request.stream);
+  } catch (error) {
+    throw api.mapError(error, { ...call.context, field: `streams[${number}].stream` });
+  }
+  return (await find(context, number, request)) ?? new MissingStream(context, number, request);
+}
+
+/**
+ * Finds the stream and its start offset. Errors name the stream by its number in the request.
+ * @returns Undefined if the stream is missing, and the request allows that.
+ */
+async function find(context: TailContext, number: number, request: TailedStream): Promise<FollowedStream | undefined> {
+  const { api, call } = context;
+  const { start, skipsGaps = false, ifMissing = "fail" } = request;
+  let field = "stream";
+  try {
+    return await withStream(api, { name: request.stream, streamId: request.streamId }, call, async (stream) => {
+      field = "start";
+      const startOffset = await call.race(stream.resolve(start)).catch((error: unknown) => {
+        // The first read reports the gap.
+        if (skipsGaps && start.at === "offset" && isTrimmed(error)) return start.offset;
+        throw error;
+      });
+      return new FollowedStream(context, number, request, stream, startOffset);
+    });
+  } catch (error) {
+    if (ifMissing !== "fail" && error instanceof TailraceError && error.code === "not_found") return undefined;
+    throw api.mapError(error, { ...call.context, field: `streams[${number}].${field}` });
+  }
+}
+
+function isTrimmed(error: unknown): error is TailraceError {
+  return error instanceof TailraceError && error.reason === "below_log_start";
+}

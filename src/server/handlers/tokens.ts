@@ -1,0 +1,165 @@
+/**
+ * The handlers of AccessService for access tokens.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { accessTokenId, createAccessToken } from "../../access/access-token.ts";
+import { isClusterOperation, type Operation } from "../../access/operations.ts";
+import { checkOperation } from "../../access/policy.ts";
+import { anonymous } from "../../access/subject.ts";
+import { invalidField, limitPassed, TailraceError } from "../../base/errors.ts";
+import { checkStreamPattern } from "../../base/stream-pattern.ts";
+import { noSuchToken, tokenLimits } from "../../stream/access-tokens.ts";
+import type { StoredToken } from "../../wire/catalogue.ts";
+import {
+  type AccessToken,
+  AccessTokenSchema,
+  type CreateTokenRequest,
+  type CreateTokenResponse,
+  CreateTokenResponseSchema,
+  type ListTokensResponse,
+  ListTokensResponseSchema,
+  type RevokeTokenRequest,
+  type RevokeTokenResponse,
+  RevokeTokenResponseSchema,
+} from "../../wire/gen/tailrace/v1/access_pb.ts";
+import { fromMicros } from "../../wire/timestamp.ts";
+import type { Call } from "../api/call.ts";
+import { type ApiContext, openCluster } from "../api/context.ts";
+import { subjectOfToken } from "../auth/access-tokens.ts";
+import { type Caller, grantsEndMicros } from "../auth/caller.ts";
+import { strange } from "../auth/callers.ts";
+
+const expiresInDefaultS = 3_600;
+/** Most rights that an error names. */
+const namesMax = 10;
+const creating = "Cannot create an access token";
+
+export async function createToken(
+  api: ApiContext,
+  request: CreateTokenRequest,
+  call: Call,
+): Promise<CreateTokenResponse> {
+  checkKnown(api, call);
+  // The leader of the cluster stores the token without checking the caller's rights again.
+  await call.race(openCluster(api).tokens.caughtUp());
+  const rights = rightsIn(request);
+  const caller = creatorOf(call);
+  checkOwnRights(api, call, rights);
+  const { id, text, secretHash } = createAccessToken();
+  const createdMicros = api.clock.nowMicros();
+  const endMicros = grantsEndMicros(caller, api.clock);
+  const token: StoredToken = {
+    ...{ id, secretHash, ...rights, createdMicros },
+    creator: caller.subject,
+    expiresMicros: Math.min(createdMicros + (request.expiresInS || expiresInDefaultS) * 1e6, endMicros),
+  };
+  const on = rights.streams.length === 0 ? "" : ` on ${rights.streams.join(", ")}`;
+  call.target = `token:${id} for ${rights.operations.join(", ")}${on}`;
+  await call.race(openCluster(api).createToken(token, call));
+  return create(CreateTokenResponseSchema, { token: text, accessToken: tokenMessage(api, token) });
+}
+
+export async function listTokens(api: ApiContext, call: Call): Promise<ListTokensResponse> {
+  checkKnown(api, call);
+  const tokens = await call.race(tokensOf(api, call));
+  return create(ListTokensResponseSchema, { tokens: tokens.map((token) => tokenMessage(api, token)) });
+}
+
+export async function revokeToken(
+  api: ApiContext,
+  request: RevokeTokenRequest,
+  call: Call,
+): Promise<RevokeTokenResponse> {
+  const id = accessTokenId(request.id);
+  checkKnown(api, call);
+  const tokens = await call.race(tokensOf(api, call));
+  // Whether others have such a token is not for this caller to know.
+  if (!tokens.some((token) => token.id === id)) throw noSuchToken(id);
+  call.target = `token:${id}`;
+  await call.race(openCluster(api).revokeToken(id, call));
+  return create(RevokeTokenResponseSchema);
+}
+
+/** The valid tokens that the caller may see and revoke. */
+async function tokensOf(api: ApiContext, call: Call): Promise<readonly StoredToken[]> {
+  const { tokens } = openCluster(api);
+  await tokens.caughtUp();
+  const nowMicros = api.clock.nowMicros();
+  const seesAll = api.permissions.allows(call, "administer");
+  const own = call.caller?.subject.name;
+  return [...(tokens.all?.values() ?? [])].filter(
+    ({ creator, expiresMicros }) => expiresMicros > nowMicros && (seesAll || creator.name === own),
+  );
+}
+
+/** @throws {TailraceError} `unauthenticated`: what the policy allows to callers without a credential is not this. */
+function checkKnown({ permissions }: ApiContext, { caller }: Call): void {
+  if (caller?.subject.name === anonymous.name) throw strange(permissions.checkedCredentials);
+}
+
+function creatorOf({ caller }: Call): Caller {
+  if (caller === undefined) {
+    const why = "this node can't tell its callers apart";
+    const todo = "Start it with --client-ca or --jwt-keys";
+    throw new TailraceError("cluster_refused", { what: creating, why, todo });
+  }
+  if (caller.subject.creator === undefined) return caller;
+  const why = "an access token can't create others";
+  throw new TailraceError("denied", { what: creating, why, todo: "Use a certificate or JWT" });
+}
+
+interface Rights {
+  readonly operations: readonly Operation[];
+  readonly streams: readonly string[];
+}
+
+function rightsIn({ allow, streams }: CreateTokenRequest): Rights {
+  const operations = [...new Set(allow)].map((name, at) => {
+    checkOperation(name, `allow[${at}]`);
+    return name;
+  });
+  if (operations.length === 0) throw invalidField("allow", "it is empty", "Name operations, such as read");
+  const value = tokenLimits.token_streams_max;
+  if (streams.length > value) {
+    const limit = { name: "token_streams_max", value, actual: streams.length };
+    throw limitPassed(creating, limit, "Name fewer streams, for example by a pattern such as orders/*");
+  }
+  for (const [at, pattern] of streams.entries()) checkStreamPattern(pattern, `streams[${at}]`);
+  const areOnStreams = !operations.every(isClusterOperation);
+  if (areOnStreams && streams.length === 0) {
+    throw invalidField("streams", "it is empty", "Name streams, such as orders/*, or * for all");
+  }
+  if (!areOnStreams && streams.length > 0) {
+    throw invalidField("streams", `${operations.join(" and ")} can't be limited to some streams`, "Leave it out");
+  }
+  return { operations, streams: [...new Set(streams)] };
+}
+
+/** @throws {TailraceError} `denied`, naming what the caller may not do itself. */
+function checkOwnRights({ permissions }: ApiContext, call: Call, { operations, streams }: Rights): void {
+  // A pattern that covers another one as if that were a name also covers all its names: `orders/*` and `orders/eu/*`.
+  const missing = operations.flatMap((operation) => {
+    if (isClusterOperation(operation)) return permissions.allows(call, operation) ? [] : [`${operation} the cluster`];
+    return streams
+      .filter((pattern) => !permissions.allows(call, operation, pattern))
+      .map((pattern) => `${operation} "${pattern}"`);
+  });
+  if (missing.length === 0) return;
+  const more = missing.length > namesMax ? ` and ${missing.length - namesMax} more` : "";
+  throw new TailraceError("denied", {
+    what: creating,
+    why: `"${call.caller?.subject.name}" may not do all of it: ${missing.slice(0, namesMax).join(", ")}${more}`,
+    todo: "Leave that out, or ask an administrator of the cluster to allow it",
+  });
+}
+
+function tokenMessage({ permissions }: ApiContext, token: StoredToken): AccessToken {
+  const { id, operations, streams, creator, createdMicros, expiresMicros } = token;
+  return create(AccessTokenSchema, {
+    ...{ id, allow: [...operations], streams: [...streams], creator: creator.name },
+    created: fromMicros(createdMicros),
+    expires: fromMicros(expiresMicros),
+    blocked: permissions.blockOf(subjectOfToken(token)) ?? "",
+  });
+}

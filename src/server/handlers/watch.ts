@@ -1,0 +1,151 @@
+/**
+ * The handler of Watch: the streams under a prefix, then their creations and deletions.
+ * - Each node has the whole catalogue, so nothing is forwarded.
+ * - Changes are queued before the first page is listed, and the queue is empty whenever a page is listed. So no change is missed, and a
+ *   stream's deletion comes before the next stream of its name.
+ * - When the caller's rights change, the streams are listed again: new rights add streams, and a lost right ends the call.
+ * @module
+ */
+import { create } from "@bufbuild/protobuf";
+import { limitPassed } from "../../base/errors.ts";
+import { coversStream } from "../../base/stream-pattern.ts";
+import type { CatalogueEvent } from "../../stream/catalogue.ts";
+import {
+  type StreamChange,
+  StreamChangeSchema,
+  type WatchRequest,
+  type WatchResponse,
+  WatchResponseSchema,
+} from "../../wire/gen/tailrace/v1/stream_pb.ts";
+import { fromPosition } from "../../wire/position.ts";
+import type { Call } from "../api/call.ts";
+import { type ApiContext, openStreams } from "../api/context.ts";
+import { heartbeatMsOf } from "./requests.ts";
+import { Waker } from "./waker.ts";
+
+/** Most changes that wait for a client. */
+const watchMaxChanges = 10_000;
+/** Most streams that are checked for one frame: a decision can take 0.1 ms. */
+const frameMaxChanges = 100;
+/** A watch remembers the streams that it has sent, so it counts as one more tail for each so many. */
+const streamsPerTail = 1_000;
+/** When the node stops, it doesn't wait longer for a client that reads nothing. */
+const lastFrameStallMaxMs = 2_000;
+
+/** Yields frames until the call ends or the node stops. Fails with a ConnectError. */
+export async function* watch(api: ApiContext, request: WatchRequest, call: Call): AsyncGenerator<WatchResponse> {
+  const { clock } = api;
+  const waker = new Waker();
+  const leave = () => {
+    waker.wake();
+    call.exchange.hurry(lastFrameStallMaxMs);
+  };
+  const stops = [call.onEnd(leave), api.drain.onDrain(leave)];
+  try {
+    const heartbeatMs = heartbeatMsOf(request, api.limits);
+    const watched = new WatchedStreams(api, call, request.prefix.replace(/\*$/, ""), waker);
+    await api.openCalls.followCaller(call, () => watched.listAgain());
+    stops.push(api.clients.tailing(call));
+    await call.race(openStreams(api).listable(call));
+    stops.push(openStreams(api).onChange((events) => watched.add(events)));
+    let heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
+    for (let tails = 1; call.ended === undefined; ) {
+      const wasCaughtUp = watched.isCaughtUp;
+      const changes = watched.next();
+      for (; watched.count > tails * streamsPerTail; tails++) stops.push(api.clients.tailing(call));
+      const caughtUp = watched.isCaughtUp;
+      if (changes.length > 0 || caughtUp !== wasCaughtUp || clock.monotonicMs() >= heartbeatAtMs) {
+        yield create(WatchResponseSchema, { changes, caughtUp });
+        heartbeatAtMs = clock.monotonicMs() + heartbeatMs;
+      }
+      const timer = clock.after(watched.hasMore ? 0 : Math.max(0, heartbeatAtMs - clock.monotonicMs()), waker.wake);
+      await waker.sleep();
+      timer.cancel();
+    }
+    throw call.ended;
+  } catch (error) {
+    throw api.mapError(error, call.context);
+  } finally {
+    for (const stop of stops) stop();
+  }
+}
+
+/** What one client knows of the catalogue, and what it has yet to learn. */
+class WatchedStreams {
+  /** Whether the first list is complete. */
+  isCaughtUp = false;
+  readonly #api: ApiContext;
+  readonly #call: Call;
+  readonly #prefix: string;
+  readonly #waker: Waker;
+  /** Ids of the streams whose creation was sent, and whose deletion wasn't. */
+  readonly #sent = new Set<number>();
+  readonly #queue: CatalogueEvent[] = [];
+  /** The name after which the list continues. Undefined if it is complete. */
+  #listAfter: string | undefined = "";
+
+  constructor(api: ApiContext, call: Call, prefix: string, waker: Waker) {
+    this.#api = api;
+    this.#call = call;
+    this.#prefix = prefix;
+    this.#waker = waker;
+  }
+
+  get count(): number {
+    return this.#sent.size;
+  }
+
+  get hasMore(): boolean {
+    return this.#queue.length > 0 || this.#listAfter !== undefined;
+  }
+
+  add(events: readonly CatalogueEvent[]): void {
+    for (const event of events) {
+      if (event.kind === "changed" || !coversStream(`${this.#prefix}*`, event.stream.creation.name)) continue;
+      if (this.#queue.length === watchMaxChanges) {
+        const limit = { name: "watch_max_changes", value: watchMaxChanges };
+        this.#call.end(limitPassed("Cannot keep more changes for the watch", limit, "Watch again, and read faster"));
+        return;
+      }
+      this.#queue.push(event);
+      this.#waker.wake();
+    }
+  }
+
+  listAgain(): void {
+    this.#listAfter = "";
+    this.#waker.wake();
+  }
+
+  /** The changes of the next frame; there may be none although `hasMore`. @throws {TailraceError} `denied`, `not_ready` */
+  next(): StreamChange[] {
+    const streams = openStreams(this.#api);
+    if (this.#queue.length > 0) {
+      return this.#queue.splice(0, frameMaxChanges).flatMap(({ kind, stream: { id, creation } }) => {
+        return kind === "deleted" ? this.#deleted(creation.name, id) : this.#found(creation.name, id);
+      });
+    }
+    if (this.#listAfter === undefined) return [];
+    const page = streams.list({ prefix: this.#prefix, after: this.#listAfter, limit: frameMaxChanges });
+    this.#listAfter = page.next;
+    this.isCaughtUp ||= page.next === undefined;
+    return page.streams.flatMap(({ name, id }) => this.#found(name, id));
+  }
+
+  #found(name: string, id: number): StreamChange[] {
+    const { permissions } = this.#api;
+    if (this.#sent.has(id)) {
+      permissions.require(this.#call, "read", name);
+      return [];
+    }
+    if (!permissions.allows(this.#call, "read", name)) return [];
+    this.#sent.add(id);
+    return [create(StreamChangeSchema, { name, id: fromPosition(id) })];
+  }
+
+  #deleted(name: string, id: number): StreamChange[] {
+    if (!this.#sent.delete(id)) return [];
+    this.#api.permissions.require(this.#call, "read", name);
+    return [create(StreamChangeSchema, { name, id: fromPosition(id), deleted: true })];
+  }
+}

@@ -1,0 +1,114 @@
+import { Counter, type Registry } from "prom-client";
+import type { AppendedRange } from "../../wire/append-response.ts";
+import type { Call } from "../api/call.ts";
+import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
+
+/** Values of the label `protocol`. */
+export type Protocol = "grpc" | "grpc-web" | "connect" | "rest";
+
+/** What the port has open, read at each scrape, and the limits for that. */
+export interface OpenCounts {
+  calls(): number;
+  connections(): number;
+  readonly connectionsMax: number;
+  /** Connections of the client that has the most. */
+  busiestClientConnections(): number;
+  readonly clientConnectionsMax: number;
+}
+
+interface CallCount {
+  readonly labels: { readonly rpc: string; readonly protocol: string; readonly code: string };
+  count: number;
+}
+
+/** Metrics of the API port. Their labels are `rpc`, `protocol` and `code`: few values, and none that users choose. */
+export class ApiMetrics {
+  readonly #calls = new Map<string, CallCount>();
+  readonly #seconds = new Map<string, Distribution>();
+  // Plain numbers, read at each scrape: a counter of the library would cost an append more than all other metrics here.
+  readonly #sums = { appendedBatches: 0, appendedRecords: 0, appendedBytes: 0, readRecords: 0, readBytes: 0 };
+  #tails = 0;
+  #connectionsRefused = 0;
+
+  constructor(registry: Registry, open: OpenCounts) {
+    const scraped = new ScrapedMetrics(registry);
+    const calls = this.#calls;
+    new Counter({
+      name: "tailrace_calls_total",
+      help: "Completed calls by RPC or route, protocol and Connect code",
+      labelNames: ["rpc", "protocol", "code"],
+      registers: [registry],
+      collect() {
+        this.reset();
+        for (const { labels, count } of calls.values()) this.inc(labels, count);
+      },
+    });
+    const secondsHelp = "Time from the first byte of a unary call to its answer";
+    scraped.histogram("tailrace_call_seconds", secondsHelp, "rpc", this.#seconds);
+    const sums = this.#sums;
+    scraped.counter("tailrace_appended_batches_total", "Batches acknowledged to clients", () => sums.appendedBatches);
+    scraped.counter("tailrace_appended_records_total", "Records acknowledged to clients", () => sums.appendedRecords);
+    scraped.counter(
+      "tailrace_appended_bytes_total",
+      "Bytes of payloads acknowledged to clients",
+      () => sums.appendedBytes,
+    );
+    scraped.counter("tailrace_read_records_total", "Records sent to readers and tails", () => sums.readRecords);
+    scraped.counter(
+      "tailrace_read_bytes_total",
+      "Bytes of the batches sent to readers and tails",
+      () => sums.readBytes,
+    );
+    scraped.gauge("tailrace_tails", "Open tails", () => this.#tails);
+    scraped.gauge("tailrace_open_calls", "Open calls, tails included", open.calls);
+    scraped.gauge("tailrace_connections", "Open connections to the API port", open.connections);
+    scraped.gauge("tailrace_connections_max", "Limit connections_max", () => open.connectionsMax);
+    const busiestHelp = "Open connections of the client address that has the most";
+    scraped.gauge("tailrace_busiest_client_connections", busiestHelp, open.busiestClientConnections);
+    const clientHelp = "Limit client_connections_max; 0: no limit";
+    scraped.gauge("tailrace_client_connections_max", clientHelp, () => open.clientConnectionsMax);
+    const refusedHelp = "Connections rejected because of the limits connections_max and client_connections_max";
+    scraped.counter("tailrace_connections_refused_total", refusedHelp, () => this.#connectionsRefused);
+  }
+
+  /** @param seconds Absent for streams: their duration says nothing about the node. */
+  called(rpc: string, protocol: Protocol, code: string, seconds?: number): void {
+    const key = `${rpc} ${protocol} ${code}`;
+    const counted = this.#calls.get(key);
+    if (counted === undefined) this.#calls.set(key, { labels: { rpc, protocol, code }, count: 1 });
+    else counted.count++;
+    if (seconds === undefined) return;
+    let distribution = this.#seconds.get(rpc);
+    if (distribution === undefined) {
+      distribution = new Distribution(secondsBuckets);
+      this.#seconds.set(rpc, distribution);
+    }
+    distribution.add(seconds);
+  }
+
+  /** Records count at the node that the client called, so that the sum of all nodes has each once. */
+  appended({ routing }: Call, { duplicate, startOffset = 0, nextOffset = 0 }: AppendedRange, bytes: number): void {
+    if (duplicate || routing === "forwarded") return;
+    this.#sums.appendedBatches++;
+    this.#sums.appendedRecords += nextOffset - startOffset;
+    this.#sums.appendedBytes += bytes;
+  }
+
+  read({ routing }: Call, records: number, bytes: number): void {
+    if (routing === "forwarded") return;
+    this.#sums.readRecords += records;
+    this.#sums.readBytes += bytes;
+  }
+
+  tailOpened(): void {
+    this.#tails++;
+  }
+
+  tailClosed(): void {
+    this.#tails--;
+  }
+
+  connectionRefused(): void {
+    this.#connectionsRefused++;
+  }
+}

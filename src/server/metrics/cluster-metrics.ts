@@ -1,0 +1,271 @@
+/**
+ * Metrics of replication and of the other nodes, read at each scrape. The number of labels is limited: only `_meta` and
+ * the streams in the worst state have metrics of their own.
+ * @module
+ */
+import { Counter, Gauge, type Registry } from "prom-client";
+import { metaName } from "../../stream/meta-log.ts";
+import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
+
+/** The state of a group on this node. */
+export interface GroupMetrics {
+  /** Name of the stream. */
+  readonly name: string;
+  readonly term: number;
+  /** The replica's role. `observer`: a follower without a vote. */
+  readonly role: GroupRole;
+  /** Whether a leader is known. */
+  readonly hasLeader: boolean;
+  /** Committed batches that readers of this node can't see yet. */
+  readonly applyLag: number;
+  /** If this node leads the group: its followers, connected or not. */
+  readonly followers: readonly FollowerMetrics[];
+}
+
+export type GroupRole = "leader" | "follower" | "observer" | "candidate" | "stopped";
+
+/** A follower. Undefined values: it has not reported its position. */
+export interface FollowerMetrics {
+  readonly node: string;
+  /** Batches of the leader's log that it hasn't stored durably. */
+  readonly logLag: number | undefined;
+  /** Committed ones among them. */
+  readonly commitLag: number | undefined;
+}
+
+/** `stopped`: it has left gossip with a clean stop, but is still a voter or holds streams. */
+export type NodeState = "alive" | "suspect" | "dead" | "stopped";
+
+/** Source of the metrics, read at each scrape. */
+export interface ClusterFacts {
+  /** Id of this node. */
+  readonly self: string;
+  /** The nodes of the cluster, including this one. Those that have left it for good are absent. */
+  nodes(): ReadonlyMap<string, NodeState>;
+  /** All groups of this node, by id: `_meta` first. */
+  groups(): Iterable<GroupMetrics>;
+  /** Streams without a replica on this node whose nodes are all down. */
+  unreachable(): number;
+  /** Streams that this node leads, and that have fewer voters than they should. */
+  underReplicated(): Promise<number>;
+  /** Counters. */
+  counts(): ClusterCounts;
+  /** Voters and nodes known by gossip, including this one, by state. */
+  members(): { readonly [state in "alive" | "suspect" | "dead" | "left"]: number };
+}
+
+/** Counts since the node's start. */
+export interface ClusterCounts {
+  readonly elections: number;
+  readonly electionsWon: number;
+  readonly leaders: number;
+  readonly reelections: number;
+  readonly restarted: number;
+  readonly repaired: number;
+  readonly renewed: number;
+  readonly left: number;
+  readonly replaced: number;
+  readonly missed: ReadonlyMap<string, number>;
+}
+
+/** Streams with metrics of their own, `_meta` included. */
+const streamSeriesMax = 20;
+/** A smaller lag, in batches, doesn't rank a stream: a busy node would name other streams at each scrape. */
+const notableLagBatches = 100;
+/** Nodes with metrics of their own. The others share the name `other`. */
+const nodeSeriesMax = 100;
+const roles: readonly GroupRole[] = ["leader", "follower", "observer", "candidate", "stopped"];
+
+/** Receives measurements as they happen. */
+export interface ClusterMetrics {
+  /** Time from a heartbeat to the node's response. */
+  roundTrip(node: string, ms: number): void;
+}
+
+/** Registers the metrics of a cluster. */
+export function registerClusterMetrics(registry: Registry, facts: ClusterFacts): ClusterMetrics {
+  const scraped = new ScrapedMetrics(registry);
+  const nodes = new Names(nodeSeriesMax);
+  const roundTrips = new Map<string, Distribution>();
+  const infoHelp = "1, with the id of this node";
+  scraped.gauges("tailrace_node_info", infoHelp, ["node"], () => [[{ node: facts.self }, 1]]);
+  // The library collects metrics in the order of their registration. This one forgets departed nodes for those below.
+  scraped.gauges("tailrace_node_state", "1 for the state of a node, as this node sees it", ["node", "state"], () => {
+    const states = facts.nodes();
+    for (const node of nodes.keepOnly(states)) roundTrips.delete(node);
+    return [...states].map(([node, state]) => [{ node: nodes.known(node), state }, 1]);
+  });
+  registerGroups(registry, facts, nodes);
+  const lackingHelp = "Streams led by this node with fewer replicas than their replication factor asks for";
+  scraped.gauges("tailrace_streams_under_replicated", lackingHelp, [], async () => [
+    [{}, await facts.underReplicated()],
+  ]);
+  registerCounts(registry, facts, nodes);
+  new Gauge({
+    name: "tailrace_gossip_members",
+    help: "Voters and nodes known by gossip, including this one, by state",
+    labelNames: ["state"],
+    registers: [registry],
+    collect() {
+      for (const [state, count] of Object.entries(facts.members())) this.set({ state }, count);
+    },
+  });
+  const roundTripHelp = "Time from a heartbeat of this node to the response, by follower";
+  scraped.histogram("tailrace_session_round_trip_seconds", roundTripHelp, "node", roundTrips);
+  return {
+    roundTrip(id, ms) {
+      const node = nodes.known(id);
+      const distribution = roundTrips.get(node) ?? new Distribution(secondsBuckets);
+      roundTrips.set(node, distribution);
+      distribution.add(ms / 1000);
+    },
+  };
+}
+
+function registerGroups(registry: Registry, facts: ClusterFacts, nodes: Names): void {
+  const gauge = <Label extends string>(name: string, help: string, ...labelNames: Label[]) =>
+    new Gauge<Label>({ name, help, labelNames, registers: [registry] });
+  // The library collects metrics in the order of their registration. This one iterates over all groups, for itself and
+  // for those below.
+  const groups = new Gauge({
+    name: "tailrace_groups",
+    help: "Raft groups with a replica on this node, by the replica's role",
+    labelNames: ["role"],
+    registers: [registry],
+    collect: () => collectGroups(),
+  });
+  const leaderless = gauge(
+    "tailrace_groups_leaderless",
+    "Raft groups of this node without a known leader, and streams whose nodes are all down",
+  );
+  const term = gauge("tailrace_group_term", "Current term of a Raft group", "stream");
+  const role = gauge("tailrace_group_role", "1 for what this node's replica does in a group", "stream", "role");
+  const applyHelp = "Committed batches that this node can't serve to readers yet";
+  const apply = gauge("tailrace_group_apply_lag_batches", applyHelp, "stream");
+  const logHelp = "Batches of a group led by this node that a follower has not synced to disk";
+  const log = gauge("tailrace_follower_log_lag_batches", logHelp, "stream", "node");
+  const commitHelp = "Committed batches of a group led by this node that a follower has not synced to disk";
+  const commit = gauge("tailrace_follower_commit_lag_batches", commitHelp, "stream", "node");
+  const worstHelp = "Highest tailrace_follower_commit_lag_batches of a follower, over all groups led by this node";
+  const worst = gauge("tailrace_follower_commit_lag_batches_max", worstHelp, "node");
+  const lagging = gauge(
+    "tailrace_follower_groups_lagging",
+    "Groups led by this node in which the follower lags",
+    "node",
+  );
+
+  function collectGroups(): void {
+    for (const metric of [term, role, apply, log, commit, worst, lagging]) metric.reset();
+    const byRole = new Map(roles.map((name) => [name, 0]));
+    const byNode = new Map<string, { worst: number; lagging: number }>();
+    let withoutLeader = 0;
+    const all = [...facts.groups()];
+    for (const group of all) {
+      byRole.set(group.role, (byRole.get(group.role) ?? 0) + 1);
+      if (!group.hasLeader) withoutLeader += 1;
+      for (const { node: id, commitLag } of group.followers) {
+        const node = nodes.known(id);
+        const of = byNode.get(node) ?? { worst: 0, lagging: 0 };
+        of.worst = Math.max(of.worst, commitLag ?? 0);
+        // A follower that has not reported its position counts as lagging.
+        if (commitLag !== 0) of.lagging += 1;
+        byNode.set(node, of);
+      }
+    }
+    for (const group of namedGroups(all)) {
+      const { name: stream } = group;
+      term.set({ stream }, group.term);
+      for (const name of roles) role.set({ stream, role: name }, name === group.role ? 1 : 0);
+      apply.set({ stream }, group.applyLag);
+      for (const { node: id, logLag, commitLag } of group.followers) {
+        const node = nodes.known(id);
+        if (logLag !== undefined) log.set({ stream, node }, logLag);
+        if (commitLag !== undefined) commit.set({ stream, node }, commitLag);
+      }
+    }
+    for (const [name, count] of byRole) groups.set({ role: name }, count);
+    leaderless.set(withoutLeader + facts.unreachable());
+    for (const [node, of] of byNode) {
+      worst.set({ node }, of.worst);
+      lagging.set({ node }, of.lagging);
+    }
+  }
+}
+
+/** `_meta`, then the groups without a leader, then those with the largest lag, then the oldest. */
+function namedGroups(groups: readonly GroupMetrics[]): GroupMetrics[] {
+  const rankOf = ({ name, hasLeader, applyLag, followers }: GroupMetrics): number => {
+    if (name === metaName) return Number.MAX_SAFE_INTEGER;
+    if (!hasLeader) return Number.MAX_SAFE_INTEGER - 1;
+    const lag = followers.reduce((most, { commitLag = 0 }) => Math.max(most, commitLag), applyLag);
+    return lag < notableLagBatches ? 0 : lag;
+  };
+  const ranked = groups.map((group) => ({ group, rank: rankOf(group) })).sort((a, b) => b.rank - a.rank);
+  return ranked.slice(0, streamSeriesMax).map(({ group }) => group);
+}
+
+function registerCounts(registry: Registry, facts: ClusterFacts, nodes: Names): void {
+  const registers = [registry];
+  const scraped = new ScrapedMetrics(registry);
+  const counter = (name: string, help: string, value: (counts: ClusterCounts) => number): void => {
+    scraped.counter(name, help, () => value(facts.counts()));
+  };
+  counter(
+    "tailrace_elections_total",
+    "Elections in which replicas of this node were candidates",
+    (counts) => counts.elections,
+  );
+  counter("tailrace_elections_won_total", "Elections that replicas of this node won", (counts) => counts.electionsWon);
+  const leadersHelp = "Leader changes seen by replicas of this node: one for each group and term";
+  counter("tailrace_leader_changes_total", leadersHelp, (counts) => counts.leaders);
+  const reelectionsHelp =
+    "Elections that replicas of this node won after a leader was lost: no first leaders, no handovers";
+  counter("tailrace_reelections_total", reelectionsHelp, (counts) => counts.reelections);
+  const restartedHelp = "Replicas of this node that lagged too far and restarted from the leader's first checkpoint";
+  counter("tailrace_replicas_restarted_total", restartedHelp, (counts) => counts.restarted);
+  const repairedHelp = "Replicas of this node whose corrupt bytes were repaired from another replica";
+  counter("tailrace_replicas_repaired_total", repairedHelp, (counts) => counts.repaired);
+  const renewedHelp = "Replicas of this node that were lost or beyond repair, and were rebuilt from other nodes";
+  counter("tailrace_replicas_renewed_total", renewedHelp, (counts) => counts.renewed);
+  const leftHelp = "Replicas removed from this node because their streams moved to other nodes";
+  counter("tailrace_replicas_left_total", leftHelp, (counts) => counts.left);
+  const replacedHelp = "Voters of groups led by this node that were replaced because their node lost its data";
+  counter("tailrace_replicas_replaced_total", replacedHelp, (counts) => counts.replaced);
+  new Counter({
+    name: "tailrace_beats_missed_total",
+    help: "Heartbeats of this node without a response in time, by follower",
+    labelNames: ["node"],
+    registers,
+    collect() {
+      this.reset();
+      const { missed } = facts.counts();
+      for (const node of facts.nodes().keys()) {
+        if (node !== facts.self) this.inc({ node: nodes.known(node) }, missed.get(node) ?? 0);
+      }
+    },
+  });
+}
+
+/** Keeps the first names. All later ones become `other`. */
+class Names {
+  readonly #known = new Set<string>();
+  readonly #most: number;
+
+  constructor(most: number) {
+    this.#most = most;
+  }
+
+  /** Returns the names that it has forgotten. */
+  keepOnly(kept: { has(name: string): boolean }): string[] {
+    const forgotten = [...this.#known].filter((name) => !kept.has(name));
+    for (const name of forgotten) this.#known.delete(name);
+    return forgotten;
+  }
+
+  known(name: string): string {
+    if (this.#known.has(name)) return name;
+    if (this.#known.size >= this.#most) return "other";
+    this.#known.add(name);
+    return name;
+  }
+}

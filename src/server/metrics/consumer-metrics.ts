@@ -1,0 +1,183 @@
+/**
+ * The lag of cursors and consumer groups. Only the leader of `_consumers` reports it, so each consumer has one series in a cluster.
+ * - The ends of streams on this node come from memory: no dormant log is loaded.
+ * - Those of other streams come from other nodes, a limited number at each scrape. An older answer makes a lag look smaller.
+ * @module
+ */
+import type { Logger } from "pino";
+import type { Registry } from "prom-client";
+import { TailraceError } from "../../base/errors.ts";
+import type { Clock, Timer } from "../../host/clock.ts";
+import { isLeadershipError } from "../../replica/replica-errors.ts";
+import { consumersName } from "../../stream/consumer-settings.ts";
+import type { Cursors } from "../../stream/cursors.ts";
+import type { Groups } from "../../stream/groups.ts";
+import type { LogStream } from "../../stream/log-stream.ts";
+import type { LocalStreams } from "../../stream/streams.ts";
+import type { Streams } from "../../stream/types.ts";
+import { describe } from "../forward/describe.ts";
+import type { ServedStream } from "../forward/served-stream.ts";
+import { ScrapedMetrics } from "./scraped-metrics.ts";
+
+/** Cursors with series of their own, and as many groups: those with the largest lag. */
+export const consumerSeriesMax = 100;
+/** Streams of other nodes whose ends one scrape asks for. */
+const remoteStreamsMax = 100;
+/** A scrape waits so long for other nodes. Then it reports the last known lags. */
+const scrapeWaitMaxMs = 1_000;
+
+export interface ConsumerSources {
+  readonly cursors: Pick<Cursors, "list">;
+  readonly groups: Pick<Groups, "list">;
+  readonly local: Pick<LocalStreams, "byId" | "list">;
+  /** The same streams, wherever their logs are. */
+  readonly served: Pick<Streams<ServedStream>, "get">;
+  readonly clock: Pick<Clock, "after">;
+  readonly logger: Logger;
+}
+
+export function registerConsumerMetrics(registry: Registry, sources: ConsumerSources): void {
+  const scraped = new ScrapedMetrics(registry);
+  const lags = new ConsumerLags(sources);
+  const cursorHelp = "Records that a stream has from a cursor on, for the cursors with the largest lag";
+  scraped.gauges("tailrace_cursor_lag_records", cursorHelp, ["stream", "cursor"], async () =>
+    (await lags.scrape()).cursors.map(({ stream, name, lag }) => [{ stream, cursor: name }, lag]),
+  );
+  const groupHelp = "Records that a consumer group has not acknowledged, for the groups with the largest lag";
+  scraped.gauges("tailrace_consumer_group_lag_records", groupHelp, ["stream", "group"], async () =>
+    (await lags.scrape()).groups.map(({ stream, name, lag }) => [{ stream, group: name }, lag]),
+  );
+}
+
+/** A cursor or a group. */
+interface Consumer {
+  readonly streamId: number;
+  readonly stream: string;
+  readonly name: string;
+  /** First offset that it has not read, or leased. */
+  readonly offset: number;
+  /** Records below that offset that it has not acknowledged. */
+  readonly open: number;
+}
+
+interface Lags {
+  readonly cursors: readonly (Consumer & { readonly lag: number })[];
+  readonly groups: readonly (Consumer & { readonly lag: number })[];
+}
+
+interface Ends {
+  readonly logStart: number;
+  readonly highWatermark: number;
+}
+
+class ConsumerLags {
+  readonly #sources: ConsumerSources;
+  #cursors: readonly Consumer[] = [];
+  #groups: readonly Consumer[] = [];
+  /** Streams with consumers and without a replica here, by id. The one that was asked for longest ago comes first. */
+  readonly #remote = new Map<number, Ends | undefined>();
+  #refreshing: Promise<void> | undefined;
+  #scraping: Promise<Lags> | undefined;
+
+  constructor(sources: ConsumerSources) {
+    this.#sources = sources;
+  }
+
+  /** Concurrent callers share one answer. Never rejects: the other metrics matter most when this one can't be had. */
+  scrape(): Promise<Lags> {
+    this.#scraping ??= this.#scrape().finally(() => {
+      this.#scraping = undefined;
+    });
+    return this.#scraping;
+  }
+
+  async #scrape(): Promise<Lags> {
+    this.#refreshing ??= this.#refresh()
+      .catch((error: unknown) => this.#failed(error))
+      .finally(() => {
+        this.#refreshing = undefined;
+      });
+    let timer: Timer | undefined;
+    const late = new Promise<void>((resolve) => {
+      timer = this.#sources.clock.after(scrapeWaitMaxMs, resolve);
+    });
+    await Promise.race([this.#refreshing, late]);
+    timer?.cancel();
+    return { cursors: this.#worst(this.#cursors), groups: this.#worst(this.#groups) };
+  }
+
+  async #refresh(): Promise<void> {
+    const { local, cursors, groups } = this.#sources;
+    const [log] = local.list({ prefix: consumersName, limit: 1 }).streams;
+    if (log === undefined || !isLedHere(log)) {
+      this.#forget();
+      return;
+    }
+    const all = { after: "", limit: Number.POSITIVE_INFINITY, isShown: () => true };
+    const [ofCursors, ofGroups] = await Promise.all([cursors.list(log, all), groups.list(log, all)]);
+    this.#cursors = ofCursors.items.map(({ streamId, stream, name, offset }) => {
+      return { streamId, stream, name, offset, open: 0 };
+    });
+    this.#groups = ofGroups.items.map(({ streamId, stream, name, nextOffset, open }) => {
+      return { streamId, stream, name, offset: nextOffset, open: open.length };
+    });
+    await this.#askOtherNodes();
+  }
+
+  async #askOtherNodes(): Promise<void> {
+    const { local, served } = this.#sources;
+    const names = new Map<number, string>();
+    for (const { streamId, stream } of [...this.#cursors, ...this.#groups]) {
+      if (local.byId(streamId)?.log.replica === undefined) names.set(streamId, stream);
+    }
+    for (const id of this.#remote.keys()) if (!names.has(id)) this.#remote.delete(id);
+    const unknown = [...names.keys()].filter((id) => !this.#remote.has(id));
+    const ask = async (id: number) => {
+      const last = this.#remote.get(id);
+      this.#remote.delete(id);
+      this.#remote.set(id, last);
+      const { logStart, highWatermark } = await describe(served.get(names.get(id) ?? "", id));
+      this.#remote.set(id, { logStart: Number(logStart), highWatermark: Number(highWatermark) });
+    };
+    // A stream whose nodes don't answer keeps its last ends.
+    await Promise.allSettled([...unknown, ...this.#remote.keys()].slice(0, remoteStreamsMax).map(ask));
+  }
+
+  #worst(consumers: readonly Consumer[]): Lags["cursors"] {
+    const lags = consumers.flatMap((consumer) => {
+      const ends = this.#endsOf(consumer.streamId);
+      if (ends === undefined) return [];
+      const unread = Math.max(ends.highWatermark - Math.max(consumer.offset, ends.logStart), 0);
+      return [{ ...consumer, lag: consumer.open + unread }];
+    });
+    return lags.sort((a, b) => b.lag - a.lag).slice(0, consumerSeriesMax);
+  }
+
+  /** Undefined if the stream was deleted, or no node has answered for it yet. */
+  #endsOf(streamId: number): Ends | undefined {
+    const log = this.#sources.local.byId(streamId)?.log;
+    if (log === undefined) return undefined;
+    if (log.replica === undefined) return this.#remote.get(streamId);
+    // A dormant log knows only where its files begin, not a trim within the first segment.
+    return { logStart: log.isLoaded ? log.logStart : log.replica.base.offset, highWatermark: log.highWatermark };
+  }
+
+  #failed(error: unknown): void {
+    this.#forget();
+    if (error instanceof TailraceError || isLeadershipError(error)) return;
+    this.#sources.logger.warn({ err: error }, "The metrics lack the lag of cursors and consumer groups");
+  }
+
+  #forget(): void {
+    this.#cursors = [];
+    this.#groups = [];
+    this.#remote.clear();
+  }
+}
+
+/** A sole voter becomes the leader only when it is needed. */
+function isLedHere({ log }: LogStream): boolean {
+  if (log.replica === undefined) return false;
+  const { kind } = log.replica.leadership;
+  return kind === "here" || (kind === "unknown" && log.stored.nodes.length <= 1);
+}

@@ -1,0 +1,103 @@
+import { collectDefaultMetrics, Gauge, type Registry } from "prom-client";
+import type { Clock, Timer } from "../../host/clock.ts";
+import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
+
+/** The metrics that prom-client has for every process. */
+export function registerDefaultMetrics(registry: Registry): void {
+  collectDefaultMetrics({ register: registry });
+  if (process.versions["bun"] === undefined) return;
+  // Bun walks all objects for these, which stalls the node for 30 ms or more, and then reports its whole heap as the old space.
+  for (const part of ["total", "used", "available"] as const) {
+    const name = `nodejs_heap_space_size_${part}_bytes`;
+    registry.removeSingleMetric(name);
+    new Gauge({
+      name,
+      help: `Process heap space size ${part} from Node.js in bytes.`,
+      labelNames: ["space"],
+      registers: [registry],
+      collect() {
+        const { heapTotal: total, heapUsed: used } = process.memoryUsage();
+        this.set({ space: "old" }, { total, used, available: Math.max(0, total - used) }[part]);
+      },
+    });
+  }
+}
+
+/** @param isReady Whether `/readyz` answers 200. */
+export function registerReadinessMetric(registry: Registry, isReady: () => boolean): void {
+  const help = "1 if /readyz answers 200, otherwise 0";
+  new ScrapedMetrics(registry).gauge("tailrace_ready", help, () => (isReady() ? 1 : 0));
+}
+
+/** @param count The number of ways in which the node is open to everybody who can reach its ports. */
+export function registerExposureMetric(registry: Registry, count: () => number): void {
+  const help = "Ways in which this node is open to everybody who can reach its ports: its log names them";
+  new ScrapedMetrics(registry).gauge("tailrace_exposures", help, count);
+}
+
+/** @param certificates When each certificate in use expires, in milliseconds since 1970. */
+export function registerCertificateMetric(
+  registry: Registry,
+  certificates: () => readonly { readonly name: string; readonly endMs: number }[],
+): void {
+  new Gauge({
+    name: "tailrace_certificate_expiry_timestamp_seconds",
+    help: "When a certificate in use expires, in seconds since 1970, by the flag that names it",
+    labelNames: ["certificate"],
+    registers: [registry],
+    collect() {
+      this.reset();
+      for (const { name, endMs } of certificates()) this.set({ certificate: name }, endMs / 1_000);
+    },
+  });
+}
+
+/** @param status Of the key set of --jwt-keys. */
+export function registerKeySetMetrics(
+  registry: Registry,
+  status: () => { readonly failures: number; readonly failure: string | undefined },
+): void {
+  const scraped = new ScrapedMetrics(registry);
+  const help = "Times that the key set of --jwt-keys could not be read or used";
+  scraped.counter("tailrace_jwt_key_set_failures_total", help, () => status().failures);
+  const failingHelp = "1 if the last read of the key set of --jwt-keys failed; otherwise 0";
+  scraped.gauge("tailrace_jwt_key_set_failing", failingHelp, () => Number(status().failure !== undefined));
+}
+
+/** @param dropped The number of entries that the stream `_audit` lacks. */
+export function registerAuditMetric(registry: Registry, dropped: () => number): void {
+  const help = "Audit entries that are only in the node's log, because the stream _audit could not be written";
+  new ScrapedMetrics(registry).counter("tailrace_audit_entries_dropped_total", help, dropped);
+}
+
+/** Registers metrics of the process itself. */
+export function registerProcessMetrics(registry: Registry, lostLogLines: () => number): void {
+  const help = "Lines of the node's own log that could not be written: nobody reads its output, or the disk is full";
+  new ScrapedMetrics(registry).counter("tailrace_lost_log_lines_total", help, lostLogLines);
+}
+
+/** Interval of the timer whose delay is measured. A shorter stall may fall between two samples. */
+const delaySampleMs = 50;
+
+/**
+ * Registers what the library's metrics of the process lack. Its own event loop lag starts anew at each scrape, so two scrapers take
+ * each other's samples, and each runtime measures it in its own way.
+ * @returns Ends the measuring.
+ */
+export function registerRuntimeMetrics(registry: Registry, clock: Clock, memoryLimitBytes: () => number): () => void {
+  const scraped = new ScrapedMetrics(registry);
+  const delays = new Distribution(secondsBuckets);
+  scraped.distribution("tailrace_event_loop_delay_seconds", `Delay of a timer of ${delaySampleMs} ms`, delays);
+  const limitHelp = "Memory that the process may use: the limit of its control group, or the machine's memory";
+  scraped.gauge("tailrace_memory_limit_bytes", limitHelp, memoryLimitBytes);
+  let timer: Timer;
+  const sample = () => {
+    const dueMs = clock.monotonicMs() + delaySampleMs;
+    timer = clock.after(delaySampleMs, () => {
+      delays.add(Math.max(clock.monotonicMs() - dueMs, 0) / 1000);
+      sample();
+    });
+  };
+  sample();
+  return () => timer.cancel();
+}

@@ -1,0 +1,201 @@
+/**
+ * Serves calls through connect's own handlers: streams, JSON, gRPC-Web, compressed messages, and the less busy RPCs.
+ * @module
+ */
+import { type ConnectError, createContextValues } from "@connectrpc/connect";
+import type { UniversalHandler } from "@connectrpc/connect/protocol";
+import { codeToString } from "@connectrpc/connect/protocol-connect";
+import type { Exchange } from "../../http/exchange.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { detailOf } from "../api/errors.ts";
+import { headersOf } from "../api/web-request.ts";
+import type { OpenCalls } from "../auth/open-calls.ts";
+import { completeErrors } from "./complete-errors.ts";
+import {
+  acceptedEncodings,
+  encodingHeader,
+  encodingName,
+  encodingsIn,
+  isUnsupportedEncoding,
+  unpack,
+} from "./compression.ts";
+import { binaryTypeOf, decodedText, encodedText, isWebText, textTypeOf } from "./grpc-web-text.ts";
+import { PlainBody } from "./message-body.ts";
+import type { RequestKind } from "./protocols.ts";
+import { RequestBody } from "./request-body.ts";
+import { callKey } from "./services.ts";
+import { connectTimeout, connectTimeoutHeader, grpcTimeout, grpcTimeoutHeader } from "./timeouts.ts";
+
+/** The parts of the API context that a call needs. */
+export type AdapterContext = Pick<ApiContext, "bodyMemory" | "bodyTimeoutMs" | "clock" | "limits" | "mapError"> & {
+  readonly openCalls: Pick<OpenCalls, "requireCaller">;
+};
+
+/**
+ * Serves one call, from its first byte to its answer.
+ * @param isHalfDuplex The method is bidirectional, but the client reads no answer before it has sent all its requests.
+ * @returns The outcome's code. Never rejects.
+ */
+export async function serveByConnect(
+  api: AdapterContext,
+  exchange: Exchange,
+  kind: RequestKind,
+  handler: UniversalHandler,
+  call: Call,
+  isHalfDuplex = false,
+): Promise<string> {
+  const { methodKind } = handler.method;
+  const isOneMessage = methodKind === "unary" || methodKind === "server_streaming" || isHalfDuplex;
+  // Connect's handler rejects the text form of a call that streams requests.
+  const isText = isOneMessage && isWebText(exchange.header("content-type"));
+  const explain = (reason: unknown): ConnectError => api.mapError(reason, call.context);
+  const abort = new AbortController();
+  call.onEnd((reason) => abort.abort(explain(reason)));
+  const body = new RequestBody(exchange, call, {
+    memory: api.bodyMemory,
+    framing: isOneMessage ? "one message" : "prefixed",
+    timeout: { clock: api.clock, timeoutMs: api.bodyTimeoutMs },
+    explain,
+  });
+  try {
+    const header = takeHeaders(api, exchange, kind, call);
+    let request = methodKind === "unary" ? checkedRequest(api, body, call, explain) : body;
+    if (isText) {
+      header.set("content-type", binaryTypeOf(header.get("content-type") ?? ""));
+      request = decodedText(request, explain);
+    }
+    if (isHalfDuplex) request = wholeRequest(api, request, explain);
+    const isPacked = !kind.isEnveloped && header.has(encodingHeader);
+    const message = isPacked ? unpackedMessage(api, request, header, explain) : request;
+    if (methodKind === "server_streaming") exchange.mayPause = () => true;
+    const response = await handler({
+      // Connect's handlers reject all bidirectional calls over HTTP/1.1.
+      httpVersion: isHalfDuplex ? "2" : exchange.httpVersion,
+      method: exchange.method,
+      url: `http://localhost${exchange.url}`,
+      header,
+      body: message,
+      signal: abort.signal,
+      contextValues: createContextValues().set(callKey, call),
+    });
+    const completed = await completeErrors(response, kind, (error) => {
+      call.failure = explain(error);
+      return call.failure;
+    });
+    if (completed.status === 405) completed.header.set("allow", handler.allowedMethods.join(", "));
+    const headers = Object.fromEntries(completed.header);
+    const answer = isText && completed.status === 200 ? encodedText(completed.body) : completed.body;
+    if (isText) headers["content-type"] = textTypeOf(headers["content-type"] ?? "");
+    if (methodKind === "unary" && kind.protocol !== "grpc") {
+      const chunks: Uint8Array[] = [];
+      for await (const chunk of answer) chunks.push(chunk);
+      await exchange.send(completed.status, headers, chunks);
+      return completed.outcome.code;
+    }
+    // Without it, nginx holds a tail's frames back until it has filled a buffer.
+    if (methodKind !== "unary") headers["x-accel-buffering"] = "no";
+    const isSent = await exchange.stream(completed.status, headers, answer, completed.trailer);
+    return isSent ? completed.outcome.code : "canceled";
+  } catch (error) {
+    // Connect's handlers turn our errors into responses. So this one is a bug, unless the client has disconnected.
+    if (exchange.isClosed) return "canceled";
+    exchange.destroy();
+    return codeToString(api.mapError(error, call.context).code);
+  } finally {
+    void body.return();
+  }
+}
+
+/** A request that fails if its caller's credential no longer counts when all of it has arrived. */
+async function* checkedRequest(
+  api: AdapterContext,
+  body: AsyncIterable<Uint8Array>,
+  call: Call,
+  explain: (reason: unknown) => ConnectError,
+): AsyncGenerator<Uint8Array> {
+  yield* body;
+  try {
+    api.openCalls.requireCaller(call);
+  } catch (reason) {
+    throw explain(reason);
+  }
+}
+
+/** Holds a request back until all of it has arrived. A proxy stops sending it when the answer begins. */
+async function* wholeRequest(
+  api: AdapterContext,
+  body: AsyncIterable<Uint8Array>,
+  explain: (reason: unknown) => ConnectError,
+): AsyncGenerator<Uint8Array> {
+  const whole = new PlainBody(api.limits.requestMaxBytes, undefined);
+  try {
+    for await (const chunk of body) whole.add(chunk);
+  } catch (reason) {
+    throw explain(reason);
+  }
+  yield whole.finish();
+}
+
+/**
+ * Decodes the message of a unary Connect call, which may have any HTTP content encoding. Removes the encoding from the
+ * headers, because connect's handler gets the decoded body.
+ */
+function unpackedMessage(
+  api: AdapterContext,
+  body: AsyncIterable<Uint8Array>,
+  header: Headers,
+  explain: (reason: unknown) => ConnectError,
+): AsyncIterable<Uint8Array> {
+  const encoding = header.get(encodingHeader) ?? "";
+  const length = header.get("content-length") ?? undefined;
+  header.delete(encodingHeader);
+  header.delete("content-length");
+  const { requestMaxBytes: maxBytes } = api.limits;
+  async function* message() {
+    try {
+      const names = encodingsIn(encoding);
+      const packed = new PlainBody(maxBytes, length);
+      for await (const chunk of body) packed.add(chunk);
+      const bytes = packed.finish();
+      yield bytes.length === 0 ? bytes : await unpack(bytes, names, { maxBytes, memory: api.bodyMemory });
+    } catch (reason) {
+      const error = explain(reason);
+      const detail = detailOf(error);
+      if (detail !== undefined && isUnsupportedEncoding(detail))
+        error.metadata.set("accept-encoding", acceptedEncodings);
+      throw error;
+    }
+  }
+  return message();
+}
+
+/** Headers that name the compression of gRPC messages and of Connect's streams, and those that name what the client accepts. */
+const messageEncodingHeaders = [
+  ["grpc-encoding", "grpc-accept-encoding"],
+  ["connect-content-encoding", "connect-accept-encoding"],
+] as const;
+
+/**
+ * The request's headers for connect's handlers.
+ * - Without the deadline: the call enforces that, because connect's timer can't hold a long one.
+ * - Only clients that compress their messages get compressed ones. Most libraries accept them in each call, and every tail of a
+ *   stream would be compressed separately.
+ */
+function takeHeaders(api: AdapterContext, exchange: Exchange, { protocol }: RequestKind, call: Call): Headers {
+  const headers = headersOf(exchange);
+  for (const [name, accepted] of messageEncodingHeaders) {
+    const encoding = encodingName(headers.get(name) ?? "identity");
+    headers.set(name, encoding);
+    if (encoding === "identity") headers.delete(accepted);
+  }
+  const name = protocol === "connect" ? connectTimeoutHeader : grpcTimeoutHeader;
+  const header = headers.get(name);
+  if (header === null) return headers;
+  const { timeoutMs } = protocol === "connect" ? connectTimeout(header) : grpcTimeout(header);
+  // A malformed deadline stays, so that connect's handler rejects it.
+  if (timeoutMs === undefined) return headers;
+  headers.delete(name);
+  call.endAfter(timeoutMs, api.clock);
+  return headers;
+}

@@ -1,0 +1,165 @@
+/**
+ * Connect's handlers reject some requests themselves, before they call ours. Such errors have no
+ * `tailrace.v1.ErrorDetail`, and messages that can't be parsed are reported as INTERNAL. This module checks the last
+ * part of each response, and completes these errors.
+ * @module
+ */
+import { Code, ConnectError } from "@connectrpc/connect";
+import { encodeEnvelope, type UniversalServerResponse } from "@connectrpc/connect/protocol";
+import {
+  codeToHttpStatus,
+  codeToString,
+  createEndStreamSerialization,
+  endStreamFlag,
+  errorFromJsonBytes,
+  errorToJsonBytes,
+} from "@connectrpc/connect/protocol-connect";
+import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
+import { trailerFlag, trailerParse, trailerSerialize } from "@connectrpc/connect/protocol-grpc-web";
+import type { Protocol } from "../metrics/api-metrics.ts";
+import { encodingHeader, encodingsIn, unpack } from "./compression.ts";
+import { setGrpcStatus } from "./grpc-status.ts";
+import type { RequestKind } from "./protocols.ts";
+
+/** A response with a completed error. `code` is the call's status, known once the whole body has been read. */
+export interface CompletedResponse {
+  readonly status: number;
+  readonly header: Headers;
+  readonly body: AsyncIterable<Uint8Array>;
+  readonly trailer: Headers | undefined;
+  readonly outcome: { code: string };
+}
+
+const endStream = createEndStreamSerialization(undefined);
+const envelopeBytes = 5;
+/** Flag of an envelope with a compressed message. */
+const compressedFlag = 1;
+/** Upper bound for an error, which may quote a part of the request. */
+const errorMaxBytes = 1 << 30;
+
+/** Adds a detail to an error that has none. */
+export type Complete = (error: ConnectError) => ConnectError;
+
+export async function completeErrors(
+  response: UniversalServerResponse,
+  kind: RequestKind,
+  complete: Complete,
+): Promise<CompletedResponse> {
+  const { status, trailer } = response;
+  const header = response.header ?? new Headers();
+  const body = response.body ?? none();
+  const outcome = { code: "ok" };
+  if (status !== 200) {
+    const bytes = await unpackOwn(await joined(body), header.get(encodingHeader));
+    header.delete(encodingHeader);
+    return completeUnary(status, header, bytes, complete);
+  }
+  if (!kind.isEnveloped) return { status, header, body, trailer, outcome };
+  const encoding = header.get(kind.protocol === "connect" ? "connect-content-encoding" : "grpc-encoding");
+  const frames = completeFrames(body, trailer, { protocol: kind.protocol, encoding }, complete, outcome);
+  return { status, header, body: frames, trailer, outcome };
+}
+
+async function* completeFrames(
+  body: AsyncIterable<Uint8Array>,
+  trailer: Headers | undefined,
+  { protocol, encoding }: { readonly protocol: Protocol; readonly encoding: string | null },
+  complete: Complete,
+  outcome: { code: string },
+): AsyncGenerator<Uint8Array> {
+  for await (const frame of body) {
+    // Each chunk is one envelope: its flags come first, then its length.
+    const flags = frame[0] ?? 0;
+    const kind = flags & ~compressedFlag;
+    const message = () => unpackOwn(frame.subarray(envelopeBytes), flags === kind ? null : encoding);
+    if (protocol === "grpc-web" && kind === trailerFlag) {
+      const trailers = trailerParse(await message());
+      const isChanged = completeTrailers(trailers, complete, outcome);
+      yield isChanged ? encodeEnvelope(trailerFlag, trailerSerialize(trailers)) : frame;
+    } else if (protocol === "connect" && kind === endStreamFlag) {
+      const end = endStream.parse(await message());
+      const error = end.error && completeError(end.error, complete, outcome);
+      const isChanged = error !== undefined && error !== end.error;
+      if (isChanged) {
+        const metadata = withoutMetadataOf(error, end.metadata);
+        yield encodeEnvelope(endStreamFlag, endStream.serialize({ metadata, error }));
+      } else yield frame;
+    } else yield frame;
+  }
+  if (trailer !== undefined) completeTrailers(trailer, complete, outcome);
+}
+
+/** Completes the status in trailers. False if there is no error to complete. */
+function completeTrailers(trailers: Headers, complete: Complete, outcome: { code: string }): boolean {
+  const error = findTrailerError(trailers);
+  if (error === undefined) return false;
+  const completed = completeError(error, complete, outcome);
+  setGrpcStatus(withoutMetadataOf(completed, trailers), completed);
+  return true;
+}
+
+/**
+ * A parsed error has all headers of its response as metadata. Writing the error adds them again, so they are removed
+ * here.
+ */
+function withoutMetadataOf({ metadata }: ConnectError, headers: Headers): Headers {
+  for (const name of metadata.keys()) headers.delete(name);
+  return headers;
+}
+
+/** Connect's handlers also compress long errors if the client accepts that. */
+async function unpackOwn(bytes: Uint8Array, encoding: string | null): Promise<Uint8Array> {
+  return encoding === null ? bytes : await unpack(bytes, encodingsIn(encoding), { maxBytes: errorMaxBytes });
+}
+
+/**
+ * Completes a unary Connect error. One without a body is an HTTP error: no handler supports the method or content type.
+ */
+function completeUnary(status: number, header: Headers, body: Uint8Array, complete: Complete): CompletedResponse {
+  const outcome = { code: "unknown" };
+  const isHttpError = body.length === 0;
+  const error = isHttpError ? httpError(status) : errorFromJsonBytes(body, undefined, httpError(status));
+  const completed = completeError(error, complete, outcome);
+  const bytes = errorToJsonBytes(completed, undefined);
+  header.set("content-type", "application/json");
+  header.set("content-length", String(bytes.length));
+  // HTTP errors keep their status: proxies and browsers know 405 and 415 better than a code.
+  const finalStatus = isHttpError ? status : codeToHttpStatus(completed.code);
+  return { status: finalStatus, header, body: only(bytes), trailer: undefined, outcome };
+}
+
+function httpError(status: number): ConnectError {
+  switch (status) {
+    case 405:
+      return new ConnectError("This RPC does not support the HTTP method: use POST", Code.Unimplemented);
+    case 415:
+      return new ConnectError(
+        "This RPC does not support the content type: use application/json or application/proto (for streams " +
+          "application/connect+json), application/grpc or application/grpc-web",
+        Code.InvalidArgument,
+      );
+    case 505:
+      return new ConnectError("Streaming requests needs HTTP/2", Code.Unimplemented);
+    default:
+      return new ConnectError(`HTTP status ${status}`, Code.Unknown);
+  }
+}
+
+/** Adds a detail if there is none, and sets the outcome to the error's code. */
+function completeError(error: ConnectError, complete: Complete, outcome: { code: string }): ConnectError {
+  const completed = complete(error);
+  outcome.code = codeToString(completed.code);
+  return completed;
+}
+
+async function joined(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of body) chunks.push(chunk);
+  return chunks.length === 1 ? (chunks[0] ?? new Uint8Array(0)) : Buffer.concat(chunks);
+}
+
+async function* only(chunk: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield chunk;
+}
+
+async function* none(): AsyncGenerator<Uint8Array> {}

@@ -1,0 +1,114 @@
+/**
+ * Append, AppendStream, Read and Tail on serialized messages: records are never decoded or encoded.
+ * @module
+ */
+import { type DescMessage, fromBinary, type MessageShape } from "@bufbuild/protobuf";
+import type { AppendOptions } from "../../stream/types.ts";
+import { encodeAppendStreamResponse } from "../../wire/append-response.ts";
+import {
+  AppendRequestSchema,
+  AppendStreamRequestSchema,
+  ReadRequestSchema,
+  TailRequestSchema,
+} from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { malformedRequest, splitRecords } from "../../wire/split-records.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { appendResponseBytes, readResponseParts, tailResponseParts } from "../handlers/answers.ts";
+import { append } from "../handlers/append.ts";
+import { appendStream } from "../handlers/append-stream.ts";
+import { read } from "../handlers/read.ts";
+import { type AnswerForm, type AppendCommand, appendCommand, readQuery, tailQuery } from "../handlers/requests.ts";
+import { tail } from "../handlers/tail.ts";
+
+/** A serialized message, or its parts: those with stored batches are not joined. */
+export type HotAnswer = Uint8Array | readonly Uint8Array[];
+
+/** Answers one request, both as protobuf. Fails with a ConnectError. */
+export type HotHandler = (request: Uint8Array, call: Call) => Promise<HotAnswer>;
+
+/** Yields the answers to one request, or to a stream of them, all as protobuf. Fails with a ConnectError. */
+export type HotStreamHandler =
+  | { readonly takes: "one"; answers(request: Uint8Array, call: Call): AsyncIterable<HotAnswer> }
+  | { readonly takes: "many"; answers(requests: AsyncIterable<Uint8Array>, call: Call): AsyncIterable<HotAnswer> };
+
+export function hotAppend(api: ApiContext): HotHandler {
+  return (request, call) => append(api, () => decodeAppend(request), call);
+}
+
+/** Tag of the field `stream` in an AppendRequest. */
+const streamTag = 0x12;
+const unconditional: AppendOptions = Object.freeze({ field: "records" });
+const decoder = new TextDecoder();
+
+/** Decodes a serialized AppendRequest. Most have only records and a stream: protobuf-es isn't needed for those. */
+export function decodeAppend(request: Uint8Array): AppendCommand {
+  const { records, rest } = splitRecords(request);
+  const stream = rest[0] === streamTag && rest[1] === rest.length - 2 ? shortAscii(rest.subarray(2)) : undefined;
+  if (stream === undefined) return appendCommand(parse(AppendRequestSchema, rest), records, request);
+  return { stream, payload: records, message: request, isRefusedElsewhere: false, options: unconditional };
+}
+
+/** The text in `bytes`; undefined if its length takes more than one byte, or if it isn't ASCII. */
+function shortAscii(bytes: Uint8Array): string | undefined {
+  if (bytes.length > 127) return undefined;
+  for (let at = 0; at < bytes.length; at++) if ((bytes[at] ?? 0) > 127) return undefined;
+  return decoder.decode(bytes);
+}
+
+export function hotAppendStream(api: ApiContext): HotStreamHandler {
+  return {
+    takes: "many",
+    async *answers(requests, call) {
+      for await (const answer of appendStream(api, commandsOf(requests), call)) {
+        yield encodeAppendStreamResponse(appendResponseBytes(answer));
+      }
+    },
+  };
+}
+
+async function* commandsOf(requests: AsyncIterable<Uint8Array>): AsyncGenerator<() => AppendCommand> {
+  for await (const request of requests) {
+    yield () => {
+      const { records, rest } = splitRecords(request);
+      return appendCommand(parse(AppendStreamRequestSchema, rest), records);
+    };
+  }
+}
+
+export function hotRead(api: ApiContext): HotHandler {
+  return async (request, call) => {
+    let form: AnswerForm = "records";
+    const query = () => {
+      const message = parse(ReadRequestSchema, request);
+      const checked = readQuery(message, api.limits);
+      form = checked.form;
+      return { ...checked, message };
+    };
+    const answer = await read(api, query, call);
+    return answer.response ?? readResponseParts(answer, form);
+  };
+}
+
+export function hotTail(api: ApiContext): HotStreamHandler {
+  return {
+    takes: "one",
+    async *answers(request, call) {
+      let form: AnswerForm = "records";
+      const query = () => {
+        const checked = tailQuery(parse(TailRequestSchema, request), api.limits);
+        form = checked.form;
+        return checked;
+      };
+      for await (const frame of tail(api, query, call)) yield tailResponseParts(frame, form);
+    },
+  };
+}
+
+function parse<Schema extends DescMessage>(schema: Schema, bytes: Uint8Array): MessageShape<Schema> {
+  try {
+    return fromBinary(schema, bytes);
+  } catch (error) {
+    throw malformedRequest(error instanceof Error ? error.message : String(error));
+  }
+}

@@ -1,0 +1,99 @@
+/**
+ * AppendStream and Tail without connect's handlers: gRPC and Connect, with messages that are not compressed. It does for a stream what
+ * `hot-unary.ts` does for a unary call; everything else goes to connect's handlers.
+ * @module
+ */
+import type { ConnectError } from "@connectrpc/connect";
+import { encodeEnvelope } from "@connectrpc/connect/protocol";
+import { codeToString, createEndStreamSerialization, endStreamFlag } from "@connectrpc/connect/protocol-connect";
+import type { Exchange } from "../../http/exchange.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+import { EnvelopedMessages } from "./enveloped-messages.ts";
+import { setGrpcStatus } from "./grpc-status.ts";
+import type { HotAnswer, HotStreamHandler } from "./hot-handlers.ts";
+import {
+  envelopedParts,
+  grpcHeaders,
+  grpcOk,
+  type HotProtocol,
+  hotProtocol,
+  isIdentity,
+  startDeadline,
+} from "./hot-unary.ts";
+import { EnvelopedBody } from "./message-body.ts";
+import { RequestBody } from "./request-body.ts";
+import { wholeBody } from "./whole-body.ts";
+
+/** Without it, nginx holds a tail's frames back until it has filled a buffer. */
+const unbuffered = { "x-accel-buffering": "no" };
+const grpcStreamHeaders = Object.freeze({ ...grpcHeaders, ...unbuffered });
+const connectHeaders = Object.freeze({ "content-type": "application/connect+proto", ...unbuffered });
+const endStream = createEndStreamSerialization(undefined);
+
+/** Undefined if connect's handlers must serve the call. */
+export function hotStreamProtocol(exchange: Exchange, { takes }: HotStreamHandler): HotProtocol | undefined {
+  if (hotProtocol(exchange) === "grpc") return "grpc";
+  const isConnect = exchange.method === "POST" && exchange.header("content-type") === connectHeaders["content-type"];
+  return isConnect && (exchange.isHttp2 || takes === "one") && isIdentity(exchange.header("connect-content-encoding"))
+    ? "connect"
+    : undefined;
+}
+
+/**
+ * Serves one call, from its first request to its last answer.
+ * @returns The outcome's code. Never rejects.
+ */
+export async function serveHotStream(
+  api: ApiContext,
+  exchange: Exchange,
+  protocol: HotProtocol,
+  handler: HotStreamHandler,
+  call: Call,
+): Promise<string> {
+  const headers = protocol === "grpc" ? grpcStreamHeaders : connectHeaders;
+  const { requestMaxBytes } = api.limits;
+  let body: RequestBody | undefined;
+  try {
+    startDeadline(api, exchange, protocol, call);
+    let answers: AsyncIterable<HotAnswer>;
+    if (handler.takes === "one") {
+      answers = handler.answers(await wholeBody(api, exchange, call, new EnvelopedBody(requestMaxBytes)), call);
+    } else {
+      body = new RequestBody(exchange, call, {
+        memory: api.bodyMemory,
+        framing: "prefixed",
+        timeout: { clock: api.clock, timeoutMs: api.bodyTimeoutMs },
+        explain: (reason) => reason,
+      });
+      answers = handler.answers(new EnvelopedMessages(body, requestMaxBytes), call);
+    }
+    exchange.startStream(200, headers);
+    for await (const answer of answers) {
+      for (const part of envelopedParts(answer)) {
+        const room = exchange.write(part);
+        if (room !== undefined) await room;
+      }
+      if (exchange.isClosed) return "canceled";
+    }
+    end(exchange, protocol);
+    return "ok";
+  } catch (error) {
+    const mapped = api.mapError(error, call.context);
+    call.failure = mapped;
+    exchange.writeHead(200, headers);
+    end(exchange, protocol, mapped);
+    return codeToString(mapped.code);
+  } finally {
+    void body?.return();
+  }
+}
+
+function end(exchange: Exchange, protocol: HotProtocol, error?: ConnectError): void {
+  if (protocol === "grpc")
+    exchange.end(undefined, error ? Object.fromEntries(setGrpcStatus(new Headers(), error)) : grpcOk);
+  else
+    exchange.end(
+      encodeEnvelope(endStreamFlag, endStream.serialize({ metadata: new Headers(), ...(error && { error }) })),
+    );
+}

@@ -1,0 +1,210 @@
+import type { Clock, Timer } from "../../host/clock.ts";
+import type { Exchange } from "../../http/exchange.ts";
+import type { Call } from "../api/call.ts";
+import type { BodyMemory } from "./body-memory.ts";
+import { prefixBytes, tooSlow } from "./message-body.ts";
+
+/**
+ * A body is one message, or a stream of messages, each with a prefix. With `none`, the reader itself reserves memory for what it
+ * keeps, and limits the time.
+ */
+export type Framing = "one message" | "prefixed" | "none";
+
+export interface RequestBodyOptions {
+  readonly memory: BodyMemory;
+  readonly framing: Framing;
+  /** How long a message may take that has begun. Left out: any time. */
+  readonly timeout?: { readonly clock: Clock; readonly timeoutMs: number };
+  /** Converts a failure to the error that the reader gets. */
+  readonly explain: (reason: unknown) => unknown;
+}
+
+/**
+ * The body of a request, chunk by chunk. Unlike a stream's own iterator it ends with the call, even while it waits.
+ * Leaving it early keeps the connection open, which the answer still needs.
+ */
+export class RequestBody implements AsyncIterableIterator<Uint8Array> {
+  readonly #exchange: Exchange;
+  readonly #memory: BodyMemory;
+  readonly #timeout: RequestBodyOptions["timeout"];
+  readonly #explain: (reason: unknown) => unknown;
+  /** What the reader keeps. */
+  readonly #message: Incomplete;
+  readonly #chunks: Uint8Array[] = [];
+  #stop: () => void = () => {};
+  #timer: Timer | undefined;
+  /** Reserved memory: for the chunks that wait here, as far as there was room, and for what the reader keeps. */
+  #heldBytes = 0;
+  #hasEnded = false;
+  #failure: { readonly error: unknown } | undefined;
+  #waiting: { resolve(result: IteratorResult<Uint8Array>): void; reject(error: unknown): void } | undefined;
+
+  /** @param call The body ends when the call ends early. */
+  constructor(exchange: Exchange, call: Pick<Call, "onEnd">, options: RequestBodyOptions) {
+    this.#exchange = exchange;
+    this.#memory = options.memory;
+    this.#timeout = options.timeout;
+    this.#message = new Incomplete(options.framing);
+    this.#explain = options.explain;
+    this.#stop = call.onEnd((reason) => this.fail(reason));
+    // Data that has already arrived is delivered within this call.
+    exchange.read({ isPaced: true, data: (chunk) => this.#push(chunk), end: () => this.#end() });
+    if (options.framing === "one message" && !this.#hasEnded) this.#limitTime();
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  next(): Promise<IteratorResult<Uint8Array>> {
+    const chunk = this.#chunks.shift();
+    if (chunk !== undefined) {
+      try {
+        this.#passOn(chunk);
+      } catch (error) {
+        return Promise.reject(this.#explain(error));
+      }
+      return Promise.resolve({ done: false, value: chunk });
+    }
+    if (this.#failure !== undefined) {
+      this.#giveBack(this.#heldBytes);
+      return Promise.reject(this.#failure.error);
+    }
+    if (this.#hasEnded) {
+      this.#giveBack(this.#heldBytes);
+      return Promise.resolve({ done: true, value: undefined });
+    }
+    // From now on, the reader takes what comes until the message is complete.
+    if (this.#message.bytes > 0) this.#limitTime();
+    return new Promise((resolve, reject) => {
+      this.#waiting = { resolve, reject };
+    });
+  }
+
+  return(): Promise<IteratorResult<Uint8Array>> {
+    this.#chunks.length = 0;
+    this.#giveBack(this.#heldBytes);
+    this.#end();
+    return Promise.resolve({ done: true, value: undefined });
+  }
+
+  /** Ends the body with an error, after the chunks that have arrived. */
+  fail(reason: unknown): void {
+    if (this.#hasEnded) return;
+    const error = this.#explain(reason);
+    this.#failure = { error };
+    this.#close();
+    if (this.#waiting === undefined) return;
+    this.#giveBack(this.#heldBytes);
+    this.#waiting.reject(error);
+    this.#waiting = undefined;
+  }
+
+  #giveBack(bytes: number): void {
+    this.#memory.giveBack(bytes);
+    this.#heldBytes -= bytes;
+  }
+
+  #push(chunk: Uint8Array): void {
+    const { length } = chunk;
+    if (this.#hasEnded) {
+      this.#exchange.claimed(length);
+    } else if (this.#waiting === undefined) {
+      this.#chunks.push(chunk);
+      // Without room, the chunk counts toward the window of its connection, which slows down that client alone.
+      if (!this.#memory.takeSpare(length)) return;
+      this.#heldBytes += length;
+      this.#exchange.claimed(length);
+    } else {
+      try {
+        this.#passOn(chunk);
+      } catch (error) {
+        this.fail(error);
+        return;
+      }
+      this.#waiting.resolve({ done: false, value: chunk });
+      this.#waiting = undefined;
+    }
+  }
+
+  /** The reader gets a chunk. @throws {TailraceError} There is no memory for what it keeps. */
+  #passOn(chunk: Uint8Array): void {
+    const { length } = chunk;
+    const waitingBytes = this.#heldBytes - this.#message.bytes;
+    this.#message.add(chunk);
+    const heldBytes = Math.max(0, waitingBytes - length) + this.#message.bytes;
+    if (heldBytes > this.#heldBytes) this.#memory.take(heldBytes - this.#heldBytes);
+    else this.#memory.giveBack(this.#heldBytes - heldBytes);
+    this.#heldBytes = heldBytes;
+    this.#exchange.taken(length);
+  }
+
+  /** Fails the body if the message that is incomplete now takes too long. */
+  #limitTime(): void {
+    if (this.#timeout === undefined) return;
+    const { clock, timeoutMs } = this.#timeout;
+    this.#message.sinceMs ??= clock.monotonicMs();
+    // A timer for each message would cost more.
+    this.#timer ??= clock.after(timeoutMs, () => this.#checkTime(clock, timeoutMs));
+  }
+
+  #checkTime(clock: Clock, timeoutMs: number): void {
+    this.#timer = undefined;
+    const { sinceMs } = this.#message;
+    if (sinceMs === undefined) return;
+    const leftMs = sinceMs + timeoutMs - clock.monotonicMs();
+    if (leftMs <= 0) this.fail(tooSlow(timeoutMs));
+    else this.#timer = clock.after(leftMs, () => this.#checkTime(clock, timeoutMs));
+  }
+
+  #end(): void {
+    if (this.#hasEnded) return;
+    this.#close();
+    this.#waiting?.resolve({ done: true, value: undefined });
+    this.#waiting = undefined;
+  }
+
+  #close(): void {
+    this.#hasEnded = true;
+    this.#stop();
+    this.#timer?.cancel();
+  }
+}
+
+/** The last message of a body, while a part of it is missing. */
+class Incomplete {
+  /** Received bytes, with the prefix. */
+  bytes = 0;
+  /** When the reader began to wait for the rest. */
+  sinceMs: number | undefined;
+  readonly #framing: Framing;
+  #length = 0;
+
+  constructor(framing: Framing) {
+    this.#framing = framing;
+  }
+
+  add(chunk: Uint8Array): void {
+    if (this.#framing === "none") return;
+    if (this.#framing === "one message") {
+      this.bytes += chunk.length;
+      return;
+    }
+    let bytes = this.bytes;
+    let length = this.#length;
+    for (let at = 0; at < chunk.length; ) {
+      let partBytes = 1;
+      // A byte of flags precedes the length.
+      if (bytes === 0) length = 0;
+      else if (bytes < prefixBytes) length = length * 256 + (chunk[at] ?? 0);
+      else partBytes = Math.min(chunk.length - at, prefixBytes + length - bytes);
+      at += partBytes;
+      bytes += partBytes;
+      if (bytes < prefixBytes + length) continue;
+      bytes = 0;
+      this.sinceMs = undefined;
+    }
+    this.bytes = bytes;
+    this.#length = length;
+  }
+}

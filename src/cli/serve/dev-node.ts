@@ -118,7 +118,7 @@ function tailraceCommand(): [string, ...string[]] {
   if ((globalThis as { Bun?: { isStandaloneExecutable: boolean } }).Bun?.isStandaloneExecutable)
     return [process.execPath];
   const here = fileURLToPath(import.meta.url);
-  const main = path.join(path.dirname(here), `main${path.extname(here)}`);
+  const main = path.join(path.dirname(here), "..", `main${path.extname(here)}`);
   if ("Deno" in globalThis) return [process.execPath, "run", "-A", main];
   // Without these flags Bun takes settings, and code to run, from .env and bunfig.toml of the current folder.
   const flags = "Bun" in globalThis ? ["--no-env-file", "--config=/dev/null"] : [];

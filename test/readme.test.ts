@@ -1,4 +1,4 @@
-/** The README's tour, command by command: five minutes on a node, two more on a cluster. */
+/** Runs each command of the README and of docs/tour.md, which continues it, and compares the output. */
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { after, before, describe, test } from "node:test";
@@ -10,10 +10,24 @@ import { type NodeProcess, ServerProcess, startNode } from "./support/node-proce
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 
-const page = fs.readFileSync(`${root}/README.md`, "utf8");
+const readme = fs.readFileSync(`${root}/README.md`, "utf8");
+const tour = fs.readFileSync(`${root}/docs/tour.md`, "utf8");
 const folder = temporaryFolder();
 
-describe("five minutes", () => {
+const standaloneSteps = [
+  ...stepsIn(readme, "Five minutes"),
+  ...stepsIn(tour, "Files and protocols"),
+  ...stepsIn(tour, "Fences, streams and receipts"),
+];
+const clusterSteps = stepsIn(tour, "A cluster");
+const securedSteps = stepsIn(tour, "Secure it");
+
+test("every command of the two pages is run", () => {
+  const steps = [...standaloneSteps, ...clusterSteps, ...securedSteps];
+  assert.equal(steps.length, `${readme}${tour}`.match(/^\$ /gm)?.length);
+});
+
+describe("a standalone node", () => {
   let node: NodeProcess;
   before(async () => {
     node = await startNode({ data: `${folder}/data` });
@@ -22,9 +36,7 @@ describe("five minutes", () => {
     await node.end("SIGTERM");
   });
 
-  const steps = stepsIn(page, "Five minutes");
-  test("has its steps", () => assert.ok(steps.length >= 10));
-  for (const step of steps) {
+  for (const step of standaloneSteps) {
     test(step.command, { timeout: 60_000 }, async () => {
       const { host } = new URL(node.url);
       await check(
@@ -37,16 +49,14 @@ describe("five minutes", () => {
   }
 });
 
-describe("two more minutes: a cluster", () => {
+describe("a cluster", () => {
   const data = `${folder}/cluster`;
   let cluster: DevCluster;
   test("npm run cluster", { timeout: 60_000 }, async () => {
     cluster = await startDev({ nodes: 3, data });
   });
 
-  const steps = stepsIn(page, "Two more minutes: a cluster");
-  test("has its steps", () => assert.ok(steps.length >= 5));
-  for (const step of steps) {
+  for (const step of clusterSteps) {
     test(step.command, { timeout: 60_000 }, async () => {
       const command = cluster.urls.reduce(
         (text, url, i) => text.replaceAll(`http://127.0.0.1:${8400 + 10 * i}`, url),
@@ -58,8 +68,8 @@ describe("two more minutes: a cluster", () => {
   test("Ctrl-C", { timeout: 60_000 }, async () => assert.equal(await cluster.end("SIGINT"), 0));
 });
 
-describe("secure it", () => {
-  // As in a fresh checkout, whose files the commands make.
+describe("a secured node", () => {
+  // The commands create files, so they run in a temporary checkout.
   const checkout = `${folder}/checkout`;
   let node: ServerProcess;
   let url: URL;
@@ -67,17 +77,15 @@ describe("secure it", () => {
     fs.mkdirSync(checkout);
     for (const name of ["package.json", "node_modules", "src"])
       fs.symlinkSync(`${root}/${name}`, `${checkout}/${name}`);
-    const [, block = ""] = /```sh\n(.*?)```/s.exec(chapterOf(page, "Secure it")) ?? [];
+    const [, block = ""] = /```sh\n(.*?)```/s.exec(chapterOf(tour, "Secure it")) ?? [];
     const [init = "", serve = ""] = block.split("\n");
     assert.match((await run(init, process.env, checkout)).join("\n"), /^created in \.\/certs:/);
     node = new ServerProcess(["bash", "-c", `cd ${checkout} && exec ${serve} --listen 127.0.0.1:0`]);
     url = new URL(await node.until("it was ready", () => /Ready at (https:[^ "]+)/.exec(node.output())?.[1]));
   });
 
-  const steps = stepsIn(page, "Secure it");
-  test("has its steps", () => assert.ok(steps.length >= 7));
   const exported: Record<string, string> = {};
-  for (const step of steps) {
+  for (const step of securedSteps) {
     test(step.command, { timeout: 60_000 }, async () => {
       const command = step.command.replaceAll("localhost:8400", `localhost:${url.port}`);
       if (command.startsWith("export ")) {

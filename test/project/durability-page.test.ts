@@ -1,10 +1,10 @@
-/** docs/durability.md and docs/appends.md promise nothing that no test shows. */
+/** docs/durability.md and docs/appends.md name an existing test for each guarantee. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
 import { runCli } from "../support/cli.ts";
 
-/** Each with the least number of statements that it makes. */
+/** The pages, each with a lower bound for its number of statements. */
 const pages = [
   { name: "docs/durability.md", least: 20 },
   { name: "docs/appends.md", least: 15 },
@@ -31,7 +31,7 @@ for (const { name: pageName, least } of pages)
     const page = fs.readFileSync(new URL(`../../${pageName}`, import.meta.url), "utf8");
     const all = statements(page);
 
-    test("says something under each heading, and nothing but statements", () => {
+    test("has a list of statements under each heading", () => {
       assert.ok(all.length > least);
       const [, ...sections] = page.split(/^## .*$/m);
       assert.ok(sections.length >= 4);
@@ -39,7 +39,7 @@ for (const { name: pageName, least } of pages)
     });
 
     for (const { words, tests } of all) {
-      test(`has a test that shows: ${words.slice(0, 80)}`, () => {
+      test(`names a test for: ${words.slice(0, 80)}`, () => {
         assert.notEqual(tests.length, 0, `no test is named for: ${words}`);
         for (const { file, name } of tests) {
           const source = fs.readFileSync(new URL(`../../${file}`, import.meta.url), "utf8");

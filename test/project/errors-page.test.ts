@@ -33,12 +33,12 @@ test("docs/errors.md lists each reason of error.proto, with its code and HTTP st
   assert.deepEqual(listed, expected);
 });
 
-test("the comments of error.proto name the codes that reasons have", () => {
-  const told = declared.slice(1).map(([, code, name]) => `${name} ${code}`);
+test("the comments of error.proto name the code of each reason", () => {
+  const documented = declared.slice(1).map(([, code, name]) => `${name} ${code}`);
   const sent = Object.entries(reasons)
     .sort(([, one], [, other]) => one - other)
     .map(([name]) => `${name.toUpperCase()} ${codeToString(codeOf(name as Reason)).toUpperCase()}`);
-  assert.deepEqual(told, sent);
+  assert.deepEqual(documented, sent);
 });
 
 function codeOf(reason: Reason): Code {

@@ -1,4 +1,4 @@
-/** docs/metrics.md names each metric of ours with its labels, and no other. */
+/** docs/metrics.md lists each tailrace metric with its labels, and no other. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -22,9 +22,9 @@ import {
 
 const page = fs.readFileSync(new URL("../../docs/metrics.md", import.meta.url), "utf8");
 
-/** Nothing is collected here. */
+/** The test registers the metrics, but never collects them. */
 function never(): never {
-  throw new Error("nobody asks for values");
+  throw new Error("a metric was collected");
 }
 
 const unused = {} as never;

@@ -8,10 +8,10 @@ import { builtInSettings, settingNames } from "../../src/stream/settings.ts";
 
 const page = fs.readFileSync(new URL("../../docs/settings.md", import.meta.url), "utf8");
 
-/** Names and defaults of the table with this head. */
+/** Names and defaults of the table whose first column has this heading. */
 function table(head: string): [string, number][] {
   const at = page.indexOf(`| ${head} | default | what |`);
-  assert.ok(at >= 0, `there is no table of each ${head}`);
+  assert.ok(at >= 0, `the page has no table with the heading "${head}"`);
   const [, , ...rows] = page.slice(at).split("\n\n", 1)[0]?.split("\n") ?? [];
   return rows.map((row) => {
     const [, name = "", value = ""] = /^\| `(\w+)` \| (\d+) \|/.exec(row) ?? [];
@@ -19,14 +19,14 @@ function table(head: string): [string, number][] {
   });
 }
 
-test("settings of a stream", () => {
+test("the page lists the settings of a stream with their defaults", () => {
   assert.deepEqual(
     table("setting"),
     settingNames.map((name) => [settingName(name), builtInSettings[name]]),
   );
 });
 
-test("settings and limits of a node", () => {
+test("the page lists the settings and limits of a node with their defaults", () => {
   const rows = [...page.matchAll(/^\| `([\w-]+)` \|[^|]+\| (?:`([^`]+)`)? \|[^|]+\|$/gm)];
   assert.deepEqual(
     rows.map(([, name = "", byDefault]) => [name.replaceAll("_", "-"), byDefault]).sort(),

@@ -59,15 +59,15 @@ export type Cluster = Message<"tailrace.v1.Cluster"> & {
   votersWanted: number;
 
   /**
-   * Number of streams, without the system's.
+   * Number of streams, excluding system streams.
    *
    * @generated from field: uint64 streams = 6;
    */
   streams: bigint;
 
   /**
-   * Number of streams without a leader, as far as the asked node knows: of those on it, `_meta` included, and of those whose
-   * nodes are all down.
+   * Number of streams without a leader, as far as the called node knows. It counts the streams on that node, `_meta`
+   * included, and the streams whose nodes are all down.
    *
    * @generated from field: uint64 leaderless = 7;
    */
@@ -81,15 +81,15 @@ export type Cluster = Message<"tailrace.v1.Cluster"> & {
   leaderlessStreams: LeaderlessStream[];
 
   /**
-   * Whether its nodes can go back to the previous release. Absent: the asked node has version 0.1.0, which doesn't tell.
+   * Whether the cluster can be downgraded to the previous release. Absent if the called node runs version 0.1.0.
    *
    * @generated from field: tailrace.v1.Downgrade downgrade = 9;
    */
   downgrade?: Downgrade | undefined;
 
   /**
-   * Number of streams that the asked node leads, and that have fewer voters than their replication factor asks for, as after a
-   * restore. The cluster's number is the sum over its nodes.
+   * Number of streams that the called node leads and that have fewer voters than their replication factor, for example
+   * after a restore. Sum it over all nodes to get the cluster's total.
    *
    * @generated from field: uint64 under_replicated = 10;
    */
@@ -111,7 +111,7 @@ export const ClusterSchema: GenMessage<Cluster> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_cluster, 0);
 
 /**
- * Whether the nodes of a cluster can go back to the previous release with their data folders (docs/upgrades.md).
+ * Whether the previous release can run on the data folders of the cluster's nodes (docs/upgrades.md).
  *
  * @generated from message tailrace.v1.Downgrade
  */
@@ -124,8 +124,8 @@ export type Downgrade = Message<"tailrace.v1.Downgrade"> & {
   version: string;
 
   /**
-   * Features that the cluster has used and that release can't read: `policy`, `tokens` or `recover`. Later versions may name others.
-   * Empty: the nodes can go back.
+   * Features that the cluster has used and that release can't read: `policy`, `tokens` or `recover`. Later versions may
+   * add others. Empty if a downgrade is possible.
    *
    * @generated from field: repeated string blocked_by = 2;
    */
@@ -140,7 +140,7 @@ export const DowngradeSchema: GenMessage<Downgrade> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_cluster, 1);
 
 /**
- * A stream without a leader, as far as the asked node knows. Appends to it fail.
+ * A stream without a leader, as far as the called node knows. Appends to it fail.
  *
  * @generated from message tailrace.v1.LeaderlessStream
  */
@@ -160,7 +160,7 @@ export type LeaderlessStream = Message<"tailrace.v1.LeaderlessStream"> & {
   voters: string[];
 
   /**
-   * Those of them that came back with another disk: the copy that votes is lost.
+   * Voters that returned with a different disk, and so have lost their voting copy.
    *
    * @generated from field: repeated string replaced_voters = 3;
    */
@@ -175,7 +175,7 @@ export const LeaderlessStreamSchema: GenMessage<LeaderlessStream> = /*@__PURE__*
   messageDesc(file_tailrace_v1_cluster, 2);
 
 /**
- * A node, as the asked node knows it.
+ * A node, as the called node knows it.
  *
  * @generated from message tailrace.v1.Server
  */
@@ -188,7 +188,7 @@ export type Server = Message<"tailrace.v1.Server"> & {
   id: string;
 
   /**
-   * URL of its API port, as it advertises it. Empty: not known.
+   * URL of its API port, as it advertises it. Empty: unknown.
    *
    * @generated from field: string api_url = 2;
    */
@@ -216,21 +216,21 @@ export type Server = Message<"tailrace.v1.Server"> & {
   role: ServerRole;
 
   /**
-   * It has a vote in `_meta`, and streams may be placed on it.
+   * Whether it is a voter of `_meta`. Streams can be placed on voters.
    *
    * @generated from field: bool is_voter = 6;
    */
   isVoter: boolean;
 
   /**
-   * It leads `_meta`.
+   * Whether it leads `_meta`.
    *
    * @generated from field: bool is_leader = 7;
    */
   isLeader: boolean;
 
   /**
-   * It is the node that was asked.
+   * Whether it is the called node.
    *
    * @generated from field: bool is_self = 8;
    */
@@ -251,14 +251,14 @@ export type Server = Message<"tailrace.v1.Server"> & {
   state: ServerState;
 
   /**
-   * Time of the last change of `state`, by the asked node's clock. Absent: not known.
+   * Time of the last change of `state`, by the called node's clock. Absent: unknown.
    *
    * @generated from field: google.protobuf.Timestamp state_since = 11;
    */
   stateSince?: Timestamp | undefined;
 
   /**
-   * Number of streams that it leads, of those on the asked node.
+   * Number of streams that it leads, among those that the called node holds.
    *
    * @generated from field: uint64 leads = 12;
    */
@@ -279,45 +279,45 @@ export type Server = Message<"tailrace.v1.Server"> & {
   holds: bigint;
 
   /**
-   * Its health, as it reports it. Not known if it did not answer within half a second.
+   * Its health, as it reports it. Unknown if it did not respond within half a second.
    *
    * @generated from field: tailrace.v1.ServerHealth health = 15;
    */
   health: ServerHealth;
 
   /**
-   * Why its health is degraded, in one sentence. Empty: it is not, or nothing is known.
+   * Why its health is degraded, in one sentence. Empty if it is not degraded, or its health is unknown.
    *
    * @generated from field: string health_reason = 16;
    */
   healthReason: string;
 
   /**
-   * Its lag behind the asked node, in the stream in which it is the furthest behind. Absent: it is up to date, or follows
-   * no stream that the asked node leads.
+   * Its lag behind the called node, in the stream in which it is the furthest behind. Absent: it is up to date, or follows
+   * no stream that the called node leads.
    *
    * @generated from field: tailrace.v1.Lag lag = 17;
    */
   lag?: Lag | undefined;
 
   /**
-   * Peer address of a process that was started on a copy of this node's data folder within the last 10 minutes. It stays out of
-   * the cluster. Empty: the asked node has seen none.
+   * Peer address of a process that was started on a copy of this node's data folder within the last 10 minutes. That
+   * process is kept out of the cluster. Empty if the called node has seen none.
    *
    * @generated from field: string copy_address = 18;
    */
   copyAddress: string;
 
   /**
-   * Ways in which it is open to everybody who can reach its ports, as it reports them. Those that its operator declared to be
-   * meant are left out. Not known if it did not answer within half a second.
+   * Ways in which the node is open to anyone who can reach its ports, as it reports them. Exposures that its operator
+   * declared intentional are omitted. Empty if it did not respond within half a second.
    *
    * @generated from field: repeated tailrace.v1.Exposure exposures = 19;
    */
   exposures: Exposure[];
 
   /**
-   * Other things about its security that its operator should change, as it reports them. Not known if it did not answer within half a
+   * Other security issues that its operator should fix, as it reports them. Empty if it did not respond within half a
    * second.
    *
    * @generated from field: repeated tailrace.v1.Notice notices = 20;
@@ -325,8 +325,8 @@ export type Server = Message<"tailrace.v1.Server"> & {
   notices: Notice[];
 
   /**
-   * Serial number of its certificate, if the asked node has rejected it within the last minute because the access policy blocks it.
-   * Empty: it has not.
+   * Serial number of its certificate, if the access policy blocks it and the called node has rejected it within the
+   * last minute. Otherwise empty.
    *
    * @generated from field: string blocked_serial_number = 21;
    */
@@ -341,7 +341,7 @@ export const ServerSchema: GenMessage<Server> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_cluster, 3);
 
 /**
- * Something about the security of a node that its operator should change, such as a certificate that expires soon.
+ * A security issue of a node that its operator should fix, such as a certificate that expires soon.
  *
  * @generated from message tailrace.v1.Notice
  */
@@ -354,14 +354,14 @@ export type Notice = Message<"tailrace.v1.Notice"> & {
   kind: string;
 
   /**
-   * Whether somebody is rejected now because of it.
+   * Whether the issue causes callers or nodes to be rejected now.
    *
    * @generated from field: bool is_problem = 2;
    */
   isProblem: boolean;
 
   /**
-   * For people, as the end of a sentence.
+   * A description for people, phrased as the end of a sentence.
    *
    * @generated from field: string what = 3;
    */
@@ -396,21 +396,21 @@ export type Lag = Message<"tailrace.v1.Lag"> & {
   stream: string;
 
   /**
-   * Committed batches that it lacks. Absent: not known.
+   * Committed batches that it lacks. Absent: unknown.
    *
    * @generated from field: optional uint64 batches = 2;
    */
   batches?: bigint | undefined;
 
   /**
-   * Approximate size of those. Absent: not known.
+   * Approximate size of those. Absent: unknown.
    *
    * @generated from field: optional uint64 bytes = 3;
    */
   bytes?: bigint | undefined;
 
   /**
-   * Milliseconds since the first of them was appended, by the leader's clock. Absent: not known.
+   * Milliseconds since the first of them was appended, by the leader's clock. Absent: unknown.
    *
    * @generated from field: optional uint64 ms = 4;
    */
@@ -424,7 +424,7 @@ export type Lag = Message<"tailrace.v1.Lag"> & {
   reason: LagReason;
 
   /**
-   * Number of streams in which it is behind, of those that the asked node leads.
+   * Number of streams in which it is behind, of those that the called node leads.
    *
    * @generated from field: uint64 streams = 6;
    */
@@ -445,7 +445,7 @@ export const LagSchema: GenMessage<Lag> = /*@__PURE__*/
  */
 export type GetServersRequest = Message<"tailrace.v1.GetServersRequest"> & {
   /**
-   * Most stream names in each list: up to 1,000; 0 means 10.
+   * Maximum number of stream names in each list: up to 1,000; 0 means 10.
    *
    * @generated from field: uint32 names_max = 1;
    */
@@ -473,7 +473,7 @@ export type GetServersResponse = Message<"tailrace.v1.GetServersResponse"> & {
   cluster?: Cluster | undefined;
 
   /**
-   * Its nodes, in the order of their ids' bytes, such as are gone too for as long as that is remembered.
+   * Its nodes, in the byte order of their ids. Nodes that are gone are included for as long as they are remembered.
    *
    * @generated from field: repeated tailrace.v1.Server servers = 2;
    */
@@ -494,14 +494,14 @@ export const GetServersResponseSchema: GenMessage<GetServersResponse> = /*@__PUR
  */
 export type WatchServersRequest = Message<"tailrace.v1.WatchServersRequest"> & {
   /**
-   * Most stream names in each list: up to 1,000; 0 means 10.
+   * Maximum number of stream names in each list: up to 1,000; 0 means 10.
    *
    * @generated from field: uint32 names_max = 1;
    */
   namesMax: number;
 
   /**
-   * Longest time between two messages, in milliseconds: 200 to 60,000; 0 means 5,000.
+   * Maximum time between two messages, in milliseconds: 200 to 60,000; 0 means 5,000.
    *
    * @generated from field: uint32 interval_ms = 2;
    */
@@ -599,8 +599,8 @@ export type RemoveVoterRequest = Message<"tailrace.v1.RemoveVoterRequest"> & {
   nodeId: string;
 
   /**
-   * Skip the check that a majority of the other voters is up and has caught up. For nodes that are lost for good. If
-   * another voter is lost too, appends may stop for good.
+   * Skip the check that a majority of the other voters is up and has caught up. Use it for nodes that are permanently
+   * lost. If another voter is lost too, appends may stop permanently.
    *
    * @generated from field: bool force = 2;
    */
@@ -656,7 +656,7 @@ export type TransferLeadershipRequest = Message<"tailrace.v1.TransferLeadershipR
     case: "stream";
   } | {
     /**
-     * All streams that this node leads.
+     * All streams that the node with this id leads.
      *
      * @generated from field: string node_id = 2;
      */
@@ -724,21 +724,22 @@ export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResp
   messageDesc(file_tailrace_v1_cluster, 15);
 
 /**
- * Asks to let streams continue without the copies on some nodes.
+ * Parameters of RecoverStreams.
  *
  * @generated from message tailrace.v1.RecoverStreamsRequest
  */
 export type RecoverStreamsRequest = Message<"tailrace.v1.RecoverStreamsRequest"> & {
   /**
-   * Ids of the nodes whose disks are lost for good. A node with one of these disks may not take part in the cluster again. Nodes
-   * that are down lose their votes, and may join with an empty data folder. Those that already run with one stay voters.
+   * Ids of the nodes whose disks are permanently lost. A node with one of these disks can't rejoin the cluster. Nodes
+   * that are down are removed from the voters, and may join again with an empty data folder. Nodes that already run
+   * with a new data folder remain voters.
    *
    * @generated from field: repeated string lost_node_ids = 1;
    */
   lostNodeIds: string[];
 
   /**
-   * False: nothing is changed.
+   * If false, the call changes nothing and only reports what would be lost.
    *
    * @generated from field: bool accept_loss = 2;
    */
@@ -753,7 +754,7 @@ export const RecoverStreamsRequestSchema: GenMessage<RecoverStreamsRequest> = /*
   messageDesc(file_tailrace_v1_cluster, 16);
 
 /**
- * What is lost, or would be.
+ * Result of RecoverStreams.
  *
  * @generated from message tailrace.v1.RecoverStreamsResponse
  */
@@ -787,7 +788,7 @@ export type RecoveredStream = Message<"tailrace.v1.RecoveredStream"> & {
   stream: string;
 
   /**
-   * The node with the most complete copy. Empty: no copy is left, and the stream begins anew, empty.
+   * The node with the most complete copy. Empty if no copy is left: the stream then restarts empty.
    *
    * @generated from field: string node_id = 2;
    */
@@ -801,21 +802,22 @@ export type RecoveredStream = Message<"tailrace.v1.RecoveredStream"> & {
   endOffset: bigint;
 
   /**
-   * Nodes that had a copy which is lost.
+   * Nodes whose copy is lost.
    *
    * @generated from field: repeated string lost_node_ids = 4;
    */
   lostNodeIds: string[];
 
   /**
-   * Nodes that have another copy, and do not answer. While there are any the stream is left as it is: its records may be there.
+   * Nodes that have another copy but do not respond. While there are any, the stream is not recovered, because they may
+   * have its records.
    *
    * @generated from field: repeated string missing_node_ids = 5;
    */
   missingNodeIds: string[];
 
   /**
-   * The stream takes appends again.
+   * Whether the stream accepts appends again.
    *
    * @generated from field: bool recovered = 6;
    */
@@ -830,15 +832,15 @@ export const RecoveredStreamSchema: GenMessage<RecoveredStream> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_cluster, 18);
 
 /**
- * A way in which a node is open to everybody who can reach its ports. A port on loopback counts as
- * closed, unless proxies lead there. What the access policy allows to callers without a credential counts there, too, if the node was
- * started to know its callers.
+ * A way in which a node is open to anyone who can reach its ports. A port on loopback counts as closed, unless it is
+ * behind a proxy. Rights that the access policy grants to anonymous callers count even on loopback, if the node is
+ * configured to authenticate callers.
  *
  * @generated from enum tailrace.v1.Exposure
  */
 export const Exposure = {
   /**
-   * Not known.
+   * Unknown.
    *
    * @generated from enum value: EXPOSURE_UNSPECIFIED = 0;
    */
@@ -866,28 +868,28 @@ export const Exposure = {
   CLIENTS_WITHOUT_AUTHENTICATION: 3,
 
   /**
-   * Everybody can act as a node of the cluster.
+   * Anyone can act as a node of the cluster.
    *
    * @generated from enum value: EXPOSURE_PEERS_WITHOUT_CERTIFICATES = 4;
    */
   PEERS_WITHOUT_CERTIFICATES: 4,
 
   /**
-   * Everybody can act as a node of the cluster, because nodes may connect without TLS.
+   * Anyone can act as a node of the cluster, because nodes may connect without TLS.
    *
    * @generated from enum value: EXPOSURE_PEER_CERTIFICATES_OPTIONAL = 5;
    */
   PEER_CERTIFICATES_OPTIONAL: 5,
 
   /**
-   * The access policy allows callers without a credential to change it.
+   * The access policy allows anonymous callers to change the policy.
    *
    * @generated from enum value: EXPOSURE_ANONYMOUS_ADMINISTRATORS = 6;
    */
   ANONYMOUS_ADMINISTRATORS: 6,
 
   /**
-   * The access policy allows callers without a credential to delete streams, or to change their settings.
+   * The access policy allows anonymous callers to delete streams, or to change their settings.
    *
    * @generated from enum value: EXPOSURE_ANONYMOUS_CHANGES = 7;
    */
@@ -895,9 +897,9 @@ export const Exposure = {
 } as const;
 
 /**
- * A way in which a node is open to everybody who can reach its ports. A port on loopback counts as
- * closed, unless proxies lead there. What the access policy allows to callers without a credential counts there, too, if the node was
- * started to know its callers.
+ * A way in which a node is open to anyone who can reach its ports. A port on loopback counts as closed, unless it is
+ * behind a proxy. Rights that the access policy grants to anonymous callers count even on loopback, if the node is
+ * configured to authenticate callers.
  *
  * @generated from enum tailrace.v1.Exposure
  */
@@ -916,21 +918,21 @@ export const ExposureSchema: GenEnum<Exposure> = /*@__PURE__*/
  */
 export const ServerRole = {
   /**
-   * Not known.
+   * Unknown.
    *
    * @generated from enum value: SERVER_ROLE_UNSPECIFIED = 0;
    */
   UNSPECIFIED: 0,
 
   /**
-   * It can get a vote.
+   * It can become a voter.
    *
    * @generated from enum value: SERVER_ROLE_VOTER = 1;
    */
   VOTER: 1,
 
   /**
-   * It holds all streams and never gets a vote.
+   * It holds all streams and never votes.
    *
    * @generated from enum value: SERVER_ROLE_OBSERVER = 2;
    */
@@ -951,41 +953,41 @@ export const ServerRoleSchema: GenEnum<ServerRole> = /*@__PURE__*/
   enumDesc(file_tailrace_v1_cluster, 1);
 
 /**
- * Whether a node is up, as the asked node knows by gossip.
+ * Whether a node is up, according to the called node's gossip.
  *
  * @generated from enum tailrace.v1.ServerState
  */
 export const ServerState = {
   /**
-   * Not known.
+   * Unknown.
    *
    * @generated from enum value: SERVER_STATE_UNSPECIFIED = 0;
    */
   UNSPECIFIED: 0,
 
   /**
-   * It answers.
+   * It responds.
    *
    * @generated from enum value: SERVER_STATE_ALIVE = 1;
    */
   ALIVE: 1,
 
   /**
-   * It did not answer lately. It will be alive or dead in some seconds.
+   * It has not responded recently. Within seconds it becomes alive or dead.
    *
    * @generated from enum value: SERVER_STATE_SUSPECT = 2;
    */
   SUSPECT: 2,
 
   /**
-   * It does not answer.
+   * It does not respond.
    *
    * @generated from enum value: SERVER_STATE_DEAD = 3;
    */
   DEAD: 3,
 
   /**
-   * It announced that it leaves.
+   * It announced that it was leaving.
    *
    * @generated from enum value: SERVER_STATE_LEFT = 4;
    */
@@ -993,7 +995,7 @@ export const ServerState = {
 } as const;
 
 /**
- * Whether a node is up, as the asked node knows by gossip.
+ * Whether a node is up, according to the called node's gossip.
  *
  * @generated from enum tailrace.v1.ServerState
  */
@@ -1012,7 +1014,7 @@ export const ServerStateSchema: GenEnum<ServerState> = /*@__PURE__*/
  */
 export const ServerHealth = {
   /**
-   * Not known.
+   * Unknown.
    *
    * @generated from enum value: SERVER_HEALTH_UNSPECIFIED = 0;
    */
@@ -1109,8 +1111,8 @@ export const LagReasonSchema: GenEnum<LagReason> = /*@__PURE__*/
  */
 export const ClusterService: GenService<{
   /**
-   * Returns all nodes as the asked node knows them. Only a stream's leader knows how far its followers are behind, so a
-   * complete picture needs the answer of each node.
+   * Returns all nodes as the called node sees them. Only a stream's leader knows how far its followers lag, so a
+   * complete picture needs the response of each node.
    *
    * @generated from rpc tailrace.v1.ClusterService.GetServers
    */
@@ -1120,7 +1122,7 @@ export const ClusterService: GenService<{
     output: typeof GetServersResponseSchema;
   },
   /**
-   * Sends the same at once, after each change, and every few seconds, until the client cancels.
+   * Streams the result of GetServers: immediately, after each change, and every few seconds, until the client cancels.
    *
    * @generated from rpc tailrace.v1.ClusterService.WatchServers
    */
@@ -1130,8 +1132,8 @@ export const ClusterService: GenService<{
     output: typeof WatchServersResponseSchema;
   },
   /**
-   * Gives a node a vote, even beyond `voters_wanted`. The node must be up and have caught up with the cluster's own log.
-   * Returns when the change is committed. Does nothing if the node has a vote already.
+   * Makes a node a voter, even beyond `voters_wanted`. The node must be up and have caught up with the cluster's own
+   * log. Returns when the change is committed. Does nothing if the node is a voter already.
    *
    * @generated from rpc tailrace.v1.ClusterService.AddVoter
    */
@@ -1141,8 +1143,8 @@ export const ClusterService: GenService<{
     output: typeof AddVoterResponseSchema;
   },
   /**
-   * Takes a node's vote away. Its streams then move to other nodes; stop it when it holds none. It does not get a vote
-   * again automatically. Returns when the change is committed. Does nothing else if the node has no vote.
+   * Removes a node from the voters. Its streams then move to other nodes; stop it when it holds none. It does not
+   * become a voter again automatically, even if it was none before the call. Returns when the change is committed.
    *
    * @generated from rpc tailrace.v1.ClusterService.RemoveVoter
    */
@@ -1163,9 +1165,9 @@ export const ClusterService: GenService<{
     output: typeof TransferLeadershipResponseSchema;
   },
   /**
-   * Lets streams continue that lost a majority of their copies for good, each with the most complete copy that is left. Records
-   * that only the lost copies had are lost. Without `accept_loss` it changes nothing, and tells what would be done. It may be
-   * repeated, and is refused while a node that is named answers with its data.
+   * Recovers streams that have permanently lost a majority of their copies. Each continues from its most complete
+   * remaining copy, so records that only the lost copies had are lost. Without `accept_loss` the call is a dry run. It
+   * is safe to repeat, and is rejected while one of the named nodes is up and still has its data.
    *
    * @generated from rpc tailrace.v1.ClusterService.RecoverStreams
    */

@@ -23,7 +23,7 @@ export const file_tailrace_v1_debug: GenFile = /*@__PURE__*/
  */
 export type GetActivityRequest = Message<"tailrace.v1.GetActivityRequest"> & {
   /**
-   * Id of the node. Empty: whichever gets the request.
+   * Id of the node. Empty: any node.
    *
    * @generated from field: string node_id = 1;
    */
@@ -38,7 +38,7 @@ export const GetActivityRequestSchema: GenMessage<GetActivityRequest> = /*@__PUR
   messageDesc(file_tailrace_v1_debug, 0);
 
 /**
- * What a node has done since its start. Records count at the node that the client called.
+ * A node's counters since its start. Records are counted at the node that the client called.
  *
  * @generated from message tailrace.v1.GetActivityResponse
  */
@@ -51,7 +51,7 @@ export type GetActivityResponse = Message<"tailrace.v1.GetActivityResponse"> & {
   started?: Timestamp | undefined;
 
   /**
-   * Milliseconds since then, by a clock that doesn't jump.
+   * Milliseconds since then, by a monotonic clock.
    *
    * @generated from field: uint64 uptime_ms = 2;
    */
@@ -65,7 +65,7 @@ export type GetActivityResponse = Message<"tailrace.v1.GetActivityResponse"> & {
   calls: bigint;
 
   /**
-   * Those of them that failed. Calls that their clients canceled don't count.
+   * Failed calls, excluding those that their clients canceled.
    *
    * @generated from field: uint64 failed_calls = 4;
    */
@@ -107,7 +107,7 @@ export type GetActivityResponse = Message<"tailrace.v1.GetActivityResponse"> & {
   timedAppends: bigint;
 
   /**
-   * The time that those took together, in microseconds.
+   * Total duration of those appends, in microseconds.
    *
    * @generated from field: uint64 append_micros = 10;
    */
@@ -121,7 +121,7 @@ export type GetActivityResponse = Message<"tailrace.v1.GetActivityResponse"> & {
   cpuMicros: bigint;
 
   /**
-   * Its resident memory now.
+   * Its current resident memory.
    *
    * @generated from field: uint64 resident_bytes = 12;
    */
@@ -149,7 +149,7 @@ export type GetActivityResponse = Message<"tailrace.v1.GetActivityResponse"> & {
   tails: number;
 
   /**
-   * The 20 streams with the longest appends among those that ended in the last 10 to 20 seconds, the slowest first.
+   * The 20 streams with the slowest appends in the last 10 to 20 seconds, the slowest first.
    *
    * @generated from field: repeated tailrace.v1.SlowStream slow_streams = 16;
    */
@@ -247,7 +247,7 @@ export const SlowStreamSchema: GenMessage<SlowStream> = /*@__PURE__*/
  */
 export type GetDiagnosticsRequest = Message<"tailrace.v1.GetDiagnosticsRequest"> & {
   /**
-   * Id of the node. Empty: whichever gets the request.
+   * Id of the node. Empty: any node.
    *
    * @generated from field: string node_id = 1;
    */
@@ -262,7 +262,7 @@ export const GetDiagnosticsRequestSchema: GenMessage<GetDiagnosticsRequest> = /*
   messageDesc(file_tailrace_v1_debug, 4);
 
 /**
- * A node, for a bug report.
+ * Result of GetDiagnostics.
  *
  * @generated from message tailrace.v1.GetDiagnosticsResponse
  */
@@ -282,7 +282,7 @@ export type GetDiagnosticsResponse = Message<"tailrace.v1.GetDiagnosticsResponse
   version: string;
 
   /**
-   * `serving`, or why it is not.
+   * `serving`, or the reason why the node is not serving.
    *
    * @generated from field: string state = 3;
    */
@@ -296,7 +296,7 @@ export type GetDiagnosticsResponse = Message<"tailrace.v1.GetDiagnosticsResponse
   started?: Timestamp | undefined;
 
   /**
-   * Its clock.
+   * The current time by its clock.
    *
    * @generated from field: google.protobuf.Timestamp now = 5;
    */
@@ -324,14 +324,14 @@ export type GetDiagnosticsResponse = Message<"tailrace.v1.GetDiagnosticsResponse
   volume?: Volume | undefined;
 
   /**
-   * The settings in force, its limits included. Empty: the node is a part of another program.
+   * The effective settings, including limits. Empty if the node is embedded in another program.
    *
    * @generated from field: repeated tailrace.v1.Setting settings = 9;
    */
   settings: Setting[];
 
   /**
-   * What `/metrics` returns.
+   * The output of `/metrics`.
    *
    * @generated from field: string metrics = 10;
    */
@@ -387,7 +387,7 @@ export type Process = Message<"tailrace.v1.Process"> & {
   memoryMaxBytes: bigint;
 
   /**
-   * What is left of that.
+   * The available part of that memory.
    *
    * @generated from field: uint64 memory_available_bytes = 6;
    */
@@ -408,7 +408,7 @@ export type Process = Message<"tailrace.v1.Process"> & {
   heapUsedBytes: bigint;
 
   /**
-   * The lines of `/proc/self/limits`. Empty on other systems than Linux.
+   * The lines of `/proc/self/limits`. Empty on systems other than Linux.
    *
    * @generated from field: repeated string resource_limits = 9;
    */
@@ -513,7 +513,7 @@ export type LogLevel = Message<"tailrace.v1.LogLevel"> & {
   level: string;
 
   /**
-   * When it ends. Absent: it has no time limit.
+   * When this level expires. Absent: it has no time limit.
    *
    * @generated from field: google.protobuf.Timestamp until = 2;
    */
@@ -541,7 +541,7 @@ export const LogLevelSchema: GenMessage<LogLevel> = /*@__PURE__*/
  */
 export type GetLogLevelRequest = Message<"tailrace.v1.GetLogLevelRequest"> & {
   /**
-   * Id of the node. Empty: whichever gets the request.
+   * Id of the node. Empty: any node.
    *
    * @generated from field: string node_id = 1;
    */
@@ -583,7 +583,7 @@ export const GetLogLevelResponseSchema: GenMessage<GetLogLevelResponse> = /*@__P
  */
 export type SetLogLevelRequest = Message<"tailrace.v1.SetLogLevelRequest"> & {
   /**
-   * Id of the node. Empty: whichever gets the request.
+   * Id of the node. Empty: any node.
    *
    * @generated from field: string node_id = 1;
    */
@@ -639,7 +639,7 @@ export const SetLogLevelResponseSchema: GenMessage<SetLogLevelResponse> = /*@__P
  */
 export type GetRecentLogRequest = Message<"tailrace.v1.GetRecentLogRequest"> & {
   /**
-   * Id of the node. Empty: whichever gets the request.
+   * Id of the node. Empty: any node.
    *
    * @generated from field: string node_id = 1;
    */
@@ -667,7 +667,7 @@ export type GetRecentLogResponse = Message<"tailrace.v1.GetRecentLogResponse"> &
   lines: string[];
 
   /**
-   * Number of lines that were logged since the start and are not among them.
+   * Number of earlier lines since the node's start that are not included.
    *
    * @generated from field: uint64 omitted = 2;
    */
@@ -688,7 +688,7 @@ export const GetRecentLogResponseSchema: GenMessage<GetRecentLogResponse> = /*@_
  */
 export type ProfileRequest = Message<"tailrace.v1.ProfileRequest"> & {
   /**
-   * Id of the node. Empty: whichever gets the request.
+   * Id of the node. Empty: any node.
    *
    * @generated from field: string node_id = 1;
    */
@@ -709,7 +709,7 @@ export type ProfileRequest = Message<"tailrace.v1.ProfileRequest"> & {
     case: "cpuMs";
   } | {
     /**
-     * True: count the objects on the heap. The node pauses meanwhile. A heap that is too large fails with reason LIMIT.
+     * True: count the objects on the heap. The node pauses meanwhile. Fails with reason LIMIT if the heap is too large.
      *
      * @generated from field: bool heap = 3;
      */
@@ -774,7 +774,7 @@ export type HeapType = Message<"tailrace.v1.HeapType"> & {
   count: bigint;
 
   /**
-   * Their size, without what they refer to.
+   * Their shallow size, excluding the objects that they refer to.
    *
    * @generated from field: uint64 bytes = 3;
    */
@@ -789,10 +789,10 @@ export const HeapTypeSchema: GenMessage<HeapType> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_debug, 18);
 
 /**
- * Shows the inside of the node that is called. No call is forwarded or needs a leader, and all are served while the node starts.
+ * Inspects the called node. No call is forwarded or needs a leader, and all are served while the node starts.
  *
- * A request may name the node that it is meant for. If a load balancer sends it to another one, it fails with FAILED_PRECONDITION and
- * reason CLUSTER_REFUSED.
+ * A request may name its target node. If a load balancer sends it to another node, it fails with FAILED_PRECONDITION
+ * and reason CLUSTER_REFUSED.
  *
  * @generated from service tailrace.v1.DebugService
  */
@@ -808,7 +808,7 @@ export const DebugService: GenService<{
     output: typeof GetActivityResponseSchema;
   },
   /**
-   * Returns what a bug report needs to know about the node, without secrets.
+   * Returns the node's details for a bug report, without secrets.
    *
    * @generated from rpc tailrace.v1.DebugService.GetDiagnostics
    */
@@ -848,7 +848,7 @@ export const DebugService: GenService<{
     output: typeof GetRecentLogResponseSchema;
   },
   /**
-   * Profiles the node's process. While another profile is taken, it fails with RESOURCE_EXHAUSTED and reason LIMIT.
+   * Profiles the node's process. Fails with RESOURCE_EXHAUSTED and reason LIMIT while another profile is running.
    *
    * @generated from rpc tailrace.v1.DebugService.Profile
    */

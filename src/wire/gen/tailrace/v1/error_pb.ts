@@ -53,7 +53,7 @@ export type ErrorDetail = Message<"tailrace.v1.ErrorDetail"> & {
   streamId?: bigint | undefined;
 
   /**
-   * Offset of the first record that is left.
+   * Offset of the first retained record.
    *
    * @generated from field: optional uint64 log_start = 5;
    */
@@ -159,7 +159,7 @@ export const ErrorDetailSchema: GenMessage<ErrorDetail> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_error, 0);
 
 /**
- * The beginning of a request body that was stored before the request failed.
+ * The leading part of a request body that was stored before the request failed.
  *
  * @generated from message tailrace.v1.AppendedPart
  */
@@ -193,7 +193,7 @@ export type AppendedPart = Message<"tailrace.v1.AppendedPart"> & {
   nextOffset?: bigint | undefined;
 
   /**
-   * So many records after them may be stored too, all or none. No later one is.
+   * Number of following records that may also be stored, all or none. No later record is stored.
    *
    * @generated from field: optional uint64 uncertain_count = 5;
    */
@@ -341,14 +341,14 @@ export const Reason = {
   DISK_FULL: 8,
 
   /**
-   * FAILED_PRECONDITION: `expected_offset` is not the next offset. `next_offset` is.
+   * FAILED_PRECONDITION: `expected_offset` is not the stream's next offset; see `next_offset`.
    *
    * @generated from enum value: REASON_OFFSET_TAKEN = 9;
    */
   OFFSET_TAKEN: 9,
 
   /**
-   * FAILED_PRECONDITION: another fence token is in force; see `fence`.
+   * FAILED_PRECONDITION: the stream has a different fence token; see `fence`.
    *
    * @generated from enum value: REASON_FENCED = 10;
    */
@@ -376,7 +376,7 @@ export const Reason = {
   UNKNOWN_PRODUCER: 13,
 
   /**
-   * UNAVAILABLE: this node is not the leader, and was asked not to forward the request. Ask `leader`.
+   * UNAVAILABLE: this node is not the leader, and was told not to forward the request. Send it to `leader`.
    *
    * @generated from enum value: REASON_NOT_LEADER = 14;
    */
@@ -468,7 +468,7 @@ export const ReasonSchema: GenEnum<Reason> = /*@__PURE__*/
  */
 export const Fate = {
   /**
-   * The request was no append.
+   * The request was not an append.
    *
    * @generated from enum value: FATE_UNSPECIFIED = 0;
    */
@@ -482,7 +482,7 @@ export const Fate = {
   NOTHING_WRITTEN: 1,
 
   /**
-   * Not known. It is safe to send the append again only with a producer's sequence.
+   * Unknown. It is safe to send the append again only with a producer's sequence.
    *
    * @generated from enum value: FATE_UNKNOWN = 2;
    */

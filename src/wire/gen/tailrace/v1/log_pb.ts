@@ -19,7 +19,7 @@ export const file_tailrace_v1_log: GenFile = /*@__PURE__*/
   fileDesc("ChV0YWlscmFjZS92MS9sb2cucHJvdG8SC3RhaWxyYWNlLnYxIr0CCg1BcHBlbmRSZXF1ZXN0EiQKB3JlY29yZHMYASADKAsyEy50YWlscmFjZS52MS5SZWNvcmQSDgoGc3RyZWFtGAIgASgJEg0KBWJhdGNoGAMgASgMEiEKBWNvZGVjGAQgASgOMhIudGFpbHJhY2UudjEuQ29kZWMSJwoIcHJvZHVjZXIYBSABKAsyFS50YWlscmFjZS52MS5Qcm9kdWNlchIcCg9leHBlY3RlZF9vZmZzZXQYBiABKARIAIgBARISCgVmZW5jZRgHIAEoDEgBiAEBEhYKCXN0cmVhbV9pZBgIIAEoBEgCiAEBEiUKB3JvdXRpbmcYCSABKA4yFC50YWlscmFjZS52MS5Sb3V0aW5nQhIKEF9leHBlY3RlZF9vZmZzZXRCCAoGX2ZlbmNlQgwKCl9zdHJlYW1faWQiTQoIUHJvZHVjZXISCgoCaWQYASABKAwSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKAQSFAoMcmV0cnlfYWdlX21zGAQgASgNIusBCg5BcHBlbmRSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSGQoMc3RhcnRfb2Zmc2V0GAIgASgESACIAQESGAoLbmV4dF9vZmZzZXQYAyABKARIAYgBARISCgVpbmRleBgEIAEoBEgCiAEBEi8KC2FwcGVuZF90aW1lGAUgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIOCgZkaWdlc3QYBiABKAwSEQoJZHVwbGljYXRlGAcgASgIQg8KDV9zdGFydF9vZmZzZXRCDgoMX25leHRfb2Zmc2V0QggKBl9pbmRleCLDAgoTQXBwZW5kU3RyZWFtUmVxdWVzdBIkCgdyZWNvcmRzGAEgAygLMhMudGFpbHJhY2UudjEuUmVjb3JkEg4KBnN0cmVhbRgCIAEoCRINCgViYXRjaBgDIAEoDBIhCgVjb2RlYxgEIAEoDjISLnRhaWxyYWNlLnYxLkNvZGVjEicKCHByb2R1Y2VyGAUgASgLMhUudGFpbHJhY2UudjEuUHJvZHVjZXISHAoPZXhwZWN0ZWRfb2Zmc2V0GAYgASgESACIAQESEgoFZmVuY2UYByABKAxIAYgBARIWCglzdHJlYW1faWQYCCABKARIAogBARIlCgdyb3V0aW5nGAkgASgOMhQudGFpbHJhY2UudjEuUm91dGluZ0ISChBfZXhwZWN0ZWRfb2Zmc2V0QggKBl9mZW5jZUIMCgpfc3RyZWFtX2lkIkUKFEFwcGVuZFN0cmVhbVJlc3BvbnNlEi0KCGFwcGVuZGVkGAEgASgLMhsudGFpbHJhY2UudjEuQXBwZW5kUmVzcG9uc2UikQEKCFBvc2l0aW9uEhAKBm9mZnNldBgBIAEoBEgAEjEKC2FwcGVuZF90aW1lGAIgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcEgAEhIKCGVhcmxpZXN0GAMgASgISAASEAoGbGF0ZXN0GAQgASgISAASFAoKYmVmb3JlX2VuZBgFIAEoBEgAQgQKAmF0IvYCCgtSZWFkUmVxdWVzdBIOCgZzdHJlYW0YASABKAkSJAoFc3RhcnQYAiABKAsyFS50YWlscmFjZS52MS5Qb3NpdGlvbhITCgttYXhfcmVjb3JkcxgDIAEoDRIRCgltYXhfYnl0ZXMYBCABKA0SDwoHd2FpdF9tcxgFIAEoDRIfCgRmb3JtGAYgASgOMhEudGFpbHJhY2UudjEuRm9ybRIWCglzdHJlYW1faWQYByABKARIAIgBARIXCgplbmRfb2Zmc2V0GAggASgESAGIAQESLQoLY29uc2lzdGVuY3kYCSABKA4yGC50YWlscmFjZS52MS5Db25zaXN0ZW5jeRIcCg9hdF9sZWFzdF9vZmZzZXQYCiABKARIAogBARIYCgtzdGFydF9pbmRleBgLIAEoBEgDiAEBQgwKCl9zdHJlYW1faWRCDQoLX2VuZF9vZmZzZXRCEgoQX2F0X2xlYXN0X29mZnNldEIOCgxfc3RhcnRfaW5kZXgipgEKDFJlYWRSZXNwb25zZRIjCgdiYXRjaGVzGAEgAygLMhIudGFpbHJhY2UudjEuQmF0Y2gSEQoJc3RyZWFtX2lkGAIgASgEEhMKC25leHRfb2Zmc2V0GAMgASgEEhEKCWxvZ19zdGFydBgEIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgFIAEoBBITCgZsYWdfbXMYBiABKA1IAIgBAUIJCgdfbGFnX21zIoABCgtUYWlsUmVxdWVzdBInCgdzdHJlYW1zGAEgAygLMhYudGFpbHJhY2UudjEuVGFpbFN0YXJ0Eh8KBGZvcm0YAiABKA4yES50YWlscmFjZS52MS5Gb3JtEhEKCW1heF9ieXRlcxgDIAEoDRIUCgxoZWFydGJlYXRfbXMYBCABKA0ijwEKCVRhaWxTdGFydBIOCgZzdHJlYW0YASABKAkSJAoFc3RhcnQYAiABKAsyFS50YWlscmFjZS52MS5Qb3NpdGlvbhIWCglzdHJlYW1faWQYAyABKARIAIgBARIXCgplbmRfb2Zmc2V0GAQgASgESAGIAQFCDAoKX3N0cmVhbV9pZEINCgtfZW5kX29mZnNldCK/AQoMVGFpbFJlc3BvbnNlEg4KBnN0cmVhbRgBIAEoDRIjCgViYXRjaBgCIAEoCzISLnRhaWxyYWNlLnYxLkJhdGNoSAASKwoJaGVhcnRiZWF0GAMgASgLMhYudGFpbHJhY2UudjEuSGVhcnRiZWF0SAASIwoDZW5kGAQgASgLMhQudGFpbHJhY2UudjEuVGFpbEVuZEgAEh8KA2dhcBgFIAEoCzIQLnRhaWxyYWNlLnYxLkdhcEgAQgcKBWZyYW1lInEKCUhlYXJ0YmVhdBIRCglzdHJlYW1faWQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQSFgoOaGlnaF93YXRlcm1hcmsYAyABKAQSEQoJY2F1Z2h0X3VwGAQgASgIEhEKCWxvZ19zdGFydBgFIAEoBCIwCgNHYXASFAoMc3RhcnRfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEIpcBCgdUYWlsRW5kEioKBnJlYXNvbhgBIAEoDjIaLnRhaWxyYWNlLnYxLlRhaWxFbmRSZWFzb24SCwoDYWxsGAIgASgIEhgKC25leHRfb2Zmc2V0GAMgASgESACIAQESEQoJcmV0cnlfdXJsGAQgASgJEhYKDnJldHJ5X2FmdGVyX21zGAUgASgNQg4KDF9uZXh0X29mZnNldCJTCgxGZW5jZVJlcXVlc3QSDgoGc3RyZWFtGAEgASgJEg0KBXRva2VuGAIgASgMEhYKCXN0cmVhbV9pZBgDIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiNwoNRmVuY2VSZXNwb25zZRIRCglzdHJlYW1faWQYASABKAQSEwoLbmV4dF9vZmZzZXQYAiABKAQqNgoHUm91dGluZxIXChNST1VUSU5HX1VOU1BFQ0lGSUVEEAASEgoOUk9VVElOR19SRUZVU0UQASo/CgRGb3JtEhQKEEZPUk1fVU5TUEVDSUZJRUQQABIQCgxGT1JNX1BBWUxPQUQQARIPCgtGT1JNX1NUT1JFRBACKkgKC0NvbnNpc3RlbmN5EhsKF0NPTlNJU1RFTkNZX1VOU1BFQ0lGSUVEEAASHAoYQ09OU0lTVEVOQ1lfTElORUFSSVpBQkxFEAEqjQEKDVRhaWxFbmRSZWFzb24SHwobVEFJTF9FTkRfUkVBU09OX1VOU1BFQ0lGSUVEEAASHQoZVEFJTF9FTkRfUkVBU09OX1JFQ09OTkVDVBABEh8KG1RBSUxfRU5EX1JFQVNPTl9SRUFDSEVEX0VORBACEhsKF1RBSUxfRU5EX1JFQVNPTl9ERUxFVEVEEAMy6QIKCkxvZ1NlcnZpY2USQQoGQXBwZW5kEhoudGFpbHJhY2UudjEuQXBwZW5kUmVxdWVzdBobLnRhaWxyYWNlLnYxLkFwcGVuZFJlc3BvbnNlElcKDEFwcGVuZFN0cmVhbRIgLnRhaWxyYWNlLnYxLkFwcGVuZFN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5BcHBlbmRTdHJlYW1SZXNwb25zZSgBMAESQAoEUmVhZBIYLnRhaWxyYWNlLnYxLlJlYWRSZXF1ZXN0GhkudGFpbHJhY2UudjEuUmVhZFJlc3BvbnNlIgOQAgESPQoEVGFpbBIYLnRhaWxyYWNlLnYxLlRhaWxSZXF1ZXN0GhkudGFpbHJhY2UudjEuVGFpbFJlc3BvbnNlMAESPgoFRmVuY2USGS50YWlscmFjZS52MS5GZW5jZVJlcXVlc3QaGi50YWlscmFjZS52MS5GZW5jZVJlc3BvbnNlQjUKD2NvbS50YWlscmFjZS52MUIITG9nUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp, file_tailrace_v1_record]);
 
 /**
- * One batch to append: either `records` or `batch`, not both and not neither.
+ * One batch to append. Set exactly one of `records` and `batch`.
  *
  * @generated from message tailrace.v1.AppendRequest
  */
@@ -32,14 +32,15 @@ export type AppendRequest = Message<"tailrace.v1.AppendRequest"> & {
   records: Record[];
 
   /**
-   * Name of the stream: 1 to 255 of [a-zA-Z0-9._/-], no empty, `.` or `..` segment; `_` first is the system's.
+   * Name of the stream: 1 to 255 of [a-zA-Z0-9._/-], without an empty, `.` or `..` segment. Names that start with `_`
+   * are reserved for system streams.
    *
    * @generated from field: string stream = 2;
    */
   stream: string;
 
   /**
-   * The same as `records`, serialized as a Records message: for writers who have the bytes. At most 4,128,768
+   * The same as `records`, serialized as a Records message, for writers that already have the bytes. At most 4,128,768
    * bytes (`batch_max_bytes`).
    *
    * @generated from field: bytes batch = 3;
@@ -47,36 +48,38 @@ export type AppendRequest = Message<"tailrace.v1.AppendRequest"> & {
   batch: Uint8Array;
 
   /**
-   * How `batch` is packed. Only CODEC_UNSPECIFIED is built.
+   * Encoding of `batch`. Only CODEC_UNSPECIFIED is supported.
    *
    * @generated from field: tailrace.v1.Codec codec = 4;
    */
   codec: Codec;
 
   /**
-   * Who appends, for exactly-once: see Producer. Checked first, then `fence`, then `expected_offset`, all in total order
-   * with the data: so a retry is answered as a duplicate, and not refused because its first try worked.
+   * Identifies the writer, for exactly-once appends: see Producer. It is checked first, then `fence`, then
+   * `expected_offset`, all in log order. So a retry is reported as a duplicate, and is not rejected because its first
+   * attempt succeeded.
    *
    * @generated from field: tailrace.v1.Producer producer = 5;
    */
   producer?: Producer | undefined;
 
   /**
-   * Append only if the stream's next offset is this; otherwise FAILED_PRECONDITION (`offset_taken`) with the one that is.
+   * Append only if this is the stream's next offset. Otherwise the call fails with FAILED_PRECONDITION (`offset_taken`)
+   * and the actual next offset.
    *
    * @generated from field: optional uint64 expected_offset = 6;
    */
   expectedOffset?: bigint | undefined;
 
   /**
-   * Append only if the stream's fence token is this, at most 64 bytes; absent or empty: only if none is in force.
+   * Append only if this is the stream's fence token, at most 64 bytes. Absent or empty: only if the stream has none.
    *
    * @generated from field: optional bytes fence = 7;
    */
   fence?: Uint8Array | undefined;
 
   /**
-   * Append only if the stream is still this one (ids are never used again). Absent: whatever has the name.
+   * Append only if the stream still has this id. Ids are never reused. Absent: any stream of this name.
    *
    * @generated from field: optional uint64 stream_id = 8;
    */
@@ -98,16 +101,18 @@ export const AppendRequestSchema: GenMessage<AppendRequest> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 0);
 
 /**
- * A writer that repeats itself safely: each of its batches is stored once, however often it is sent. It needs no handshake.
- * - It numbers its batches from 0, by one, and sends them in this order. One that is there already is answered with
- *   `duplicate` and its first offset, once it is committed. A gap is FAILED_PRECONDITION (`sequence_gap`), and so is
- *   a stale epoch (`stale_epoch`); the detail's `producer` is what would be taken.
- * - To take over from itself after it lost its place, a writer begins a higher epoch at sequence 0: the old one is shut out.
- * - A stream knows 10,000 producers at the least, for 7 days of append time each: those beyond that which are longest
- *   unused are forgotten, when a segment begins. A producer that is not known begins at sequence 0; any other is
- *   FAILED_PRECONDITION (`unknown_producer`). Of each its last batch is known with its offset, and up to 64 before it
- *   since the node's start or the segment's beginning; an older one is a duplicate without an offset.
- * - What a repeated batch holds is not compared with the first.
+ * An idempotent writer: each of its batches is stored once, however often it is sent. It needs no handshake.
+ * - It numbers its batches consecutively from 0, and sends them in this order. For a batch that is already stored, the
+ *   response has `duplicate` and the original offset, once that batch is committed. A gap (`sequence_gap`) or a stale
+ *   epoch (`stale_epoch`) fails with FAILED_PRECONDITION; `producer` in the detail has the values that would be
+ *   accepted.
+ * - A writer that has lost its sequence number starts a higher epoch at sequence 0. This fences off the old epoch.
+ * - A stream remembers at least 10,000 producers, each for 7 days of append time. Beyond that number, the least
+ *   recently used ones are forgotten when a segment starts. An unknown producer must start at sequence 0; any other
+ *   sequence fails with FAILED_PRECONDITION (`unknown_producer`).
+ * - A stream remembers the offset of each producer's last batch, and of up to 64 earlier ones since the node or the
+ *   segment started. An older batch is reported as a duplicate without an offset.
+ * - The content of a retried batch is not compared with the original.
  *
  * @generated from message tailrace.v1.Producer
  */
@@ -120,22 +125,23 @@ export type Producer = Message<"tailrace.v1.Producer"> & {
   id: Uint8Array;
 
   /**
-   * Begins at 0; a higher one shuts lower ones out and starts its sequence at 0.
+   * Starts at 0. A higher epoch fences off lower ones, and restarts the sequence at 0.
    *
    * @generated from field: uint32 epoch = 2;
    */
   epoch: number;
 
   /**
-   * Number of this batch, from 0, by one.
+   * Number of this batch: 0 for the first, then one more each time.
    *
    * @generated from field: uint64 sequence = 3;
    */
   sequence: bigint;
 
   /**
-   * For batch 0, if an earlier try may have stored it: milliseconds since the first try. Otherwise 0. If the stream may have
-   * forgotten a producer in that time, an unknown one is FAILED_PRECONDITION (`unknown_producer`), and isn't taken for a new one.
+   * For batch 0, if an earlier attempt may have stored it: milliseconds since the first attempt. Otherwise 0. If the
+   * stream may have forgotten a producer in that time, an unknown producer fails with FAILED_PRECONDITION
+   * (`unknown_producer`) instead of being treated as new.
    *
    * @generated from field: uint32 retry_age_ms = 4;
    */
@@ -150,13 +156,13 @@ export const ProducerSchema: GenMessage<Producer> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 1);
 
 /**
- * What was appended. {stream_id, index, next_offset, digest} is a receipt.
+ * Result of an append. {stream_id, index, next_offset, digest} is a receipt.
  *
  * @generated from message tailrace.v1.AppendResponse
  */
 export type AppendResponse = Message<"tailrace.v1.AppendResponse"> & {
   /**
-   * Id of the stream: it tells a stream from a later one of the same name. Never 0, except for `_meta`.
+   * Id of the stream, which distinguishes it from a later stream of the same name. Never 0, except for `_meta`.
    *
    * @generated from field: uint64 stream_id = 1;
    */
@@ -177,28 +183,29 @@ export type AppendResponse = Message<"tailrace.v1.AppendResponse"> & {
   nextOffset?: bigint | undefined;
 
   /**
-   * Position of the batch in its log, control batches counted. Absent when `start_offset` is.
+   * Position of the batch in its log, counting control batches. Absent when `start_offset` is.
    *
    * @generated from field: optional uint64 index = 4;
    */
   index?: bigint | undefined;
 
   /**
-   * When the leader took it.
+   * When the leader appended the batch.
    *
    * @generated from field: google.protobuf.Timestamp append_time = 5;
    */
   appendTime?: Timestamp | undefined;
 
   /**
-   * SHA-256 that stands for the whole log up to and with this batch: 32 bytes. Empty when `start_offset` is absent.
+   * SHA-256 digest of the whole log up to and including this batch: 32 bytes. Empty when `start_offset` is absent.
    *
    * @generated from field: bytes digest = 6;
    */
   digest: Uint8Array;
 
   /**
-   * True if the producer's batch of this sequence was here before; nothing was appended, the rest tells of the first.
+   * True if the producer's batch with this sequence was already stored. Nothing was appended, and the other fields
+   * describe the original.
    *
    * @generated from field: bool duplicate = 7;
    */
@@ -226,7 +233,7 @@ export type AppendStreamRequest = Message<"tailrace.v1.AppendStreamRequest"> & {
   records: Record[];
 
   /**
-   * Name of the stream, as in AppendRequest. Empty: as in the request before. Another name is INVALID_ARGUMENT.
+   * Name of the stream, as in AppendRequest. Empty: as in the previous request. A different name is INVALID_ARGUMENT.
    *
    * @generated from field: string stream = 2;
    */
@@ -240,42 +247,42 @@ export type AppendStreamRequest = Message<"tailrace.v1.AppendStreamRequest"> & {
   batch: Uint8Array;
 
   /**
-   * How `batch` is packed. Only CODEC_UNSPECIFIED is built.
+   * Encoding of `batch`. Only CODEC_UNSPECIFIED is supported.
    *
    * @generated from field: tailrace.v1.Codec codec = 4;
    */
   codec: Codec;
 
   /**
-   * Who appends; each request carries its own sequence.
+   * Identifies the writer. Each request carries its own sequence.
    *
    * @generated from field: tailrace.v1.Producer producer = 5;
    */
   producer?: Producer | undefined;
 
   /**
-   * Append only if the stream's next offset is this.
+   * Append only if this is the stream's next offset.
    *
    * @generated from field: optional uint64 expected_offset = 6;
    */
   expectedOffset?: bigint | undefined;
 
   /**
-   * Append only if the stream's fence token is this; absent or empty: only if none is in force.
+   * Append only if this is the stream's fence token. Absent or empty: only if the stream has none.
    *
    * @generated from field: optional bytes fence = 7;
    */
   fence?: Uint8Array | undefined;
 
   /**
-   * Append only if the stream is still this one.
+   * Append only if the stream still has this id.
    *
    * @generated from field: optional uint64 stream_id = 8;
    */
   streamId?: bigint | undefined;
 
   /**
-   * As in AppendRequest; of the first request only.
+   * As in AppendRequest. Only the value in the first request counts.
    *
    * @generated from field: tailrace.v1.Routing routing = 9;
    */
@@ -290,13 +297,13 @@ export const AppendStreamRequestSchema: GenMessage<AppendStreamRequest> = /*@__P
   messageDesc(file_tailrace_v1_log, 3);
 
 /**
- * The answer to one AppendStreamRequest, in the order of the requests.
+ * The response to one AppendStreamRequest. Responses come in request order.
  *
  * @generated from message tailrace.v1.AppendStreamResponse
  */
 export type AppendStreamResponse = Message<"tailrace.v1.AppendStreamResponse"> & {
   /**
-   * What was appended.
+   * The result of the append.
    *
    * @generated from field: tailrace.v1.AppendResponse appended = 1;
    */
@@ -323,7 +330,7 @@ export type Position = Message<"tailrace.v1.Position"> & {
    */
   at: {
     /**
-     * The record with this offset. The next offset is fine (nothing is there yet); beyond it is OUT_OF_RANGE.
+     * The record with this offset. The stream's next offset is valid, too; anything beyond it is OUT_OF_RANGE.
      *
      * @generated from field: uint64 offset = 1;
      */
@@ -340,7 +347,7 @@ export type Position = Message<"tailrace.v1.Position"> & {
     case: "appendTime";
   } | {
     /**
-     * The first record that is kept. Must be true.
+     * The first retained record. Must be true.
      *
      * @generated from field: bool earliest = 3;
      */
@@ -356,7 +363,7 @@ export type Position = Message<"tailrace.v1.Position"> & {
     case: "latest";
   } | {
     /**
-     * This many records before the end, or the first that is kept if there are fewer.
+     * This many records before the end, or the first retained record if there are fewer.
      *
      * @generated from field: uint64 before_end = 5;
      */
@@ -386,53 +393,53 @@ export type ReadRequest = Message<"tailrace.v1.ReadRequest"> & {
   stream: string;
 
   /**
-   * Where to start. Absent: the first record that is kept.
+   * Where to start. Absent: the first retained record.
    *
    * @generated from field: tailrace.v1.Position start = 2;
    */
   start?: Position | undefined;
 
   /**
-   * At most this many records; 0 means no limit of this kind. An answer in JSON has at most 10,000.
+   * Maximum number of records; 0 means no such limit. A response in JSON has at most 10,000.
    *
    * @generated from field: uint32 max_records = 3;
    */
   maxRecords: number;
 
   /**
-   * Soft limit in bytes of stored batches; 0 means 1 MiB; at most 4 MiB (`read_max_bytes`). At least one batch is returned, or
-   * the first records of one that does not fit into a message of 4 MiB, the most that gRPC clients accept by default. At least
-   * one record is returned: to read one that is larger than that, raise the message limit of the client.
+   * Soft limit in bytes of stored batches; 0 means 1 MiB; at most 4 MiB (`read_max_bytes`). At least one batch is
+   * returned. If it does not fit into a message of 4 MiB, the default limit of gRPC clients, only its first records
+   * are. At least one record is returned: to read a record above that size, raise the client's message limit.
    *
    * @generated from field: uint32 max_bytes = 4;
    */
   maxBytes: number;
 
   /**
-   * If nothing is there, wait for the first record so long, in milliseconds; 0 means do not; at most 30,000
-   * (`read_max_wait_ms`). Then the answer is empty, which is no error.
+   * How long to wait for the first record if there is none, in milliseconds; 0 means don't wait; at most 30,000
+   * (`read_max_wait_ms`). When the wait ends, the call succeeds with no records.
    *
    * @generated from field: uint32 wait_ms = 5;
    */
   waitMs: number;
 
   /**
-   * How the answer carries records.
+   * How the response carries records.
    *
    * @generated from field: tailrace.v1.Form form = 6;
    */
   form: Form;
 
   /**
-   * Read only if the stream is still this one; otherwise NOT_FOUND with reason STREAM_REPLACED.
+   * Read only if the stream still has this id; otherwise NOT_FOUND with reason STREAM_REPLACED.
    *
    * @generated from field: optional uint64 stream_id = 7;
    */
   streamId?: bigint | undefined;
 
   /**
-   * Do not read at or beyond this offset. Absent: up to the high watermark. With `start.offset` and this below the
-   * high watermark, the answer never changes.
+   * Do not read at or beyond this offset. Absent: up to the high watermark. If the read starts at an offset and this
+   * one is below the high watermark, the response never changes.
    *
    * @generated from field: optional uint64 end_offset = 8;
    */
@@ -446,15 +453,16 @@ export type ReadRequest = Message<"tailrace.v1.ReadRequest"> & {
   consistency: Consistency;
 
   /**
-   * First wait, up to `wait_ms`, until this node has all committed records below this offset. To read your own writes, use the
-   * `next_offset` of the append. After that time: UNAVAILABLE with reason NOT_READY and this node's `next_offset`.
+   * First wait, up to `wait_ms`, until this node has all committed records below this offset. To read your own writes,
+   * use the `next_offset` of the append. On timeout the call fails with UNAVAILABLE, reason NOT_READY and this node's
+   * `next_offset`.
    *
    * @generated from field: optional uint64 at_least_offset = 10;
    */
   atLeastOffset?: bigint | undefined;
 
   /**
-   * Leave out batches below this index. Needed to read a stream piece by piece in FORM_STORED: control batches take no offset, so
+   * Omit batches below this index. Needed to page through a stream in FORM_STORED: control batches take no offset, so
    * `next_offset` alone would return the last ones again.
    *
    * @generated from field: optional uint64 start_index = 11;
@@ -476,7 +484,7 @@ export const ReadRequestSchema: GenMessage<ReadRequest> = /*@__PURE__*/
  */
 export type ReadResponse = Message<"tailrace.v1.ReadResponse"> & {
   /**
-   * The batches; none if nothing was there.
+   * The batches. Empty if there was nothing to read.
    *
    * @generated from field: repeated tailrace.v1.Batch batches = 1;
    */
@@ -490,30 +498,31 @@ export type ReadResponse = Message<"tailrace.v1.ReadResponse"> & {
   streamId: bigint;
 
   /**
-   * Where to go on: the offset after the last record given, or where the read began if none.
+   * Where to continue: the offset after the last returned record, or the start of the read if there was none.
    *
    * @generated from field: uint64 next_offset = 3;
    */
   nextOffset: bigint;
 
   /**
-   * First offset that readers are given.
+   * The first readable offset.
    *
    * @generated from field: uint64 log_start = 4;
    */
   logStart: bigint;
 
   /**
-   * First offset not yet committed, as this node knows it. `next_offset` equal to it: caught up.
+   * First offset not yet committed, as this node knows it. The reader has caught up if `next_offset` equals it.
    *
    * @generated from field: uint64 high_watermark = 5;
    */
   highWatermark: bigint;
 
   /**
-   * How old the answer may be, in milliseconds: the time since this node had everything that the leader reported as committed. On
-   * the leader, the time since it heard from a majority; 0 if it is the only voter. A follower of a leader that is cut off may
-   * report up to an election timeout too little. Absent: this node has heard from no leader.
+   * How stale the response may be, in milliseconds: the time since this node had everything that the leader reported as
+   * committed. On the leader, the time since it heard from a majority; 0 if it is the only voter. If the leader is
+   * partitioned from the majority, its follower may understate the lag by up to an election timeout. Absent if this
+   * node has not heard from a leader.
    *
    * @generated from field: optional uint32 lag_ms = 6;
    */
@@ -528,7 +537,7 @@ export const ReadResponseSchema: GenMessage<ReadResponse> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 7);
 
 /**
- * Asks to follow streams. At most 100 (`tail_max_streams`), each once.
+ * The streams to follow: at most 100 (`tail_max_streams`), each once.
  *
  * @generated from message tailrace.v1.TailRequest
  */
@@ -556,7 +565,7 @@ export type TailRequest = Message<"tailrace.v1.TailRequest"> & {
   maxBytes: number;
 
   /**
-   * Longest silence, milliseconds, before a heartbeat of each stream; 0 means 5,000; 100 to 5,000.
+   * Maximum idle time before each stream sends a heartbeat, in milliseconds: 100 to 5,000; 0 means 5,000.
    *
    * @generated from field: uint32 heartbeat_ms = 4;
    */
@@ -591,7 +600,7 @@ export type TailStart = Message<"tailrace.v1.TailStart"> & {
   start?: Position | undefined;
 
   /**
-   * Follow only if the stream is still this one.
+   * Follow only if the stream still has this id.
    *
    * @generated from field: optional uint64 stream_id = 3;
    */
@@ -613,7 +622,7 @@ export const TailStartSchema: GenMessage<TailStart> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 9);
 
 /**
- * One frame of a tail. Frames of one stream are in order; those of several mix.
+ * One frame of a tail. The frames of one stream are in order; frames of different streams are interleaved.
  *
  * @generated from message tailrace.v1.TailResponse
  */
@@ -626,7 +635,7 @@ export type TailResponse = Message<"tailrace.v1.TailResponse"> & {
   stream: number;
 
   /**
-   * What the frame says. A client ignores a kind it does not know.
+   * The frame's content. A client ignores kinds that it does not know.
    *
    * @generated from oneof tailrace.v1.TailResponse.frame
    */
@@ -640,7 +649,7 @@ export type TailResponse = Message<"tailrace.v1.TailResponse"> & {
     case: "batch";
   } | {
     /**
-     * No batch now. The first frame of every stream is one: it tells id and starting offset.
+     * There is no new batch. The first frame of every stream is a heartbeat with its id and starting offset.
      *
      * @generated from field: tailrace.v1.Heartbeat heartbeat = 3;
      */
@@ -656,8 +665,8 @@ export type TailResponse = Message<"tailrace.v1.TailResponse"> & {
     case: "end";
   } | {
     /**
-     * Records between two offsets are gone (log start moved past the reader); reading goes on after them.
-     * Comes only where the start was `earliest`; otherwise the tail ends with OUT_OF_RANGE.
+     * Records were deleted before the reader got them, and the tail continues after them. Sent only if the start was
+     * `earliest`; otherwise the tail ends with OUT_OF_RANGE.
      *
      * @generated from field: tailrace.v1.Gap gap = 5;
      */
@@ -674,7 +683,7 @@ export const TailResponseSchema: GenMessage<TailResponse> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 10);
 
 /**
- * Says how a stream stands.
+ * The current positions of a stream.
  *
  * @generated from message tailrace.v1.Heartbeat
  */
@@ -687,7 +696,7 @@ export type Heartbeat = Message<"tailrace.v1.Heartbeat"> & {
   streamId: bigint;
 
   /**
-   * Where to start again after a break.
+   * Where to resume after a disconnect.
    *
    * @generated from field: uint64 next_offset = 2;
    */
@@ -701,14 +710,14 @@ export type Heartbeat = Message<"tailrace.v1.Heartbeat"> & {
   highWatermark: bigint;
 
   /**
-   * True when all below the high watermark was sent.
+   * True if all records below the high watermark were sent.
    *
    * @generated from field: bool caught_up = 4;
    */
   caughtUp: boolean;
 
   /**
-   * First offset that readers are given.
+   * The first readable offset.
    *
    * @generated from field: uint64 log_start = 5;
    */
@@ -723,7 +732,7 @@ export const HeartbeatSchema: GenMessage<Heartbeat> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 11);
 
 /**
- * A hole that the reader must know of.
+ * A range of deleted records that the tail skips.
  *
  * @generated from message tailrace.v1.Gap
  */
@@ -736,7 +745,7 @@ export type Gap = Message<"tailrace.v1.Gap"> & {
   startOffset: bigint;
 
   /**
-   * Offset that comes next.
+   * Offset at which the tail continues.
    *
    * @generated from field: uint64 next_offset = 2;
    */
@@ -757,7 +766,7 @@ export const GapSchema: GenMessage<Gap> = /*@__PURE__*/
  */
 export type TailEnd = Message<"tailrace.v1.TailEnd"> & {
   /**
-   * Why.
+   * Why the tail ends.
    *
    * @generated from field: tailrace.v1.TailEndReason reason = 1;
    */
@@ -771,21 +780,21 @@ export type TailEnd = Message<"tailrace.v1.TailEnd"> & {
   all: boolean;
 
   /**
-   * Where to start again, for this stream. Not set when `all`: the last frame of each stream says it.
+   * Where to resume this stream. Not set if `all` is true: use the last frame of each stream.
    *
    * @generated from field: optional uint64 next_offset = 3;
    */
   nextOffset?: bigint | undefined;
 
   /**
-   * Address of a node to go to. Empty: any.
+   * Address of the node to reconnect to. Empty: any node.
    *
    * @generated from field: string retry_url = 4;
    */
   retryUrl: string;
 
   /**
-   * Wait at least so long before the next try, milliseconds.
+   * Minimum time to wait before reconnecting, in milliseconds.
    *
    * @generated from field: uint32 retry_after_ms = 5;
    */
@@ -800,7 +809,7 @@ export const TailEndSchema: GenMessage<TailEnd> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 13);
 
 /**
- * Asks to take a stream over.
+ * Parameters of Fence.
  *
  * @generated from message tailrace.v1.FenceRequest
  */
@@ -813,14 +822,15 @@ export type FenceRequest = Message<"tailrace.v1.FenceRequest"> & {
   stream: string;
 
   /**
-   * The token from here on, chosen by the writer, at most 64 bytes. Empty: none, appends that name none are taken again.
+   * The new token, chosen by the writer, at most 64 bytes. An empty token removes the fence: appends without a token
+   * are accepted again.
    *
    * @generated from field: bytes token = 2;
    */
   token: Uint8Array;
 
   /**
-   * Fence only if the stream is still this one.
+   * Fence only if the stream still has this id.
    *
    * @generated from field: optional uint64 stream_id = 3;
    */
@@ -835,7 +845,7 @@ export const FenceRequestSchema: GenMessage<FenceRequest> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 14);
 
 /**
- * The token is in force.
+ * Result of Fence. The token is in effect.
  *
  * @generated from message tailrace.v1.FenceResponse
  */
@@ -848,7 +858,7 @@ export type FenceResponse = Message<"tailrace.v1.FenceResponse"> & {
   streamId: bigint;
 
   /**
-   * Offset of the first record that can be appended under it.
+   * Offset of the first record that can be appended with the token.
    *
    * @generated from field: uint64 next_offset = 2;
    */
@@ -863,7 +873,7 @@ export const FenceResponseSchema: GenMessage<FenceResponse> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_log, 15);
 
 /**
- * What a node does with a request for a stream that it does not lead.
+ * How a node handles a request for a stream that it does not lead.
  *
  * @generated from enum tailrace.v1.Routing
  */
@@ -884,7 +894,7 @@ export const Routing = {
 } as const;
 
 /**
- * What a node does with a request for a stream that it does not lead.
+ * How a node handles a request for a stream that it does not lead.
  *
  * @generated from enum tailrace.v1.Routing
  */
@@ -897,7 +907,7 @@ export const RoutingSchema: GenEnum<Routing> = /*@__PURE__*/
   enumDesc(file_tailrace_v1_log, 0);
 
 /**
- * How answers carry records.
+ * How responses carry records.
  *
  * @generated from enum tailrace.v1.Form
  */
@@ -910,14 +920,14 @@ export const Form = {
   UNSPECIFIED: 0,
 
   /**
-   * As payload bytes: a serialized Records a batch, for speed.
+   * As payload bytes, which is faster: one serialized Records for each batch.
    *
    * @generated from enum value: FORM_PAYLOAD = 1;
    */
   PAYLOAD: 1,
 
   /**
-   * As payload bytes and header, control batches too: all that the digest covers.
+   * As payload bytes with the header, including control batches: everything that the digest covers.
    *
    * @generated from enum value: FORM_STORED = 2;
    */
@@ -925,7 +935,7 @@ export const Form = {
 } as const;
 
 /**
- * How answers carry records.
+ * How responses carry records.
  *
  * @generated from enum tailrace.v1.Form
  */
@@ -944,15 +954,16 @@ export const FormSchema: GenEnum<Form> = /*@__PURE__*/
  */
 export const Consistency = {
   /**
-   * What this node knows to be committed. It may be old, see ReadResponse.lag_ms, but is never taken back.
+   * Everything that this node knows to be committed. It may be stale (see ReadResponse.lag_ms), but is never rolled
+   * back.
    *
    * @generated from enum value: CONSISTENCY_UNSPECIFIED = 0;
    */
   UNSPECIFIED: 0,
 
   /**
-   * Everything that was acknowledged to anyone before the read began. Costs a round trip to a majority of the voters, and trusts
-   * no clock. On a standalone node every read is linearizable.
+   * Everything that was acknowledged to any client before the read began. Costs a round trip to a majority of the
+   * voters, and does not rely on clocks. On a standalone node every read is linearizable.
    *
    * @generated from enum value: CONSISTENCY_LINEARIZABLE = 1;
    */
@@ -986,7 +997,7 @@ export const TailEndReason = {
   UNSPECIFIED: 0,
 
   /**
-   * The node stops: connect again, to `retry_url` if there is one.
+   * The node is stopping. Reconnect, to `retry_url` if it is set.
    *
    * @generated from enum value: TAIL_END_REASON_RECONNECT = 1;
    */
@@ -1000,7 +1011,7 @@ export const TailEndReason = {
   REACHED_END: 2,
 
   /**
-   * The stream was deleted (a new one of the name is another stream).
+   * The stream was deleted. A new stream of the same name is a different stream.
    *
    * @generated from enum value: TAIL_END_REASON_DELETED = 3;
    */
@@ -1027,8 +1038,8 @@ export const TailEndReasonSchema: GenEnum<TailEndReason> = /*@__PURE__*/
  */
 export const LogService: GenService<{
   /**
-   * Appends one batch, atomically: all its records or none. The answer comes when it is durable and committed.
-   * DEADLINE_EXCEEDED and CANCELED leave its fate unknown; see ErrorDetail.fate.
+   * Appends one batch atomically: all of its records or none. Returns when the batch is durable and committed. After
+   * DEADLINE_EXCEEDED or CANCELED the outcome is unknown; see ErrorDetail.fate.
    *
    * @generated from rpc tailrace.v1.LogService.Append
    */
@@ -1038,8 +1049,8 @@ export const LogService: GenService<{
     output: typeof AppendResponseSchema;
   },
   /**
-   * Appends batch after batch without waiting for answers; answers come in order, one a request. The first failure
-   * ends the stream with that error, whose detail has the number of the request; none after it is appended.
+   * Appends batches without waiting for responses. Each request gets one response, in order. The first failure ends the
+   * call with an error whose detail has the number of the request. No later request is appended.
    *
    * @generated from rpc tailrace.v1.LogService.AppendStream
    */
@@ -1049,7 +1060,7 @@ export const LogService: GenService<{
     output: typeof AppendStreamResponseSchema;
   },
   /**
-   * Reads committed records once. Has no side effects, so it answers Connect GET.
+   * Reads committed records once. It has no side effects, so Connect clients can call it with GET.
    *
    * @generated from rpc tailrace.v1.LogService.Read
    */
@@ -1059,8 +1070,8 @@ export const LogService: GenService<{
     output: typeof ReadResponseSchema;
   },
   /**
-   * Follows one or more streams from where each is to start, for as long as the client stays.
-   * Answers are compressed only if the request is.
+   * Follows one or more streams, each from its own start position, until the client cancels. Responses are compressed
+   * only if the request is.
    *
    * @generated from rpc tailrace.v1.LogService.Tail
    */
@@ -1070,9 +1081,9 @@ export const LogService: GenService<{
     output: typeof TailResponseSchema;
   },
   /**
-   * Sets the stream's fence token: a writer takes the stream over. From then on an append that names another token, or
-   * none, is refused with FAILED_PRECONDITION (`fenced`) and the token in force. Appends that came before it stay; it
-   * is answered when it is durable and committed, with the offset at which the writer goes on. Safe to repeat.
+   * Sets the stream's fence token, so that a writer can take the stream over. From then on, an append with another
+   * token or with none is rejected with FAILED_PRECONDITION (`fenced`) and the current token. Earlier appends are kept.
+   * Returns when the token is durable and committed, with the offset at which the writer continues. Safe to repeat.
    *
    * @generated from rpc tailrace.v1.LogService.Fence
    */

@@ -83,8 +83,8 @@ export const StreamSettingsSchema: GenMessage<StreamSettings> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_stream, 0);
 
 /**
- * A stream and its state. CreateStream and UpdateStream answer callers without the right to `read` it with its name, its id and
- * the settings of the request alone. Then `settings_version` is 0.
+ * A stream and its state. If the caller may not `read` the stream, CreateStream and UpdateStream return only its name,
+ * its id and the settings of the request. Then `settings_version` is 0.
  *
  * @generated from message tailrace.v1.Stream
  */
@@ -118,7 +118,7 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
   settings?: StreamSettings | undefined;
 
   /**
-   * Offset of the first record that is left.
+   * Offset of the first retained record.
    *
    * @generated from field: uint64 log_start = 5;
    */
@@ -132,14 +132,14 @@ export type Stream = Message<"tailrace.v1.Stream"> & {
   highWatermark: bigint;
 
   /**
-   * Append time of the first and last record kept. Absent if the stream is empty.
+   * Append time of the first retained record. Absent if the stream is empty.
    *
    * @generated from field: google.protobuf.Timestamp first_append_time = 7;
    */
   firstAppendTime?: Timestamp | undefined;
 
   /**
-   * See first_append_time.
+   * Append time of the last record. Absent if the stream is empty.
    *
    * @generated from field: google.protobuf.Timestamp last_append_time = 8;
    */
@@ -300,7 +300,7 @@ export const UpdateStreamRequestSchema: GenMessage<UpdateStreamRequest> = /*@__P
  */
 export type UpdateStreamResponse = Message<"tailrace.v1.UpdateStreamResponse"> & {
   /**
-   * The stream. If no setting had another value before, the version is unchanged.
+   * The stream. If the request changed no value, the version is unchanged.
    *
    * @generated from field: tailrace.v1.Stream stream = 1;
    */
@@ -363,14 +363,15 @@ export const GetStreamResponseSchema: GenMessage<GetStreamResponse> = /*@__PURE_
  */
 export type ListStreamsRequest = Message<"tailrace.v1.ListStreamsRequest"> & {
   /**
-   * Only names with this prefix. A pattern such as `orders/*` means the same as `orders/`. Empty: all but the system's.
+   * Only names with this prefix. A pattern such as `orders/*` means the same as `orders/`. Empty: all but system
+   * streams.
    *
    * @generated from field: string prefix = 1;
    */
   prefix: string;
 
   /**
-   * Most streams in the page: 1 to 1,000; 0 means 100.
+   * Maximum number of streams in the page: 1 to 1,000; 0 means 100.
    *
    * @generated from field: uint32 page_size = 2;
    */
@@ -433,7 +434,7 @@ export type WatchRequest = Message<"tailrace.v1.WatchRequest"> & {
   prefix: string;
 
   /**
-   * Longest silence, milliseconds, before a heartbeat; 0 means 5,000; 100 to 5,000.
+   * Maximum idle time before a heartbeat, in milliseconds: 100 to 5,000; 0 means 5,000.
    *
    * @generated from field: uint32 heartbeat_ms = 2;
    */
@@ -462,7 +463,8 @@ export type WatchResponse = Message<"tailrace.v1.WatchResponse"> & {
   changes: StreamChange[];
 
   /**
-   * The list is complete: all streams that existed before the call were sent, in this frame or earlier. True in all later frames.
+   * True once all streams that existed before the call were sent, in this frame or earlier. It stays true in all later
+   * frames.
    *
    * @generated from field: bool caught_up = 2;
    */
@@ -477,7 +479,7 @@ export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
   messageDesc(file_tailrace_v1_stream, 11);
 
 /**
- * The creation or deletion of a stream. GetStream tells the rest.
+ * The creation or deletion of a stream. GetStream returns the details.
  *
  * @generated from message tailrace.v1.StreamChange
  */
@@ -652,7 +654,7 @@ export type ReadLogRequest = Message<"tailrace.v1.ReadLogRequest"> & {
   startIndex: bigint;
 
   /**
-   * Return no batch at or beyond this index. 0: return no batches, but where the log begins and ends.
+   * Return no batch at or beyond this index. 0: return only where the log starts and ends.
    *
    * @generated from field: uint64 end_index = 4;
    */
@@ -694,14 +696,15 @@ export type ReadLogResponse = Message<"tailrace.v1.ReadLogResponse"> & {
   baseIndex: bigint;
 
   /**
-   * Only then: the end of the log, with all that was acknowledged before the call. 0: nothing was written to it yet.
+   * Only if the request's `end_index` is 0: the end of the log, including everything acknowledged before the call. 0 if
+   * nothing was written yet.
    *
    * @generated from field: uint64 end_index = 4;
    */
   endIndex: bigint;
 
   /**
-   * Only then: the digest of the batch before that end.
+   * Only if the request's `end_index` is 0: digest of the last batch before that end.
    *
    * @generated from field: bytes digest = 5;
    */
@@ -743,7 +746,7 @@ export const StreamState = {
   DELETING: 2,
 
   /**
-   * No replica that knows how the stream stands answers now. ListStreams gives only name, id and settings of it.
+   * No replica with the stream's current state responds. ListStreams returns only its name, id and settings.
    *
    * @generated from enum value: STREAM_STATE_UNAVAILABLE = 3;
    */
@@ -800,8 +803,8 @@ export const StreamService: GenService<{
     output: typeof GetStreamResponseSchema;
   },
   /**
-   * Lists streams in the byte order of their names. If no node with a copy of a stream answers, only its name, id and settings
-   * are filled.
+   * Lists streams in the byte order of their names. If no node with a copy of a stream responds, only its name, id and
+   * settings are filled.
    *
    * @generated from rpc tailrace.v1.StreamService.ListStreams
    */
@@ -811,10 +814,11 @@ export const StreamService: GenService<{
     output: typeof ListStreamsResponseSchema;
   },
   /**
-   * Sends the streams that exist, then each creation and deletion, as this node learns of them. None is missed in between. Like
-   * ListStreams, it leaves out streams that the caller may not read. It counts as a tail, and ends only with an error:
-   * - UNAVAILABLE: the node stops. Watch again, at any node.
-   * - PERMISSION_DENIED or UNAUTHENTICATED: the caller may no longer read a stream that was sent, or its credential has ended.
+   * Sends the existing streams, then each creation and deletion as this node learns of it, without a gap. Like
+   * ListStreams, it omits streams that the caller may not read. It counts as a tail, and ends only with an error:
+   * - UNAVAILABLE: the node is stopping. Watch again, at any node.
+   * - PERMISSION_DENIED or UNAUTHENTICATED: the caller may no longer read a stream that was sent, or its credential is
+   *   no longer valid.
    * - RESOURCE_EXHAUSTED: the client has left 10,000 changes unread (`watch_max_changes`).
    *
    * @generated from rpc tailrace.v1.StreamService.Watch
@@ -835,9 +839,10 @@ export const StreamService: GenService<{
     output: typeof DeleteStreamResponseSchema;
   },
   /**
-   * Deletes the records below an offset. Disk space is freed in whole segments; the newest one goes only if all records are deleted
-   * and it has 1 MiB or more. Later reads below the offset fail with OUT_OF_RANGE and reason BELOW_LOG_START. So does a tail that is
-   * overtaken, unless it began at the earliest record: then it gets a gap. Retention does the same automatically.
+   * Deletes the records below an offset. Disk space is freed in whole segments; the newest segment is deleted only if
+   * all its records are trimmed and it has 1 MiB or more. Later reads below the offset fail with OUT_OF_RANGE and
+   * reason BELOW_LOG_START. So does a tail that has not reached the offset, unless it started at the earliest record:
+   * then it gets a gap. Retention trims in the same way, automatically.
    *
    * @generated from rpc tailrace.v1.StreamService.TrimStream
    */
@@ -847,8 +852,9 @@ export const StreamService: GenService<{
     output: typeof TrimStreamResponseSchema;
   },
   /**
-   * Reads the log of a stream as it is stored, for backups: committed batches of all kinds, from the checkpoint with which its files
-   * begin. That may be before the log start. Batches that are no longer stored are OUT_OF_RANGE with reason BELOW_LOG_START.
+   * Reads the log of a stream as stored, for backups: committed batches of all kinds, from the checkpoint at which its
+   * files start. That may be before the log start. Batches that are no longer stored are OUT_OF_RANGE with reason
+   * BELOW_LOG_START.
    *
    * @generated from rpc tailrace.v1.StreamService.ReadLog
    */

@@ -1,5 +1,6 @@
 /**
- * A stored batch as all layers speak of it. Its bytes are docs/format.md's; `log/` writes and reads them.
+ * The types of a stored batch, shared by all layers. docs/format.md defines its bytes, and `log/` reads and writes
+ * them.
  * @module
  */
 
@@ -16,15 +17,15 @@ export const BatchKind = {
 } as const;
 export type BatchKind = (typeof BatchKind)[keyof typeof BatchKind];
 
-/** Identifies a batch of a producer, so that a repeated append is recognized. */
+/** Identifies a producer's batch, so that a retried append is recognized. */
 export interface ProducerStamp {
   /** 16 bytes, not all zero. */
   readonly id: Uint8Array;
-  /** Begins at 0; a higher one shuts lower ones out. Below 2^32. */
+  /** Starts at 0, and is below 2^32. A higher epoch fences off lower ones. */
   readonly epoch: number;
-  /** Number of the batch in its epoch, from 0, by one. */
+  /** Number of the batch in its epoch, counted from 0. */
   readonly sequence: number;
-  /** Of a first batch that an earlier try may have stored: time since the first try. It isn't stored. */
+  /** For a first batch that an earlier attempt may have stored: the time since the first attempt. It isn't stored. */
   readonly retryAgeMs?: number;
 }
 
@@ -43,9 +44,9 @@ export interface BatchHeader {
   readonly recordCount: number;
   readonly term: number;
   readonly appendTimeMicros: number;
-  /** Absent where nobody said who wrote it. */
+  /** Absent if the append had no producer. */
   readonly producer?: ProducerStamp | undefined;
-  /** Stands for the whole log up to and with this batch: 32 bytes. */
+  /** Digest of the whole log up to and including this batch: 32 bytes. */
   readonly digest: Uint8Array;
 }
 

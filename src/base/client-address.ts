@@ -1,5 +1,5 @@
 /**
- * Client addresses: without authentication, nothing else is known of a client.
+ * Identifies clients by their address, which is all that is known of them without authentication.
  * @module
  */
 

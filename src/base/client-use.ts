@@ -1,13 +1,13 @@
 import type { Limits } from "./limits.ts";
 import { TokenBucket } from "./token-bucket.ts";
 
-/** The use that one client makes of a node. */
+/** The resources that one client uses on a node. */
 export class ClientUse {
   connections = 0;
   /** Open calls, tails included. */
   calls = 0;
   tails = 0;
-  /** Memory of answers that the client has yet to take. */
+  /** Memory held by responses that the client has not read yet. */
   answerBytes = 0;
   readonly requests: TokenBucket;
   readonly appendedBytes: TokenBucket;

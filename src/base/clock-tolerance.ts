@@ -1,2 +1,2 @@
-/** The clocks of machines that are kept in time differ by less, microseconds. */
+/** The clocks of synchronized machines differ by less than this. */
 export const clockToleranceMicros = 60e6;

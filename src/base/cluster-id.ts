@@ -1,10 +1,10 @@
 /**
- * The name of a cluster: a UUID of version 7 (RFC 9562, section 5.7), as 32 hexadecimal digits. It begins with the time at
- * which it was made, so that all who begin the cluster take the same time from it.
+ * The id of a cluster: a version 7 UUID (RFC 9562, section 5.7), as 32 hexadecimal digits. It starts with its creation
+ * time, so all nodes that bootstrap the cluster derive the same time from it.
  * @module
  */
 
-/** A new one. @param bytes 16 random ones. */
+/** @param bytes 16 random bytes. */
 export function newClusterId(nowMicros: number, bytes: Uint8Array): string {
   const digits = [...bytes.subarray(0, 16)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const time = Math.floor(nowMicros / 1000)
@@ -14,7 +14,7 @@ export function newClusterId(nowMicros: number, bytes: Uint8Array): string {
   return `${time}7${digits.slice(13, 16)}${variant}${digits.slice(17)}`;
 }
 
-/** When it was made, microseconds since 1970, whole milliseconds. */
+/** The creation time in microseconds since 1970, with millisecond precision. */
 export function clusterTimeMicros(clusterId: string): number {
   return Number.parseInt(clusterId.slice(0, timeDigits), 16) * 1000;
 }

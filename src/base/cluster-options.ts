@@ -1,30 +1,31 @@
 /**
- * How a node is one of a cluster.
+ * Options of a node that is part of a cluster.
  * @module
  */
 import type { TlsOptions } from "./tls-options.ts";
 
-/** Most voters that a cluster begins with: a replica keeps the names of so many, however long they are. */
+/** Maximum number of voters at bootstrap. A replica can store this many names of maximum length. */
 export const foundersMax = 12;
 
-/** Options of a cluster node at its start. */
 export interface ClusterOptions {
-  /** Where its peer port is; port 0 takes a free one. */
+  /** Address of the peer port. Port 0 picks a free one. */
   readonly peerListen: { readonly host: string; readonly port: number };
-  /** Where other nodes may be: `HOST:PORT`, names or addresses (`[IPV6]:PORT`). Empty: it begins a cluster of its own. */
+  /** Addresses of other nodes, as `HOST:PORT` or `[IPV6]:PORT`. If empty, the node starts a new cluster. */
   readonly seeds: readonly string[];
-  /** A first start waits for so many nodes that begin the cluster together; left out: it joins the one that it finds. */
+  /**
+   * On its first start, the node waits for this many nodes to bootstrap a cluster. If absent, it joins an existing one.
+   */
   readonly bootstrapExpect?: number;
-  /** Where it is, for placement and for clients. */
+  /** The node's location, for placement and for clients. */
   readonly region: string;
-  /** A `voter` may be counted in majorities, an `observer` never. */
+  /** A `voter` can count toward majorities, an `observer` never does. */
   readonly role: "voter" | "observer";
-  /** Up to so many voters joining nodes are made voters by themselves (3). */
+  /** Joining nodes become voters automatically until there are this many (3). */
   readonly votersWanted: number;
-  /** Certificate of the node for the peer port, and the authority of all its nodes. Left out: peers need none. */
+  /** The node's certificate for the peer port, and the authority of all nodes. If absent, peers need no certificate. */
   readonly peerTls?: TlsOptions;
-  /** Where others find its peer port, `HOST:PORT`; left out: where it listens. */
+  /** The peer address that other nodes use, as `HOST:PORT`. Defaults to the listen address. */
   readonly advertisePeer?: string;
-  /** Where clients find its api port, such as `http://10.0.0.1:8400`; left out: where it listens. */
+  /** The URL that clients use, such as `http://10.0.0.1:8400`. Defaults to the listen address. */
   readonly advertiseApi?: string;
 }

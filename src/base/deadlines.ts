@@ -1,5 +1,5 @@
 /**
- * When each of many things is due, by number. The earliest is known at once.
+ * A priority queue of deadlines, keyed by number.
  * @module
  */
 
@@ -8,12 +8,12 @@ interface Entry {
   readonly atMs: number;
 }
 
-/** Due times: a heap, in which entries that were replaced stay until they come up. */
+/** A binary heap with lazy deletion: a replaced entry stays until it reaches the top. */
 export class Deadlines {
   readonly #heap: Entry[] = [];
   readonly #at = new Map<number, number>();
 
-  /** When the first is due; Infinity: nothing is. */
+  /** The earliest deadline, or Infinity if there is none. */
   get nextMs(): number {
     for (;;) {
       const first = this.#heap[0];
@@ -23,7 +23,7 @@ export class Deadlines {
     }
   }
 
-  /** It is due then, and not when it was before; Infinity: never. */
+  /** Sets or replaces the deadline of a key. Infinity removes it. */
   set(key: number, atMs: number): void {
     const before = this.#at.get(key);
     if (before === atMs) return;
@@ -35,7 +35,7 @@ export class Deadlines {
     this.#push({ key, atMs });
   }
 
-  /** Takes out the next one that is due by then. */
+  /** Removes and returns the key with the earliest deadline, if that is due. */
   takeDue(nowMs: number): number | undefined {
     if (this.nextMs > nowMs) return undefined;
     const first = this.#pop();

@@ -1,5 +1,5 @@
 /**
- * Reads certificates in DER, as far as the runtimes don't do it alike.
+ * Parses the parts of DER certificates that the runtimes don't expose consistently.
  * @module
  */
 
@@ -19,8 +19,8 @@ export function certificateFields(certificate: Uint8Array): DerElement[] {
 }
 
 /**
- * Returns the items that an extension of a certificate lists. Undefined if the certificate doesn't have it.
- * @param id Its object identifier as the numbers of its bytes, such as `85,29,17`.
+ * Returns the items of a certificate's extension. Undefined if the certificate doesn't have it.
+ * @param id The bytes of the extension's object identifier, in decimal, such as `85,29,17`.
  */
 export function extensionItems(certificate: Uint8Array, id: string): DerElement[] | undefined {
   const extensions = certificateFields(certificate).find(({ tag }) => tag === tags.extensions);

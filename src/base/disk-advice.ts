@@ -1,22 +1,24 @@
-/** What a refused call to the disk means, and what to do about it: for errors, log lines and the command line alike. */
+/** Explains a failed disk operation, and what to do about it. Shared by errors, log lines and the command line. */
 export interface DiskAdvice {
-  /** Completes "Cannot ...: ". Names no path of the node's machine. */
+  /** Completes "Cannot ...: ". It never contains a path of the node's machine. */
   readonly why: string;
   readonly todo: string;
 }
 
-/** Code of a `NoRoomError` where a volume has no inode left for a new file. The system calls that ENOSPC, as a full disk. */
+/** Code of a `NoRoomError` when a volume has no free inode. The system reports that as ENOSPC, like a full disk. */
 export const noInodes = "ENOSPC_INODES";
 
-/** Code of a `NoRoomError` where appends would use the free space that is kept for deletions and restarts. */
+/** Code of a `NoRoomError` when appends would use the space that is reserved for deletions and restarts. */
 export const freeSpaceReserve = "free_space_reserve";
 
-/** Code of a `DiskError` where the program that locks a data folder is not installed. */
+/** Code of a `DiskError` when the program that locks a data folder is not installed. */
 export const noFlock = "no_flock";
 
 const freeSpace = "Free space on the volume of the node's data folder, then try again. Reads and deletions still work";
 
-/** @param code What the system called it, or the name of a limit of ours; as `NoRoomError` and `DiskError` have it. */
+/**
+ * @param code The `code` of a `NoRoomError` or `DiskError`: the system's error code, or the name of a tailrace limit.
+ */
 export function diskAdvice(code: string | undefined): DiskAdvice {
   switch (code) {
     case freeSpaceReserve:
@@ -27,7 +29,7 @@ export function diskAdvice(code: string | undefined): DiskAdvice {
       return {
         why: "the node's disk has no free inodes for new files (ENOSPC)",
         todo:
-          "Delete files on the volume of the node's data folder, streams too, or use a file system with more inodes: " +
+          "Delete files or streams on the volume of the node's data folder, or use a file system with more inodes: " +
           "df -i shows them",
       };
     case "EDQUOT":
@@ -48,18 +50,18 @@ export function diskAdvice(code: string | undefined): DiskAdvice {
     case "ENFILE":
       return {
         why: "the node's machine has too many files open (ENFILE)",
-        todo: "Raise fs.file-max on that machine, or stop what has them open",
+        todo: "Raise fs.file-max on that machine, or stop the programs that have them open",
       };
     case "EROFS":
       return {
         why: "the node's disk is mounted read-only (EROFS)",
-        todo: "Mount it for writing. Linux also makes a disk read-only after errors: see dmesg, and check the file system",
+        todo: "Remount it read-write. Linux also makes a disk read-only after errors: see dmesg, and check the file system",
       };
     case "EACCES":
     case "EPERM":
       return {
         why: `the user that runs the node may not write there (${code})`,
-        todo: "Give the user that runs the node the right to read and write the data folder, or choose another folder",
+        todo: "Give the user that runs the node read and write access to the data folder, or choose another folder",
       };
     case noFlock:
       return {
@@ -69,11 +71,11 @@ export function diskAdvice(code: string | undefined): DiskAdvice {
     case "EIO":
       return {
         why: "the node's disk reported an error (EIO)",
-        todo: "See dmesg, and replace the disk if it fails again. Nothing that was acknowledged was written after the error",
+        todo: "See dmesg, and replace the disk if it fails again. No write after the error was acknowledged",
       };
     case undefined:
       return { why: "the node's disk is full", todo: freeSpace };
     default:
-      return { why: `the node's disk refused it (${code})`, todo: "Check the disk of the node's data folder" };
+      return { why: `the disk operation failed (${code})`, todo: "Check the disk of the node's data folder" };
   }
 }

@@ -1,10 +1,10 @@
 /**
- * The two ways in which a disk says no (docs/disk.md). They are told apart by class because the answers are opposite:
- * without room an append is refused and life goes on; any other failure ends the node.
+ * The two kinds of disk failure (docs/disk.md). They are separate classes because they are handled in opposite ways:
+ * without room the node rejects an append and continues, whereas any other failure stops the node.
  * @module
  */
 
-/** No room, before anything counted: what was written of the request may be cut off again. */
+/** A write ran out of a resource before it was acknowledged. Its partial data can be truncated. */
 export class NoRoomError extends Error {
   override readonly name: string = "NoRoomError";
   /**
@@ -18,7 +18,10 @@ export class NoRoomError extends Error {
   }
 }
 
-/** Final: a write or sync failed, and what the disk holds is not known. Never retried, never acknowledged past. */
+/**
+ * Fatal: a write or sync failed, so the disk's content is unknown. It is never retried, and no later write is
+ * acknowledged.
+ */
 export class DiskError extends Error {
   override readonly name = "DiskError";
   /** The system's code, such as `EIO`, `EACCES` or `EROFS`. Undefined if it gave none. */
@@ -29,7 +32,10 @@ export class DiskError extends Error {
   }
 }
 
-/** The folder can't be used as it is: locked, unwritable, damaged or of another version. Says what to do. */
+/**
+ * The data folder is unusable: locked, not writable, corrupt or of another version. `todo` is the hint for the
+ * operator.
+ */
 export class DataFolderError extends Error {
   override readonly name = "DataFolderError";
   readonly todo: string;

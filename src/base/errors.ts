@@ -1,6 +1,6 @@
 /**
- * What a user is told. Every refusal says what happened, to which thing, and what to do; the server turns it into a
- * Connect code with a `tailrace.v1.ErrorDetail`, the command line into one line.
+ * Errors for users. Every rejection says what failed, why, and what to do. The server turns it into a Connect code with
+ * a `tailrace.v1.ErrorDetail`, and the command line prints it as one line.
  * @module
  */
 import type { ProducerStamp } from "./batch.ts";
@@ -33,7 +33,7 @@ export type Reason =
   | "unauthenticated"
   | "denied";
 
-/** The Connect code that a reason comes with. */
+/** The Connect code of a reason. */
 export type ErrorCode =
   | "invalid_argument"
   | "not_found"
@@ -73,21 +73,20 @@ const codes: Record<Reason, ErrorCode> = {
   denied: "permission_denied",
 };
 
-/** A limit and by how much it was passed. The name ends in its unit. */
+/** An exceeded limit. Its name ends in its unit. */
 export interface LimitFacts {
   readonly name: string;
   readonly value: number;
   readonly actual?: number;
 }
 
-/** How to reach a node. */
 export interface NodeAddress {
   readonly nodeId: string;
-  /** URL of its api port; empty: not known. */
+  /** URL of the node's API port. Empty if unknown. */
   readonly url: string;
 }
 
-/** The typed part of a refusal: what a program reads. Positions are exclusive ends, times milliseconds. */
+/** The machine-readable part of a rejection. End positions are exclusive, and times are milliseconds. */
 export interface ErrorFacts {
   readonly stream?: string;
   readonly streamId?: number;
@@ -96,11 +95,11 @@ export interface ErrorFacts {
   /** Path of the request's field, in proto names. */
   readonly field?: string;
   readonly limit?: LimitFacts;
-  /** The stream's settings in force. */
+  /** The stream's current settings. */
   readonly settings?: VersionedSettings;
-  /** The producer's batch that would be taken. */
+  /** The epoch and sequence that would be accepted from the producer. */
   readonly producer?: ProducerStamp;
-  /** The fence token in force; empty: none. */
+  /** The current fence token. Empty if there is none. */
   readonly fence?: Uint8Array;
   readonly retryAfterMs?: number;
   /** The node that leads the stream. */
@@ -109,19 +108,19 @@ export interface ErrorFacts {
   readonly fate?: "nothing_written" | "unknown";
 }
 
-/** The words of a refusal. `what` and `why` become the message, `todo` goes beside it. */
+/** The text of a rejection. `what` and `why` form the message, and `todo` is the hint. */
 export interface ErrorWords {
   readonly what: string;
   readonly why: string;
   readonly todo: string;
 }
 
-/** A refusal: someone asked for what cannot be done. Never a bug of ours, so never logged with a stack. */
+/** A rejected request. It is never a bug, so it is never logged with a stack trace. */
 export class TailraceError extends Error {
   override readonly name = "TailraceError";
   readonly code: ErrorCode;
   readonly reason: Reason;
-  /** The cause alone, as the message has it. */
+  /** The part of the message that gives the cause. */
   readonly why: string;
   readonly todo: string;
   readonly facts: ErrorFacts;
@@ -137,12 +136,12 @@ export class TailraceError extends Error {
   }
 }
 
-/** A field of a request is wrong: `field` is its path in proto names, `why` completes "FIELD ...". */
+/** A field of a request is invalid. `field` is its path in proto names, and `why` completes "Invalid FIELD: ...". */
 export function invalidField(field: string, why: string, todo: string): TailraceError {
   return new TailraceError("invalid_field", { what: `Invalid ${field}`, why, todo }, { field });
 }
 
-/** A limit was passed; the message names the limit and its value, as every refusal by a limit must. */
+/** A limit was exceeded. Every such rejection must name the limit and its value. */
 export function limitPassed(what: string, limit: LimitFacts, todo: string, facts: ErrorFacts = {}): TailraceError {
   const { name, value, actual } = limit;
   const why =

@@ -1,6 +1,6 @@
 /**
- * Ways in which a node is open to everybody who can reach its ports. Released flags keep working, so such a node starts,
- * and warns until the operator says that it is meant.
+ * Ways in which a node is open to anyone who can reach its ports. Such a node starts, because released flags must keep
+ * working. It warns until the operator declares the exposure intentional.
  * @module
  */
 
@@ -13,10 +13,10 @@ export type Exposure =
   | "peers_without_certificates"
   | "peer_certificates_optional";
 
-/** Whether those who connect to a port must use TLS. */
+/** Whether connections to a port must use TLS. */
 export type TlsUse = "none" | "optional" | "required";
 
-/** What decides how open a node is. */
+/** The configuration that determines a node's exposures. */
 export interface Openness {
   readonly clients: OpenClientPort;
   /** Undefined for a standalone node. */
@@ -25,16 +25,16 @@ export interface Openness {
 }
 
 export interface OpenClientPort {
-  /** From other machines, maybe through a proxy. */
+  /** Whether other machines can reach the port, directly or through a proxy. */
   readonly isReachable: boolean;
   readonly tls: TlsUse;
-  /** Whether the node was started with a way to identify callers. */
+  /** Whether the node is configured to authenticate callers. */
   readonly knowsCallers: boolean;
   /** Operations that the access policy allows to callers without a credential. Undefined without a policy. */
   readonly anonymousMay: readonly string[] | undefined;
 }
 
-/** What the operator said is meant. A peer port without certificates lacks both TLS and authentication. */
+/** Exposures that the operator declared intentional. A peer port without certificates needs both flags. */
 export interface AcceptedExposure {
   readonly noTls: boolean;
   readonly noAuthentication: boolean;
@@ -55,7 +55,7 @@ export function exposuresOf({ clients, peers, accepted }: Openness): readonly Ex
 }
 
 function anonymousExposures({ isReachable, knowsCallers, anonymousMay }: OpenClientPort): readonly Exposure[] {
-  // On loopback, a node that was started to know its callers isn't meant to be open, either.
+  // A node that is configured to authenticate callers isn't meant to be open, even on loopback.
   if (!isReachable && !knowsCallers) return [];
   if (anonymousMay === undefined) return knowsCallers ? [] : ["clients_without_authentication"];
   if (anonymousMay.includes("administer")) return ["anonymous_administrators"];
@@ -63,36 +63,36 @@ function anonymousExposures({ isReachable, knowsCallers, anonymousMay }: OpenCli
 }
 
 const secure = 'Run "tailrace certs init": it prints how to start a node with certificates';
-const endMove = "Remove --tls-mode optional when all have certificates";
+const requireTls = "Remove --tls-mode optional once all clients and nodes have certificates";
 
-/** For operators: what it means, as the end of a sentence, and what to do. */
+/** For operators: a description of each exposure, phrased as the end of a sentence, and the hint. */
 export const exposureWords: Readonly<Record<Exposure, { readonly what: string; readonly todo: string }>> = {
   clients_without_tls: {
-    what: "clients connect without TLS, so the network between can read and change what they send",
-    todo: `${secure}. If this is meant, add --insecure-no-tls`,
+    what: "clients connect without TLS, so anyone on the network can read and change what they send",
+    todo: `${secure}. If this is intended, add --insecure-no-tls`,
   },
   clients_tls_optional: {
     what: "clients may connect without TLS",
-    todo: `${endMove}. If this is meant, add --insecure-no-tls`,
+    todo: `${requireTls}. If this is intended, add --insecure-no-tls`,
   },
   clients_without_authentication: {
-    what: "everybody who can reach the client port can read, write and delete all streams",
-    todo: `${secure}. If this is meant, add --insecure-no-authentication`,
+    what: "anyone who can reach the client port can read, write and delete all streams",
+    todo: `${secure}. If this is intended, add --insecure-no-authentication`,
   },
   anonymous_administrators: {
     what: "callers without a credential can change the access policy",
-    todo: 'Run "tailrace acl remove anonymous administer". If this is meant, add --insecure-no-authentication',
+    todo: 'Run "tailrace acl remove anonymous administer". If this is intended, add --insecure-no-authentication',
   },
   anonymous_changes: {
     what: "callers without a credential can delete streams, or change their settings",
-    todo: 'Run "tailrace acl remove anonymous configure,delete". If this is meant, add --insecure-no-authentication',
+    todo: 'Run "tailrace acl remove anonymous configure,delete". If this is intended, add --insecure-no-authentication',
   },
   peers_without_certificates: {
-    what: "everybody who can reach the peer port can act as a node of the cluster",
-    todo: `${secure}. If this is meant, add --insecure-no-tls and --insecure-no-authentication`,
+    what: "anyone who can reach the peer port can act as a node of the cluster",
+    todo: `${secure}. If this is intended, add --insecure-no-tls and --insecure-no-authentication`,
   },
   peer_certificates_optional: {
-    what: "everybody who can reach the peer port can act as a node of the cluster, because nodes may connect without TLS",
-    todo: `${endMove}. If this is meant, add --insecure-no-tls and --insecure-no-authentication`,
+    what: "anyone who can reach the peer port can act as a node of the cluster, because nodes may connect without TLS",
+    todo: `${requireTls}. If this is intended, add --insecure-no-tls and --insecure-no-authentication`,
   },
 };

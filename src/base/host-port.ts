@@ -1,11 +1,13 @@
-/** A host, and a port of it. */
 export interface HostPort {
-  /** A name or an address; of IPv6 without brackets. */
+  /** A name or an address. An IPv6 address has no brackets. */
   readonly host: string;
   readonly port: number;
 }
 
-/** Reads `HOST:PORT`, with an address of IPv6 in brackets; `undefined`: it is none. @param minPort 0 where any free one may be meant. */
+/**
+ * Parses `HOST:PORT`, with an IPv6 address in brackets. Returns undefined if the text is invalid.
+ * @param minPort 0 allows port 0, which picks a free port.
+ */
 export function readHostPort(text: string, minPort: 0 | 1 = 1): HostPort | undefined {
   const [, inBrackets, plain, digits] = /^(?:\[([0-9a-fA-F:.]+(?:%\w+)?)\]|([^:[\]/\s@]+)):(\d{1,5})$/.exec(text) ?? [];
   const host = inBrackets ?? plain;
@@ -13,7 +15,6 @@ export function readHostPort(text: string, minPort: 0 | 1 = 1): HostPort | undef
   return host === undefined || port < minPort || port > 65_535 ? undefined : { host, port };
 }
 
-/** Writes it. */
 export function writeHostPort({ host, port }: HostPort): string {
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;
 }

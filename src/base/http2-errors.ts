@@ -1,12 +1,12 @@
 /**
- * What the failure of a request over HTTP/2 says about its effect.
+ * Classifies failures of HTTP/2 requests, above all by whether the request may have had an effect.
  * @module
  */
 
-/** No byte of a request has left: there is nobody to speak HTTP/2 with. */
+/** No HTTP/2 connection could be established, so no byte of the request was sent. */
 export class NotReachedError extends Error {
   override readonly name = "NotReachedError";
-  /** The machine is there, and says that nobody listens. */
+  /** The host is up, but refused the connection. */
   readonly isRefused: boolean;
 
   constructor(message: string, isRefused: boolean, cause?: unknown) {
@@ -15,18 +15,18 @@ export class NotReachedError extends Error {
   }
 }
 
-/** The other side did not look at a request: it takes no more, or has too many. */
+/** The server did not process a request, because it is closing the connection or has too many requests. */
 export class NotTakenError extends Error {
   override readonly name = "NotTakenError";
 }
 
-/** Whether an error, or what caused it, says that nobody listens there. */
+/** Whether an error or one of its causes is a refused connection. */
 export function isRefused(error: unknown): boolean {
   if (error instanceof NotReachedError) return error.isRefused;
   return error instanceof Error && isRefused(error.cause);
 }
 
-/** Whether an error, or what caused it, says that nothing of the request was looked at: there was no connection, or one that takes no more. */
+/** Whether an error or one of its causes shows that the request was never sent, or never processed. */
 export function neverLeft(error: unknown): boolean {
   return hasNoConnection(error) || wasNotTaken(error);
 }
@@ -36,25 +36,25 @@ function hasNoConnection(error: unknown): boolean {
 }
 
 /**
- * Whether an error, or what caused it, says that the other side did not look at the request: it had said before that it takes
- * no more, and says so of this one (RFC 9113, section 8.7). So it is surely without effect.
+ * Whether an error or one of its causes shows that the server refused the request without processing it (RFC 9113,
+ * section 8.7). Such a request certainly had no effect.
  */
 export function wasNotTaken(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   if (error instanceof NotTakenError) return true;
-  // From here on by the names that the runtimes give them.
+  // The remaining cases are errors of the runtimes' own clients.
   const code = "code" in error ? error.code : undefined;
   const isRefused = code === "ERR_HTTP2_STREAM_ERROR" && error.message.includes("NGHTTP2_REFUSED_STREAM");
-  // So Bun names the refusal, and all of them a request that is made when that is known.
+  // Bun uses this code for a refused stream. All runtimes use it for a request made after GOAWAY.
   return isRefused || code === "ERR_HTTP2_GOAWAY_SESSION" || wasNotTaken(error.cause);
 }
 
-/** The failure to connect to an authority such as "http://HOST:PORT", in a sentence that begins with it. */
+/** Describes a failure to connect, in a sentence that starts with the authority, such as "http://HOST:PORT". */
 export function notConnected(authority: string, failure: unknown): { message: string; isRefused: boolean } {
   return { message: `${authority} ${whyNotConnected(failure)}`, isRefused: codeOf(failure) === refusedCode };
 }
 
-/** Why two sides can't agree on TLS. The first ones are about the certificate of the server, the next about the client's. */
+/** Why a TLS handshake failed. The first five concern the server's certificate, the next three the client's. */
 export type TlsProblem =
   | "untrusted"
   | "expired"
@@ -70,13 +70,13 @@ export type TlsProblem =
   | "server has none"
   | "server requires it";
 
-/** Why two sides can't agree on TLS, if that is why there was no connection. */
+/** The TLS problem behind a connection error, if there is one. */
 export function tlsProblem(error: unknown): TlsProblem | undefined {
   if (!(error instanceof Error)) return undefined;
   return problemOf(codeOf(error)) ?? tlsProblem(error.cause);
 }
 
-/** Whether the same connection will fail again, whatever happens to certificates. */
+/** Whether retrying is futile, even after certificates are renewed. */
 export function isLasting(problem: TlsProblem | undefined): boolean {
   return problem === "server has none" || problem === "server requires it" || problem === "no HTTP/2";
 }
@@ -87,7 +87,7 @@ export class TlsRequiredError extends Error {
   readonly code = "ERR_TLS_REQUIRED";
 }
 
-/** The server has ended the connection right after the TLS handshake, and did not say why. */
+/** The server closed the connection right after the TLS handshake, without giving a reason. */
 export class ClosedAfterTlsError extends Error {
   override readonly name = "ClosedAfterTlsError";
   readonly code = "ERR_TLS_CLOSED";
@@ -103,7 +103,7 @@ function whyNotConnected(failure: unknown): string {
   if (problem === "server requires it" || problem === "closed") return problemWords[problem];
   if (problem !== undefined) return `${problemWords[problem]} (${code})`;
   if (code === refusedCode) return "refuses connections";
-  if (code === "ENOTFOUND" || code === "EAI_AGAIN") return "has a host name that is not found";
+  if (code === "ENOTFOUND" || code === "EAI_AGAIN") return "has a host name that can't be resolved";
   if (code === "EHOSTUNREACH" || code === "ENETUNREACH") return "can't be reached from here";
   if (code.startsWith("ERR_HTTP2")) return noHttp2;
   if (code !== "") return `failed with ${code}`;
@@ -126,7 +126,9 @@ const problemWords: Record<TlsProblem, string> = {
   "server requires it": "accepts only connections with TLS",
 };
 
-/** By the codes of all runtimes, the first that fits. Alerts come from the server, the other codes of certificates from here. */
+/**
+ * Error codes of all runtimes; the first match wins. Alerts come from the server, other certificate errors are local.
+ */
 const problemCodes: readonly (readonly [RegExp, TlsProblem])[] = [
   [/^ERR_TLS_REQUIRED$/, "server requires it"],
   [/^ERR_TLS_CLOSED$/, "closed"],

@@ -19,8 +19,9 @@ export const byteOrderMark = Uint8Array.of(0xef, 0xbb, 0xbf);
 const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
- * The value of a field as it is written, with the quotes of a string. Undefined if `json` is no object or lacks the field.
- * @param path UTF-8. `a.b` is the field `b` of the object `a`, or a field with the name `a.b`. Of several matches the last one counts.
+ * Returns the raw text of a field's value, including a string's quotes. Undefined if `json` is not an object, or lacks
+ * the field.
+ * @param path UTF-8. `a.b` is the field `b` of the object `a`, or a field named `a.b`. The last match wins.
  */
 export function jsonField(json: Uint8Array, path: Uint8Array): Uint8Array | undefined {
   let at = skipSpace(json, startsWith(json, byteOrderMark) ? byteOrderMark.length : 0);
@@ -43,7 +44,7 @@ export function jsonField(json: Uint8Array, path: Uint8Array): Uint8Array | unde
   return json[at] === closeBrace && skipSpace(json, at + 1) === json.length ? found : undefined;
 }
 
-/** The bytes that a JSON string stands for. Undefined if it has escapes, and they or its other bytes are not valid Unicode. */
+/** Decodes a JSON string to UTF-8. Undefined if it has escapes and is not valid Unicode. */
 export function jsonStringBytes(written: Uint8Array): Uint8Array | undefined {
   if (!written.includes(backslash)) return written.subarray(1, -1);
   try {

@@ -1,59 +1,61 @@
 /**
- * Every limit of a node that a client can meet, by the name that a refusal gives.
+ * All limits of a node that a client can hit, under the names that errors use.
  * @module
  */
 
-/** Limits of one node. Bytes, milliseconds or counts, as the name ends. */
+/** Limits of one node. Each name ends in its unit: bytes, milliseconds, or none for a count. */
 export interface Limits {
-  /** Largest payload of a batch. The default leaves room for the fields of an answer: see `answer-size.ts` of the server. */
+  /**
+   * Size of a batch's payload. The default leaves room for the other fields of a response: see the server's
+   * `answer-size.ts`.
+   */
   readonly batchMaxBytes: number;
-  /** Largest record: key, value, headers and time, encoded. */
+  /** Encoded size of a record: key, value, headers and time. */
   readonly recordMaxBytes: number;
-  /** Most records in a batch. */
   readonly batchMaxRecords: number;
-  /** Most headers of a record. */
   readonly recordMaxHeaders: number;
-  /** The largest `max_bytes` of a read: most bytes of stored batches in one answer. */
+  /** The highest `max_bytes` of a read: bytes of stored batches in one response. */
   readonly readMaxBytes: number;
-  /** Longest wait of a read for a first record. */
+  /** How long a read may wait for its first record. */
   readonly readMaxWaitMs: number;
-  /** Most bytes of batches in answers that clients have yet to take, all reads together. Tails have as much again. */
+  /**
+   * Bytes of batches in responses that clients have not read yet, over all reads. Tails have a second budget of this
+   * size.
+   */
   readonly answersMaxBytes: number;
-  /** A client that takes no byte of an answer for so long is cut off. */
+  /** A client that reads no byte of a response for this long is disconnected. */
   readonly answerStallMaxMs: number;
-  /** Most streams that one tail follows. */
+  /** Streams that one tail follows. */
   readonly tailMaxStreams: number;
-  /** Longest silence of a tail. */
+  /** Maximum idle time of a tail. */
   readonly tailHeartbeatMs: number;
-  /** Largest body of a request, on the wire and decompressed. */
+  /** Size of a request body, both on the wire and decompressed. */
   readonly requestMaxBytes: number;
-  /** Most streams of a node. */
   readonly streamsMax: number;
-  /** Most streams that one client creates in a second; 0: no limit. */
+  /** Streams that one client creates per second; 0: no limit. */
   readonly streamCreationsMaxPerS: number;
-  /** Most connections from the address of one client; 0: no limit. */
+  /** Connections from one client's address; 0: no limit. */
   readonly clientConnectionsMax: number;
-  /** Most open calls of one client; 0: no limit. */
+  /** Open calls of one client; 0: no limit. */
   readonly clientCallsMax: number;
-  /** Most open tails of one client; 0: no limit. */
+  /** Open tails of one client; 0: no limit. */
   readonly clientTailsMax: number;
-  /** Most requests of one client in a second; 0: no limit. */
+  /** Requests of one client per second; 0: no limit. */
   readonly clientRequestsMaxPerS: number;
-  /** Most bytes that one client appends in a second; 0: no limit. */
+  /** Bytes that one client appends per second; 0: no limit. */
   readonly clientAppendsMaxBytesPerS: number;
-  /** Most bytes of all streams together, as they are stored; 0: no limit. */
+  /** Stored bytes of all streams together; 0: no limit. */
   readonly storedMaxBytes: number;
-  /** Most bytes of appends that wait to be written, whole node. */
+  /** Bytes of appends that wait to be written, over the whole node. */
   readonly appendQueueMaxBytes: number;
-  /** Most requests of one append stream that are taken and not yet answered. */
+  /** Unanswered requests of one AppendStream call. */
   readonly appendStreamMaxInFlight: number;
-  /** Longest wait of a request for a node that leads its stream. */
+  /** How long a request waits for its stream to have a leader. */
   readonly leaderMaxWaitMs: number;
-  /** Longest wait for another node's answer to a request that was passed on. */
+  /** How long a forwarded request waits for the other node's response. */
   readonly forwardMaxMs: number;
 }
 
-/** Limits of a node by default. */
 export const defaultLimits: Limits = {
   batchMaxBytes: (4 << 20) - (64 << 10),
   recordMaxBytes: 1 << 20,
@@ -80,10 +82,10 @@ export const defaultLimits: Limits = {
   forwardMaxMs: 10_000,
 };
 
-/** Largest values of limits that formats depend on: a checkpoint of `_meta` holds all streams, and a batch its payload. */
+/** Upper bounds that the formats impose: a checkpoint of `_meta` holds all streams, and a batch has at most 8 MiB. */
 export const limitsAtMost: Partial<Limits> = { streamsMax: 10_000, batchMaxBytes: (8 << 20) - 128 };
 
-/** Limits that a node can be without. */
+/** Limits that 0 turns off. */
 export const optionalLimits: readonly (keyof Limits)[] = [
   "streamCreationsMaxPerS",
   "clientConnectionsMax",

@@ -1,10 +1,10 @@
 type Listener = () => void;
 
-/** Functions to call at an event. Most events of a stream have one listener or none, and need no set of 500 bytes. */
+/** The listeners of an event. Most events of a stream have at most one, which avoids a set of 500 bytes. */
 export class Listeners {
   #all: Listener | Set<Listener> | undefined;
 
-  /** Adds a listener, until the returned function is called. */
+  /** Adds a listener. Returns a function that removes it. */
   add(listener: Listener): () => void {
     const all = this.#all;
     if (all instanceof Set) all.add(listener);
@@ -12,7 +12,7 @@ export class Listeners {
     return () => this.#remove(listener);
   }
 
-  /** Calls the present listeners in the order in which they were added, except those that are removed meanwhile. */
+  /** Calls the current listeners in the order in which they were added. Skips those that are removed meanwhile. */
   call(): void {
     const all = this.#all;
     if (all instanceof Set) {

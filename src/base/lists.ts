@@ -4,7 +4,7 @@
  * @module
  */
 
-/** The empty list that all share. */
+/** The shared empty list. */
 export const none: readonly never[] = [];
 
 /** Appends to a list that the caller owns, in place unless it is empty. Returns the list to keep. */

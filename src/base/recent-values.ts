@@ -1,15 +1,15 @@
 /**
- * A bounded table that forgets what was not used for longest.
+ * A bounded cache that approximates LRU eviction with two generations.
  * @module
  */
 
-/** Keeps at least the `max / 2` values that were used last, and at most `max`. Those in use are kept beyond that. */
+/** Keeps at least the `max / 2` most recently used values, and at most `max`. Values in use are kept beyond that. */
 export class RecentValues<Value> {
   readonly #max: number;
   readonly #isInUse: (value: Value) => boolean;
   #latest = new Map<string, Value>();
   #earlier = new Map<string, Value>();
-  /** When `#latest` has this many, those in `#earlier` are forgotten. */
+  /** When `#latest` reaches this size, `#earlier` is evicted. */
   #fullSize: number;
 
   constructor(max: number, isInUse: (value: Value) => boolean = () => false) {

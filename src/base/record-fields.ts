@@ -12,7 +12,7 @@ import { parseWrittenTime } from "./written-time.ts";
 
 /** A longer field is not used as a key: its copy could make the record too large. */
 const keyMaxBytes = 4096;
-/** A longer field is no time. */
+/** A longer field can't be a time. */
 const timeMaxBytes = 64;
 const nanosPerSecond = 1_000_000_000n;
 
@@ -25,7 +25,7 @@ export interface FieldPaths {
   readonly timeField?: string | undefined;
 }
 
-/** How many values had no usable field. A count is absent if its field was not asked for. */
+/** How many values had no usable field. A count is absent if its field was not configured. */
 export interface MissingFields {
   readonly withoutKey?: number;
   readonly withoutTime?: number;
@@ -71,7 +71,7 @@ export class RecordFields {
   }
 }
 
-/** The content of a string, or a number or boolean as it is written. */
+/** The content of a string, or the text of a number or boolean. */
 function keyOf(field: Uint8Array | undefined): Uint8Array | undefined {
   if (field === undefined) return undefined;
   const isString = field[0] === quote;
@@ -87,7 +87,7 @@ function timeOf(field: Uint8Array | undefined): RecordTime | undefined {
   return time !== undefined && time.seconds >= timeMinSeconds && time.seconds <= timeMaxSeconds ? time : undefined;
 }
 
-/** Seconds, milliseconds, microseconds or nanoseconds since 1970. The size tells the unit, for all times from 1974 to 5138. */
+/** Seconds, milliseconds, microseconds or nanoseconds since 1970. The magnitude implies the unit, for 1974 to 5138. */
 function unixTime(text: string): RecordTime | undefined {
   const [, whole, fraction = "", exponent = "0"] = /^(-?\d+)(?:\.(\d+))?(?:[eE]([+-]?\d\d?))?$/.exec(text) ?? [];
   if (whole === undefined) return undefined;

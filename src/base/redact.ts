@@ -1,5 +1,5 @@
 /**
- * Removes the secrets that can be recognized by their form from text that leaves the machine.
+ * Removes recognizable secrets from text that leaves the machine.
  * @module
  */
 import { withoutTokenSecrets } from "./token-secrets.ts";

@@ -1,23 +1,23 @@
 /**
- * The requests of a streaming call, as they come. An object and no generator, since a generator that waits for a promise
- * can't be ended from outside.
+ * The requests of a streaming call, as an async iterator. It is not a generator, because a generator that awaits a
+ * promise can't be ended from outside.
  */
 export class RequestQueue<T> implements AsyncIterable<T>, AsyncIterator<T, undefined> {
   readonly #waiting: T[] = [];
-  #taker: ((result: IteratorResult<T, undefined>) => void) | undefined;
+  #reader: ((result: IteratorResult<T, undefined>) => void) | undefined;
   #isClosed = false;
 
-  /** Adds a request; how many may wait is the caller's to bound. */
+  /** Adds a request. The caller must bound the length of the queue. */
   push(request: T): void {
     if (this.#isClosed) return;
-    if (this.#taker === undefined) this.#waiting.push(request);
-    else this.#hand({ done: false, value: request });
+    if (this.#reader === undefined) this.#waiting.push(request);
+    else this.#deliver({ done: false, value: request });
   }
 
-  /** No more requests: the call's sending side ends after those that wait. */
+  /** Ends the iteration after the queued requests. */
   close(): void {
     this.#isClosed = true;
-    this.#hand({ done: true, value: undefined });
+    this.#deliver({ done: true, value: undefined });
   }
 
   [Symbol.asyncIterator](): AsyncIterator<T, undefined> {
@@ -29,7 +29,7 @@ export class RequestQueue<T> implements AsyncIterable<T>, AsyncIterator<T, undef
     if (value !== undefined) return Promise.resolve({ done: false, value });
     if (this.#isClosed) return Promise.resolve({ done: true, value: undefined });
     return new Promise((resolve) => {
-      this.#taker = resolve;
+      this.#reader = resolve;
     });
   }
 
@@ -39,14 +39,14 @@ export class RequestQueue<T> implements AsyncIterable<T>, AsyncIterator<T, undef
     return Promise.resolve({ done: true, value: undefined });
   }
 
-  /** Connect tells a sender that the call has failed by throwing into it. */
+  /** Connect signals a failed call to the sender by throwing into its iterator. */
   throw(): Promise<IteratorResult<T, undefined>> {
     return this.return();
   }
 
-  #hand(result: IteratorResult<T, undefined>): void {
-    const taker = this.#taker;
-    this.#taker = undefined;
-    taker?.(result);
+  #deliver(result: IteratorResult<T, undefined>): void {
+    const reader = this.#reader;
+    this.#reader = undefined;
+    reader?.(result);
   }
 }

@@ -1,4 +1,4 @@
-/** Limits how many work at the same time. The others wait: first come, first served. */
+/** A counting semaphore. Waiters are served in order of arrival. */
 export class Slots {
   #free: number;
   readonly #waiting: (() => void)[] = [];
@@ -7,7 +7,7 @@ export class Slots {
     this.#free = slots;
   }
 
-  /** Waits for a slot; whoever has one gives it back. */
+  /** Waits for a slot. The caller must release it. */
   async acquire(): Promise<void> {
     if (this.#free > 0) {
       this.#free -= 1;
@@ -16,7 +16,6 @@ export class Slots {
     await new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
 
-  /** Gives one back. */
   release(): void {
     const next = this.#waiting.shift();
     if (next) next();

@@ -1,19 +1,18 @@
 import { invalidField } from "./errors.ts";
 import { withoutTokenSecrets } from "./token-secrets.ts";
 
-/** Longest name of a stream, bytes. */
 export const streamNameMaxBytes = 255;
 
 /**
- * Checks the name of a stream: 1 to 255 of `[a-zA-Z0-9._/-]`, no empty, `.` or `..` segment.
- * Names beginning with `_` are the system's; whether one may be used is the caller's to decide.
+ * Checks the name of a stream: 1 to 255 of `[a-zA-Z0-9._/-]`, without an empty, `.` or `..` segment. It accepts system
+ * names, which start with `_`: the caller decides whether they are allowed.
  * @throws {TailraceError} `invalid_field`, naming `field`.
  */
 export function checkStreamName(name: string, field: string): void {
   const todo = "Use 1 to 255 of a-z A-Z 0-9 . _ / -, with no empty, . or .. part between slashes";
   if (name.length === 0) throw invalidField(field, "the stream's name is empty", todo);
-  const strange = /[^a-zA-Z0-9._/-]/u.exec(name);
-  if (strange) throw invalidField(field, `the stream's name has ${JSON.stringify(strange[0])} in it`, todo);
+  const invalid = /[^a-zA-Z0-9._/-]/u.exec(name);
+  if (invalid) throw invalidField(field, `the stream's name contains ${JSON.stringify(invalid[0])}`, todo);
   if (name.length > streamNameMaxBytes) {
     throw invalidField(field, `the stream's name is ${name.length} bytes long, more than ${streamNameMaxBytes}`, todo);
   }
@@ -24,7 +23,7 @@ export function checkStreamName(name: string, field: string): void {
 }
 
 /**
- * Checks that a new name or pattern has no secret of a token in it: lists, logs and metrics would show it.
+ * Checks that a new name or pattern contains no token secret, which lists, logs and metrics would expose.
  * @throws {TailraceError} `invalid_field`, naming `field`.
  */
 export function checkNoSecret(name: string, field: string): void {
@@ -34,7 +33,7 @@ export function checkNoSecret(name: string, field: string): void {
   throw invalidField(field, `"${name}" is a token, not the name of a stream`, todo);
 }
 
-/** Whether the name is one of the system's, such as `_meta`. */
+/** Whether the name belongs to a system stream, such as `_meta`. */
 export function isSystemName(name: string): boolean {
   return name.startsWith("_");
 }

@@ -29,7 +29,7 @@ describe("checkStreamPattern()", () => {
 
   const rejected = [
     { pattern: "", why: "Invalid streams: the stream's name is empty" },
-    { pattern: "a b", why: `Invalid streams: the stream's name has " " in it` },
+    { pattern: "a b", why: `Invalid streams: the stream's name contains " "` },
     { pattern: "*/eu", why: 'Invalid streams: "*/eu" has a * before its end' },
     { pattern: "a/**", why: 'Invalid streams: "a/**" has a * before its end' },
     { pattern: "/*", why: 'Invalid streams: no stream can have a name like "/*"' },

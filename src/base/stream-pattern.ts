@@ -1,13 +1,13 @@
 /**
- * Patterns of stream names, as policies, tokens and the command line write them. A pattern is the exact name of a stream, or
- * the beginning of names with one `*` behind it: `orders/*`, `*`.
+ * Patterns of stream names in policies, tokens and the command line. A pattern is the exact name of a stream, or a
+ * prefix followed by one `*`: `orders/*`, `*`.
  * @module
  */
 import { invalidField } from "./errors.ts";
 import { checkNoSecret, checkStreamName, isSystemName, streamNameMaxBytes } from "./stream-name.ts";
 
-/** How the name of a stream can begin: parts that are complete, then one that may go on. */
-const beginning = /^(?:(?!\.{1,2}\/)[a-zA-Z0-9._-]+\/)*[a-zA-Z0-9._-]*$/;
+/** A valid prefix of a name: complete segments, then a possibly incomplete one. */
+const validPrefix = /^(?:(?!\.{1,2}\/)[a-zA-Z0-9._-]+\/)*[a-zA-Z0-9._-]*$/;
 
 /** @throws {TailraceError} `invalid_field`, naming `field`. */
 export function checkStreamPattern(pattern: string, field: string): void {
@@ -22,10 +22,10 @@ export function checkStreamPattern(pattern: string, field: string): void {
     throw invalidField(
       field,
       `${shown} has a * before its end`,
-      "Use the exact name of a stream, or the beginning of names with one * behind it, such as orders/*",
+      "Use the exact name of a stream, or a prefix followed by one *, such as orders/*",
     );
   }
-  if (starAt > streamNameMaxBytes || !beginning.test(pattern.slice(0, -1))) {
+  if (starAt > streamNameMaxBytes || !validPrefix.test(pattern.slice(0, -1))) {
     throw invalidField(
       field,
       `no stream can have a name like ${shown}`,

@@ -1,27 +1,26 @@
 /**
- * Settings of a stream as all layers speak of them.
+ * The settings of a stream, shared by all layers.
  * @module
  */
 
-/** Settings of a stream, all filled. Bytes, seconds or a count, as the name ends. */
+/** All settings of a stream. Each name ends in its unit: bytes, seconds, or none for a count. */
 export interface StreamSettings {
-  /** A segment ends at this many bytes: 1 MiB to 1 GiB. */
+  /** Size at which a new segment starts: 1 MiB to 1 GiB. */
   readonly segmentMaxBytes: number;
-  /** A segment ends at this age: 60 to 31,622,400. */
+  /** Age at which a new segment starts: 60 to 31,622,400. */
   readonly segmentMaxAgeS: number;
-  /** The oldest segments go while those that stay have this many bytes; 0: they stay. */
+  /** The oldest segments are deleted as long as at least this many bytes remain; 0: no limit. */
   readonly retentionBytes: number;
-  /** A segment goes when its newest record is older than this; 0: it stays. */
+  /** A segment is deleted when its newest record is older than this; 0: no limit. */
   readonly retentionAgeS: number;
-  /** Largest record; 0: as large as the node takes. */
+  /** Maximum size of a record; 0: the node's limit. */
   readonly recordMaxBytes: number;
-  /** Largest payload of a batch; 0: as large as the node takes. */
+  /** Maximum size of a batch's payload; 0: the node's limit. */
   readonly batchMaxBytes: number;
-  /** On how many nodes it is kept; 0: three. Where the cluster has fewer voters, on all of them. */
+  /** Number of replicas; 0: three. A cluster with fewer voters uses all of them. */
   readonly replicationFactor: number;
 }
 
-/** Settings and which of their changes they are. */
 export interface VersionedSettings extends StreamSettings {
   /** Counts changes; 1 at creation. */
   readonly version: number;

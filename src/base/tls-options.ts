@@ -3,7 +3,7 @@ export interface TlsPaths {
   /** The certificate, and any intermediate ones after it. */
   readonly cert: string;
   readonly key: string;
-  /** Authorities whose certificates the other side may show. */
+  /** Authorities that may issue the other side's certificate. */
   readonly ca?: string;
 }
 

@@ -1,4 +1,4 @@
-/** An allowance that refills steadily: a second's worth can be taken at once. */
+/** A rate limiter whose burst size is one second's worth of tokens. */
 export class TokenBucket {
   readonly #perSecond: number;
   #left: number;
@@ -12,8 +12,8 @@ export class TokenBucket {
   }
 
   /**
-   * Takes `count` if at least 1 is left. A large count may take more than there is, and delays the next ones.
-   * @returns Milliseconds until 1 is left. If it is not 0, nothing was taken.
+   * Takes `count` tokens if at least one is left. A large count may overdraw the bucket, which delays later calls.
+   * @returns Milliseconds until a token is available. If it is not 0, nothing was taken.
    */
   take(count: number, nowMs: number): number {
     const waitMs = this.waitMs(nowMs);
@@ -21,7 +21,7 @@ export class TokenBucket {
     return waitMs;
   }
 
-  /** Milliseconds until 1 is left. */
+  /** Milliseconds until a token is available. */
   waitMs(nowMs: number): number {
     const perSecond = this.#perSecond;
     if (perSecond === 0) return 0;

@@ -1,12 +1,12 @@
 /**
- * Secrets of tokens in text that is shown. People paste a token where an id or a name belongs, and errors quote what they typed.
+ * Hides token secrets in output. People paste a token where an id or a name belongs, and errors quote their input.
  * @module
  */
 
-/** An access token up to its secret, or a JWT up to its signature, then that or the beginning of it. */
+/** Matches the public part of an access token or a JWT, followed by all or part of its secret or signature. */
 const secrets = /(tailrace_[0-9a-f]{8,}_|(?<![\w-])eyJ[\w-]*\.eyJ[\w-]*\.)[\w-]+/gi;
 
-/** The text with `…` for each secret. */
+/** Replaces each secret with `…`. */
 export function withoutTokenSecrets(text: string): string {
   return text.replace(secrets, "$1…");
 }

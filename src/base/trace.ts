@@ -1,6 +1,6 @@
 /**
- * What the layers see of tracing. These are only types: `src/trace/` implements them, and is loaded when tracing is on.
- * Whatever isn't sampled has no span, so the code that carries one pays a check for `undefined`.
+ * The tracing interfaces that all layers use. `src/trace/` implements them, and is loaded only when tracing is on. An
+ * operation that isn't sampled has no span, so it costs only a check for `undefined`.
  * @module
  */
 
@@ -10,7 +10,10 @@ export interface TracingOptions {
   readonly endpoint: string;
   /** Share of the calls without a `traceparent` that are traced, from 0 to 1 (0.01). */
   readonly sampleRatio?: number | undefined;
-  /** Most calls in a second that are traced because their `traceparent` is sampled (100). With 0, only the ratio counts. */
+  /**
+   * Limit for calls per second that are traced because their `traceparent` is sampled (100). With 0, only the ratio
+   * counts.
+   */
   readonly callerMaxPerS?: number | undefined;
   /** Headers of each export, such as `authorization`. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
@@ -42,7 +45,7 @@ export interface Span extends WriteTrace {
   /** W3C Trace Context with this span as the parent. */
   readonly traceparent: string;
   set(attributes: Attributes): void;
-  /** The append that this span stands for was acknowledged. A late duplicate has no offsets. */
+  /** Records the offsets of this span's acknowledged append. An old duplicate has none. */
   appended(range: { readonly startOffset?: number | undefined; readonly nextOffset?: number | undefined }): void;
   /** Begins the span of a call to another node. */
   forward(peer: string, path: string): Span;

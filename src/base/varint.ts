@@ -1,12 +1,10 @@
 /**
- * Protobuf's variable-length integers, read and written in place. Readers of lengths and tags take at most 5 bytes, as
- * the strictest stock runtimes do; longer forms of a small number are allowed.
+ * Protobuf's variable-length integers, read and written in place. Lengths and tags may have at most 5 bytes, as in the
+ * strictest protobuf libraries. Non-minimal encodings within that size are allowed.
  * @module
  */
 
-/**
- * Where a varint that begins at `at` ends; -1 if it is cut off by `end`, has more than 10 bytes or more than 64 bits.
- */
+/** The end of the varint that starts at `at`; -1 if it is truncated by `end`, or has more than 10 bytes or 64 bits. */
 export function varintEnd(bytes: Uint8Array, at: number, end: number): number {
   const last = Math.min(end, at + 10);
   for (let position = at; position < last; position++) {
@@ -45,7 +43,7 @@ export function varintSigned64(bytes: Uint8Array, at: number, end: number): numb
   return high * 2 ** 32 + low;
 }
 
-/** Bytes that `value`, a whole number from 0 to 2^53 - 1, takes as a varint. */
+/** The encoded size of `value`, an integer from 0 to 2^53 - 1. */
 export function varintBytes(value: number): number {
   if (value < 128) return 1;
   let count = 1;
@@ -53,7 +51,7 @@ export function varintBytes(value: number): number {
   return count;
 }
 
-/** Writes `value`, a whole number from 0 to 2^53 - 1, at `at`; returns the position after it. There must be room. */
+/** Writes `value`, an integer from 0 to 2^53 - 1, and returns the position after it. The caller checks the bounds. */
 export function writeVarint(value: number, into: Uint8Array, at: number): number {
   let rest = value;
   let position = at;

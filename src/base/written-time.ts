@@ -1,10 +1,10 @@
 /**
- * Times as people and programs write them, by ISO 8601 and RFC 3339. `Date.parse` takes 30 February for 2 March, so what it
- * makes of a text is compared with the text.
+ * Parses times in ISO 8601 and RFC 3339. `Date.parse` turns 30 February into 2 March, so its result is compared with
+ * the text.
  * @module
  */
 
-/** Microseconds since 1970, or what is wrong: completes "TEXT ...". */
+/** Microseconds since 1970, or a `fault` that completes the sentence "TEXT ...". */
 export type WrittenTime =
   | { readonly micros: number; readonly hasZone: boolean; readonly fault?: undefined }
   | { readonly fault: string };
@@ -13,8 +13,8 @@ const pattern =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?)?(?:Z|([+-])([01]\d|2[0-3])(?::?([0-5]\d)|(?<=:.*)))?$/i;
 
 /**
- * A date, or a date and a time: `2026-05-01`, `2026-05-01 12:00`, `2026-05-01T12:00:00.5+02:00`. Without a zone it is local
- * time. Fractions of a microsecond are rounded up. Undefined: the text does not look like a time.
+ * Parses a date with an optional time: `2026-05-01`, `2026-05-01 12:00`, `2026-05-01T12:00:00.5+02:00`. Without a zone
+ * it is local time. Fractions of a microsecond are rounded up. Returns undefined if the text does not look like a time.
  */
 export function parseWrittenTime(text: string): WrittenTime | undefined {
   const match = pattern.exec(text);
@@ -30,7 +30,7 @@ export function parseWrittenTime(text: string): WrittenTime | undefined {
     return { micros: (sign === "-" ? utcMs + zoneMs : utcMs - zoneMs) * 1000 + fractionMicros, hasZone };
   }
   const localMs = Date.parse(written);
-  // When summer time begins, an hour is left out. Offsets of the 19th century have seconds, which the runtime rounds.
+  // Daylight saving time skips an hour. Zone offsets of the 19th century have seconds, which the runtime rounds.
   const shownMs = localMs - new Date(localMs).getTimezoneOffset() * 60_000;
   if (Math.abs(shownMs - utcMs) >= 60_000) return { fault: "does not exist in the time zone of this machine" };
   return { micros: localMs * 1000 + fractionMicros, hasZone };

@@ -9,7 +9,6 @@ import { AppendRequestSchema, type AppendResponse, AppendResponseSchema } from "
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 
-/** The RPC for an append on another node. */
 export const appendPath = "/tailrace.v1.LogService/Append";
 
 /** A serialized AppendRequest. @param payload A serialized Records. */
@@ -20,7 +19,7 @@ export function appendMessage(stream: string, payload: Uint8Array, options: Appe
 
 const streamIdTag = AppendRequestSchema.field.streamId.number << 3;
 
-/** Adds the id of the stream that was found: a retry must not reach a later stream of the same name. */
+/** Adds the id of the resolved stream, so that a retry can't reach a later stream of the same name. */
 export function withStreamId(append: Uint8Array, streamId: number): Uint8Array {
   const bytes = new Uint8Array(append.length + 1 + varintBytes(streamId));
   bytes.set(append);

@@ -1,5 +1,5 @@
 /**
- * Changes of the cluster that another node makes, because it leads `_meta`.
+ * Forwards changes of the cluster to the leader of `_meta`.
  * @module
  */
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
@@ -12,12 +12,12 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import type { ClusterChanges, LeadershipRequest } from "../api/cluster-view.ts";
 import { callPeer, type Peers, type UnaryMethod } from "./peers.ts";
 
-/** A change is answered when it is done, which may take seconds. */
+/** The leader responds when the change is complete, which may take seconds. */
 const answerMaxMs = 15_000;
 /** A recovery makes several changes. */
 const recoveryMaxMs = 60_000;
 
-/** Has `node` make changes. Each throws what `Peers.call` throws. */
+/** Returns operations that run on `node`. They throw the errors of `Peers.call`. */
 export function clusterAt(peers: Peers, node: string): ClusterChanges {
   const call = <I extends DescMessage, O extends DescMessage>(
     client: Client,

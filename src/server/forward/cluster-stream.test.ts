@@ -19,7 +19,7 @@ import { describe as describeStream } from "./describe.ts";
 import { UnreachableError } from "./peers.ts";
 import { RemoteView } from "./remote-view.ts";
 import { atLeader } from "./served-stream.ts";
-import { type AskedRead, homeOf, ScriptedGroup, type ScriptedNodes } from "./testdata/scripted-route.ts";
+import { type AskedRead, routeContext, ScriptedGroup, type ScriptedNodes } from "./testdata/scripted-route.ts";
 
 const timeout = 10_000;
 
@@ -70,21 +70,21 @@ function streamOf(
     streamHome,
   );
   if (group.replica) log.attach(group.replica);
-  const home = homeOf(peers, holders);
+  const home = routeContext(peers, holders);
   const local = new LogStream(log);
   const view = new RemoteView(
     home,
     { id: group.id, replica: undefined, gone: () => group.gone() },
     { name: "s", id: group.id },
   );
-  let viewed: RemoteView | undefined;
+  let existingView: RemoteView | undefined;
   const parts = {
     ...{ context: home, local, client },
     view: () => {
-      viewed = view;
+      existingView = view;
       return view;
     },
-    viewed: () => viewed,
+    existingView: () => existingView,
   };
   return { stream: new ClusterStream(parts), log };
 }

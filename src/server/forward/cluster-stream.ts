@@ -1,10 +1,10 @@
 /**
- * One stream of a cluster, as this node serves it to one client. Changes go to the leader. Reads are served here, or by another node
- * if this one has no complete copy.
- * The log may be moved to this node or away from it at any time. While the copy here has less than clients were shown before, other
- * nodes are asked. Requests that were in progress when the log was moved away are repeated there.
- * Elsewhere: the way to the leader (`leader-route.ts`), copies on other nodes (`remote-view.ts`), AppendStream
- * (`pipelined-appends.ts`), all streams (`cluster-streams.ts`).
+ * One stream of a cluster, as this node serves it to one client. Changes go to the leader. Reads are served locally, or
+ * by another node if this one has no complete copy.
+ * The log may move to or from this node at any time. While the local copy is behind what clients have already seen,
+ * reads go to other nodes. Requests in progress when the log moves away are retried on another node.
+ * See also `leader-route.ts` (finding the leader), `remote-view.ts` (copies on other nodes), `pipelined-appends.ts`
+ * (AppendStream) and `cluster-streams.ts` (all streams).
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -21,7 +21,7 @@ import { groupOf, LeaderRoute, type RouteContext } from "./leader-route.ts";
 import { callPeer, type Patience, type ServedRead, type ServedReadResult } from "./peers.ts";
 import { PipelinedAppends } from "./pipelined-appends.ts";
 import { forwardedPipeline, localPipeline } from "./pipelines.ts";
-import { type Asked, noHolder, noLeader, notHereYet } from "./rejections.ts";
+import { noHolder, noLeader, notHereYet, type RequestLabel } from "./rejections.ts";
 import type { RemoteView } from "./remote-view.ts";
 import type { ForwardedRequest, LeaderRequest, StreamRequest } from "./served-stream.ts";
 
@@ -29,25 +29,25 @@ export interface ClusterStreamOptions {
   readonly context: RouteContext;
   /** The stream as this node knows it. */
   readonly local: LogStream;
-  /** Returns what is known of its copies on other nodes. */
+  /** Returns the view of its copies on other nodes, and creates it if necessary. */
   readonly view: () => RemoteView;
-  /** The same, but undefined if nothing is known yet. */
-  readonly viewed: () => RemoteView | undefined;
+  /** Returns that view only if it exists. */
+  readonly existingView: () => RemoteView | undefined;
   readonly client: Client;
 }
 
 export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" | "describe" | "extent" | "readLog"> {
   readonly #context: RouteContext;
   readonly #local: LogStream;
-  readonly #parts: Pick<ClusterStreamOptions, "view" | "viewed">;
+  readonly #parts: Pick<ClusterStreamOptions, "view" | "existingView">;
   readonly #client: Client;
   readonly #route: LeaderRoute;
-  #series: { readonly of: PipelineState; readonly appends: PipelinedAppends } | undefined;
+  #pipelined: { readonly of: PipelineState; readonly appends: PipelinedAppends } | undefined;
 
-  constructor({ context, local, view, viewed, client }: ClusterStreamOptions) {
+  constructor({ context, local, view, existingView, client }: ClusterStreamOptions) {
     this.#context = context;
     this.#local = local;
-    this.#parts = { view, viewed };
+    this.#parts = { view, existingView };
     this.#client = client;
     this.#route = new LeaderRoute(context, groupOf(local), client);
   }
@@ -83,87 +83,88 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
   append(payload: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
-    const { pipeline, ...alone } = options;
-    if (pipeline === undefined) return this.#append(payload, alone);
-    if (this.#series?.of !== pipeline) this.#series = { of: pipeline, appends: this.#seriesOf(pipeline) };
-    return this.#series.appends.append(payload, alone);
+    const { pipeline, ...rest } = options;
+    if (pipeline === undefined) return this.#append(payload, rest);
+    if (this.#pipelined?.of !== pipeline) this.#pipelined = { of: pipeline, appends: this.#newPipeline(pipeline) };
+    return this.#pipelined.appends.append(payload, rest);
   }
 
   ready(): Promise<void> {
-    const asked = this.#asked("read stream");
+    const label = this.#label("read stream");
     return this.#hereOrThere(
-      asked,
+      label,
       () => this.#local.ready(),
       async () => {
         // The node that forwarded the request tries the next one.
-        if (this.#client.routing === "forwarded") throw noHolder(asked);
+        if (this.#client.routing === "forwarded") throw noHolder(label);
       },
     );
   }
 
-  async confirm(request: Asked = this.#asked("read stream")): Promise<void> {
-    const asked = { ...request, isRead: true };
+  async confirm(request: RequestLabel = this.#label("read stream")): Promise<void> {
+    const label = { ...request, isRead: true };
     let replica: Replica | undefined;
     const index = await this.#route.lead({
-      asked,
+      label,
       here: async () => {
         await this.#local.confirm();
         return 0;
       },
-      there: async (node, patience) => {
+      there: async (node, callOptions) => {
         replica = this.#replica;
-        if (replica !== undefined) return await this.#confirmedAt(node, patience);
-        await this.#view().confirmAt(node, patience);
+        if (replica !== undefined) return await this.#confirmedAt(node, callOptions);
+        await this.#view().confirmAt(node, callOptions);
         return 0;
       },
       repeats: true,
     });
-    if (replica === undefined || (await this.#reach(replica, index, asked))) return;
-    await this.confirm(asked);
+    if (replica === undefined || (await this.#reach(replica, index, label))) return;
+    await this.confirm(label);
   }
 
-  /** A node without the group's log doesn't say why. A read by name finds out whether the stream was deleted. */
-  async #confirmedAt(node: string, patience: Patience): Promise<number> {
+  /** A node without the group's log doesn't report why. A read by name finds out whether the stream was deleted. */
+  async #confirmedAt(node: string, callOptions: Patience): Promise<number> {
     try {
       const { peers } = this.#context;
       const request = { clusterId: peers.clusterId, group: fromPosition(this.id) };
-      const { index } = await callPeer(peers, node, PeerService.method.confirm, request, patience);
+      const { index } = await callPeer(peers, node, PeerService.method.confirm, request, callOptions);
       return toPosition(index, "index");
     } catch (error) {
-      if (error instanceof TailraceError && error.reason === "not_ready") await this.#view().confirmAt(node, patience);
+      if (error instanceof TailraceError && error.reason === "not_ready")
+        await this.#view().confirmAt(node, callOptions);
       throw error;
     }
   }
 
   async read(request: ServedRead): Promise<ServedReadResult> {
-    const asked = this.#asked("read stream");
+    const label = this.#label("read stream");
     const { startOffset, ...rest } = request;
     return await this.#hereOrThere(
-      asked,
+      label,
       async () => {
-        await this.#checkBegin(startOffset);
+        await this.#checkStart(startOffset);
         return await this.#local.read(request);
       },
       () => {
         const read = { start: { at: "offset", offset: startOffset } as const, ...rest };
-        return this.#view().read(asked, read, this.#client);
+        return this.#view().read(label, read, this.#client);
       },
     );
   }
 
   async resolve(start: Start): Promise<number> {
-    const asked = this.#asked("read stream");
+    const label = this.#label("read stream");
     return await this.#hereOrThere(
-      asked,
+      label,
       async () => {
-        if (start.at === "offset") await this.#checkBegin(start.offset);
+        if (start.at === "offset") await this.#checkStart(start.offset);
         return await this.#local.resolve(start);
       },
       async () => {
         // The end offset is the start, so no records are returned.
         const endOffset = start.at === "offset" ? start.offset : 0;
         const read = { start, endOffset, maxBytes: 1, controlBatches: false };
-        return (await this.#view().read(asked, read, this.#client)).nextOffset;
+        return (await this.#view().read(label, read, this.#client)).nextOffset;
       },
     );
   }
@@ -189,29 +190,29 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     };
   }
 
-  /** Serves a request where the stream is led. */
+  /** Serves a request at the stream's leader. */
   atLeader<T>({ verb, here, there, repeats, isRead = false }: LeaderRequest<T>): Promise<T> {
     return this.#route.lead({
-      asked: { ...this.#asked(verb), isRead },
+      label: { ...this.#label(verb), isRead },
       here: () => here(this.#local),
-      there: (node, patience) => this.#forward(node, there, patience),
+      there: (node, callOptions) => this.#forward(node, there, callOptions),
       repeats,
     });
   }
 
-  /** Serves a request at a node that has a copy, this one first. */
+  /** Serves a request at a node that has a copy, preferably this one. */
   atHolder<T>({ verb, here, there }: StreamRequest<T>): Promise<T> {
-    const asked = this.#asked(verb);
-    const forward = (node: string, patience: Patience) => this.#forward(node, there, patience);
+    const label = this.#label(verb);
+    const forward = (node: string, callOptions: Patience) => this.#forward(node, there, callOptions);
     return this.#hereOrThere(
-      asked,
+      label,
       () => here(this.#local),
-      () => this.#view().ask(asked, forward, this.#client),
+      () => this.#view().ask(label, forward, this.#client),
     );
   }
 
-  async #forward<T>(node: string, { path, message, answer }: ForwardedRequest<T>, patience: Patience): Promise<T> {
-    return answer(await this.#context.peers.call(node, path, message(this.id), patience));
+  async #forward<T>(node: string, { path, message, answer }: ForwardedRequest<T>, callOptions: Patience): Promise<T> {
+    return answer(await this.#context.peers.call(node, path, message(this.id), callOptions));
   }
 
   #append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
@@ -227,20 +228,20 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     });
   }
 
-  #seriesOf(series: PipelineState): PipelinedAppends {
-    const asked = this.#asked("append to stream");
+  #newPipeline(state: PipelineState): PipelinedAppends {
+    const label = this.#label("append to stream");
     const open = () => {
-      if (this.#route.isHere) return localPipeline(this.#local, this.#route, asked);
+      if (this.#route.isHere) return localPipeline(this.#local, this.#route, label);
       const node = this.#route.elsewhere;
       const parts = { context: this.#context, local: this.#local, route: this.#route, client: this.#client };
-      return node === undefined ? undefined : forwardedPipeline({ ...parts, node, asked });
+      return node === undefined ? undefined : forwardedPipeline({ ...parts, node, label });
     };
-    const anywhere = (payload: Uint8Array, options: AppendOptions) => this.#append(payload, options);
-    return new PipelinedAppends({ asked, open, anywhere }, series);
+    const appendOne = (payload: Uint8Array, options: AppendOptions) => this.#append(payload, options);
+    return new PipelinedAppends({ label, open, appendOne }, state);
   }
 
   /** Only the leader can tell that an offset is past the end: this node may lag. */
-  async #checkBegin(offset: number): Promise<void> {
+  async #checkStart(offset: number): Promise<void> {
     if (offset <= this.highWatermark || this.#route.isHere) return;
     await this.#local.ready();
     if (offset <= this.highWatermark) return;
@@ -250,7 +251,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   }
 
   /** Waits until this node has committed everything below `index`. False if its log was moved away. */
-  async #reach(replica: Replica, index: number, asked: Asked): Promise<boolean> {
+  async #reach(replica: Replica, index: number, label: RequestLabel): Promise<boolean> {
     const { clock, limits } = this.#context;
     const isOver = () => replica.commit.index >= index || this.#local.log.replica !== replica;
     if (!isOver()) {
@@ -259,7 +260,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
         const nextOffset = this.highWatermark;
         const timer = clock.after(maxMs, () => {
           stop();
-          reject(notHereYet(asked, `batch ${index - 1}`, { nextOffset }));
+          reject(notHereYet(label, `batch ${index - 1}`, { nextOffset }));
         });
         const stop = this.#local.watch(() => {
           if (!isOver()) return;
@@ -274,35 +275,35 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     return true;
   }
 
-  /** Does the work on this node. If its log isn't here, or is moved away meanwhile, another node does it. */
-  async #hereOrThere<T>(asked: Asked, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
+  /** Runs `here` on the local log. Runs `there` if there is none, or if it moves away meanwhile. */
+  async #hereOrThere<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const replica = this.#replica;
-    if (replica === undefined) return await this.#there(asked, here, there);
-    // Only the catalogue is read here while its log is incomplete.
+    if (replica === undefined) return await this.#there(label, here, there);
+    // Only the catalogue gets here with an incomplete log.
     if (replica.isIncomplete) await this.confirm();
     try {
       const answer = await here();
       if (this.#local.log.replica === replica) return answer;
     } catch (error) {
-      if (this.#local.log.replica === replica || this.deleted) throw this.#explain(asked, error);
+      if (this.#local.log.replica === replica || this.deleted) throw this.#explain(label, error);
     }
-    return await this.#there(asked, here, there);
+    return await this.#there(label, here, there);
   }
 
   /**
-   * Asks other nodes. If none of them answers, a copy here that was complete once is used: it may lag a little.
-   * The first request since the start of this node goes to the leader: a follower may have less than this node has shown to
-   * its clients before.
+   * Asks other nodes. If none responds, falls back to a local copy that was once complete, though it may lag.
+   * The first request after this node's start goes to the leader, because a follower may be behind what this node
+   * served before the restart.
    */
-  async #there<T>(asked: Asked, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
+  async #there<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const isFirst = this.#client.routing !== "forwarded" && !this.#view().isKnown;
-    const leaderless = isFirst ? await this.#met() : undefined;
+    const leaderless = isFirst ? await this.#syncWithLeader() : undefined;
     // The log may have been moved here meanwhile.
     if (!isFirst || this.#replica === undefined) {
       try {
         return await there();
       } catch (error) {
-        if (!isNobody(error)) throw error;
+        if (!isUnavailable(error)) throw error;
         const { replica } = this.#local.log;
         if (replica === undefined || replica.isIncomplete) throw leaderless ?? error;
       }
@@ -310,54 +311,57 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     try {
       return await here();
     } catch (error) {
-      throw this.#explain(asked, error);
+      throw this.#explain(label, error);
     }
   }
 
   /** Asks the leader for the end of the stream. Resolves with the error if no leader is found. */
-  async #met(): Promise<unknown> {
+  async #syncWithLeader(): Promise<unknown> {
     try {
       await this.confirm();
       return undefined;
     } catch (error) {
-      if (!isNobody(error)) throw error;
+      if (!isUnavailable(error)) throw error;
       return error;
     }
   }
 
-  /** Errors of a replica that knows no leader, or is corrupt. */
-  #explain(asked: Asked, error: unknown): unknown {
+  /** Converts the errors of a replica that knows no leader, or is corrupt. */
+  #explain(label: RequestLabel, error: unknown): unknown {
     if (error instanceof TailraceError && error.reason === "damaged") {
       const todo =
-        'Try again, or at another node: a node repairs its copy from the others. "tailrace cluster status" names what it can\'t repair';
-      return new TailraceError("damaged", { what: asked.what, why: error.why, todo }, error.facts);
+        'Try again, or use another node: this one repairs its copy from the others. "tailrace cluster status" lists what it can\'t repair';
+      return new TailraceError("damaged", { what: label.what, why: error.why, todo }, error.facts);
     }
     const isLeaderless = error instanceof NotLeaderError || error instanceof RejectedError;
-    return isLeaderless ? noLeader(asked, this.#context.limits) : error;
+    return isLeaderless ? noLeader(label, this.#context.limits) : error;
   }
 
-  /** The log here, unless clients were shown more than it has. The catalogue is always read here. */
+  /** The local replica, unless it is behind what clients have already seen. The catalogue is always read locally. */
   get #replica(): Replica | undefined {
     const { replica, isCatalogue } = this.#local.log;
     if (replica === undefined || isCatalogue) return replica;
-    const seenOffset = Math.max(this.#parts.viewed()?.highWatermark ?? 0, this.#local.log.lastOffsets.highWatermark);
+    const seenOffset = Math.max(
+      this.#parts.existingView()?.highWatermark ?? 0,
+      this.#local.log.lastOffsets.highWatermark,
+    );
     return replica.isIncomplete || replica.commit.offset < seenOffset ? undefined : replica;
   }
 
-  /** The copies on other nodes. They must have at least what this node has shown before. */
+  /** The view of the copies on other nodes. They must have at least what this node has already served. */
   #view(): RemoteView {
     const view = this.#parts.view();
     view.saw(this.#local.log.lastOffsets);
     return view;
   }
 
-  #asked(verb: string): Asked {
+  #label(verb: string): RequestLabel {
     return { what: `Cannot ${verb} "${this.name}"`, stream: this.name };
   }
 }
 
-/** Whether an error says that no node could answer. */
-function isNobody(error: unknown): boolean {
+/** Whether an error means that no node could serve the request. */
+function isUnavailable(error: unknown): boolean {
   if (!(error instanceof TailraceError)) return false;
   return error.reason === "not_ready" || error.reason === "not_leader" || error.reason === "fate_unknown";
 }

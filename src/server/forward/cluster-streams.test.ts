@@ -15,7 +15,7 @@ import type { StreamLog } from "../../stream/stream-log.ts";
 import type { LocalStreams } from "../../stream/streams.ts";
 import { ClusterStreams } from "./cluster-streams.ts";
 import { LostError } from "./peers.ts";
-import { homeOf, ScriptedGroup, type ScriptedNodes } from "./testdata/scripted-route.ts";
+import { routeContext, ScriptedGroup, type ScriptedNodes } from "./testdata/scripted-route.ts";
 
 /**
  * Streams of a node that learns of the stream "a" only when it asks the catalogue's leader.
@@ -45,7 +45,7 @@ async function lateStreams(
     },
   };
   return new ClusterStreams({
-    ...homeOf({ confirm: async () => 9, ...peers }, ["leader"]),
+    ...routeContext({ confirm: async () => 9, ...peers }, ["leader"]),
     local,
     createOnAppend: true,
   });
@@ -55,7 +55,7 @@ test("what others told of streams goes with them, through whichever node they ar
   ...unless(process.versions["bun"] !== undefined, "collecting on demand is Bun's"),
 }, async () => {
   const all = await streamsOf(new MemoryFolder());
-  const streams = new ClusterStreams({ ...homeOf({}), local: all, createOnAppend: true });
+  const streams = new ClusterStreams({ ...routeContext({}), local: all, createOnAppend: true });
   const logs: WeakRef<StreamLog>[] = [];
   for (let i = 0; i < 100; i++) {
     const name = `s${i}`;
@@ -164,7 +164,7 @@ describe("a stream that another node created just now", () => {
 test("a lookup without a leader names the stream that was asked for", async () => {
   const all = await streamsOf(new MemoryFolder());
   all.get(metaName).log.attach(new ScriptedGroup().replica ?? assert.fail("it is here"));
-  const streams = new ClusterStreams({ ...homeOf({}), local: all, createOnAppend: true });
+  const streams = new ClusterStreams({ ...routeContext({}), local: all, createOnAppend: true });
   await assertRefused(streams.find("unknown"), {
     reason: "not_ready",
     message: /^Cannot find stream "unknown": the cluster had no leader/,

@@ -1,7 +1,7 @@
 /**
- * All streams of a cluster, as this node serves them. The leader of `_meta` creates and deletes them. Before this node says that a
- * stream doesn't exist, it learns of all committed changes of `_meta`.
- * Elsewhere: one stream (`cluster-stream.ts`).
+ * All streams of a cluster, as this node serves them. The leader of `_meta` creates and deletes them. Before this node
+ * reports that a stream doesn't exist, it catches up with all committed changes of `_meta`.
+ * See `cluster-stream.ts` for a single stream.
  * @module
  */
 import type { ProducerStamp } from "../../base/batch.ts";
@@ -26,12 +26,12 @@ import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
 import { groupOf, LeaderRoute, type LeaderWork, type RouteContext } from "./leader-route.ts";
 import { callPeer, itself, type Peers } from "./peers.ts";
-import { type Asked, notKnownYet } from "./rejections.ts";
+import { notKnownYet, type RequestLabel } from "./rejections.ts";
 import { RemoteView } from "./remote-view.ts";
 import type { ServedStream } from "./served-stream.ts";
 import { type Events, Waits } from "./waits.ts";
 
-/** The streams of this node, which follow the catalogue. */
+/** This node's streams, kept in step with the catalogue. */
 export interface KnownStreams extends Streams<LogStream> {
   create: LocalStreams["create"];
   audit: LocalStreams["audit"];
@@ -46,9 +46,9 @@ export interface ClusterStreamsOptions {
   readonly limits: Limits;
   /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
   readonly holders: (group: number) => readonly string[];
-  /** Whether another node is thought to live. */
+  /** Whether gossip considers another node alive. */
   readonly isAlive: (node: string) => boolean;
-  /** Tells when that may have changed. */
+  /** Fires when `isAlive` may have changed. */
   readonly onMembers: Events;
   /** Whether an append creates a stream that doesn't exist. */
   readonly createOnAppend: boolean;
@@ -58,7 +58,9 @@ export class ClusterStreams implements Streams<ServedStream> {
   readonly #local: KnownStreams;
   readonly #context: RouteContext;
   readonly #createOnAppend: boolean;
-  /** Of streams that aren't on this node. Each is collected with its stream, whichever node deletes that. */
+  /**
+   * Views of streams that aren't on this node. The map is weak, so a view is freed whichever node deletes its stream.
+   */
   readonly #views = new WeakMap<LogStream, RemoteView>();
 
   constructor({ local, createOnAppend, ...options }: ClusterStreamsOptions) {
@@ -81,7 +83,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     }
   }
 
-  /** @param what Begins the error, if the catalogue has no leader. */
+  /** @param what Starts the error message if the catalogue has no leader. */
   async caughtUp(
     client: Client = itself,
     name = "",
@@ -140,12 +142,15 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.#local.onChange(listener);
   }
 
-  /** Ends all waits for a leader: each request is answered with what is known of its outcome. */
+  /** Ends all waits for a leader. Each waiting request fails with an error that states its outcome, if known. */
   giveUp(): void {
     this.#context.waits.end();
   }
 
-  /** Settings of a stream. If they matter, its leader is asked, because another node may lack the latest changes. */
+  /**
+   * Returns a stream's settings. If `matters` accepts them, it confirms them with the leader, because a follower may
+   * lack the latest changes.
+   */
   async settingsOf(
     name: string,
     id: number,
@@ -160,17 +165,17 @@ export class ClusterStreams implements Streams<ServedStream> {
     return settingsIn(await describe(stream));
   }
 
-  /** Ends a log for good, whichever node leads it. @param replica The one on this node, if any. */
+  /** Closes a log permanently, on whichever node leads it. @param replica The local replica, if any. */
   async endLog(group: number, replica: Replica | undefined): Promise<void> {
     const { peers } = this.#context;
     const gone = () => streamNotFound(`with id ${group}`);
     const route = new LeaderRoute(this.#context, { id: group, replica, gone }, itself);
     await route.lead({
-      asked: { what: `Cannot end the log of the stream with id ${group}`, stream: "" },
+      label: { what: `Cannot close the log of the stream with id ${group}`, stream: "" },
       here: () => replica?.end() ?? Promise.reject(new NotLeaderError(group, null)),
-      there: async (node, patience) => {
+      there: async (node, callOptions) => {
         const request = { clusterId: peers.clusterId, group: fromPosition(group) };
-        await callPeer(peers, node, PeerService.method.close, request, patience);
+        await callPeer(peers, node, PeerService.method.close, request, callOptions);
       },
       repeats: true,
     });
@@ -181,7 +186,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     const { clusterId } = peers;
     await this.#createSystem(consumersName, {
       here: () => this.#local.cursors(),
-      there: (node, patience) => callPeer(peers, node, PeerService.method.createCursors, { clusterId }, patience),
+      there: (node, callOptions) => callPeer(peers, node, PeerService.method.createCursors, { clusterId }, callOptions),
     });
     return this.get(consumersName, undefined, client);
   }
@@ -190,52 +195,54 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.#local.isDeleted(id);
   }
 
-  /** Appends entries to the audit's stream, which is created if it doesn't exist. The same stamp is stored once. */
+  /**
+   * Appends entries to `_audit`, and creates it if necessary. A retry with the same producer sequence is stored once.
+   */
   async appendToAudit(payload: Uint8Array, producer: ProducerStamp): Promise<void> {
     const { peers } = this.#context;
     const { clusterId } = peers;
-    const asked = { what: `Cannot append to stream "${auditName}"`, stream: auditName };
+    const label = { what: `Cannot append to stream "${auditName}"`, stream: auditName };
     await this.#createSystem(auditName, {
       here: () => this.#local.audit(),
-      there: (node, patience) => callPeer(peers, node, PeerService.method.createAudit, { clusterId }, patience),
+      there: (node, callOptions) => callPeer(peers, node, PeerService.method.createAudit, { clusterId }, callOptions),
     });
     const stream = this.#local.get(auditName);
     const request = { clusterId, records: payload, producerId: producer.id, sequence: fromPosition(producer.sequence) };
     await new LeaderRoute(this.#context, groupOf(stream), itself).lead<unknown>({
-      asked,
+      label,
       here: () => stream.append(payload, { producer, bySystem: true }),
-      there: (node, patience) => callPeer(peers, node, PeerService.method.appendAudit, request, patience),
+      there: (node, callOptions) => callPeer(peers, node, PeerService.method.appendAudit, request, callOptions),
       repeats: true,
     });
   }
 
-  /** Has the leader of `_meta` create a stream of the system if it doesn't exist, and waits until this node knows it. */
+  /** Asks the leader of `_meta` to create a system stream if it doesn't exist, and waits until this node knows it. */
   async #createSystem(name: string, creation: Pick<LeaderWork<unknown>, "here" | "there">): Promise<void> {
     if (this.#isKnown(name)) return;
-    const asked = { what: `Cannot create stream "${name}"`, stream: name };
-    await this.#metaRoute(itself).lead({ asked, ...creation, repeats: true });
-    if (!(await this.#untilChanged(() => this.#isKnown(name)))) throw notKnownYet(asked, this.#context.limits);
+    const label = { what: `Cannot create stream "${name}"`, stream: name };
+    await this.#metaRoute(itself).lead({ label, ...creation, repeats: true });
+    if (!(await this.#untilChanged(() => this.#isKnown(name)))) throw notKnownYet(label, this.#context.limits);
   }
 
-  /** Deletes the stream with this id. That may be repeated: a later stream of the same name stays. */
+  /** Deletes the stream with this id. Retries are safe: they don't affect a later stream of the same name. */
   async #delete(name: string, id: number, client: Client): Promise<number> {
     const { peers } = this.#context;
     try {
       await this.#metaRoute(client).lead<unknown>({
-        asked: { what: `Cannot delete stream "${name}"`, stream: name },
+        label: { what: `Cannot delete stream "${name}"`, stream: name },
         here: () => this.#local.delete(name, id, client),
-        there: (node, patience) =>
-          callPeer(peers, node, StreamService.method.deleteStream, { name, streamId: fromPosition(id) }, patience),
+        there: (node, callOptions) =>
+          callPeer(peers, node, StreamService.method.deleteStream, { name, streamId: fromPosition(id) }, callOptions),
         repeats: true,
       });
     } catch (error) {
-      if (!isNotFound(error) || !hasUnknownFate(error)) throw error;
+      if (!isNotFound(error) || !hasUnknownOutcome(error)) throw error;
     }
     await this.#untilChanged(() => !this.#isKnown(name, id));
     return id;
   }
 
-  /** Has the leader of `_meta` create a stream, and waits until this node knows it. */
+  /** Asks the leader of `_meta` to create a stream, and waits until this node knows it. */
   async #create(
     name: string,
     client: Client,
@@ -243,22 +250,22 @@ export class ClusterStreams implements Streams<ServedStream> {
     settings: Partial<StreamSettings> = {},
   ): Promise<{ stream: ServedStream; created: boolean }> {
     const { peers } = this.#context;
-    const asked = { what: `Cannot create stream "${name}"`, stream: name };
+    const label = { what: `Cannot create stream "${name}"`, stream: name };
     const { id, created } = await this.#metaRoute(client).lead({
-      asked,
+      label,
       here: async () => {
         const { stream, created: isNew } = await here();
         return { id: stream.id, created: isNew };
       },
-      there: async (node, patience) => {
+      there: async (node, callOptions) => {
         const request = { name, settings: givenSettingsMessage(settings) };
-        const answer = await callPeer(peers, node, StreamService.method.createStream, request, patience);
+        const answer = await callPeer(peers, node, StreamService.method.createStream, request, callOptions);
         return { id: toPosition(answer.stream?.id ?? 0n, "id"), created: answer.created };
       },
-      // The second time, the stream exists with the same settings.
+      // A retry finds the stream with the same settings, and succeeds.
       repeats: true,
     });
-    return { stream: await this.#known(name, id, asked, client), created };
+    return { stream: await this.#known(name, id, label, client), created };
   }
 
   async #createdByAppend(name: string, client: Client): Promise<{ stream: LogStream; created: boolean }> {
@@ -266,9 +273,9 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   /** Waits until this node knows a stream that the leader of `_meta` created. */
-  async #known(name: string, id: number, asked: Asked, client: Client): Promise<ServedStream> {
+  async #known(name: string, id: number, label: RequestLabel, client: Client): Promise<ServedStream> {
     const isHere = await this.#untilChanged(() => this.#isKnown(name, id));
-    if (!isHere) throw notKnownYet(asked, this.#context.limits);
+    if (!isHere) throw notKnownYet(label, this.#context.limits);
     // The node that forwarded the creation needs only the id. It must not wait for a description by a third node.
     return client.routing === "forwarded" ? this.#local.get(name, id) : this.get(name, id, client);
   }
@@ -280,9 +287,9 @@ export class ClusterStreams implements Streams<ServedStream> {
       await stream.confirm();
       return settingsIn(await describe(stream));
     } catch (error) {
-      // A stream without a leader can't be changed.
-      const isNobody = error instanceof TailraceError && ["not_ready", "fate_unknown"].includes(error.reason);
-      if (isNobody) return there.settings;
+      // Without a leader the settings can't change, so the local ones are used.
+      const isUnavailable = error instanceof TailraceError && ["not_ready", "fate_unknown"].includes(error.reason);
+      if (isUnavailable) return there.settings;
       throw error;
     }
   }
@@ -311,7 +318,7 @@ export class ClusterStreams implements Streams<ServedStream> {
       context: this.#context,
       local,
       view: () => this.#viewOf(local),
-      viewed: () => this.#views.get(local),
+      existingView: () => this.#views.get(local),
     };
     return new ClusterStream({ ...parts, client });
   }
@@ -326,7 +333,10 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 }
 
-/** For what this node must find out itself to serve a client, even if the client's own request must not be forwarded. */
+/**
+ * The client for lookups that this node needs to serve a request. They are forwarded even if the request itself may not
+ * be.
+ */
 function asItself({ address, trace, remainingMs }: Client): Client {
   return { ...itself, address, trace, remainingMs };
 }
@@ -335,7 +345,7 @@ function isNotFound(error: unknown): error is TailraceError {
   return error instanceof TailraceError && error.code === "not_found";
 }
 
-/** Whether an earlier try may have succeeded. */
-function hasUnknownFate({ facts }: TailraceError): boolean {
+/** Whether an earlier attempt may have succeeded. */
+function hasUnknownOutcome({ facts }: TailraceError): boolean {
   return facts.fate === "unknown";
 }

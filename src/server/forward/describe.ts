@@ -22,16 +22,16 @@ import { pathOf } from "./peers.ts";
 import { behindCatalogue } from "./rejections.ts";
 import { atHolder, atLeader, type ServedStream, type StreamRequest } from "./served-stream.ts";
 
-/** Describes a stream at a node that has a copy, this one first. */
+/** Describes a stream at a node that has a copy, preferably this one. */
 export function describe(stream: ServedStream): Promise<StreamMessage> {
-  return atHolder(stream, describing(stream));
+  return atHolder(stream, describeRequest(stream));
 }
 
 export function describeAtLeader(stream: ServedStream): Promise<StreamMessage> {
-  return atLeader(stream, { ...describing(stream), repeats: true, isRead: true });
+  return atLeader(stream, { ...describeRequest(stream), repeats: true, isRead: true });
 }
 
-function describing({ name, id }: ServedStream): StreamRequest<StreamMessage> {
+function describeRequest({ name, id }: ServedStream): StreamRequest<StreamMessage> {
   return {
     verb: "describe stream",
     here: async (found) => streamMessage(await found.describe()),
@@ -43,14 +43,13 @@ function describing({ name, id }: ServedStream): StreamRequest<StreamMessage> {
   };
 }
 
-/** Settings of a stream as its message has them. */
 export function settingsIn({ settings, settingsVersion }: StreamMessage): VersionedSettings {
   const version = toPosition(settingsVersion, "settings_version");
   return { ...builtInSettings, ...givenSettings(settings), version };
 }
 
 /**
- * GetStream finds a stream by its name alone. Ids only grow: a node that returns an older id doesn't know the requested
+ * GetStream finds a stream by name only. Ids increase, so a node that returns a lower id doesn't know the requested
  * stream yet.
  */
 function checkedId(found: StreamMessage | undefined, name: string, id: number): StreamMessage {

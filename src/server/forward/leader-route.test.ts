@@ -9,11 +9,11 @@ import { streamNotFound } from "../../stream/stream-errors.ts";
 import type { Routing } from "../../stream/types.ts";
 import { LeaderRoute } from "./leader-route.ts";
 import { LostError, UnreachableError } from "./peers.ts";
-import { fateUnknown, notLeader } from "./rejections.ts";
-import { Answers, homeOf, quickLimits, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
+import { notLeader, outcomeUnknown } from "./rejections.ts";
+import { Answers, quickLimits, routeContext, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
 import { Waits } from "./waits.ts";
 
-const asked = { what: 'Cannot append to stream "s"', stream: "s" };
+const label = { what: 'Cannot append to stream "s"', stream: "s" };
 const timeout = 10_000;
 
 interface Way {
@@ -30,13 +30,13 @@ interface Way {
 function wayOf(holders: readonly string[] = [], isHeld = true): Way {
   const group = new ScriptedGroup(isHeld);
   const answers = new Answers();
-  const home = homeOf({}, holders);
+  const home = routeContext({}, holders);
   const notHere = () => Promise.reject(new NotLeaderError(7, null));
   return {
     ...{ group, answers },
     lead: ({ repeats = true, isRead = false, routing = "pass_on", here = notHere } = {}) =>
       new LeaderRoute(home, group, { address: "", routing }).lead({
-        ...{ asked: { ...asked, isRead }, here, there: answers.ask, repeats },
+        ...{ label: { ...label, isRead }, here, there: answers.ask, repeats },
       }),
   };
 }
@@ -44,7 +44,7 @@ function wayOf(holders: readonly string[] = [], isHeld = true): Way {
 const say = (text: string) => () => Promise.resolve(text);
 const fail = (error: Error) => () => Promise.reject(error);
 const points = (to: string | undefined) =>
-  fail(notLeader(asked, to === undefined ? undefined : { nodeId: to, url: "" }));
+  fail(notLeader(label, to === undefined ? undefined : { nodeId: to, url: "" }));
 
 describe("a request for a leader", () => {
   test("is served here where this node leads", { timeout }, async () => {
@@ -79,11 +79,11 @@ describe("a request for a leader", () => {
   });
 
   test("keeps in mind who leads no more streams than there may be", { timeout }, async () => {
-    const home = homeOf({}, ["a"], { ...quickLimits, streamsMax: 2 });
+    const home = routeContext({}, ["a"], { ...quickLimits, streamsMax: 2 });
     for (const id of [1, 2, 1, 3]) {
       const group = { id, replica: undefined, gone: () => streamNotFound("s") };
       const route = new LeaderRoute(home, group, { address: "" });
-      await route.lead({ asked, here: fail(new NotLeaderError(id, null)), there: say("done"), repeats: true });
+      await route.lead({ label, here: fail(new NotLeaderError(id, null)), there: say("done"), repeats: true });
     }
     assert.deepEqual([...home.leaders.keys()], [1, 3]);
   });
@@ -104,7 +104,7 @@ describe("a request for a leader", () => {
   });
 
   test("is passed on again when who was asked never had it", { timeout }, async () => {
-    for (const error of [new UnreachableError("down"), notLeader(asked, undefined)]) {
+    for (const error of [new UnreachableError("down"), notLeader(label, undefined)]) {
       const { group, answers, lead } = wayOf();
       group.follow("a");
       answers.of("a", fail(error)).of("a", say("done"));
@@ -163,12 +163,12 @@ describe("a request for a leader", () => {
       reason: "stream_not_found",
       facts: { fate: "nothing_written" },
     });
-    assert.equal(group.settledIndex, 3);
+    assert.equal(group.awaitedIndex, 3);
   });
 });
 
 describe("an answer that is lost", () => {
-  const losses = [new LostError("cut"), fateUnknown(asked)];
+  const losses = [new LostError("cut"), outcomeUnknown(label)];
 
   test("leaves what may not be done twice with an unknown fate, and it is not sent again", { timeout }, async () => {
     for (const loss of losses) {
@@ -227,7 +227,7 @@ describe("an answer that is lost", () => {
   test("is not waited for where another leads by then", { timeout }, async () => {
     const { group, answers } = wayOf();
     group.follow("a");
-    const home = homeOf({});
+    const home = routeContext({});
     answers.of("b", say("done by b"));
     const there = (node: string, { signal }: { signal: AbortSignal }) => {
       if (node !== "a") return answers.ask(node);
@@ -238,24 +238,24 @@ describe("an answer that is lost", () => {
     };
     const route = new LeaderRoute(home, group, { address: "" });
     const here = say("here");
-    assert.equal(await route.lead({ asked, here, there, repeats: true }), "done by b");
+    assert.equal(await route.lead({ label, here, there, repeats: true }), "done by b");
     assert.deepEqual(answers.asked, ["b"]);
   });
 
   test("is not waited for by a node that stops", { timeout }, async () => {
     const { group } = wayOf();
     group.follow("a");
-    const home = homeOf({});
+    const home = routeContext({});
     const there = (_: string, { signal }: { signal: AbortSignal }) =>
       new Promise<string>((_resolve, reject) => {
         signal.addEventListener("abort", () => reject(new LostError("given up")));
         home.waits.end();
       });
     const route = new LeaderRoute(home, group, { address: "" });
-    const led = route.lead({ asked, here: say("here"), there, repeats: false });
+    const led = route.lead({ label, here: say("here"), there, repeats: false });
     await assertRefused(led, { reason: "fate_unknown", facts: { fate: "unknown" } });
     group.follow(undefined);
-    const later = route.lead({ asked, here: say("here"), there: fail(new Error("it is not asked")), repeats: false });
+    const later = route.lead({ label, here: say("here"), there: fail(new Error("it is not asked")), repeats: false });
     await assertRefused(later, { reason: "not_ready", facts: { fate: "nothing_written" } });
   });
 
@@ -289,7 +289,7 @@ describe("a leader that falls silent", () => {
   /** A node without the stream, which knows that `a` leads. Then `a` never answers, and `b` leads. */
   const scene = () => {
     const members = new ScriptedMembers();
-    const home = homeOf({}, ["a", "b"], quickLimits, members);
+    const home = routeContext({}, ["a", "b"], quickLimits, members);
     home.leaders.set(7, "a");
     const asked: string[] = [];
     const there = (node: string, { signal }: { signal: AbortSignal }) => {
@@ -298,9 +298,9 @@ describe("a leader that falls silent", () => {
       return new Promise<string>((_, reject) => signal.addEventListener("abort", () => reject(new LostError("cut"))));
     };
     const route = new LeaderRoute(home, new ScriptedGroup(false), { address: "" });
-    return { members, asked, lead: () => route.lead({ asked: request, here: say("here"), there, repeats: true }) };
+    return { members, asked, lead: () => route.lead({ label: request, here: say("here"), there, repeats: true }) };
   };
-  const request = asked;
+  const request = label;
 
   test("isn't waited for by a node without the stream", { timeout }, async () => {
     const { members, asked, lead } = scene();
@@ -323,8 +323,8 @@ describe("a leader that falls silent", () => {
     const members = new ScriptedMembers();
     members.fallSilent("a");
     answers.of("b", points("a")).of("b", say("done by b"));
-    const route = new LeaderRoute(homeOf({}, ["a", "b"], quickLimits, members), group, { address: "" });
-    assert.equal(await route.lead({ asked, here: say("here"), there: answers.ask, repeats: false }), "done by b");
+    const route = new LeaderRoute(routeContext({}, ["a", "b"], quickLimits, members), group, { address: "" });
+    assert.equal(await route.lead({ label, here: say("here"), there: answers.ask, repeats: false }), "done by b");
     assert.deepEqual(answers.asked, ["b", "b"]);
   });
 
@@ -392,10 +392,10 @@ describe("a request at an observer", () => {
     const group = new ScriptedGroup();
     group.observe();
     const clock = new ManualClock();
-    const context = { ...homeOf({}, ["a", "b"], quickLimits, members), clock, waits: new Waits(clock) };
+    const context = { ...routeContext({}, ["a", "b"], quickLimits, members), clock, waits: new Waits(clock) };
     const answers = new Answers();
     const route = (routing: Routing = "pass_on") => new LeaderRoute(context, group, { address: "", routing });
-    const work = { asked, here: fail(new NotLeaderError(7, null)), there: answers.ask, repeats: false };
+    const work = { label, here: fail(new NotLeaderError(7, null)), there: answers.ask, repeats: false };
     return { answers, route, lead: (routing?: Routing) => route(routing).lead(work) };
   }
 

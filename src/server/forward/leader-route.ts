@@ -1,10 +1,11 @@
 /**
- * The way of a request to the leader of its group: this node or another one, which never forwards it again.
- * - A request is repeated only if the earlier tries certainly had no effect, or if it is repeatable: an append with a producer
- *   sequence is stored once. Otherwise the outcome is reported as unknown.
- * - The leader is known from this node's replica, from the error of a node that names another one, or by asking nodes that have
- *   the stream. Without a voting replica, this node remembers which node answered, and learns only by gossip that it fell silent.
- * - Events end each wait: another leader, the time limit, the stop of this node.
+ * Routes a request to the leader of its group: this node, or another one, which never forwards it again.
+ * - A request is retried only if all earlier attempts certainly had no effect, or if it is idempotent, like an append
+ *   with a producer sequence. Otherwise its outcome is reported as unknown.
+ * - The leader is found through the local replica, through the hint in another node's error, or by trying the nodes
+ *   that hold the stream. Without a voting replica, this node caches the node that last responded, and relies on gossip
+ *   to learn that it is down.
+ * - Every wait ends with an event: a new leader, the time limit, or the shutdown of this node.
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -16,7 +17,7 @@ import type { Leadership } from "../../replica/types.ts";
 import type { LogStream } from "../../stream/log-stream.ts";
 import type { Client } from "../../stream/types.ts";
 import { LostError, type Patience, type Peers, UnreachableError } from "./peers.ts";
-import { type Asked, afterLostTry, fateUnknown, noLeader, notLeader } from "./rejections.ts";
+import { afterUnknownOutcome, noLeader, notLeader, outcomeUnknown, type RequestLabel } from "./rejections.ts";
 import type { Events, Waits } from "./waits.ts";
 
 /** Shared by the routes of a node. */
@@ -25,17 +26,17 @@ export interface RouteContext {
   readonly clock: Clock;
   readonly limits: Limits;
   readonly waits: Waits;
-  /** Nodes that hold a group, the one to ask first in front; this one may be among them. */
+  /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
   readonly holders: (group: number) => readonly string[];
-  /** Whether another node is thought to live. */
+  /** Whether gossip considers another node alive. */
   readonly isAlive: (node: string) => boolean;
-  /** Tells when that may have changed. */
+  /** Fires when `isAlive` may have changed. */
   readonly onMembers: Events;
   /** The last known leaders of groups in which this node has no vote. */
   readonly leaders: Map<number, string>;
 }
 
-/** A group that has a leader somewhere. */
+/** The group whose leader is wanted. */
 export interface RoutedGroup {
   readonly id: number;
   /** Undefined if its log is not on this node. */
@@ -46,21 +47,21 @@ export interface RoutedGroup {
 
 /** Work for the leader of a group. */
 export interface LeaderWork<T> {
-  readonly asked: Asked;
+  readonly label: RequestLabel;
   readonly here: () => Promise<T>;
-  readonly there: (node: string, patience: Patience) => Promise<T>;
-  /** Whether it may be repeated although it may have been done. */
+  readonly there: (node: string, callOptions: Patience) => Promise<T>;
+  /** Whether the work is idempotent, so that it can be retried after an unknown outcome. */
   readonly repeats: boolean;
 }
 
-/** The outcome of a failed try. */
+/** The outcome of a failed attempt. */
 export type Failure =
-  /** It had no effect; `leader` was named instead. */
-  | { readonly kind: "not done"; readonly leader?: string | undefined }
+  /** `leader` is the node that the error suggests instead. */
+  | { readonly kind: "no effect"; readonly leader?: string | undefined }
   | { readonly kind: "unknown" }
-  | { readonly kind: "refused" };
+  | { readonly kind: "rejected" };
 
-/** If a follower doesn't hear of a leader within this time, it asks others. */
+/** A follower that learns of no leader within this time tries the other nodes. */
 const askOthersAfterMs = 200;
 const firstPauseMs = 10;
 const lastPauseMs = 200;
@@ -81,14 +82,14 @@ export class LeaderRoute {
     return this.#leadership.kind === "here";
   }
 
-  /** The other node that leads, as far as this one knows. Undefined for requests that must not be forwarded. */
+  /** The leader, if it is known to be another node. Undefined for requests that must not be forwarded. */
   get elsewhere(): string | undefined {
     if ((this.#client.routing ?? "pass_on") !== "pass_on") return undefined;
     const known = this.#known() ?? this.#remembered;
     return known === this.#context.peers.self ? undefined : known;
   }
 
-  /** Calls `listener` when another node may lead, until the returned function is called. */
+  /** Calls `listener` whenever the leader may have changed. Returns a function that unsubscribes. */
   readonly onLeadership = (listener: () => void): (() => void) => {
     const stopReplica = this.#group.replica?.onLeadership(listener);
     if (stopReplica !== undefined && this.#hearsOfLeaders) return stopReplica;
@@ -105,86 +106,86 @@ export class LeaderRoute {
     return known === undefined ? this.#isSilent(node) : known !== node;
   }
 
-  /** Does the work at the leader. @throws {TailraceError} */
+  /** Runs the work at the leader. @throws {TailraceError} */
   async lead<T>(work: LeaderWork<T>): Promise<T> {
     switch (this.#client.routing ?? "pass_on") {
       case "forwarded":
         return await this.#hereOnly(work);
       case "refuse":
-        // Otherwise the client is sent to a node that does.
-        if (this.#hearsOfLeaders) await this.#untilKnown(this.#patienceMs);
+        // Without a voting replica there is nothing to wait for: the client is redirected to a node that has one.
+        if (this.#hearsOfLeaders) await this.#untilKnown(this.#leaderWaitMs);
         return await this.#hereOnly(work);
       case "pass_on":
         return await this.#anywhere(work);
     }
   }
 
-  /** Tries it on this node. `explain` turns its errors into answers. */
+  /** Runs the work on this node. `explain` converts its errors for the client. */
   async here<T>({ here }: Pick<LeaderWork<T>, "here">): Promise<T> {
     try {
-      return await this.#unlessStuck(here());
+      return await this.#unlessDeposed(here());
     } catch (error) {
       if (!(error instanceof ClosedError)) throw error;
-      // The end of the stream is reported once it is committed: until then it may be truncated.
+      // The deletion is reported only once the closing batch is committed. Until then that batch may be truncated.
       await this.#group.replica?.whenCommitted(error.end - 1);
       throw this.#group.gone();
     }
   }
 
-  /** The answer to a client whose request failed on this node. */
-  explain(asked: Asked, error: unknown): unknown {
+  /** Converts the error of a local attempt into the error for the client. */
+  explain(label: RequestLabel, error: unknown): unknown {
     const failure = failureHere(error);
     switch (failure.kind) {
-      case "not done":
-        return this.#notLeader(asked, failure.leader);
+      case "no effect":
+        return this.#notLeader(label, failure.leader);
       case "unknown":
-        return fateUnknown(asked);
-      case "refused":
+        return outcomeUnknown(label);
+      case "rejected":
         return error;
     }
   }
 
   async #hereOnly<T>(work: LeaderWork<T>): Promise<T> {
-    if (!this.isHere) throw this.#notLeader(work.asked, undefined);
+    if (!this.isHere) throw this.#notLeader(work.label, undefined);
     try {
       return await this.here(work);
     } catch (error) {
-      throw this.explain(work.asked, error);
+      throw this.explain(work.label, error);
     }
   }
 
   async #anywhere<T>(work: LeaderWork<T>): Promise<T> {
     const { clock, limits, peers, waits } = this.#context;
-    const endMs = clock.monotonicMs() + this.#patienceMs;
+    const endMs = clock.monotonicMs() + this.#leaderWaitMs;
     let mayBeDone = false;
     let named: string | undefined;
-    for (let tries = 0; ; tries++) {
-      const node = named ?? this.#known() ?? (await this.#find(endMs, tries));
+    for (let attempt = 0; ; attempt++) {
+      const node = named ?? this.#known() ?? (await this.#find(endMs, attempt));
       named = undefined;
       if (node === undefined) break;
       try {
         return await (node === peers.self ? this.here(work) : this.#there(node, work));
       } catch (error) {
         const failure = node === peers.self ? failureHere(error) : failureThere(error);
-        if (failure.kind === "refused") throw mayBeDone ? afterLostTry(work.asked, error) : error;
+        if (failure.kind === "rejected") throw mayBeDone ? afterUnknownOutcome(work.label, error) : error;
         if (failure.kind === "unknown") {
-          if (!work.repeats) throw fateUnknown(work.asked);
-          mayBeDone = work.asked.isRead !== true;
+          if (!work.repeats) throw outcomeUnknown(work.label);
+          mayBeDone = work.label.isRead !== true;
         } else if (failure.leader !== node) {
-          // A node that names this one, which has no replica, is out of date.
+          // A hint that names this node is stale if this node has no replica.
           const isStale = failure.leader === peers.self && this.#group.replica === undefined;
           named = isStale || this.#isSilent(failure.leader) ? undefined : failure.leader;
         }
       }
       if (clock.monotonicMs() >= endMs || waits.isEnded) break;
-      // The first node that is named is asked at once. If nodes name each other in turn, none of them knows yet.
-      if (named === undefined || tries > 0) await this.#pause(node, tries);
+      // The first hint is followed at once. Later ones wait: nodes that name each other don't know the leader yet.
+      if (named === undefined || attempt > 0) await this.#pause(node, attempt);
     }
-    throw mayBeDone ? fateUnknown(work.asked) : noLeader(work.asked, limits);
+    throw mayBeDone ? outcomeUnknown(work.label) : noLeader(work.label, limits);
   }
 
   /** The node to ask next; undefined if none is found in time. */
-  async #find(endMs: number, tries: number): Promise<string | undefined> {
+  async #find(endMs: number, attempt: number): Promise<string | undefined> {
     const { clock, isAlive, waits } = this.#context;
     const { replica } = this.#group;
     replica?.requestLeader();
@@ -196,15 +197,17 @@ export class LeaderRoute {
     if (known !== undefined || waits.isEnded) return known;
     const others = othersWith(this.#context, this.#group);
     const alive = others.filter(isAlive);
-    const asked = alive.length > 0 ? alive : others;
-    const next = asked[tries % Math.max(asked.length, 1)];
+    const candidates = alive.length > 0 ? alive : others;
+    const next = candidates[attempt % Math.max(candidates.length, 1)];
     if (next !== undefined && leftMs() > 0) return next;
     await this.#untilKnown(leftMs());
     return this.#known();
   }
 
-  /** A deposed leader that hears of no other one can't tell the outcome of its appends. */
-  #unlessStuck<T>(work: Promise<T>): Promise<T> {
+  /**
+   * Gives up after a timeout once this node is deposed: without a new leader it can't learn the outcome of its appends.
+   */
+  #unlessDeposed<T>(work: Promise<T>): Promise<T> {
     const { clock, waits, limits } = this.#context;
     return new Promise((resolve, reject) => {
       let timer: Timer | undefined;
@@ -241,7 +244,7 @@ export class LeaderRoute {
     const { limits, leaders, waits } = this.#context;
     const { id } = this.#group;
     const timeoutMs = Math.min(limits.forwardMaxMs, this.#client.remainingMs ?? Number.POSITIVE_INFINITY);
-    // A repeatable request doesn't wait for an answer that may never come: it goes to the next leader.
+    // An idempotent request doesn't wait for a response that may never come: it is retried at the next leader.
     const abort = repeats && !this.hasLeft(node) ? this.#abortedByChange(node) : undefined;
     const signal = abort?.signal ?? waits.ended;
     try {
@@ -260,7 +263,7 @@ export class LeaderRoute {
     }
   }
 
-  /** A signal that is aborted when another node than `node` should be asked, or this node stops. */
+  /** Returns a signal that is aborted when `node` is no longer the leader to ask, or this node stops. */
   #abortedByChange(node: string): { readonly signal: AbortSignal; stop(): void } {
     const abort = new AbortController();
     const stopListening = this.onLeadership(() => {
@@ -276,7 +279,7 @@ export class LeaderRoute {
     };
   }
 
-  /** Keeps only the leaders that were used last, because this node doesn't hear of deleted streams. */
+  /** Caches a leader. The cache evicts the least recently used, because this node isn't notified of deleted streams. */
   #remember(node: string): void {
     const { leaders, limits } = this.#context;
     leaders.delete(this.#group.id);
@@ -285,23 +288,23 @@ export class LeaderRoute {
     if (leaders.size > limits.streamsMax && oldest !== undefined) leaders.delete(oldest);
   }
 
-  /** Pauses before the next try, unless a node other than the last one leads earlier. */
-  async #pause(last: string, tries: number): Promise<void> {
-    const pauseMs = Math.min(firstPauseMs * 2 ** tries, lastPauseMs);
+  /** Backs off before the next attempt. Ends early if a node other than `last` becomes the leader. */
+  async #pause(last: string, attempt: number): Promise<void> {
+    const pauseMs = Math.min(firstPauseMs * 2 ** attempt, lastPauseMs);
     await this.#context.waits.until(() => this.#isOther(last), this.onLeadership, pauseMs);
   }
 
-  #notLeader(asked: Asked, named: string | undefined): TailraceError {
+  #notLeader(label: RequestLabel, named: string | undefined): TailraceError {
     const { peers, limits } = this.#context;
     const { replica } = this.#group;
     replica?.requestLeader();
     const likely = this.#hearsOfLeaders ? undefined : (this.#remembered ?? othersWith(this.#context, this.#group)[0]);
     const known = this.#known() ?? named ?? likely;
-    if (known !== undefined && known !== peers.self) return notLeader(asked, peers.addressOf(known));
-    return this.#client.routing === "refuse" ? noLeader(asked, limits) : notLeader(asked, undefined);
+    if (known !== undefined && known !== peers.self) return notLeader(label, peers.addressOf(known));
+    return this.#client.routing === "refuse" ? noLeader(label, limits) : notLeader(label, undefined);
   }
 
-  get #patienceMs(): number {
+  get #leaderWaitMs(): number {
     return Math.min(this.#context.limits.leaderMaxWaitMs, this.#client.remainingMs ?? Number.POSITIVE_INFINITY);
   }
 
@@ -318,14 +321,14 @@ export class LeaderRoute {
     return this.#context.waits.until(() => this.#known() !== undefined, this.onLeadership, maxMs);
   }
 
-  /** The leader that answered last, unless it fell silent. */
+  /** The leader that responded last, unless it is down. */
   get #remembered(): string | undefined {
     if (this.#hearsOfLeaders) return undefined;
     const node = this.#context.leaders.get(this.#group.id);
     return node === undefined || this.#isSilent(node) ? undefined : node;
   }
 
-  /** Whether a node can no longer lead, as far as a node without a voting replica can tell. */
+  /** Whether a node is down. Only used without a voting replica, which would learn of a new leader itself. */
   #isSilent(node: string | undefined): boolean {
     return node !== undefined && !this.#hearsOfLeaders && isSilent(this.#context, this.#group, node);
   }
@@ -362,38 +365,38 @@ export function groupOf({ id, log }: LogStream): RoutedGroup {
   };
 }
 
-/** Other nodes that have a group, the one to ask first in front. */
+/** The other nodes that hold a group, in the order in which to ask them. */
 export function othersWith({ peers, holders }: RouteContext, { id }: RoutedGroup): readonly string[] {
   return holders(id).filter((node) => node !== peers.self);
 }
 
-/** Whether a node doesn't answer others, but another one that has the group does. */
+/** Whether gossip considers a node down while another node that holds the group is alive. */
 export function isSilent(context: RouteContext, group: RoutedGroup, node: string): boolean {
   const { isAlive, peers } = context;
   return node !== peers.self && !isAlive(node) && othersWith(context, group).some(isAlive);
 }
 
-/** The outcome of a failed try on this node. */
+/** Classifies the error of an attempt on this node. */
 export function failureHere(error: unknown): Failure {
-  if (error instanceof NotLeaderError) return { kind: "not done", leader: error.leaderNode };
-  if (error instanceof RejectedError) return { kind: "not done" };
-  return error instanceof OutcomeUnknownError ? { kind: "unknown" } : { kind: "refused" };
+  if (error instanceof NotLeaderError) return { kind: "no effect", leader: error.leaderNode };
+  if (error instanceof RejectedError) return { kind: "no effect" };
+  return error instanceof OutcomeUnknownError ? { kind: "unknown" } : { kind: "rejected" };
 }
 
-/** The outcome of a failed try on another node. */
+/** Classifies the error of an attempt on another node. */
 export function failureThere(error: unknown): Failure {
-  if (error instanceof UnreachableError) return { kind: "not done" };
+  if (error instanceof UnreachableError) return { kind: "no effect" };
   if (error instanceof LostError) return { kind: "unknown" };
-  if (!(error instanceof TailraceError)) return { kind: "refused" };
+  if (!(error instanceof TailraceError)) return { kind: "rejected" };
   const { reason, facts } = error;
   switch (reason) {
     case "not_leader":
-      return { kind: "not done", leader: facts.leader?.nodeId };
+      return { kind: "no effect", leader: facts.leader?.nodeId };
     case "not_ready":
-      return { kind: facts.fate === "unknown" ? "unknown" : "not done" };
+      return { kind: facts.fate === "unknown" ? "unknown" : "no effect" };
     case "fate_unknown":
       return { kind: "unknown" };
     default:
-      return { kind: "refused" };
+      return { kind: "rejected" };
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Calls to the other nodes of the cluster. Their errors are thrown as if this node had made them. Two more errors say that there was
- * no answer.
+ * Calls to the other nodes of the cluster. Their errors are thrown as if they came from this node. `UnreachableError`
+ * and `LostError` mean that there was no response.
  * @module
  */
 import {
@@ -16,12 +16,12 @@ import type { AppendAnswer, AppendOptions, Client, ReadRequest, ReadResult, Star
 import type { ReadRequest as ReadMessage } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { nodeIdentity } from "../auth/caller.ts";
 
-/** Nothing of the request has left this node. */
+/** No part of the request was sent. */
 export class UnreachableError extends Error {
   override readonly name = "UnreachableError";
 }
 
-/** No answer came in time: the outcome of the request is unknown. */
+/** No response arrived in time, so the outcome of the request is unknown. */
 export class LostError extends Error {
   override readonly name = "LostError";
 }
@@ -29,17 +29,17 @@ export class LostError extends Error {
 /** The client of requests that this node makes itself. They have no deadline. */
 export const itself: Client = { address: "", identity: nodeIdentity };
 
-/** The client of a forwarded request, and how long to wait for the answer. */
+/** The client of a forwarded request, and how long to wait for the response. */
 export interface Patience {
   readonly client: ForwardedClient;
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
 }
 
-/** Whom the other node serves. */
+/** The client on whose behalf the other node serves a request. */
 export type ForwardedClient = Pick<Client, "address" | "identity" | "trace" | "requestId" | "span" | "remainingMs">;
 
-/** A stream, by the id that its name must still have. */
+/** A stream's name, and the id that it must still have. */
 export interface StreamRef {
   readonly name: string;
   readonly id: number;
@@ -47,12 +47,12 @@ export interface StreamRef {
 
 /** A read that another node may serve. */
 export interface ServedRead extends ReadRequest {
-  /** The client's request, if the response of that node goes to the client unchanged. A larger response is decoded. */
+  /** The client's request, if the other node's response can be passed on unchanged. A larger response is decoded. */
   readonly forClient?: { readonly request: ReadMessage; readonly responseMaxBytes: number };
 }
 
 export interface ServedReadResult extends ReadResult {
-  /** A serialized ReadResponse for the client. It has the batches, and `batches` is empty. */
+  /** A serialized ReadResponse for the client. If it is present, it holds the batches and `batches` is empty. */
   readonly response?: Uint8Array;
 }
 
@@ -61,7 +61,7 @@ export interface PeerRead extends Omit<ServedRead, "startOffset"> {
   readonly start: Start;
   /** The node must have everything below this offset. */
   readonly atLeastOffset?: number;
-  /** How long it may take to get that. */
+  /** How long the node may wait for that. */
   readonly waitMs?: number;
   readonly linearizable?: boolean;
 }
@@ -72,31 +72,32 @@ export interface PeerReadAnswer extends ServedReadResult {
   readonly lagMs: number | undefined;
 }
 
-/** Appends through one AppendStream call to another node. They are stored in order, and none behind one that was rejected. */
-export interface PeerSeries {
-  /** False once it failed or was ended: further appends are not sent. */
+/** One AppendStream call to another node. Its appends are stored in order, and none is stored after a rejected one. */
+export interface PeerAppendStream {
+  /** False once the call has failed or was ended. Further appends are not sent. */
   readonly isOpen: boolean;
   append(payload: Uint8Array, options: Omit<AppendOptions, "pipeline">): Promise<AppendAnswer>;
   /** Ends the call once all appends are answered. */
   end(): void;
-  /** Stops waiting for answers. */
+  /** Stops waiting for responses. */
   abandon(): void;
 }
 
 /**
  * Each call is one request to one node, which never forwards it.
- * @throws {UnreachableError | LostError} @throws {TailraceError} The error of that node.
+ * @throws {UnreachableError | LostError} if there is no response.
+ * @throws {TailraceError} if that node rejects the request.
  */
 export interface Peers {
-  /** The name of this node. */
+  /** This node's id. */
   readonly self: string;
   readonly clusterId: string;
   /** The address of a node for clients. */
   addressOf(node: string): NodeAddress;
-  /** A unary RPC from bytes to bytes. @param path `/package.Service/Method`. @param message Serialized, as the response is. */
-  call(node: string, path: string, message: Uint8Array, patience: Patience): Promise<Uint8Array>;
-  /** Waits for each answer `forward_max_ms` at most. */
-  openSeries(node: string, stream: StreamRef, client: ForwardedClient): PeerSeries;
+  /** A unary RPC with a serialized request and response. @param path `/package.Service/Method`. */
+  call(node: string, path: string, message: Uint8Array, callOptions: Patience): Promise<Uint8Array>;
+  /** The timeout for each response is `forward_max_ms`. */
+  openSeries(node: string, stream: StreamRef, client: ForwardedClient): PeerAppendStream;
 }
 
 /** A unary method, as generated code describes it. */
@@ -112,15 +113,15 @@ export function pathOf({ name, parent }: Pick<UnaryMethod<DescMessage, DescMessa
   return `/${parent.typeName}/${name}`;
 }
 
-/** Calls a unary RPC of another node with messages. Throws as `Peers.call` does. */
+/** Like `Peers.call`, but encodes the request and decodes the response. */
 export async function callPeer<I extends DescMessage, O extends DescMessage>(
   peers: Pick<Peers, "call">,
   node: string,
   method: UnaryMethod<I, O>,
   request: MessageInitShape<I>,
-  patience: Patience,
+  callOptions: Patience,
 ): Promise<MessageShape<O>> {
   const { input, output } = method;
   const message = toBinary(input, create(input, request));
-  return fromBinary(output, await peers.call(node, pathOf(method), message, patience));
+  return fromBinary(output, await peers.call(node, pathOf(method), message, callOptions));
 }

@@ -19,8 +19,8 @@ const answerAt = (startOffset: number): AppendAnswer => ({
 type Leader = "here" | "there" | undefined;
 
 /** The present leader and its log. Each value is stored once, because the appends have a producer. */
-class Ways {
-  readonly asked = { what: 'Cannot append to stream "s"', stream: "s" };
+class ScriptedLeaders {
+  readonly label = { what: 'Cannot append to stream "s"', stream: "s" };
   readonly log: number[] = [];
   leader: Leader = "here";
   /** All values that were sent through a pipeline, in order. */
@@ -65,7 +65,7 @@ class Ways {
     };
   };
 
-  readonly anywhere = async ([value = -1]: Uint8Array): Promise<AppendAnswer> => {
+  readonly appendOne = async ([value = -1]: Uint8Array): Promise<AppendAnswer> => {
     await this.#turn();
     return answerAt(this.#place(value, true));
   };
@@ -121,7 +121,7 @@ describe("a series of appends over changes of the leader", () => {
   test("stays in order, and nothing goes in behind what is refused", { timeout }, async () => {
     await fc.assert(
       fc.asyncProperty(steps, fc.option(fc.integer({ min: 0, max: 20 })), async (script, refused) => {
-        const ways = new Ways();
+        const ways = new ScriptedLeaders();
         if (refused !== null) ways.refused.add(refused);
         const routed = new PipelinedAppends(ways, { isBroken: false });
         const producer = { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 };
@@ -156,7 +156,7 @@ describe("a series of appends over changes of the leader", () => {
   });
 
   test("goes on its way again once a leader is found, without waiting for each", { timeout }, async () => {
-    const ways = new Ways();
+    const ways = new ScriptedLeaders();
     ways.leader = undefined;
     const routed = new PipelinedAppends(ways, { isBroken: false });
     const appended = Array.from({ length: 5 }, (_, i) => routed.append(Uint8Array.of(i), {}));
@@ -168,7 +168,7 @@ describe("a series of appends over changes of the leader", () => {
   });
 
   test("sends nothing twice that has no producer, whatever is sent again before it", { timeout }, async () => {
-    const ways = new Ways();
+    const ways = new ScriptedLeaders();
     const routed = new PipelinedAppends(ways, { isBroken: false });
     const producer = { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 };
     const appended = [routed.append(Uint8Array.of(0), { producer }), routed.append(Uint8Array.of(1), {})];
@@ -192,7 +192,7 @@ describe("a series of appends over changes of the leader", () => {
   test("says that the outcome is unknown if an earlier try may have been stored, whatever fails after it", {
     timeout,
   }, async () => {
-    const ways = new Ways();
+    const ways = new ScriptedLeaders();
     // Every leader rejects the second one, which the first leader has not said when it is lost.
     ways.refused.add(1);
     const routed = new PipelinedAppends(ways, { isBroken: false });
@@ -209,7 +209,7 @@ describe("a series of appends over changes of the leader", () => {
   });
 
   test("ends with one whose fate is not known, where it may not be sent again", { timeout }, async () => {
-    const ways = new Ways();
+    const ways = new ScriptedLeaders();
     const series: PipelineState = { isBroken: false };
     const routed = new PipelinedAppends(ways, series);
     const append = (value: number, options: AppendOptions = {}) => routed.append(Uint8Array.of(value), options);

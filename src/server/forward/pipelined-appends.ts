@@ -1,37 +1,37 @@
 /**
- * Pipelined appends to a stream whose leader may be another node, or change at any time. They stay in order, and none is stored
- * behind one that was rejected.
- * - They are sent without waiting for answers, through a pipeline that keeps their order.
- * - If the leader is lost, the unanswered appends wait: the first is sent alone to whichever node leads next, then the others
+ * Pipelined appends to a stream whose leader may be another node, or change at any time. They stay in order, and none
+ * is stored after a rejected one.
+ * - They are sent without waiting for responses, through a pipeline that keeps their order.
+ * - If the leader is lost, the unanswered appends wait. The first is sent alone to the next leader, then the others
  *   follow through a new pipeline. So none overtakes an earlier one that may still be stored.
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
 import { pipelineBroken } from "../../stream/stream-errors.ts";
 import type { AppendAnswer, AppendOptions, PipelineState } from "../../stream/types.ts";
-import { type Asked, afterLostTry } from "./rejections.ts";
+import { afterUnknownOutcome, type RequestLabel } from "./rejections.ts";
 
 /** The outcome of an append that failed. */
-export type TryFailure = "not done" | "unknown" | "refused";
+export type FailureKind = "no effect" | "unknown" | "rejected";
 
-/** Appends to one leader, in order. It accepts nothing behind an append that it rejected. */
+/** Appends to one leader, in order. After a rejected append it accepts no more. */
 export interface Pipeline {
-  /** Whether it still leads to the leader. */
+  /** Whether its node is still the leader. */
   readonly isCurrent: boolean;
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
-  failure(error: unknown): TryFailure;
-  /** The error that a client gets. */
+  failure(error: unknown): FailureKind;
+  /** Converts an error for the client. */
   explain(error: unknown): unknown;
-  /** Ends it once all appends are answered. */
+  /** Ends the pipeline once all appends are answered. */
   end(): void;
 }
 
 export interface PipelinedAppendsOptions {
-  readonly asked: Asked;
-  /** Opens a pipeline to the present leader. Undefined if none is known. */
+  readonly label: RequestLabel;
+  /** Opens a pipeline to the current leader. Undefined if none is known. */
   readonly open: () => Pipeline | undefined;
   /** Sends one append to the leader, whichever node that is or becomes. */
-  readonly anywhere: (payload: Uint8Array, options: AppendOptions) => Promise<AppendAnswer>;
+  readonly appendOne: (payload: Uint8Array, options: AppendOptions) => Promise<AppendAnswer>;
 }
 
 interface Entry {
@@ -39,27 +39,27 @@ interface Entry {
   readonly options: AppendOptions;
   readonly resolve: (answer: AppendAnswer) => void;
   readonly reject: (error: unknown) => void;
-  tried: { readonly pipeline: Pipeline; readonly outcome: Promise<AppendAnswer> } | undefined;
-  /** An earlier try may have stored it. It has a producer, so it is sent again. */
+  attempt: { readonly pipeline: Pipeline; readonly outcome: Promise<AppendAnswer> } | undefined;
+  /** An earlier attempt may have stored the append. It has a producer, so it can be retried. */
   mayBeDone: boolean;
 }
 
 export class PipelinedAppends {
   readonly #options: PipelinedAppendsOptions;
-  readonly #series: PipelineState;
+  readonly #state: PipelineState;
   /** Unanswered appends in order. */
   readonly #waiting: Entry[] = [];
   #pipeline: Pipeline | undefined;
   #isRunning = false;
   #isEnded = false;
-  /** Some appends have lost their leader. Later ones wait behind them. */
-  #isBehind = false;
+  /** Some appends have lost their leader and must be retried. Later ones wait for them. */
+  #isRetrying = false;
 
-  /** @param series Their state, for the caller. */
-  constructor(options: PipelinedAppendsOptions, series: PipelineState) {
+  /** @param state Shared with the caller. */
+  constructor(options: PipelinedAppendsOptions, state: PipelineState) {
     this.#options = options;
-    this.#series = series;
-    series.ended = () => {
+    this.#state = state;
+    state.ended = () => {
       this.#isEnded = true;
       if (this.#waiting.length === 0) this.#pipeline?.end();
     };
@@ -67,18 +67,20 @@ export class PipelinedAppends {
 
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer> {
     return new Promise((resolve, reject) => {
-      const entry: Entry = { payload, options, resolve, reject, tried: undefined, mayBeDone: false };
+      const entry: Entry = { payload, options, resolve, reject, attempt: undefined, mayBeDone: false };
       const isFirst = this.#waiting.push(entry) === 1;
-      if (!this.#isBehind && !this.#series.isBroken) this.#start(entry, isFirst);
+      if (!this.#isRetrying && !this.#state.isBroken) this.#start(entry, isFirst);
       if (!this.#isRunning) void this.#run();
     });
   }
 
-  /** Sends an append. A new pipeline is opened only when all earlier appends are answered: it could overtake them. */
+  /**
+   * Sends an append. A new pipeline opens only when all earlier appends are answered, because it could overtake them.
+   */
   #start(entry: Entry, isFirst: boolean): void {
     if (this.#pipeline?.isCurrent !== true && isFirst) this.#reopen();
     if (this.#pipeline?.isCurrent === true) this.#try(entry, this.#pipeline);
-    else this.#isBehind = true;
+    else this.#isRetrying = true;
   }
 
   #reopen(): void {
@@ -90,7 +92,7 @@ export class PipelinedAppends {
     const outcome = pipeline.append(entry.payload, entry.options);
     // The outcome is handled when all earlier appends are answered.
     outcome.catch(() => {});
-    entry.tried = { pipeline, outcome };
+    entry.attempt = { pipeline, outcome };
   }
 
   async #run(): Promise<void> {
@@ -99,62 +101,62 @@ export class PipelinedAppends {
       try {
         entry.resolve(await this.#answer(entry));
       } catch (error) {
-        this.#series.isBroken = true;
-        entry.reject(entry.mayBeDone ? afterLostTry(this.#options.asked, error) : error);
+        this.#state.isBroken = true;
+        entry.reject(entry.mayBeDone ? afterUnknownOutcome(this.#options.label, error) : error);
       }
       this.#waiting.shift();
-      if (this.#isBehind && !this.#series.isBroken) await this.#resume();
+      if (this.#isRetrying && !this.#state.isBroken) await this.#resume();
     }
     this.#isRunning = false;
     if (this.#isEnded) this.#pipeline?.end();
   }
 
   async #answer(entry: Entry): Promise<AppendAnswer> {
-    const { payload, options, tried } = entry;
-    if (tried !== undefined) {
+    const { payload, options, attempt } = entry;
+    if (attempt !== undefined) {
       try {
-        return await tried.outcome;
+        return await attempt.outcome;
       } catch (error) {
-        if (!this.#isLost(entry, tried.pipeline, error)) throw tried.pipeline.explain(error);
-        this.#isBehind = true;
+        if (!this.#canRetry(entry, attempt.pipeline, error)) throw attempt.pipeline.explain(error);
+        this.#isRetrying = true;
       }
     }
-    if (this.#series.isBroken) throw pipelineBroken(this.#options.asked.stream);
-    return await this.#options.anywhere(payload, options);
+    if (this.#state.isBroken) throw pipelineBroken(this.#options.label.stream);
+    return await this.#options.appendOne(payload, options);
   }
 
-  /** Sends all waiting appends again, once the outcome of each earlier try is known. */
+  /** Resends all waiting appends, once the outcome of each earlier attempt is known. */
   async #resume(): Promise<void> {
     const done = new Set<Entry>();
     for (const entry of this.#waiting) {
-      const { tried } = entry;
-      if (tried === undefined) continue;
+      const { attempt } = entry;
+      if (attempt === undefined) continue;
       try {
-        await tried.outcome;
+        await attempt.outcome;
         done.add(entry);
       } catch (error) {
-        // An append that can't be repeated breaks the series when its turn comes.
-        if (!this.#isLost(entry, tried.pipeline, error)) return;
+        // An append that can't be retried breaks the pipeline when it reaches the head of the queue.
+        if (!this.#canRetry(entry, attempt.pipeline, error)) return;
       }
     }
     this.#reopen();
     if (this.#pipeline === undefined && this.#waiting.length > 0) return;
     for (const entry of this.#waiting) if (!done.has(entry) && this.#pipeline) this.#try(entry, this.#pipeline);
-    this.#isBehind = false;
+    this.#isRetrying = false;
   }
 
-  /** Whether an append can be sent again: it had no effect because the leader was lost, or it is repeatable. */
-  #isLost(entry: Entry, pipeline: Pipeline, error: unknown): boolean {
+  /** Whether an append can be retried: it had no effect because the leader was lost, or it is idempotent. */
+  #canRetry(entry: Entry, pipeline: Pipeline, error: unknown): boolean {
     switch (pipeline.failure(error)) {
-      case "not done":
+      case "no effect":
         return true;
       case "unknown":
         entry.mayBeDone = entry.options.producer !== undefined;
         return entry.mayBeDone;
-      case "refused":
-        // An append is also rejected because an earlier one lost its leader.
+      case "rejected":
+        // An append is also rejected when an earlier one has lost its leader.
         return (
-          (this.#isBehind || this.#series.isBroken) && error instanceof TailraceError && error.reason === "not_ready"
+          (this.#isRetrying || this.#state.isBroken) && error instanceof TailraceError && error.reason === "not_ready"
         );
     }
   }

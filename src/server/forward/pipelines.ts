@@ -8,9 +8,9 @@ import type { AppendOptions, Client, PipelineState } from "../../stream/types.ts
 import { failureHere, failureThere, type LeaderRoute, type RouteContext } from "./leader-route.ts";
 import { LostError, UnreachableError } from "./peers.ts";
 import type { Pipeline } from "./pipelined-appends.ts";
-import { type Asked, fateUnknown, noLeader } from "./rejections.ts";
+import { noLeader, outcomeUnknown, type RequestLabel } from "./rejections.ts";
 
-export function localPipeline(local: LogStream, route: LeaderRoute, asked: Asked): Pipeline {
+export function localPipeline(local: LogStream, route: LeaderRoute, label: RequestLabel): Pipeline {
   const pipeline: PipelineState = { isBroken: false };
   return {
     get isCurrent() {
@@ -18,7 +18,7 @@ export function localPipeline(local: LogStream, route: LeaderRoute, asked: Asked
     },
     append: (payload, options) => route.here({ here: () => local.append(payload, { ...options, pipeline }) }),
     failure: (error) => failureHere(error).kind,
-    explain: (error) => route.explain(asked, error),
+    explain: (error) => route.explain(label, error),
     end() {},
   };
 }
@@ -28,32 +28,32 @@ export interface ForwardedPipelineOptions {
   readonly node: string;
   readonly local: LogStream;
   readonly route: LeaderRoute;
-  readonly asked: Asked;
+  readonly label: RequestLabel;
   readonly client: Client;
 }
 
 export function forwardedPipeline(options: ForwardedPipelineOptions): Pipeline {
-  const { context, node, local, route, asked, client } = options;
-  const series = context.peers.openSeries(node, { name: local.name, id: local.id }, client);
+  const { context, node, local, route, label, client } = options;
+  const call = context.peers.openSeries(node, { name: local.name, id: local.id }, client);
   let unanswered = 0;
-  /** Those of them that must not be sent twice. */
+  /** Unanswered appends that must not be sent twice. */
   let unrepeatable = 0;
   let stops: readonly (() => void)[] = [];
-  // Repeatable appends don't wait for answers that may never come: they go to the next leader.
+  // Idempotent appends don't wait for responses that may never come: they are retried at the next leader.
   const check = () => {
-    if (unrepeatable === 0 && unanswered > 0 && route.hasLeft(node)) series.abandon();
+    if (unrepeatable === 0 && unanswered > 0 && route.hasLeft(node)) call.abandon();
   };
   return {
     get isCurrent() {
-      return series.isOpen && route.elsewhere === node;
+      return call.isOpen && route.elsewhere === node;
     },
     async append(payload: Uint8Array, options: AppendOptions) {
       const isRepeatable = options.producer !== undefined;
-      if (unanswered === 0) stops = [route.onLeadership(check), context.waits.onEnd(() => series.abandon())];
+      if (unanswered === 0) stops = [route.onLeadership(check), context.waits.onEnd(() => call.abandon())];
       unanswered += 1;
       if (!isRepeatable) unrepeatable += 1;
       try {
-        return await series.append(payload, options);
+        return await call.append(payload, options);
       } finally {
         unanswered -= 1;
         if (!isRepeatable) unrepeatable -= 1;
@@ -62,15 +62,15 @@ export function forwardedPipeline(options: ForwardedPipelineOptions): Pipeline {
       }
     },
     failure(error) {
-      // The client may have shown this node a later token in the moment when the other one ended the call.
+      // The client may have presented a newer token to this node just as the other node ended the call.
       const isExpired = error instanceof TailraceError && error.reason === "unauthenticated";
-      if (isExpired) return error.facts.fate === "unknown" ? "unknown" : "not done";
+      if (isExpired) return error.facts.fate === "unknown" ? "unknown" : "no effect";
       return failureThere(error).kind;
     },
     explain(error) {
-      if (error instanceof LostError) return fateUnknown(asked);
-      return error instanceof UnreachableError ? noLeader(asked, context.limits) : error;
+      if (error instanceof LostError) return outcomeUnknown(label);
+      return error instanceof UnreachableError ? noLeader(label, context.limits) : error;
     },
-    end: () => series.end(),
+    end: () => call.end(),
   };
 }

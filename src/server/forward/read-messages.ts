@@ -20,8 +20,9 @@ import { fromMicros, toMicros } from "../../wire/timestamp.ts";
 import type { PeerRead, PeerReadAnswer, StreamRef } from "./peers.ts";
 
 /**
- * A serialized ReadRequest for another node: the client's, with some fields replaced, if the response goes to the client. Otherwise
- * payloads are enough, unless control batches are needed.
+ * Serializes a ReadRequest for another node. If the response will go to the client unchanged, it is the client's
+ * request with some fields replaced. Otherwise it asks for payloads, or for stored batches if control batches are
+ * needed.
  */
 export function readRequest({ name, id }: StreamRef, read: PeerRead): Uint8Array {
   const { start, endOffset, startIndex, maxRecords, maxBytes, controlBatches, atLeastOffset, forClient } = read;
@@ -56,7 +57,7 @@ function startPosition(start: Start): NonNullable<MessageInitShape<typeof Positi
   }
 }
 
-/** What a serialized ReadResponse says beside its batches, which are not decoded. */
+/** Decodes all fields of a serialized ReadResponse except its batches. */
 export function readEnds(response: Uint8Array): Omit<PeerReadAnswer, "batches"> {
   const { nextOffset, logStart, highWatermark, lagMs } = fromBinary(ReadResponseSchema, splitRecords(response).rest);
   return {
@@ -72,11 +73,11 @@ export function readBatches(response: Uint8Array, group: number): BatchSlice[] {
   return fromBinary(ReadResponseSchema, response).batches.map((batch) => sliceOf(batch, group));
 }
 
-/** A batch as if it had been read here. Only form STORED has its header. */
+/** Converts a batch to the type that a local read returns. It has a header only in form STORED. */
 function sliceOf(message: Batch, group: number): BatchSlice {
   const { recordCount, records, header, digest, skip, take, kind, codec, appendTime } = message;
   const payload = records.length > 0 ? toBinary(RecordsSchema, create(RecordsSchema, { records })) : message.payload;
-  if (appendTime === undefined) throw invalidField("append_time", "it is missing", "Ask another node");
+  if (appendTime === undefined) throw invalidField("append_time", "it is missing", "Use another node");
   const batch = {
     kind: kindOf(kind),
     ...{ codec, payloadBytes: payload.length, group, recordCount, digest, header, payload },
@@ -88,9 +89,9 @@ function sliceOf(message: Batch, group: number): BatchSlice {
   return { batch, skip, take: take === 0 ? recordCount - skip : take };
 }
 
-/** @throws {TailraceError} The batch is of a later version. */
+/** @throws {TailraceError} if the kind was added by a later version. */
 function kindOf(number: number): BatchKind {
   const kind = Object.values(BatchKind).find((known) => known === number);
-  if (kind === undefined) throw invalidField("kind", `${number} is not known here`, "Ask another node");
+  if (kind === undefined) throw invalidField("kind", `${number} is unknown to this version`, "Use another node");
   return kind;
 }

@@ -14,9 +14,9 @@ import {
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { LostError, type Patience } from "./peers.ts";
 import { RemoteView } from "./remote-view.ts";
-import { homeOf, quickLimits, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
+import { quickLimits, routeContext, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
 
-const asked = { what: 'Cannot read stream "s"', stream: "s" };
+const label = { what: 'Cannot read stream "s"', stream: "s" };
 /** A field of a later version. */
 const later = [{ no: 100, wireType: WireType.Varint, data: Uint8Array.of(7) }];
 const payload = payloadOf("a", "b", "c");
@@ -28,7 +28,7 @@ const stored = {
 /** A view of a stream on one other node, which answers with `responses` in turn. */
 function viewOf(...responses: Uint8Array[]) {
   const requests: ReadRequest[] = [];
-  const home = homeOf({}, ["a"]);
+  const home = routeContext({}, ["a"]);
   const call = async (_node: string, path: string, message: Uint8Array) => {
     assert.equal(path, "/tailrace.v1.LogService/Read");
     requests.push(fromBinary(ReadRequestSchema, message));
@@ -49,7 +49,7 @@ function responseWith(logStart: number): Uint8Array {
 
 test("a read goes to the next node when the one that answered last falls silent", async () => {
   const members = new ScriptedMembers();
-  const home = homeOf({}, ["a", "b"], quickLimits, members);
+  const home = routeContext({}, ["a", "b"], quickLimits, members);
   const asked: string[] = [];
   let isSilent = false;
   const call = (node: string, _path: string, _message: Uint8Array, { signal }: Patience) => {
@@ -83,7 +83,7 @@ describe("a read for a client that takes the response of another node", () => {
     const response = responseWith(2);
     const { view, requests } = viewOf(response);
     view.saw({ logStart: 0, highWatermark: 8 });
-    assert.deepEqual(await view.read(asked, { ...read, forClient }, client), { batches: [], response, ...ends });
+    assert.deepEqual(await view.read(label, { ...read, forClient }, client), { batches: [], response, ...ends });
     assert.deepEqual([view.logStart, view.highWatermark, view.lagMs], [2, 9, 5]);
     const forwarded = create(ReadRequestSchema, {
       ...{ stream: "s", streamId: 7n, start: { at: { case: "offset", value: 5n } }, maxRecords: 2, maxBytes: 1000 },
@@ -100,7 +100,7 @@ describe("a read for a client that takes the response of another node", () => {
     test(`decodes a response that ${why}`, async () => {
       const { view } = viewOf(responseWith(2));
       view.saw({ logStart: shownLogStart, highWatermark: 8 });
-      const given = await view.read(asked, { ...read, forClient: { request: message, responseMaxBytes } }, client);
+      const given = await view.read(label, { ...read, forClient: { request: message, responseMaxBytes } }, client);
       const records = payloadOf("b", "c");
       const batch = { ...stored, baseOffset: 5, recordCount: 2, payloadBytes: records.length, payload: records };
       assert.deepEqual(given, { batches: [{ batch, skip: 0, take: 2 }], ...ends });

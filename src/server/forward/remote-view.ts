@@ -1,6 +1,6 @@
 /**
- * The copies of a stream on other nodes, for a node that has none. Reads go to one of them, and a read that waits tells when there
- * are more records. What clients were shown stays true: the next node that is asked must have at least as much.
+ * Reads a stream from other nodes, for a node that has no copy. A long-polling read detects new records.
+ * Reads are monotonic: each node that is asked must have at least what clients have already seen.
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -18,16 +18,16 @@ import {
   UnreachableError,
 } from "./peers.ts";
 import { readBatches, readEnds, readRequest } from "./read-messages.ts";
-import { type Asked, noHolder } from "./rejections.ts";
+import { noHolder, type RequestLabel } from "./rejections.ts";
 
 const readPath = pathOf(LogService.method.read);
 /** A read that returns no records, only where the stream starts and ends. */
 const nothing = { start: { at: "earliest" }, endOffset: 0, maxBytes: 1, controlBatches: false } as const;
-/** How long another node may take to get what this node has shown already. */
+/** How long another node may take to catch up with what this node has already served. */
 const seenMaxWaitMs = 1_000;
-/** Soft limit for the records that a wait returns. */
+/** Soft limit for the records that a long poll returns. */
 const newestMaxBytes = 64 << 10;
-/** Pause after a wait for records that failed. */
+/** Pause after a long poll that failed. */
 const watchAgainMs = 500;
 
 export class RemoteView {
@@ -35,7 +35,7 @@ export class RemoteView {
   readonly #group: RoutedGroup;
   readonly #stream: StreamRef;
   readonly #listeners = new Set<() => void>();
-  /** The node that answered last is asked first. */
+  /** The node that responded last. It is asked first. */
   #node: string | undefined;
   #logStart = 0;
   #highWatermark = 0;
@@ -43,7 +43,7 @@ export class RemoteView {
   #isKnown = false;
   #isDeleted = false;
   #isWatching = false;
-  /** The records that the last wait returned: everyone who follows the stream reads them next. */
+  /** The result of the last long poll. All readers that follow the stream need these records next. */
   #newest: { readonly startOffset: number; readonly answer: PeerReadAnswer } | undefined;
 
   constructor(context: RouteContext, group: RoutedGroup, stream: StreamRef) {
@@ -69,29 +69,30 @@ export class RemoteView {
   }
 
   /**
-   * Whether the leader was asked since the start of this node: then this node knows at least what it has ever shown.
+   * Whether the leader was asked since this node started. If so, the view is at least as new as anything ever served
+   * here.
    */
   get isKnown(): boolean {
     return this.#isKnown;
   }
 
-  /** Notes what this node has shown while it had the log. */
+  /** Records the positions that this node served while it had the log. */
   saw({ logStart, highWatermark }: { readonly logStart: number; readonly highWatermark: number }): void {
     this.#logStart = Math.max(this.#logStart, logStart);
     this.#highWatermark = Math.max(this.#highWatermark, highWatermark);
   }
 
   /** Reads at a node that has a copy. */
-  async read(asked: Asked, read: PeerRead, client: Client): Promise<PeerReadAnswer> {
+  async read(label: RequestLabel, read: PeerRead, client: Client): Promise<PeerReadAnswer> {
     const newest = client.routing === "forwarded" ? undefined : this.#takeNewest(read);
     if (newest !== undefined) return newest;
     // A read at the end returns at once, even if the other node lags.
     const hasMore = read.start.at === "offset" && read.start.offset < this.#highWatermark;
     const seen = { atLeastOffset: this.#highWatermark, waitMs: hasMore ? seenMaxWaitMs : 0 };
-    return await this.ask(asked, (node, patience) => this.readAt(node, { ...seen, ...read }, patience), client);
+    return await this.ask(label, (node, callOptions) => this.readAt(node, { ...seen, ...read }, callOptions), client);
   }
 
-  /** The records of the last wait, if a read would return the same now. Large ones are kept for one reader only. */
+  /** The result of the last long poll, if the read would return the same. A large result serves only one reader. */
   #takeNewest(read: PeerRead): PeerReadAnswer | undefined {
     if (this.#newest === undefined || !isAnsweredBy(this.#newest, read)) return undefined;
     const { answer } = this.#newest;
@@ -101,15 +102,15 @@ export class RemoteView {
     return answer;
   }
 
-  /** Reads at one node, and notes where the stream starts and ends. */
-  async readAt(node: string, read: PeerRead, patience: Patience): Promise<PeerReadAnswer> {
-    const response = await this.#context.peers.call(node, readPath, readRequest(this.#stream, read), patience);
+  /** Reads at one node, and records where the stream starts and ends. */
+  async readAt(node: string, read: PeerRead, callOptions: Patience): Promise<PeerReadAnswer> {
+    const response = await this.#context.peers.call(node, readPath, readRequest(this.#stream, read), callOptions);
     const ends = readEnds(response);
     this.#node = node;
     this.#logStart = Math.max(this.#logStart, ends.logStart);
     this.#highWatermark = Math.max(this.#highWatermark, ends.highWatermark);
     this.#lagMs = ends.lagMs;
-    // The other node may know of fewer trims than this one has shown: only offsets were required of it.
+    // The other node's log start may be older than the one served here, because it only had to reach an offset.
     const isUnchanged = response.length <= (read.forClient?.responseMaxBytes ?? -1) && ends.logStart === this.#logStart;
     return isUnchanged
       ? { batches: [], response, ...ends }
@@ -117,26 +118,30 @@ export class RemoteView {
   }
 
   /** Gets the end of the stream from its leader: it includes everything that was acknowledged before the call. */
-  async confirmAt(node: string, patience: Patience): Promise<void> {
+  async confirmAt(node: string, callOptions: Patience): Promise<void> {
     try {
-      await this.readAt(node, { ...nothing, linearizable: true }, patience);
+      await this.readAt(node, { ...nothing, linearizable: true }, callOptions);
       this.#isKnown = true;
     } catch (error) {
-      this.#heard(error);
+      this.#checkDeleted(error);
       throw error;
     }
   }
 
-  /** Asks the nodes that have a copy, one after the other, until one answers. Skips those that fall silent. */
-  async ask<T>(asked: Asked, ask: (node: string, patience: Patience) => Promise<T>, client: Client): Promise<T> {
+  /** Tries the nodes that have a copy in turn, until one responds. Gives up on a node when gossip reports it down. */
+  async ask<T>(
+    label: RequestLabel,
+    ask: (node: string, callOptions: Patience) => Promise<T>,
+    client: Client,
+  ): Promise<T> {
     const { limits, isAlive, onMembers } = this.#context;
-    if (client.routing === "forwarded") throw noHolder(asked);
+    if (client.routing === "forwarded") throw noHolder(label);
     const holders = othersWith(this.#context, this.#group);
     const nodes = new Set([
       ...(this.#node !== undefined && holders.includes(this.#node) && isAlive(this.#node) ? [this.#node] : []),
       ...holders,
     ]);
-    let last: unknown = noHolder(asked);
+    let last: unknown = noHolder(label);
     for (const node of nodes) {
       const timeoutMs = Math.min(limits.forwardMaxMs, client.remainingMs ?? Number.POSITIVE_INFINITY);
       const abort = new AbortController();
@@ -147,7 +152,7 @@ export class RemoteView {
       try {
         return await ask(node, { client, timeoutMs, signal: abort.signal });
       } catch (error) {
-        this.#heard(error);
+        this.#checkDeleted(error);
         if (!isWorthAnotherNode(error)) throw error;
         if (error instanceof TailraceError) last = error;
       } finally {
@@ -157,7 +162,7 @@ export class RemoteView {
     throw last;
   }
 
-  /** Calls `listener` when there are more records, and at deletion, until the returned function is called. */
+  /** Calls `listener` when there are new records or the stream is deleted. Returns a function that unsubscribes. */
   watch(listener: () => void): () => void {
     const entry = (): void => listener();
     this.#listeners.add(entry);
@@ -168,20 +173,20 @@ export class RemoteView {
   async #watch(): Promise<void> {
     const { clock, limits } = this.#context;
     this.#isWatching = true;
-    const asked = { what: `Cannot follow stream "${this.#stream.name}"`, stream: this.#stream.name };
+    const label = { what: `Cannot follow stream "${this.#stream.name}"`, stream: this.#stream.name };
     const waitMs = Math.min(limits.readMaxWaitMs, limits.forwardMaxMs / 2);
-    // Until a node has answered, and after an error, it isn't known where records can be read.
+    // Until a node has responded, and after an error, no offset is known to be readable.
     let isReadable = false;
     while (this.#listeners.size > 0 && !this.#isDeleted) {
       const before = this.#highWatermark;
       const end = { start: { at: "offset", offset: before }, maxBytes: newestMaxBytes, controlBatches: false } as const;
       const next = { ...(isReadable ? end : nothing), atLeastOffset: before + 1, waitMs };
       try {
-        const answer = await this.ask(asked, (node, patience) => this.readAt(node, next, patience), itself);
+        const answer = await this.ask(label, (node, callOptions) => this.readAt(node, next, callOptions), itself);
         this.#newest = isReadable ? { startOffset: before, answer } : undefined;
         isReadable = true;
       } catch (error) {
-        // A node without new records says so in time. After any other error there is a pause.
+        // A poll that merely found no new records is repeated at once. Any other error is followed by a pause.
         const isQuiet =
           error instanceof TailraceError && error.reason === "not_ready" && error.facts.nextOffset !== undefined;
         isReadable &&= isQuiet;
@@ -193,12 +198,12 @@ export class RemoteView {
     this.#newest = undefined;
   }
 
-  #heard(error: unknown): void {
+  #checkDeleted(error: unknown): void {
     if (error instanceof TailraceError && error.code === "not_found") this.#isDeleted = true;
   }
 }
 
-/** Whether an answer with the records from `startOffset` on is what a read asks for. */
+/** Whether the cached records from `startOffset` on satisfy a read. */
 function isAnsweredBy(
   { startOffset, answer }: { readonly startOffset: number; readonly answer: PeerReadAnswer },
   { start, endOffset, maxRecords = Number.POSITIVE_INFINITY, maxBytes, controlBatches }: PeerRead,
@@ -208,7 +213,7 @@ function isAnsweredBy(
   return start.at === "offset" && start.offset === startOffset && !isBounded && !controlBatches;
 }
 
-/** Whether another node may be able to answer. */
+/** Whether another node might succeed. */
 function isWorthAnotherNode(error: unknown): boolean {
   if (error instanceof UnreachableError || error instanceof LostError) return true;
   return error instanceof TailraceError && (error.reason === "not_ready" || error.reason === "not_leader");

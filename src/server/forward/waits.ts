@@ -1,11 +1,12 @@
 /**
- * Waits of requests, for a leader or for a change of the catalogue: an event, the time limit or the stop of the node ends each.
+ * Lets requests wait for a leader or a change of the catalogue. A wait ends with an event, a timeout or the node's
+ * shutdown.
  * @module
  */
 import { setMaxListeners } from "node:events";
 import type { Clock } from "../../host/clock.ts";
 
-/** Calls a listener at each event, until the returned function is called. */
+/** Subscribes a listener to an event. Returns a function that unsubscribes. */
 export type Events = (listener: () => void) => () => void;
 
 export class Waits {
@@ -19,7 +20,7 @@ export class Waits {
     setMaxListeners(0, this.#ended.signal);
   }
 
-  /** The node stops: nothing is worth waiting for. */
+  /** Whether the node is stopping. */
   get isEnded(): boolean {
     return this.#ended.signal.aborted;
   }
@@ -29,7 +30,7 @@ export class Waits {
     return this.#ended.signal;
   }
 
-  /** Resolves with whether it holds: at the event that makes it true, after `maxMs`, or when the node stops. */
+  /** Waits until `holds` is true after an event, `maxMs` has passed, or the node stops. Returns the final `holds()`. */
   async until(holds: () => boolean, events: Events, maxMs: number): Promise<boolean> {
     if (!holds() && maxMs > 0 && !this.isEnded) {
       await new Promise<void>((resolve) => {
@@ -48,9 +49,9 @@ export class Waits {
     return holds();
   }
 
-  /** Calls `listener` when the node stops, until the returned function is called. */
+  /** Calls `listener` when the node stops. Returns a function that unsubscribes. */
   onEnd(listener: () => void): () => void {
-    // Wrapped, so that one function may wait twice.
+    // Wrapped, so that the same function can subscribe twice.
     const entry = () => listener();
     if (this.isEnded) queueMicrotask(entry);
     this.#onEnd.add(entry);

@@ -1,22 +1,21 @@
 import type { Call } from "../../raft/types.ts";
 
-/** Most requests to one node that are in flight at once. */
+/** Maximum number of requests in flight to one node. */
 const inFlightMax = 2;
-/** Most calls in one request. */
 const requestMaxCalls = 256;
-/** Most calls that wait. Beyond that, the oldest are dropped: the next heartbeat or election repeats them. */
+/** Beyond this many queued calls, the oldest are dropped. The next heartbeat or election repeats them. */
 const waitingMax = 10_000;
 
 /**
- * Calls to one node. While requests are in flight, further calls are collected for the next one. So a node that becomes
- * the leader of thousands of groups, one after the other, needs far fewer requests to announce it.
+ * Batches the calls to one node. While requests are in flight, further calls are queued for the next one. So a node
+ * that becomes the leader of thousands of groups in quick succession needs few requests to announce it.
  */
 export class CallQueue {
   readonly #send: (calls: readonly Call[]) => Promise<unknown>;
   #waiting: Call[] = [];
   #inFlight = 0;
 
-  /** @param send Settles when the request was answered, or failed. */
+  /** @param send Settles when the request has completed or failed. */
   constructor(send: (calls: readonly Call[]) => Promise<unknown>) {
     this.#send = send;
   }

@@ -1,13 +1,14 @@
 /**
- * Lists a node's copies of streams. Each node knows only its own, so all are asked when other copies are lost.
+ * Lists a node's copies of streams. Each node knows only its own, so recovery from lost copies asks all nodes.
  * @module
  */
-import { Code, ConnectError, createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
+import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
 import type { NodeId, ReplicaId } from "../../raft/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
+import { notInCluster } from "./peer-call.ts";
 
-/** A replica's log. */
+/** The state of one replica's log. */
 export interface StreamCopy {
   readonly group: number;
   readonly replica: ReplicaId;
@@ -17,26 +18,24 @@ export interface StreamCopy {
   readonly term: number;
   readonly endIndex: number;
   readonly endOffset: number;
-  /** It is a voter, and leads or follows a leader. */
+  /** Whether the replica is a voter, and either leads or follows a leader. */
   readonly isLed: boolean;
 }
 
-/** The copies on a node. */
 export interface NodeCopies {
   /** `NODE/DISK`. */
   readonly disk: string;
   readonly copies: readonly StreamCopy[];
 }
 
-/** The node has to go through thousands of streams. */
+/** Long enough for a node to scan thousands of streams. */
 const copiesTimeoutMs = 5_000;
 /** Short, because requests for the cluster's status wait for it. */
 const diskTimeoutMs = 500;
 
 /**
- * The RPC on the peer port.
- * @param own This node's copies of streams with a voter on one of the given nodes. Undefined if it belongs to no
- * cluster yet.
+ * @param own Returns this node's copies of the streams with a voter on one of the given nodes, or undefined unless this
+ * node belongs to the given cluster.
  */
 export function copiesService(
   own: (clusterId: string, nodes: readonly NodeId[]) => NodeCopies | undefined,
@@ -44,7 +43,7 @@ export function copiesService(
   return {
     listCopies: ({ clusterId, nodeIds }) => {
       const found = own(clusterId, nodeIds);
-      if (!found) throw new ConnectError("This node is not of that cluster, or not yet", Code.Unavailable);
+      if (!found) throw notInCluster();
       const copies = found.copies.map(({ voters, group, term, endIndex, endOffset, ...copy }) => ({
         ...{ ...copy, voters: [...voters], group: fromPosition(group), term: fromPosition(term) },
         ...{ endIndex: fromPosition(endIndex), endOffset: fromPosition(endOffset) },
@@ -55,20 +54,20 @@ export function copiesService(
 }
 
 /**
- * Asks a node for its copies of streams with a voter on one of `nodes`.
- * @returns Undefined if it doesn't answer, or if another node has its address now.
+ * Asks a node for its copies of the streams with a voter on one of `nodes`.
+ * @returns Undefined if it doesn't respond, or if another node has its address now.
  */
 export async function askCopies(
   transport: Transport,
   clusterId: string,
-  asked: NodeId,
+  node: NodeId,
   nodes: readonly NodeId[],
   timeoutMs = copiesTimeoutMs,
 ): Promise<NodeCopies | undefined> {
   try {
     const request = { clusterId, nodeIds: [...nodes] };
     const { disk, copies } = await createClient(PeerService, transport).listCopies(request, { timeoutMs });
-    if (disk.slice(0, disk.lastIndexOf("/")) !== asked) return undefined;
+    if (disk.slice(0, disk.lastIndexOf("/")) !== node) return undefined;
     return {
       disk,
       copies: copies.map(({ group, replica, voters, term, endIndex, endOffset, isLed }) => ({
@@ -81,7 +80,7 @@ export async function askCopies(
   }
 }
 
-/** The node's present disk, as `NODE/DISK`. Undefined if it doesn't answer. */
-export async function askDisk(transport: Transport, clusterId: string, asked: NodeId): Promise<string | undefined> {
-  return (await askCopies(transport, clusterId, asked, [], diskTimeoutMs))?.disk;
+/** Returns the node's current disk as `NODE/DISK`, or undefined if it doesn't respond. */
+export async function askDisk(transport: Transport, clusterId: string, node: NodeId): Promise<string | undefined> {
+  return (await askCopies(transport, clusterId, node, [], diskTimeoutMs))?.disk;
 }

@@ -19,11 +19,10 @@ import {
 import { followerMessage, helloMessage, readLeaderMessage } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
 import type { PeerConnection } from "./peer-network.ts";
+import { isProtocolError } from "./protocol-errors.ts";
 import { SessionCall, type SessionReader } from "./session-call.ts";
-import { isStrange } from "./strange.ts";
 
-/** The other node, and the dependencies of the session. */
-export interface FollowedOptions {
+export interface FollowerSessionOptions {
   readonly to: NodeId;
   readonly hello: Hello;
   readonly driver: RaftDriver;
@@ -34,14 +33,14 @@ export interface FollowedOptions {
   readonly traces?: ReplicationTraces | undefined;
 }
 
-export class Followed implements SessionReader {
-  readonly #options: FollowedOptions;
+export class FollowerSession implements SessionReader {
+  readonly #options: FollowerSessionOptions;
   readonly #outbox = new Outbox<FollowerMessage>(0, () => this.end());
   readonly #call: SessionCall;
   #isOpen = false;
   #isEnded = false;
 
-  constructor(connection: PeerConnection, options: FollowedOptions) {
+  constructor(connection: PeerConnection, options: FollowerSessionOptions) {
     this.#options = options;
     this.#call = new SessionCall(connection, this);
     void this.#call.send(this.#requests());
@@ -51,12 +50,11 @@ export class Followed implements SessionReader {
     return this.#options.hello.number;
   }
 
-  /** Sends messages, after all earlier ones. */
-  say(messages: readonly FollowerMessage[]): void {
+  /** Queues messages behind all earlier ones. */
+  send(messages: readonly FollowerMessage[]): void {
     this.#outbox.add(messages);
   }
 
-  /** Ends the session. */
   end(): void {
     this.#isEnded = true;
     this.#call.cancel();
@@ -83,7 +81,7 @@ export class Followed implements SessionReader {
 
   onEnd(error: unknown): void {
     const { to, driver, isRefused, strange } = this.#options;
-    if (isStrange(error) && !this.#isEnded) strange(to, error);
+    if (isProtocolError(error) && !this.#isEnded) strange(to, error);
     this.#outbox.end();
     driver.sessionClosed(to, this.number, isRefused(error));
   }

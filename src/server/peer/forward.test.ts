@@ -11,7 +11,7 @@ import { Http2Client } from "../../http/http2-client.ts";
 import { ErrorDetailSchema, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { appendPath } from "../forward/append-messages.ts";
 import { LeaderRoute } from "../forward/leader-route.ts";
-import { homeOf, ScriptedGroup } from "../forward/testdata/scripted-route.ts";
+import { routeContext, ScriptedGroup } from "../forward/testdata/scripted-route.ts";
 import { Forward } from "./forward.ts";
 
 describe("a request that another node executes", () => {
@@ -49,10 +49,10 @@ describe("a request that another node executes", () => {
   const append = () => {
     const group = new ScriptedGroup();
     group.follow("a");
-    return new LeaderRoute({ ...homeOf({}), peers: forward }, group, { address: "" }).lead({
-      asked: { what: 'Cannot append to stream "s"', stream: "s" },
+    return new LeaderRoute({ ...routeContext({}), peers: forward }, group, { address: "" }).lead({
+      label: { what: 'Cannot append to stream "s"', stream: "s" },
       here: assert.fail,
-      there: (node, patience) => forward.call(node, appendPath, new Uint8Array(1), patience),
+      there: (node, callOptions) => forward.call(node, appendPath, new Uint8Array(1), callOptions),
       repeats: true,
     });
   };

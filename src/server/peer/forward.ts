@@ -1,6 +1,6 @@
 /**
- * Calls that have other nodes serve requests: the public API on their peer ports. They have connections of their own, so that
- * clients' data doesn't delay replication. Each call names this node, and the other node never forwards it.
+ * Forwards client requests to other nodes, which serve the public API on their peer ports. Forwarding uses its own
+ * connections, so that client data doesn't delay replication. Each call names this node, and is never forwarded again.
  * @module
  */
 
@@ -19,40 +19,40 @@ import {
 import {
   type ForwardedClient,
   type Patience,
-  type PeerSeries,
+  type PeerAppendStream,
   type Peers,
   pathOf,
   type StreamRef,
   UnreachableError,
 } from "../forward/peers.ts";
 import { grpcTimeoutHeader } from "../rpc/timeouts.ts";
-import { ForwardSeries } from "./forward-series.ts";
+import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 import type { PeerConnection } from "./peer-network.ts";
 import { unaryBytes } from "./unary-call.ts";
 
 export interface ForwardOptions {
   readonly clusterId: string;
-  /** The name of this node. */
+  /** This node's id. */
   readonly node: string;
   /** URL of a node's peer port. Undefined if it isn't known. */
   readonly addressOf: (node: string) => string | undefined;
-  /** URL of a node for clients. Empty if it isn't known. */
+  /** A node's URL for clients. Empty if it isn't known. */
   readonly apiUrlOf: (node: string) => string;
   /** Returns a connection to a node at an address. It opens with the first request, and again after it was lost. */
   readonly connect: (address: string, node: string) => PeerConnection;
   readonly clock: Clock;
-  /** Longest wait for an answer within a series of appends, milliseconds. */
+  /** Timeout for each response to pipelined appends. */
   readonly answerMaxMs: number;
-  /** Whether an error of a connection means that nothing of the request was sent. */
+  /** Whether a connection error means that no part of the request was sent. */
   readonly neverLeft: (error: unknown) => boolean;
 }
 
-/** Connections that are kept. The least recently used one is closed first: nodes come and go with their addresses. */
+/** Limit for cached connections, because nodes come and go. The least recently used one is closed first. */
 const connectionsMax = 256;
-/** Largest response: a read of one batch of 8 MiB, and the fields beside it. */
+/** Limit for a response: enough for a read of one 8 MiB batch and the other fields. */
 const answerMaxBytes = 16 << 20;
-/** The header has 8 digits. Later deadlines are left to this node. */
+/** The header `grpc-timeout` has at most 8 digits. Only this node enforces longer deadlines. */
 const grpcTimeoutMaxMs = 99_999_999;
 
 export class Forward implements Peers {
@@ -88,7 +88,7 @@ export class Forward implements Peers {
   ): Promise<Uint8Array> {
     const { clock, neverLeft } = this.#options;
     const connection = this.#connectionTo(node);
-    // A request without time left fails like one to an unreachable node.
+    // A request whose deadline has passed fails like one to an unreachable node.
     if (connection === undefined || timeoutMs <= 0) throw new UnreachableError(`node ${node} has no known address`);
     const span = client.span?.forward(node, path);
     const options = {
@@ -108,14 +108,14 @@ export class Forward implements Peers {
     }
   }
 
-  openSeries(node: string, stream: StreamRef, client: ForwardedClient): PeerSeries {
+  openSeries(node: string, stream: StreamRef, client: ForwardedClient): PeerAppendStream {
     const { clock, answerMaxMs, neverLeft } = this.#options;
     const connection = this.#connectionTo(node);
     const { remainingMs = Number.POSITIVE_INFINITY } = client;
-    if (connection === undefined || remainingMs <= 0) return noSeries;
+    if (connection === undefined || remainingMs <= 0) return unopenedStream;
     const deadline = remainingMs > grpcTimeoutMaxMs ? {} : { [grpcTimeoutHeader]: `${Math.ceil(remainingMs)}m` };
     const span = client.span?.forward(node, pathOf(LogService.method.appendStream));
-    return new ForwardSeries({
+    return new ForwardedAppendStream({
       span,
       connection,
       headers: Object.entries({ ...this.#headersFor(client, span), ...deadline }),
@@ -157,8 +157,8 @@ export class Forward implements Peers {
   }
 }
 
-/** For a node without a known address, or a call without time left. */
-const noSeries: PeerSeries = {
+/** Used when the node's address is unknown, or the deadline has passed. */
+const unopenedStream: PeerAppendStream = {
   isOpen: false,
   append: () => Promise.reject(new UnreachableError("the call was not made")),
   end() {},

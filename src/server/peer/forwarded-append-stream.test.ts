@@ -10,7 +10,7 @@ import { AppendStreamRequestSchema, AppendStreamResponseSchema } from "../../wir
 import { withDetail } from "../api/errors.ts";
 import { setGrpcStatus } from "../rpc/grpc-status.ts";
 import { enveloped } from "../rpc/hot-unary.ts";
-import { ForwardSeries } from "./forward-series.ts";
+import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 
 /** No valid position: these are below 2^53. */
@@ -18,7 +18,7 @@ const tooLarge = 2n ** 60n;
 
 /** A series, and another node that is scripted by the test. */
 class OtherNode {
-  readonly series: ForwardSeries;
+  readonly series: ForwardedAppendStream;
   /** Received requests: the values of `batch`, and the end. */
   readonly received: string[] = [];
   /** How many requests it accepts before its window is full. */
@@ -27,7 +27,7 @@ class OtherNode {
 
   /** @param isWaiting There is no connection yet. */
   constructor({ isWaiting = false } = {}) {
-    this.series = new ForwardSeries({
+    this.series = new ForwardedAppendStream({
       connection: {
         request: (_method, _path, _headers, reader) => {
           this.#reader = reader;

@@ -1,6 +1,6 @@
 /**
- * Pipelined appends through one AppendStream call to another node, by gRPC. An append succeeds only with its own
- * answer, never with the end of the call.
+ * Pipelines appends to another node through one gRPC call of AppendStream. An append succeeds only when its own
+ * response arrives, never because the call ended.
  * @module
  */
 
@@ -19,20 +19,20 @@ import {
   LogService,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { appendAnswer, conditions } from "../forward/append-messages.ts";
-import { LostError, type PeerSeries, pathOf, UnreachableError } from "../forward/peers.ts";
+import { LostError, type PeerAppendStream, pathOf, UnreachableError } from "../forward/peers.ts";
 import { EnvelopedMessages } from "../rpc/enveloped-messages.ts";
 import { enveloped } from "../rpc/hot-unary.ts";
 import type { PeerConnection } from "./peer-network.ts";
 
-export interface ForwardSeriesOptions {
+export interface ForwardedAppendStreamOptions {
   readonly connection: Pick<PeerConnection, "request">;
   readonly headers: readonly (readonly [name: string, value: string])[];
-  /** The stream, as the first request names it. */
+  /** Identifies the stream in the first request. */
   readonly stream: { readonly stream: string; readonly streamId: bigint };
   readonly clock: Clock;
-  /** Longest wait for an answer, milliseconds. */
+  /** Timeout for each response. */
   readonly answerMaxMs: number;
-  /** Converts an error of the call for the client. */
+  /** Converts an error of the call into the error for the client. */
   readonly explain: (error: unknown) => unknown;
   /** Ends with the call. */
   readonly span?: Span | undefined;
@@ -43,20 +43,20 @@ interface Unanswered {
   readonly reject: (error: unknown) => void;
 }
 
-/** A call without appends is ended after this time, so that the other node need not keep it. */
+/** An idle call is ended after this time, to free the other node's resources. */
 const idleMaxMs = 1_000;
-/** Largest answer: a receipt has less than 100 bytes. */
+/** Limit for a response. A receipt has less than 100 bytes. */
 const answerMaxBytes = 64 << 10;
 
-export class ForwardSeries implements PeerSeries, AnswerReader {
-  readonly #options: ForwardSeriesOptions;
+export class ForwardedAppendStream implements PeerAppendStream, AnswerReader {
+  readonly #options: ForwardedAppendStreamOptions;
   readonly #call: ClientRequest;
-  /** Requests that wait for the connection, or for room on it. */
+  /** Requests that wait for the connection, or for its flow-control window. */
   readonly #unsent: Uint8Array[] = [];
   readonly #unanswered: Unanswered[] = [];
   readonly #received = new RequestQueue<Uint8Array>();
   #timer: Timer | undefined;
-  /** `waiting`: for the connection. */
+  /** State of the request body. It is `waiting` until the connection is open. */
   #body: "waiting" | "open" | "ended" = "waiting";
   #hasRoom = false;
   #isFirst = true;
@@ -65,7 +65,7 @@ export class ForwardSeries implements PeerSeries, AnswerReader {
   #ending: unknown;
   #span: Span | undefined;
 
-  constructor(options: ForwardSeriesOptions) {
+  constructor(options: ForwardedAppendStreamOptions) {
     this.#options = options;
     this.#span = options.span;
     const headers = [["content-type", "application/grpc+proto"], ["te", "trailers"], ...options.headers] as const;
@@ -102,11 +102,9 @@ export class ForwardSeries implements PeerSeries, AnswerReader {
 
   abandon(): void {
     this.#call.cancel();
-    const why = "the wait for the answer was ended";
+    const why = "this node stopped waiting for the response";
     this.#fail(this.#call.isWaiting ? new UnreachableError(why) : new LostError(why));
   }
-
-  // The methods of `AnswerReader`.
 
   onWritable(): void {
     if (this.#body === "waiting") this.#body = "open";
@@ -125,7 +123,7 @@ export class ForwardSeries implements PeerSeries, AnswerReader {
   }
 
   onEnd(trailers: AnswerFields): void {
-    this.#ending ??= errorIn(trailers) ?? new LostError("the node ended the call before it had answered all of it");
+    this.#ending ??= errorIn(trailers) ?? new LostError("the node ended the call before it had answered all appends");
     this.#received.close();
   }
 
@@ -151,7 +149,7 @@ export class ForwardSeries implements PeerSeries, AnswerReader {
         const { appended } = fromBinary(AppendStreamResponseSchema, message);
         const answer = appended && appendAnswer(appended);
         const next = this.#unanswered.shift();
-        if (answer === undefined || next === undefined) throw new LostError("an answer belongs to no append");
+        if (answer === undefined || next === undefined) throw new LostError("a response matches no append");
         next.resolve(answer);
         this.#expectAnswer();
       }
@@ -162,7 +160,7 @@ export class ForwardSeries implements PeerSeries, AnswerReader {
     }
   }
 
-  /** If an error can't be read, the outcome of the append is unknown. */
+  /** If the other node's error can't be decoded, the outcome of the append is unknown. */
   #explained(error: unknown): unknown {
     try {
       return this.#options.explain(error);
@@ -171,7 +169,7 @@ export class ForwardSeries implements PeerSeries, AnswerReader {
     }
   }
 
-  /** Limits the wait for the next answer, or the time that the call stays open without appends. */
+  /** Restarts the timer: for the next response, or for ending the idle call. */
   #expectAnswer(): void {
     const { clock, answerMaxMs } = this.#options;
     this.#timer?.cancel();
@@ -179,21 +177,23 @@ export class ForwardSeries implements PeerSeries, AnswerReader {
     else if (this.#isOpen) this.#timer = clock.after(idleMaxMs, () => this.end());
   }
 
-  /** Fails all unanswered appends. The error is that of the first one: those behind a rejected append were not processed. */
+  /**
+   * Fails all unanswered appends. The error belongs to the first one: appends after a rejected one were not processed.
+   */
   #fail(error: unknown): void {
     this.end();
     this.#timer?.cancel();
-    const [first, ...behind] = this.#unanswered.splice(0);
+    const [first, ...later] = this.#unanswered.splice(0);
     this.#span?.end(first && error);
     this.#span = undefined;
     first?.reject(error);
-    const other = isNothingDone(error) ? new UnreachableError("an append before it was rejected") : error;
-    for (const { reject } of behind) reject(other);
+    const other = hadNoEffect(error) ? new UnreachableError("an earlier append was rejected") : error;
+    for (const { reject } of later) reject(other);
   }
 }
 
-/** Whether the error says that neither this append nor any behind it is stored. */
-function isNothingDone(error: unknown): boolean {
+/** Whether the error guarantees that neither this append nor any later one is stored. */
+function hadNoEffect(error: unknown): boolean {
   if (error instanceof UnreachableError) return true;
   return error instanceof TailraceError && error.facts.fate !== "unknown";
 }

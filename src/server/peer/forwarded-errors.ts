@@ -1,6 +1,6 @@
 /**
- * Errors of forwarded requests. A rejection by the other node is thrown as if this node had made it. If there was no
- * answer, the error says whether the request was sent.
+ * Errors of forwarded requests. A rejection by the other node is thrown as if it came from this node. If there was no
+ * response, the type of the error says whether the request may have been sent.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -15,7 +15,7 @@ import { givenSettings } from "../handlers/settings-message.ts";
 
 /**
  * Converts the error of a call to another node.
- * @param neverLeft Whether a transport error means that nothing of the request was sent.
+ * @param neverLeft Whether a transport error means that no part of the request was sent.
  */
 export function forwardedError(error: unknown, neverLeft: (error: unknown) => boolean): unknown {
   const failure = ConnectError.from(error);
@@ -27,7 +27,7 @@ export function forwardedError(error: unknown, neverLeft: (error: unknown) => bo
       : new LostError(failure.rawMessage);
   }
   const reason = reasonOf(detail);
-  if (reason !== undefined) return refusalOf(reason, failure.rawMessage, detail);
+  if (reason !== undefined) return rejectionFrom(reason, failure.rawMessage, detail);
   // The deadline passed on the other node, or it had an internal error.
   const isOver = failure.code === Code.DeadlineExceeded || failure.code === Code.Canceled;
   return isOver || detail.fate === Fate.UNKNOWN ? new LostError(failure.rawMessage) : failure;
@@ -35,7 +35,7 @@ export function forwardedError(error: unknown, neverLeft: (error: unknown) => bo
 
 /** During a rolling upgrade, the leader may be a node that doesn't know the RPC. */
 function olderNode(): TailraceError {
-  const why = "the node that leads this stream has an older version, which can't do this";
+  const why = "the stream's leader runs an older version, which does not support this request";
   return new TailraceError("cluster_refused", {
     what: "Cannot serve the request",
     why,
@@ -43,7 +43,7 @@ function olderNode(): TailraceError {
   });
 }
 
-function refusalOf(reason: Reason, message: string, detail: ErrorDetail): TailraceError {
+function rejectionFrom(reason: Reason, message: string, detail: ErrorDetail): TailraceError {
   const [what = "", ...rest] = message.split(": ");
   return new TailraceError(reason, { what, why: rest.join(": "), todo: detail.todo }, factsOf(detail));
 }
@@ -72,7 +72,7 @@ function factsOf(detail: ErrorDetail): ErrorFacts {
           },
         }),
     ...settingsOf(detail),
-    ...fateOf(fate),
+    ...outcomeOf(fate),
   };
 }
 
@@ -82,7 +82,7 @@ function settingsOf({ settings, settingsVersion }: ErrorDetail): { settings?: Ve
   return { settings: { ...builtInSettings, ...givenSettings(settings), version } };
 }
 
-function fateOf(fate: Fate): Pick<ErrorFacts, "fate"> {
+function outcomeOf(fate: Fate): Pick<ErrorFacts, "fate"> {
   if (fate === Fate.UNSPECIFIED) return {};
   return { fate: fate === Fate.NOTHING_WRITTEN ? "nothing_written" : "unknown" };
 }

@@ -1,6 +1,5 @@
 /**
- * Converts gossip messages to and from their wire format. The gossip state machine checks their content
- * (`gossip/sound.ts`).
+ * Converts gossip messages to and from their wire format. The gossip state machine validates their content.
  * @module
  */
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
@@ -22,13 +21,12 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 
 type Kind = NonNullable<MessageInitShape<typeof GossipRequestSchema>["kind"]>;
 
-/** Converts a message for sending. */
 export function gossipRequest(message: Message): GossipRequest {
   const { cluster, address, ...claim } = message.sender;
   return create(GossipRequestSchema, { cluster, sender: claimMessage(claim), address, kind: kindMessage(message) });
 }
 
-/** Reads a received message. @throws {TailraceError} `invalid_field`. */
+/** @throws {TailraceError} `invalid_field`. */
 export function readGossip({ cluster, sender, address, kind }: GossipRequest): Message {
   const from = { sender: { cluster, address, ...readClaim(sender) } };
   switch (kind.case) {
@@ -160,7 +158,7 @@ function readRumor({ kind }: WireRumor): Rumor {
     case "left":
       return { kind: "left", ...readClaim(kind.value) };
     case undefined:
-      throw invalidField("rumors", "this version does not know the kind of one of them", "Upgrade this node");
+      throw invalidField("rumors", "one of them has a kind that this version does not know", "Upgrade this node");
   }
 }
 
@@ -194,12 +192,12 @@ function readStanding(standing: Standing): Entry["is"] {
     case Standing.LEFT:
       return "left";
     default:
-      throw invalidField("entries", "one of them has no member", "Upgrade this node");
+      throw invalidField("entries", "one of them has a state that this version does not know", "Upgrade this node");
   }
 }
 
 function readInfo(info: WireInfo | undefined): MemberInfo {
-  if (!info) throw invalidField("info", "it is missing", "Send it whole");
+  if (!info) throw invalidField("info", "it is missing", "Send a complete message");
   const { id, instance, peerAddress, apiAddress, region, role, version } = info;
   return { id, instance, peerAddress, apiAddress, region, role, version };
 }
@@ -209,7 +207,7 @@ function claimMessage({ id, instance, incarnation }: Claim): { id: string; insta
 }
 
 function readClaim(claim: WireClaim | undefined): Claim {
-  if (!claim) throw invalidField("sender", "it is missing", "Send it whole");
+  if (!claim) throw invalidField("sender", "it is missing", "Send a complete message");
   return { id: claim.id, instance: claim.instance, incarnation: number(claim.incarnation) };
 }
 

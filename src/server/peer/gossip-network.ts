@@ -1,5 +1,5 @@
 /**
- * Gossip over Connect: one unary call for each message. Nothing waits for the answers.
+ * Gossip over Connect: one unary call for each message. The sender doesn't wait for the response.
  * @module
  */
 import { createClient, type ServiceImpl } from "@connectrpc/connect";
@@ -12,7 +12,6 @@ import type { Transports } from "./transports.ts";
 /** A message that takes longer counts as lost. */
 const sendTimeoutMs = 2_000;
 
-/** The RPC on the peer port. @param receive Called with each message. */
 export function gossipService(receive: (message: Message) => void): ServiceImpl<typeof GossipService> {
   return {
     gossip: (request, context) => {
@@ -29,6 +28,6 @@ export function sendGossip(transports: Transports, to: string, message: Message)
   createClient(GossipService, transports.to(to))
     .gossip(gossipRequest(message), { timeoutMs: sendTimeoutMs })
     .catch(() => {
-      // Gossip tolerates lost messages, and detects nodes that don't answer.
+      // Gossip tolerates lost messages, and detects unresponsive nodes itself.
     });
 }

@@ -25,11 +25,11 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import { checkReplica } from "./replica-name.ts";
 
 /** Version of the peer protocol. */
-export const peerProtocol = 1;
+const peerProtocol = 1;
 
-/** Longest text that is accepted in a field. */
+/** Longer text fields are rejected. */
 const textMaxBytes = 255;
-/** Longest reason that is kept. */
+/** Longer reasons are truncated. */
 const whyMaxLength = 1000;
 
 export function greetingMessage(greeting: Greeting): MessageInitShape<typeof GreetingSchema> {
@@ -43,9 +43,9 @@ export function greetingMessage(greeting: Greeting): MessageInitShape<typeof Gre
   };
 }
 
-/** @throws {TailraceError} It has another protocol version, or is invalid. */
+/** @throws {TailraceError} if the greeting is invalid or has another protocol version. */
 export function readGreeting(greeting: WireGreeting | undefined): Greeting {
-  if (!greeting) throw invalidField("greeting", "it is missing", "Send it whole");
+  if (!greeting) throw invalidField("greeting", "it is missing", "Send a complete message");
   const {
     protocol,
     nodeId: node,
@@ -62,8 +62,9 @@ export function readGreeting(greeting: WireGreeting | undefined): Greeting {
     if (!isShort(text)) throw invalidField("greeting", "one of its fields is too long", "Shorten it");
   }
   if (!isNodeId(node))
-    throw invalidField("greeting.node_id", "it is no valid node id", "Use 1 to 63 of a-z A-Z 0-9 . _ -");
-  if (!readHostPort(peerAddress)) throw invalidField("greeting.peer_address", "it is not HOST:PORT", "Send one");
+    throw invalidField("greeting.node_id", "it is not a valid node id", "Use 1 to 63 of a-z A-Z 0-9 . _ -");
+  if (!readHostPort(peerAddress))
+    throw invalidField("greeting.peer_address", "it is not HOST:PORT", "Send an address and a port");
   return {
     ...{ node, disk, instance, version, clusterId, peerAddress, apiUrl: apiAddress, region },
     role: greeting.role === "observer" ? "observer" : "voter",
@@ -81,7 +82,7 @@ export function greetMessage(greeting: Greeting, callback?: Callback): MessageIn
   return claim ? { ...message, claim: { diskId: claim.disk, instance: claim.instance } } : message;
 }
 
-/** Undefined if the greeting is no callback. @throws {TailraceError} It is invalid. */
+/** Returns undefined if the request is not a callback. @throws {TailraceError} if it is invalid. */
 export function readCallback({ isCallback, claim }: GreetRequest): Callback | undefined {
   if (!isCallback) return undefined;
   if (!claim) return { claim: undefined };
@@ -126,7 +127,7 @@ export function proposeMessage(
   }
 }
 
-/** @throws {TailraceError} It is invalid. */
+/** @throws {TailraceError} if the message is invalid. */
 export function readPropose({ from, kind }: ProposeRequest): BootstrapMessage {
   checkReplica(from, "from");
   switch (kind.case) {
@@ -135,7 +136,11 @@ export function readPropose({ from, kind }: ProposeRequest): BootstrapMessage {
       checkClusterId(clusterId);
       for (const replica of replicas) checkReplica(replica, "propose.replicas");
       if (replicas.length === 0 || replicas.length > foundersMax || new Set(replicas).size < replicas.length) {
-        throw invalidField("propose.replicas", `there must be 1 to ${foundersMax} different ones`, "Send them");
+        throw invalidField(
+          "propose.replicas",
+          `there must be 1 to ${foundersMax} distinct replicas`,
+          "Send a valid list",
+        );
       }
       return { kind: "propose", from, proposal: { clusterId, replicas } };
     }
@@ -159,7 +164,7 @@ export function joinAnswerMessage({ birth, voters }: JoinAnswer): MessageInitSha
   };
 }
 
-/** @throws {TailraceError} It is invalid. */
+/** @throws {TailraceError} if the message is invalid. */
 export function readJoinAnswer({ checkpoint, startOffset, appendTimeMicros, voters }: JoinResponse): JoinAnswer {
   for (const voter of voters) checkReplica(voter, "voters");
   return {
@@ -178,11 +183,11 @@ function isShort(text: string): boolean {
 
 function checkClusterId(clusterId: string): void {
   if (!/^[0-9a-f]{32}$/.test(clusterId))
-    throw invalidField("cluster_id", "it is not 32 hexadecimal digits", "Send one");
+    throw invalidField("cluster_id", "it is not 32 hexadecimal digits", "Send a valid cluster id");
 }
 
 function otherProtocol({ protocol, version, nodeId }: WireGreeting): TailraceError {
   const what = `The node ${JSON.stringify(nodeId.slice(0, 63))} of version ${JSON.stringify(version.slice(0, 63))} can't connect to this node`;
   const why = `it uses version ${protocol} of the peer protocol, this node version ${peerProtocol}`;
-  return new TailraceError("not_built", { what, why, todo: "Run the same version on both" });
+  return new TailraceError("not_built", { what, why, todo: "Run the same version on both nodes" });
 }

@@ -1,5 +1,5 @@
 /**
- * Health of other nodes. It has an RPC of its own, which need not go through thousands of streams.
+ * Reports the health of a node to other nodes. This RPC is cheap, because it doesn't scan the node's streams.
  * @module
  */
 import { Code, ConnectError, createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
@@ -9,7 +9,6 @@ import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromNotices, toNotices } from "../../wire/notice.ts";
 import type { ServerHealth } from "../api/cluster-view.ts";
 
-/** A node and its health. */
 export interface NodeHealth {
   readonly node: string;
   readonly health: ServerHealth;
@@ -17,16 +16,16 @@ export interface NodeHealth {
 
 /** Short, because requests for the cluster's status wait for it. */
 const timeoutMs = 500;
-/** Longest reason that is kept. */
+/** Longer reasons are truncated. */
 const whyMaxLength = 1000;
 
-/** The RPC on the peer port. @param own This node's health. Undefined until its data folder is open. */
+/** @param own Returns this node's health, or undefined until its data folder is open. */
 export function healthService(own: () => NodeHealth | undefined): Pick<ServiceImpl<typeof PeerService>, "health"> {
   return {
     health: () => {
-      const said = own();
-      if (!said) throw new ConnectError("This node has not opened its data folder yet", Code.Unavailable);
-      const { node: nodeId, health } = said;
+      const current = own();
+      if (!current) throw new ConnectError("This node has not opened its data folder yet", Code.Unavailable);
+      const { node: nodeId, health } = current;
       const { peerSerialNumber = "", takesClientCertificates = false } = health;
       const why = health.kind === "serving" ? "" : health.why;
       const exposures = fromExposures(health.exposures ?? []);
@@ -40,7 +39,7 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
   };
 }
 
-/** Asks a node for its health. Undefined if it doesn't answer, or if this version doesn't know the answer. */
+/** Asks a node for its health. Undefined if it doesn't respond, or reports a state that this version doesn't know. */
 export async function askHealth(transport: Transport, node: string): Promise<ServerHealth | undefined> {
   try {
     const answer = await createClient(PeerService, transport).health({}, { timeoutMs });
@@ -62,7 +61,7 @@ export async function askHealth(transport: Transport, node: string): Promise<Ser
   }
 }
 
-/** Asks a node whether it can read something in `_meta`. Undefined if it doesn't answer. */
+/** Asks a node whether it supports a feature of `_meta`. Undefined if it doesn't respond. */
 export async function askWhetherReads(
   transport: Transport,
   node: string,

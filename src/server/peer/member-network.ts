@@ -35,13 +35,14 @@ import { asPeerError, checkSender, peerCallKey, readCall } from "./peer-call.ts"
 import { nodeOfReplica } from "./replica-name.ts";
 import type { Transports } from "./transports.ts";
 
-/** A node calls back before it answers a greeting, so a greeting may take twice as long as a callback. */
+/**
+ * A node calls back before it responds to a handshake, so the handshake needs at least twice the time of a callback.
+ */
 const greetTimeoutMs = 5_000;
 const callbackTimeoutMs = 2_000;
 const proposeTimeoutMs = 2_000;
 const joinTimeoutMs = 5_000;
 
-/** Requests to other nodes. */
 export class MemberNetwork implements MemberNet {
   readonly #transports: Transports;
   #isClosed = false;
@@ -59,7 +60,7 @@ export class MemberNetwork implements MemberNet {
       return answer;
     } catch (error) {
       if (!(error instanceof ConnectError)) throw error;
-      // Connecting has a shorter limit, so the node is connected, but slow.
+      // Connecting has a shorter timeout, so the node is connected but slow.
       if (error.code === Code.DeadlineExceeded) {
         throw new LateAnswerError(`the node at ${address} gave no answer within ${timeoutMs} ms`, { cause: error });
       }
@@ -73,7 +74,7 @@ export class MemberNetwork implements MemberNet {
     this.#client(address)
       .propose(proposeMessage(message, ownAddress), { timeoutMs: proposeTimeoutMs })
       .catch(() => {
-        // A node that gets no answer sends its message again.
+        // The bootstrap protocol resends messages that get no reply.
       });
   }
 
@@ -90,7 +91,7 @@ export class MemberNetwork implements MemberNet {
     this.#transports.close();
   }
 
-  /** @throws {ClientPortError} The address is that of a port for clients. */
+  /** @throws {ClientPortError} if the address is a node's API port. */
   async #checkPort(address: string): Promise<void> {
     const cluster = createClient(ClusterService, this.#transports.to(address));
     try {
@@ -98,7 +99,7 @@ export class MemberNetwork implements MemberNet {
       throw new ClientPortError(address, servers.find(({ isSelf }) => isSelf)?.peerAddress ?? "");
     } catch (error) {
       if (error instanceof ClientPortError) throw error;
-      // A node that is not ready yet rejects the call with its own detail.
+      // A node that is not ready yet rejects the call, with an error detail that identifies it as tailrace.
       const isNode = error instanceof ConnectError && error.findDetails(ErrorDetailSchema).length > 0;
       if (isNode) throw new ClientPortError(address, "");
     }
@@ -109,7 +110,7 @@ export class MemberNetwork implements MemberNet {
   }
 }
 
-/** The RPCs on the peer port. @param members Called for each request. */
+/** @param members Called for each request. */
 export function memberService(
   members: () => MemberService,
 ): Pick<ServiceImpl<typeof PeerService>, "greet" | "propose" | "join"> {

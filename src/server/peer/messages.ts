@@ -23,19 +23,18 @@ import {
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { checkReplica } from "./replica-name.ts";
 
-/** The greeting that begins a session. */
+/** The handshake that starts a session. */
 export function helloMessage(clusterId: string, { from, disk, incarnation, number }: Hello): HelloMessage {
   const counts = { incarnation: fromPosition(incarnation), number: fromPosition(number) };
   return create(HelloSchema, { clusterId, nodeId: from, diskId: disk, ...counts });
 }
 
-/** Reads a greeting. @throws {TailraceError} `invalid_field`. */
+/** @throws {TailraceError} `invalid_field`. */
 export function readHello({ nodeId, diskId, incarnation, number }: HelloMessage): Hello {
   const counts = { incarnation: toPosition(incarnation, "incarnation"), number: toPosition(number, "number") };
   return { from: nodeId, disk: diskId, ...counts };
 }
 
-/** Converts a follower's message for sending. */
 export function followerMessage(message: FollowerMessage): MessageInitShape<typeof FollowerMessageSchema> {
   if (message.kind === "echo") return { kind: { case: "echo", value: fromPosition(message.n) } };
   const group = fromPosition(message.group);
@@ -65,7 +64,7 @@ export function followerMessage(message: FollowerMessage): MessageInitShape<type
   }
 }
 
-/** Reads a follower's message. @throws {TailraceError} `invalid_field`. */
+/** @throws {TailraceError} `invalid_field`. */
 export function readFollowerMessage(message: WireFollowerMessage): FollowerMessage {
   const group = toPosition(message.group, "group");
   const term = toPosition(message.term, "term");
@@ -98,7 +97,6 @@ export function readFollowerMessage(message: WireFollowerMessage): FollowerMessa
   }
 }
 
-/** Converts a leader's message for sending. */
 export function leaderMessage(
   message: LeaderMessage,
   follower?: FollowerTraces,
@@ -145,8 +143,7 @@ export function leaderMessage(
 }
 
 /**
- * Reads a leader's message.
- * @param batchOf Returns the batch for its bytes.
+ * @param batchOf Parses a batch. Returns undefined if it is malformed.
  * @throws {TailraceError} `invalid_field`.
  */
 export function readLeaderMessage(
@@ -202,47 +199,46 @@ export function readLeaderMessage(
   }
 }
 
-/** Converts a call to another replica for sending. */
 export function callMessage(call: Call): MessageInitShape<typeof CallSchema> {
   const { from, to } = call;
-  const about = { group: fromPosition(call.group), term: fromPosition(call.term), from, to };
+  const header = { group: fromPosition(call.group), term: fromPosition(call.term), from, to };
   switch (call.kind) {
     case "vote": {
       const { pre, last } = call;
       const value = { pre, lastTerm: fromPosition(last.term), lastEnd: fromPosition(last.end) };
-      return { ...about, kind: { case: "vote", value } };
+      return { ...header, kind: { case: "vote", value } };
     }
     case "voted": {
       const { pre, granted, leader } = call;
       const value = { pre, asked: fromPosition(call.asked), granted, leader: leader ?? "" };
-      return { ...about, kind: { case: "voted", value } };
+      return { ...header, kind: { case: "voted", value } };
     }
     case "lead":
-      return { ...about, kind: { case: "lead", value: {} } };
+      return { ...header, kind: { case: "lead", value: {} } };
     case "stepUp":
-      return { ...about, kind: { case: "stepUp", value: {} } };
+      return { ...header, kind: { case: "stepUp", value: {} } };
     case "outdated":
-      return { ...about, kind: { case: "outdated", value: {} } };
+      return { ...header, kind: { case: "outdated", value: {} } };
   }
 }
 
-/** Reads a call of another replica. @throws {TailraceError} `invalid_field`. */
+/** @throws {TailraceError} `invalid_field`. */
 export function readCall(call: WireCall): Call {
   const { from, to, kind } = call;
   // A vote for `from` is stored, so the name must be valid. `to` is only compared.
   checkReplica(from, "from");
-  const about = { group: toPosition(call.group, "group"), term: toPosition(call.term, "term"), from, to };
+  const header = { group: toPosition(call.group, "group"), term: toPosition(call.term, "term"), from, to };
   switch (kind.case) {
     case "vote": {
       const { pre, lastTerm, lastEnd } = kind.value;
       const last = { term: toPosition(lastTerm, "last_term"), end: toPosition(lastEnd, "last_end") };
-      return { kind: "vote", ...about, pre, last };
+      return { kind: "vote", ...header, pre, last };
     }
     case "voted": {
       const { pre, asked, granted, leader } = kind.value;
       return {
         kind: "voted",
-        ...about,
+        ...header,
         pre,
         asked: toPosition(asked, "asked"),
         granted,
@@ -252,7 +248,7 @@ export function readCall(call: WireCall): Call {
     case "lead":
     case "stepUp":
     case "outdated":
-      return { kind: kind.case, ...about };
+      return { kind: kind.case, ...header };
     case undefined:
       throw unknownKind();
   }
@@ -263,7 +259,8 @@ function beforeMessage({ term, digest }: PreviousBatch): { term: bigint; digest:
 }
 
 function readBefore(before: BeforeMessage | undefined): PreviousBatch {
-  if (before?.digest.length !== 32) throw invalidField("before", "it has no digest of 32 bytes", "Send it whole");
+  if (before?.digest.length !== 32)
+    throw invalidField("before", "it has no digest of 32 bytes", "Send a complete message");
   return { term: toPosition(before.term, "before.term"), digest: before.digest };
 }
 

@@ -3,12 +3,12 @@
  * @module
  */
 
-/** Most small messages that wait. A peer that reads anything reads these first. */
+/** Limit for queued small messages. They are sent first, so it is reached only if the peer reads nothing. */
 const smallMax = 100_000;
-/** Most bytes of large messages that are sent together with others. */
-const togetherMaxBytes = 16 * 1024;
+/** Large messages are combined with others up to this many bytes. */
+const combinedMaxBytes = 16 * 1024;
 
-/** Messages to send. The iterator returns them in groups, as the other side reads. */
+/** A queue of messages to send. The iterator yields them in groups, at the pace at which the peer reads. */
 export class Outbox<T> implements AsyncIterable<readonly T[]> {
   readonly #maxBytes: number;
   #small: T[] = [];
@@ -19,8 +19,8 @@ export class Outbox<T> implements AsyncIterable<readonly T[]> {
   readonly #overflowed: () => void;
 
   /**
-   * @param maxBytes Limit for large messages that wait.
-   * @param overflowed Called when too much waits: the other side doesn't read.
+   * @param maxBytes Limit for queued large messages.
+   * @param overflowed Called when a limit is exceeded, which means that the peer doesn't read.
    */
   constructor(maxBytes: number, overflowed: () => void) {
     this.#maxBytes = maxBytes;
@@ -44,7 +44,7 @@ export class Outbox<T> implements AsyncIterable<readonly T[]> {
     this.#wake();
   }
 
-  /** Drops all messages, now and later: the reader may never ask for another group. */
+  /** Drops all queued and future messages. It frees them at once, because the consumer may never iterate again. */
   end(): void {
     this.#isOver = true;
     this.#small = [];
@@ -67,15 +67,13 @@ export class Outbox<T> implements AsyncIterable<readonly T[]> {
     }
   }
 
-  /**
-   * All small messages, and large ones if they are small enough: an envelope of their own would cost more than they do.
-   */
+  /** Takes all small messages, and the large ones that fit: a separate envelope would cost more than their content. */
   #take(): readonly T[] {
     const messages = this.#small;
     this.#small = [];
     let bytes = 0;
     for (let next = this.#large[0]; next; next = this.#large[0]) {
-      if (messages.length > 0 && bytes + next.bytes > togetherMaxBytes) break;
+      if (messages.length > 0 && bytes + next.bytes > combinedMaxBytes) break;
       this.#large.shift();
       messages.push(next.message);
       bytes += next.bytes;

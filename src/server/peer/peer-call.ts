@@ -1,6 +1,6 @@
 /**
- * Calls at the peer port, and their errors. A message that no node of this version sends is rejected, and reported to
- * the port, which knows the sender's address.
+ * The context and errors of calls to the peer port. An invalid message is rejected, and reported to the port, which
+ * knows the sender's address.
  * @module
  */
 import { Code, ConnectError, createContextKey, type HandlerContext } from "@connectrpc/connect";
@@ -9,34 +9,32 @@ import { speaksFor } from "../../certs/identity.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { codes } from "../api/errors.ts";
 
-/** A call at the peer port. */
 export interface PeerCall {
-  /** The message could be parsed. From then on, its handler reports what is wrong with it. */
+  /** Whether the message could be parsed. From then on, its handler reports any problem with it. */
   isRead: boolean;
-  /** Reports a message that no node sends. */
+  /** Reports an invalid message. */
   readonly strange: (why: string) => void;
-  /** Reports a message that its sender may not send. */
+  /** Reports a message that its sender is not authorized to send. */
   readonly denied: (failure: ConnectError) => void;
   /** Id of the node that the caller's certificate names, or `anyNode`. Undefined on a port without TLS. */
   readonly node?: NodeId | undefined;
 }
 
-/** Context key of the call. */
 export const peerCallKey = createContextKey<PeerCall>({ isRead: true, strange: () => {}, denied: () => {} });
 
 /**
- * A node speaks only for itself, as far as its certificate tells who it is.
- * @throws {ConnectError} The message names another sender.
+ * Checks that the caller's certificate, if there is one, is valid for the sender that the message names.
+ * @throws {ConnectError} if it is not.
  */
 export function checkSender({ node, denied }: PeerCall, sender: NodeId): void {
   if (node === undefined || speaksFor(node, sender)) return;
-  const why = `the certificate of node ${node} does not speak for node ${sender}`;
-  const failure = new ConnectError(`Cannot take the message: ${why}`, Code.PermissionDenied);
+  const why = `the certificate of node ${node} is not valid for node ${sender}`;
+  const failure = new ConnectError(`Cannot accept the message: ${why}`, Code.PermissionDenied);
   denied(failure);
   throw failure;
 }
 
-/** Reads a message. If it is invalid, the port is told. @throws {ConnectError} The message is invalid. */
+/** Decodes a message, and reports it to the port if it is invalid. @throws {ConnectError} if it is invalid. */
 export function readCall<T>(context: HandlerContext, read: () => T): T {
   try {
     return read();
@@ -46,7 +44,11 @@ export function readCall<T>(context: HandlerContext, read: () => T): T {
   }
 }
 
-/** Converts a rejection for the other node. */
+export function notInCluster(): ConnectError {
+  return new ConnectError("This node does not belong to that cluster, or has not joined it yet", Code.Unavailable);
+}
+
+/** Converts a rejection into an error for the calling node. */
 export function asPeerError(error: unknown): unknown {
   return error instanceof TailraceError ? new ConnectError(error.message, codes[error.code]) : error;
 }

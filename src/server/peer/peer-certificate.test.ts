@@ -26,22 +26,22 @@ describe("a request to the peer port is one of a node", () => {
       request: requestWith(certificateOf("URI:tailrace://node/*"), "n2"),
       why: undefined,
     },
-    { name: "not with another node's name", request: requestWith(peer, "n2"), why: /n1 does not speak for n2/ },
+    { name: "not with another node's name", request: requestWith(peer, "n2"), why: /n1 is not valid for n2/ },
     { name: "not without a certificate", request: requestWith(undefined), why: /no certificate/ },
     {
       name: "not with a client's",
       request: requestWith(certificateOf("URI:tailrace://role/admin")),
-      why: /not that of a node/,
+      why: /not a node certificate/,
     },
     {
       name: "not with one for two nodes",
       request: requestWith(certificateOf("URI:tailrace://node/n1", "URI:tailrace://node/n2")),
-      why: /not that of a node/,
+      why: /not a node certificate/,
     },
     {
       name: "not with one of another authority",
       request: requestWith({ ...peer, problem: "UNABLE_TO_VERIFY_LEAF_SIGNATURE" }),
-      why: /not trusted \(\w+\)\. Put any intermediate certificates behind it/,
+      why: /not trusted \(\w+\)\. Append any intermediate certificates/,
     },
     { name: "not with one that is blocked", request: requestWith({ ...peer, serialNumber: "02" }), why: /blocks/ },
   ];
@@ -65,7 +65,7 @@ test("a node speaks only for the node id in its certificate", () => {
   const denied: Error[] = [];
   const call = { isRead: true, node: "n1", strange() {}, denied: (failure: Error) => denied.push(failure) };
   checkSender(call, "n1");
-  assert.throws(() => checkSender(call, "n2"), /n1 does not speak for node n2/);
+  assert.throws(() => checkSender(call, "n2"), /n1 is not valid for node n2/);
   assert.equal(denied.length, 1);
   checkSender({ ...call, node: undefined }, "n2");
   checkSender({ ...call, node: "*" }, "n2");

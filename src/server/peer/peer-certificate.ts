@@ -1,5 +1,6 @@
 /**
- * Certificates of nodes: a peer is whoever has one that an authority of the cluster has issued, with a node id in it.
+ * Authenticates peers. A peer needs a certificate that contains a node id and was issued by an authority of the
+ * cluster.
  * @module
  */
 import { X509Certificate } from "node:crypto";
@@ -13,16 +14,16 @@ import { forwardedHeader } from "../api/call.ts";
 /** Whether the access policy blocks a certificate, by its serial number. */
 export type IsBlocked = (serialNumber: string) => boolean;
 
-/** Whom this node expects at an address. */
+/** The server that this node expects at an address. */
 export interface ExpectedServer {
   readonly isBlocked: IsBlocked;
-  /** Left out: any node, since only its address is known. */
+  /** Undefined if only the address is known: then any node is accepted. */
   readonly node?: NodeId | undefined;
-  /** Told the node that the certificate names, or `anyNode`. */
+  /** Called with the node that the certificate names, or `anyNode`. */
   readonly reached?: ((certified: NodeId) => void) | undefined;
 }
 
-/** Why a server must not be trusted as a node, although an authority of the cluster has issued its certificate. */
+/** Returns an error if a server is not the expected node. TLS has already verified the issuer of its certificate. */
 export function checkPeerServer(
   host: string,
   { raw }: Pick<PeerCertificate, "raw">,
@@ -30,31 +31,31 @@ export function checkPeerServer(
 ): Error | undefined {
   const wrong = (why: string, code = "ERR_TLS_CERT_NOT_PEER") =>
     Object.assign(new Error(`The certificate of ${host} ${why}`), { code });
-  // Nodes change their addresses, so these are not compared.
+  // Host names are not compared, because nodes change their addresses.
   const certified = nodeIdOf(namesIn(raw));
-  if (certified === undefined) return wrong("is not that of a node");
+  if (certified === undefined) return wrong("is not a node certificate");
   if (isBlocked(new X509Certificate(raw).serialNumber)) return wrong("is blocked by the access policy");
   if (node !== undefined && !speaksFor(certified, node)) {
-    return wrong(`is that of node ${certified}, not of ${node}`, "ERR_TLS_CERT_OTHER_NODE");
+    return wrong(`belongs to node ${certified}, not to ${node}`, "ERR_TLS_CERT_OTHER_NODE");
   }
   reached?.(certified);
   return undefined;
 }
 
-/** Why a certificate, in PEM, is not that of this node: others would reject what it sends. */
+/** Explains why a certificate, in PEM, is not valid for this node. Other nodes would reject its messages. */
 export function whyNotOwn(pem: string, node: NodeId): { why: string; todo: string } | undefined {
   const ids = nodeIdsIn(urisOf(namesIn(new X509Certificate(pem).raw).alternativeNames));
   const [id = ""] = ids;
   if (ids.length === 1 && speaksFor(id, node)) return undefined;
-  const whose = ids.length === 0 ? "names no node" : `is that of node ${ids.join(" and ")}`;
+  const whose = ids.length === 0 ? "names no node" : `belongs to node ${ids.join(" and ")}`;
   return {
     why: `The certificate of --peer-cert ${whose}, but this is node ${node}`,
-    todo: `Make one with "tailrace certs issue peer ${node}"`,
+    todo: `Create one with "tailrace certs issue peer ${node}"`,
   };
 }
 
 /**
- * Why a request is not from a node of the cluster. Undefined if it is.
+ * Explains why a request is not from a node of the cluster. Undefined if it is.
  * @param isRequired Whether each node must have a certificate. Otherwise nodes without TLS are trusted, too.
  */
 export function whyNoPeer(exchange: Exchange, isRequired: boolean, isBlocked: IsBlocked): string | undefined {
@@ -62,17 +63,17 @@ export function whyNoPeer(exchange: Exchange, isRequired: boolean, isBlocked: Is
   if (certificate === undefined) return isRequired ? "it has no certificate" : undefined;
   if (certificate.problem !== undefined) {
     const todo = /ISSUER|LEAF/.test(certificate.problem)
-      ? ". Put any intermediate certificates behind it in the file of --peer-cert, or use one that an authority in --peer-ca has signed"
+      ? ". Append any intermediate certificates to the file of --peer-cert, or use a certificate signed by an authority in --peer-ca"
       : "";
     return `its certificate is not trusted (${certificate.problem})${todo}`;
   }
   if (isBlocked(certificate.serialNumber)) return "the access policy blocks its certificate";
   const id = nodeIdOf(certificate);
-  if (id === undefined) return "its certificate is not that of a node";
+  if (id === undefined) return "its certificate is not a node certificate";
   const sender = exchange.header(forwardedHeader);
   return sender === undefined || speaksFor(id, sender)
     ? undefined
-    : `the certificate of node ${id} does not speak for ${sender}`;
+    : `the certificate of node ${id} is not valid for ${sender}`;
 }
 
 /** The node that a certificate names, or `anyNode`. */

@@ -1,5 +1,5 @@
 /**
- * The network between nodes, over Connect: sessions that this node opened as a follower (`followed.ts`), sessions that
+ * The network between nodes, over Connect: sessions that this node opened as a follower (`follower-session.ts`), sessions that
  * other nodes opened (`peer-service.ts`), and calls.
  * @module
  */
@@ -15,7 +15,7 @@ import type { RaftDriver } from "../../replica/raft-driver.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { CallQueue } from "./call-queue.ts";
-import { Followed } from "./followed.ts";
+import { FollowerSession } from "./follower-session.ts";
 import { callMessage } from "./messages.ts";
 import { PeerSessions } from "./peer-service.ts";
 import { peerTransport } from "./peer-transport.ts";
@@ -23,7 +23,6 @@ import { peerTransport } from "./peer-transport.ts";
 /** A connection to another node. */
 export type PeerConnection = Pick<Http2Client, "authority" | "request" | "close">;
 
-/** Dependencies of the network. */
 export interface PeerNetworkOptions {
   readonly clusterId: string;
   readonly node: NodeId;
@@ -36,11 +35,11 @@ export interface PeerNetworkOptions {
   readonly isRefused: (error: unknown) => boolean;
   /** Reports an invalid message of a peer. */
   readonly strange: (node: NodeId, error: unknown) => void;
-  /** Ends a log for good. @throws {NotLeaderError} This node doesn't lead it. */
+  /** Closes a log permanently. @throws {NotLeaderError} if this node doesn't lead it. */
   readonly endLog: (group: number) => Promise<void>;
   /** Whether an operator declared a replica's disk lost. */
   readonly isLost: (replica: ReplicaId) => boolean;
-  /** Left out: tracing is off. */
+  /** Undefined if tracing is off. */
   readonly traces?: ReplicationTraces | undefined;
 }
 
@@ -48,21 +47,20 @@ export interface PeerNetworkOptions {
 interface Peer {
   readonly address: string;
   readonly connection: PeerConnection;
-  /** Calls over the same connection. */
+  /** Makes unary calls over the same connection. */
   readonly client: Client<typeof PeerService>;
 }
 
 const callTimeoutMs = 2_000;
 const rangeTimeoutMs = 10_000;
 
-/** The network of one node. */
 export class PeerNetwork implements PeerNet {
   /** Sessions that other nodes opened. */
   readonly sessions: PeerSessions;
   readonly #options: PeerNetworkOptions;
   readonly #driver: () => RaftDriver;
   readonly #peers = new Map<NodeId, Peer>();
-  readonly #followed = new Map<NodeId, Followed>();
+  readonly #followerSessions = new Map<NodeId, FollowerSession>();
   readonly #calls = new Map<NodeId, CallQueue>();
   #isClosed = false;
 
@@ -76,14 +74,14 @@ export class PeerNetwork implements PeerNet {
   /** Ends all sessions, and opens no more. */
   close(): void {
     this.#isClosed = true;
-    for (const followed of this.#followed.values()) followed.end();
+    for (const session of this.#followerSessions.values()) session.end();
     this.sessions.close();
     for (const { connection } of this.#peers.values()) connection.close();
     this.#peers.clear();
   }
 
   open(to: NodeId, hello: Hello): void {
-    this.#followed.get(to)?.end();
+    this.#followerSessions.get(to)?.end();
     const driver = this.#driver();
     const connection = this.#reach(to)?.connection;
     if (!connection) {
@@ -91,13 +89,13 @@ export class PeerNetwork implements PeerNet {
       queueMicrotask(() => driver.sessionClosed(to, hello.number, false));
       return;
     }
-    const followed = new Followed(connection, { to, hello, driver, ...this.#options });
-    this.#followed.set(to, followed);
+    const session = new FollowerSession(connection, { to, hello, driver, ...this.#options });
+    this.#followerSessions.set(to, session);
   }
 
   closeSession(to: NodeId, number: number): void {
-    const followed = this.#followed.get(to);
-    if (followed?.number === number) followed.end();
+    const session = this.#followerSessions.get(to);
+    if (session?.number === number) session.end();
   }
 
   end(hello: Hello): void {
@@ -105,16 +103,16 @@ export class PeerNetwork implements PeerNet {
   }
 
   toLeader(to: NodeId, number: number, messages: readonly FollowerMessage[]): void {
-    const followed = this.#followed.get(to);
-    if (followed?.number === number) followed.say(messages);
+    const session = this.#followerSessions.get(to);
+    if (session?.number === number) session.send(messages);
   }
 
   toFollower(hello: Hello, messages: readonly LeaderMessage[]): void {
-    this.sessions.say(hello, messages);
+    this.sessions.send(hello, messages);
   }
 
   call(to: NodeId, calls: readonly Call[]): void {
-    const queue = this.#calls.get(to) ?? new CallQueue((gathered) => this.#send(to, gathered));
+    const queue = this.#calls.get(to) ?? new CallQueue((queued) => this.#send(to, queued));
     this.#calls.set(to, queue);
     queue.add(calls);
   }
@@ -129,7 +127,7 @@ export class PeerNetwork implements PeerNet {
 
   async range(to: NodeId, group: number, from: number, maxBytes: number): Promise<StoredRange> {
     const client = this.#reach(to)?.client;
-    if (!client) throw new Error(`the address of node ${to} is not known`);
+    if (!client) throw new Error(`the address of node ${to} is unknown`);
     const { clusterId } = this.#options;
     const request = {
       clusterId,
@@ -147,7 +145,7 @@ export class PeerNetwork implements PeerNet {
     if (address === undefined || this.#isClosed) return undefined;
     const known = this.#peers.get(node);
     if (known?.address === address) return known;
-    // The node has another address now.
+    // The node's address has changed.
     known?.connection.close();
     const connection = this.#options.connect(address, node);
     const peer = { address, connection, client: createClient(PeerService, peerTransport(connection)) };

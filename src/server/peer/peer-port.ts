@@ -1,8 +1,8 @@
 /**
- * The peer port: requests of other nodes, over HTTP/2. It opens before the node belongs to a cluster, and before it has
- * read its log. Until then, requests are answered with UNAVAILABLE, and repeated.
- * Without certificates, everything that can reach the port and speaks HTTP/2 counts as a peer. Web pages don't: browsers
- * speak HTTP/2 only with TLS.
+ * The peer port serves requests of other nodes over HTTP/2. It opens before the node has read its log or joined a
+ * cluster. Until then, requests fail with UNAVAILABLE, and their senders retry.
+ * Without certificates, anything that can reach the port and speaks HTTP/2 counts as a peer. That excludes web pages,
+ * because browsers speak HTTP/2 only with TLS.
  * @module
  */
 
@@ -35,7 +35,6 @@ import type { PeerSessions } from "./peer-service.ts";
 import { messageMaxBytes, type SessionHandler, serveSession, sessionPath } from "./session-stream.ts";
 import { type TokenChanges, tokenChangesService } from "./token-changes.ts";
 
-/** Dependencies of the port. */
 export interface PeerPortOptions {
   /** `undefined` until the node's data folder is open. */
   readonly members: () => MemberService | undefined;
@@ -44,22 +43,23 @@ export interface PeerPortOptions {
   /** This node's health; `undefined` until its data folder is open. */
   readonly health: () => NodeHealth | undefined;
   /**
-   * This node's copies of streams with a voter on one of these nodes; `undefined` if it doesn't belong to that cluster.
+   * This node's copies of the streams with a voter on one of these nodes; `undefined` unless it belongs to that
+   * cluster.
    */
   readonly copies: (clusterId: string, nodes: readonly string[]) => NodeCopies | undefined;
-  /** The audit's stream, for other nodes. If absent, they can't append to it. */
+  /** The system streams. If absent, other nodes can't create them or append audit entries. */
   readonly audit?: (clusterId: string) => LedAudit | undefined;
   /** Changes access tokens in this cluster. Undefined until the node serves, or if it belongs to another cluster. */
   readonly tokens?: (clusterId: string) => TokenChanges | undefined;
-  /** The latest callers with these names that a token has identified here. Left out: none. */
+  /** The callers with these subjects that most recently presented a token to this node. */
   readonly latestCallers?: (subjects: readonly string[]) => readonly Caller[];
   /** Serves client requests that other nodes forward. If absent, they are rejected. */
   readonly passedOn?: (exchange: Exchange) => void;
-  /** Records a request that was rejected because of who sent it. Left out: only the log names the sender. */
+  /** Audits a request that was rejected because of its sender. If absent, the request is only logged. */
   readonly denied?: ((exchange: Exchange, failure: ConnectError) => void) | undefined;
-  /** Left out: nodes connect without TLS. */
+  /** If absent, nodes connect without TLS. */
   readonly tls?: PortOptions["tls"] | undefined;
-  /** Left out: no certificate is blocked. */
+  /** If absent, no certificate is blocked. */
   readonly isBlocked?: IsBlocked;
   readonly strangers: Strangers;
   readonly clock: Clock;
@@ -67,15 +67,14 @@ export interface PeerPortOptions {
   readonly settings?: Partial<PortSettings>;
 }
 
-/** The peer port of a node. */
 export interface PeerPort {
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
   listen(address: { host: string; port: number }): Promise<Address>;
-  /** Ends open calls of nodes whose certificates are blocked by now. */
+  /** Ends the open calls of nodes whose certificates are now blocked. */
   endBlocked(): void;
-  /** The serial number of a node's certificate, if a request was rejected lately because it is blocked. */
+  /** The serial number of a node's certificate, if it is blocked and a request with it was rejected recently. */
   blockedSerialNumberOf(node: NodeId): string | undefined;
-  /** Closes all connections, even those with open calls. Those that are still open after `graceMs` are cut off. */
+  /** Closes all connections, even those with open calls. Connections still open after `graceMs` are destroyed. */
   close(graceMs?: number): Promise<void>;
 }
 
@@ -88,28 +87,30 @@ const defaultSettings: PortSettings = {
   windowBytes: 8 << 20,
 };
 
-/** Path prefixes of the RPCs for clients, and of those that nodes make for them. */
+/** Path prefixes of client RPCs, and of the RPCs that nodes make on behalf of clients. */
 const clientRpcs = ["/tailrace.v1.", `/${LeaseService.typeName}/`];
 
-/** A peer that reads nothing of an answer for this long is disconnected. */
+/** A peer that reads no part of a response for this long is disconnected. */
 const answerStallMaxMs = 60_000;
 
-/** A blocked node that runs tries to reach the others more often than that. */
+/** How long a rejection is reported. A blocked node that is still running retries more often than that. */
 const blockedNodeMaxMs = 60_000;
 
-/** Open calls of and to a blocked node end after this. One of them may be the change that blocks it. */
+/** Grace period for open calls from and to a blocked node. One of them may be the policy change that blocks it. */
 export const blockedCallsMaxMs = 500;
 
 export function createPeerPort(options: PeerPortOptions): PeerPort {
   const { clock, strangers, settings } = options;
   const portSettings = { ...defaultSettings, ...settings };
   const { connectionsMax } = portSettings;
-  /** Requests with a certificate that are being served. */
+  /** Requests in progress that have a certificate. */
   const open = new Set<Exchange>();
-  // Nodes keep their connections: only a new one shows a renewed certificate.
   const isBlocked = options.isBlocked ?? (() => false);
+  // Nodes keep their connections open, and present a renewed certificate only on a new one.
   const closeBlocked = () => port.closeThose(({ serialNumber }) => isBlocked(serialNumber));
-  /** The last rejected request of each blocked node. Only an authority of the cluster can add nodes. */
+  /**
+   * The last rejected request of each blocked node. It is bounded: only certificates of the cluster's authority count.
+   */
   const rejected = new Map<NodeId, { readonly serialNumber: string; readonly atMs: number }>();
   const listener = createListener(options, open, ({ certificate }) => {
     closeBlocked();
@@ -120,12 +121,13 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
   });
   const port: Port = new Port({
     ...{ clock, answerStallMaxMs, settings: portSettings, listener, tls: options.tls },
-    // Nodes of version 0.1.0 may lose a call that they make while their connection is closed, and on Deno they may crash.
+    // Nodes of version 0.1.0 may lose a call that they make while their connection is closing, and on Deno they may
+    // crash.
     keepsHttp2: true,
     onRefused: () =>
       strangers.met(
         "too many",
-        `The peer port has rejected a connection: it takes ${connectionsMax} at most (connectionsMax)`,
+        `The peer port rejected a connection: it accepts at most ${connectionsMax} (connectionsMax)`,
       ),
     onGarbage: (remote, why) =>
       strangers.met(remote, `${remote} sent data that the peer port does not understand: ${why}`),
@@ -142,8 +144,8 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
     },
     blockedSerialNumberOf(node) {
       const last = rejected.get(node);
-      const isLate = last === undefined || clock.monotonicMs() > last.atMs + blockedNodeMaxMs;
-      return isLate || !isBlocked(last.serialNumber) ? undefined : last.serialNumber.toLowerCase();
+      const isExpired = last === undefined || clock.monotonicMs() > last.atMs + blockedNodeMaxMs;
+      return isExpired || !isBlocked(last.serialNumber) ? undefined : last.serialNumber.toLowerCase();
     },
     close: (graceMs) => port.close(graceMs),
   };
@@ -163,7 +165,7 @@ function createListener(
   return (exchange) => {
     const why = tls && whyNoPeer(exchange, tls.isRequired, isBlocked);
     if (why !== undefined) {
-      rejectStranger(exchange, why, options);
+      rejectUntrusted(exchange, why, options);
       rejected(exchange);
       return;
     }
@@ -176,14 +178,14 @@ function createListener(
     const handler = isLikeNode ? own.get(path) : undefined;
     // Only nodes forward client requests to this port. A request without their header was meant for the API port.
     const isForClient = isLikeNode && clientRpcs.some((prefix) => path.startsWith(prefix));
-    const isPassedOn = isForClient && exchange.header(forwardedHeader) !== undefined;
+    const isForwarded = isForClient && exchange.header(forwardedHeader) !== undefined;
     if (handler !== undefined) void serve(exchange, handler, options);
-    else if (isPassedOn && passedOn !== undefined) passedOn(exchange);
+    else if (isForwarded && passedOn !== undefined) passedOn(exchange);
     else rejectClient(exchange, path, options);
   };
 }
 
-function rejectStranger(exchange: Exchange, why: string, { strangers, denied }: PeerPortOptions): void {
+function rejectUntrusted(exchange: Exchange, why: string, { strangers, denied }: PeerPortOptions): void {
   const remote = remoteOf(exchange);
   strangers.met(remote, `Rejected a request of ${remote} to the peer port: ${why}`);
   const message = `This is the peer port, for nodes with a certificate of the cluster: ${why}`;
@@ -216,12 +218,12 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     grpc: false,
     grpcWeb: false,
   });
-  const there = <T>(found: T | undefined, what: string): T => {
+  const required = <T>(found: T | undefined, what: string): T => {
     if (found === undefined) throw new ConnectError(`This node ${what}`, Code.Unavailable);
     return found;
   };
   const ready = () => openSessions(sessions).service;
-  const member = () => there(members(), "has not opened its data folder yet");
+  const member = () => required(members(), "has not opened its data folder yet");
   router.service(PeerService, {
     ...memberService(member),
     ...healthService(health),
@@ -248,10 +250,9 @@ function openSessions(sessions: PeerPortOptions["sessions"]): PeerSessions {
   return open;
 }
 
-/** Without a limit: the largest message and the windows of HTTP/2 bound what a peer can send. */
+/** No limit is needed: the maximum message size and HTTP/2 flow control bound what a peer can send. */
 const memory = new BodyMemory(Number.POSITIVE_INFINITY);
 
-/** A request of another node. */
 interface PeerRequest {
   readonly body: AsyncIterable<Uint8Array> & AsyncIterator<Uint8Array>;
   /** Aborted when the peer disconnects. */
@@ -259,7 +260,6 @@ interface PeerRequest {
   readonly call: PeerCall;
 }
 
-/** Answers a request. */
 type Serve = (exchange: Exchange, request: PeerRequest) => Promise<void>;
 
 async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions): Promise<void> {
@@ -276,7 +276,7 @@ async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions
     },
   };
   const abort = new AbortController();
-  const gone = new ConnectError("the peer is gone", Code.Canceled);
+  const gone = new ConnectError("the peer has disconnected", Code.Canceled);
   const onEnd = (listener: (reason: Error) => void) => {
     exchange.whenClosed((isComplete) => {
       if (!isComplete) listener(gone);
@@ -288,8 +288,8 @@ async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions
   try {
     await answer(exchange, { body, signal: abort.signal, call });
   } catch (error) {
-    // A peer may disconnect during a call: that is no error.
-    logger.debug({ err: error }, "A peer's call was cut off");
+    // A peer may disconnect during a call, which is not an error.
+    logger.debug({ err: error }, "A peer's call was interrupted");
     exchange.destroy();
   } finally {
     void body.return();
@@ -304,14 +304,14 @@ function serveByConnect(handler: UniversalHandler): Serve {
       ...{ header: headersOf(exchange), body, signal },
       contextValues: createContextValues().set(peerCallKey, call),
     });
-    // A message that was cut off can't be read either, but its sender may be a node.
-    const isStrange = !call.isRead && response.status >= 400 && !exchange.isClosed;
-    if (isStrange) call.strange(`the message of ${handler.method.name} is malformed`);
+    // A truncated message can't be parsed either, but a disconnect doesn't show that the sender is faulty.
+    const isMalformed = !call.isRead && response.status >= 400 && !exchange.isClosed;
+    if (isMalformed) call.strange(`the message of ${handler.method.name} is malformed`);
     const { status, header = [], body: answer = [], trailer } = response;
     await exchange.stream(status, Object.fromEntries(header), answer, trailer);
   };
 }
 
 function remoteOf({ remoteAddress }: Exchange): string {
-  return remoteAddress === "" ? "an address that is not known" : remoteAddress;
+  return remoteAddress === "" ? "an unknown address" : remoteAddress;
 }

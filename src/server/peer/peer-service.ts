@@ -16,27 +16,26 @@ import {
   SessionResponseSchema,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { asLeader, confirmed } from "./confirm.ts";
+import { asLeader, readIndex } from "./confirm.ts";
 import { leaderMessage, readCall, readFollowerMessage, readHello } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
 import { checkSender, type PeerCall, peerCallKey } from "./peer-call.ts";
+import { isProtocolError } from "./protocol-errors.ts";
 import { nodeOfReplica } from "./replica-name.ts";
-import { isStrange } from "./strange.ts";
 
-/** Dependencies of the service. */
 export interface PeerServiceOptions {
   readonly clusterId: string;
   readonly strange: (node: NodeId, error: unknown) => void;
-  /** Ends a log for good. @throws {NotLeaderError} This node doesn't lead it. */
+  /** Closes a log permanently. @throws {NotLeaderError} if this node doesn't lead it. */
   readonly endLog: (group: number) => Promise<void>;
-  /** Whether an operator declared a replica's disk lost. Its messages must not count any more. */
+  /** Whether an operator declared a replica's disk lost. Messages of such a replica are rejected. */
   readonly isLost: (replica: ReplicaId) => boolean;
-  /** Left out: tracing is off. */
+  /** Undefined if tracing is off. */
   readonly traces?: ReplicationTraces | undefined;
 }
 
 /**
- * Limit for batches that wait in one session. The core's flow-control window keeps them below it, unless the other side
+ * Limit for the queued batches of one session. The core's flow-control window keeps them below it, unless the follower
  * doesn't read.
  */
 const outboxMaxBytes = 64 << 20;
@@ -82,7 +81,7 @@ export class PeerSessions {
       },
       confirm: async ({ clusterId, group }) => {
         this.#checkCluster(clusterId, "");
-        return { index: fromPosition(await confirmed(this.#driver().group(toPosition(group, "group")))) };
+        return { index: fromPosition(await readIndex(this.#driver().group(toPosition(group, "group")))) };
       },
       close: async ({ clusterId, group }) => {
         this.#checkCluster(clusterId, "");
@@ -93,7 +92,7 @@ export class PeerSessions {
   }
 
   /** Sends messages in a session, if it is still open. */
-  say(hello: Hello, messages: readonly LeaderMessage[]): void {
+  send(hello: Hello, messages: readonly LeaderMessage[]): void {
     const session = this.#find(hello);
     if (!session) return;
     for (const message of messages) {
@@ -106,12 +105,10 @@ export class PeerSessions {
     }
   }
 
-  /** Ends a session. */
   end(hello: Hello): void {
     this.#find(hello)?.outbox.end();
   }
 
-  /** Ends all sessions. */
   close(): void {
     for (const { outbox } of this.#sessions) outbox.end();
   }
@@ -123,15 +120,15 @@ export class PeerSessions {
     call: PeerCall,
   ): AsyncGenerator<SessionResponse> {
     const first = await incoming.next();
-    const greeting = first.done ? undefined : first.value.hello;
-    if (!greeting) throw new ConnectError("A session begins with a greeting", Code.InvalidArgument);
-    this.#checkCluster(greeting.clusterId, greeting.nodeId);
-    const hello = readHello(greeting);
+    const handshake = first.done ? undefined : first.value.hello;
+    if (!handshake) throw new ConnectError("A session must start with a handshake", Code.InvalidArgument);
+    this.#checkCluster(handshake.clusterId, handshake.nodeId);
+    const hello = readHello(handshake);
     checkSender(call, hello.from);
     this.#checkReplica(`${hello.from}/${hello.disk}/0`);
     const driver = this.#driver();
-    // If the other node doesn't read, the loop below may wait as long as the connection lasts. So the core is told at
-    // once.
+    // If the other node doesn't read, the loop below may block as long as the connection lasts. So `end` notifies the
+    // core itself.
     const end = () => {
       session.outbox.end();
       this.#sessions.delete(session);
@@ -159,7 +156,7 @@ export class PeerSessions {
     return undefined;
   }
 
-  /** Reads messages of the other node, independently of what is sent. */
+  /** Reads the follower's messages, independently of sending. */
   async #read({ hello, traces }: Session, incoming: AsyncIterator<SessionRequest>, driver: RaftDriver): Promise<void> {
     try {
       for (let next = await incoming.next(); !next.done; next = await incoming.next()) {
@@ -169,13 +166,16 @@ export class PeerSessions {
         driver.fromFollower(hello, messages);
       }
     } catch (error) {
-      if (isStrange(error)) this.#options.strange(hello.from, error);
+      if (isProtocolError(error)) this.#options.strange(hello.from, error);
     }
   }
 
   #checkReplica(replica: ReplicaId): void {
     if (!this.#options.isLost(replica)) return;
-    throw new ConnectError(`The disk of ${replica} was declared lost: it may not take part`, Code.FailedPrecondition);
+    throw new ConnectError(
+      `The disk of ${replica} was declared lost: it cannot rejoin the cluster`,
+      Code.FailedPrecondition,
+    );
   }
 
   #checkCluster(clusterId: string, node: NodeId): void {

@@ -13,7 +13,7 @@ import { peerTransport } from "./peer-transport.ts";
 
 const messageBytes = 64 << 10;
 
-/** The server is that of node:http2, which nodes of older versions use. */
+/** The server belongs to node:http2, which nodes of older versions use. */
 describe("a client of Connect over our own connection", () => {
   let connection: Http2Client;
   let call: HandlerContext | undefined;

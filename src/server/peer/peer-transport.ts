@@ -1,5 +1,5 @@
 /**
- * Lets Connect's clients call over a `PeerConnection`: adapts an `Http2Client` to the HTTP client of their transport.
+ * A Connect transport over a `PeerConnection`. It adapts `Http2Client` to the HTTP client that Connect expects.
  * @module
  */
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
@@ -11,7 +11,7 @@ import type { PeerConnection } from "./peer-network.ts";
 /** Connect's own limit. */
 const messageMaxBytes = 0xffff_ffff;
 
-/** @param readMaxBytes Largest message of an answer. */
+/** @param readMaxBytes Limit for a response message. */
 export function peerTransport(connection: PeerConnection, readMaxBytes: number = messageMaxBytes): Transport {
   return createTransport({
     baseUrl: connection.authority,
@@ -39,7 +39,7 @@ interface Response {
   reject(error: unknown): void;
 }
 
-/** One call, which is also the body of its answer. */
+/** One call. It is also the iterable body of its response. */
 class Call implements AnswerReader, AsyncIterableIterator<Uint8Array> {
   readonly #request: ClientRequest;
   readonly #signal: AbortSignal | undefined;
@@ -51,7 +51,7 @@ class Call implements AnswerReader, AsyncIterableIterator<Uint8Array> {
   readonly #unread: Uint8Array[] = [];
   #isOver = false;
   #failure: unknown;
-  /** The read that waits for more. */
+  /** The pending read, if any. */
   #reader: { resolve(result: IteratorResult<Uint8Array>): void; reject(error: unknown): void } | undefined;
 
   constructor(connection: PeerConnection, request: UniversalClientRequest, response: Response) {
@@ -99,9 +99,9 @@ class Call implements AnswerReader, AsyncIterableIterator<Uint8Array> {
     });
   }
 
-  /** The reader stops early. */
+  /** Called when the reader stops early. */
   async return(): Promise<IteratorResult<Uint8Array>> {
-    this.#cancel(new ConnectError("the answer is not read to its end", Code.Canceled));
+    this.#cancel(new ConnectError("the response was not read to its end", Code.Canceled));
     return { done: true, value: undefined };
   }
 
@@ -110,7 +110,7 @@ class Call implements AnswerReader, AsyncIterableIterator<Uint8Array> {
     throw error;
   }
 
-  /** Sends the body until there is no room, or nothing left. */
+  /** Sends the body until it ends or the flow-control window is full. */
   async #send(): Promise<void> {
     this.#isSending = true;
     try {
@@ -143,7 +143,7 @@ class Call implements AnswerReader, AsyncIterableIterator<Uint8Array> {
     this.#isOver = true;
     this.#failure = failure;
     this.#signal?.removeEventListener("abort", this.#onAbort);
-    // Has no effect if the answer has begun.
+    // Has no effect if the response has started.
     if (failure !== undefined) this.#response.reject(failure);
     this.#deliver();
   }

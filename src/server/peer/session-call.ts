@@ -1,6 +1,6 @@
 /**
- * Opens a session at another node with Connect's protocol, but without connect's client: every append of a cluster
- * passes through here, and that client takes several times as long as the messages themselves.
+ * The client side of a session. It speaks the Connect protocol without the library's client: every append in a cluster
+ * passes through here, and that client takes several times as long as encoding the messages.
  * @module
  */
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -27,7 +27,7 @@ const statusOk = 200;
 
 /** Receives the other node's messages. */
 export interface SessionReader {
-  /** An error that it throws ends the session. */
+  /** If it throws, the session ends. */
   onMessage(message: SessionResponse): void;
   /** The session is over. @param error The cause, unless the other node ended it. */
   onEnd(error: unknown): void;
@@ -37,7 +37,7 @@ export class SessionCall implements AnswerReader {
   readonly #reader: SessionReader;
   readonly #request: ClientRequest;
   readonly #envelopes = new Envelopes(messageMaxBytes, endStreamFlag);
-  /** Continues sending when there is room. Undefined if nothing waits. */
+  /** Resumes sending when the flow-control window opens. Undefined unless `send` is waiting. */
   #resume: (() => void) | undefined;
   #hasRoom = false;
   #isOver = false;
@@ -56,7 +56,6 @@ export class SessionCall implements AnswerReader {
     }
   }
 
-  /** Ends the session. */
   cancel(): void {
     this.#request.cancel();
     this.#end(new ConnectError("This node has ended the session", Code.Canceled));
@@ -111,7 +110,7 @@ export class SessionCall implements AnswerReader {
     if (this.#isOver) return;
     this.#isOver = true;
     this.#resume?.();
-    // Later, because the caller of `cancel` may be in the middle of a change.
+    // Deferred, because the caller of `cancel` may be in the middle of a state change.
     queueMicrotask(() => this.#reader.onEnd(error));
   }
 }

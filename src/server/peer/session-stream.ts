@@ -1,6 +1,6 @@
 /**
- * Serves a session with Connect's protocol, but without connect's handlers: every append of a cluster passes through
- * here, and those handlers take several times as long as the messages themselves.
+ * The server side of a session. It speaks the Connect protocol without the library's handlers: every append in a
+ * cluster passes through here, and those handlers take several times as long as encoding the messages.
  * @module
  */
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -18,17 +18,16 @@ import {
 import { EnvelopedMessages } from "../rpc/enveloped-messages.ts";
 import { enveloped } from "../rpc/hot-unary.ts";
 
-/** Answers the messages of another node in a session. */
+/** Turns the requests of a session into its responses. */
 export type SessionHandler = (requests: AsyncIterator<SessionRequest>) => AsyncIterable<SessionResponse>;
 
 export const sessionPath = `/${PeerService.typeName}/${PeerService.method.session.name}`;
-/** Largest message between nodes: a batch has at most 8 MiB, and others may go with it. */
+/** Limit for a message between nodes. A batch has at most 8 MiB, and others may be sent with it. */
 export const messageMaxBytes = 17 << 20;
 
 const headers = Object.freeze({ "content-type": "application/connect+proto" });
 const endStream = createEndStreamSerialization(undefined);
 
-/** @param body The request's body. */
 export async function serveSession(
   exchange: Exchange,
   body: AsyncIterator<Uint8Array>,

@@ -75,7 +75,7 @@ describe("a node answers only for the node id in its certificate", () => {
 
   test("so answers in the name of another node don't count", { timeout: 30_000 }, async () => {
     claimed = "b";
-    const why = /the certificate of node c does not speak for node b/;
+    const why = /the certificate of node c is not valid for node b/;
     await assert.rejects(health(), why);
     await assert.rejects(greet(), why);
   });

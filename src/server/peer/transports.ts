@@ -10,7 +10,7 @@ import type { PeerConnection } from "./peer-network.ts";
 import { peerTransport } from "./peer-transport.ts";
 
 const transportsMax = 256;
-/** Largest answer: a range of batches. */
+/** Limit for a response. The largest is a range of batches. */
 const answerMaxBytes = 17 << 20;
 
 interface Open {
@@ -20,7 +20,7 @@ interface Open {
   certified: NodeId | undefined;
 }
 
-/** Returns a connection to a URL, and takes care of its certificates. `reached` is told the node in that of the server. */
+/** Returns a connection to a URL, with TLS if configured. Calls `reached` with the node in the server's certificate. */
 export type Connect = (url: string, reached: (certified: NodeId) => void) => PeerConnection;
 
 export class Transports {
@@ -32,8 +32,8 @@ export class Transports {
   }
 
   /**
-   * The transport to `HOST:PORT`.
-   * @param node The node that is called. Answers of others are errors. Left out: only its address is known.
+   * Returns the transport to `HOST:PORT`.
+   * @param node The expected node: a response from another one is an error. Undefined if only the address is known.
    */
   to(address: string, node?: NodeId): Transport {
     const { transport } = this.#at(address);
@@ -48,15 +48,14 @@ export class Transports {
     };
   }
 
-  /** @throws {ConnectError} The certificate of the server at `HOST:PORT` is that of another node. */
+  /** @throws {ConnectError} if the certificate of the server at `HOST:PORT` belongs to another node. */
   checkAnswered(address: string, node: NodeId): void {
     const { certified } = this.#at(address);
     if (certified === undefined || speaksFor(certified, node)) return;
-    const why = `the certificate of node ${certified} does not speak for node ${node}`;
-    throw new ConnectError(`Cannot take the answer of ${address}: ${why}`, Code.PermissionDenied);
+    const why = `the certificate of node ${certified} is not valid for node ${node}`;
+    throw new ConnectError(`Cannot accept the response of ${address}: ${why}`, Code.PermissionDenied);
   }
 
-  /** Ends all connections. */
   close(): void {
     for (const { connection } of this.#open.values()) connection.close();
     this.#open.clear();

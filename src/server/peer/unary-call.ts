@@ -1,6 +1,6 @@
 /**
- * A unary call with Connect's protocol, but without Connect's transport, which takes several times as long as the call
- * itself. For forwarded appends. It supports the same deadlines, cancellation and error details.
+ * A unary call for forwarded requests. It speaks the Connect protocol without the library's transport, which takes
+ * several times as long as the call itself. It supports the same deadlines, cancellation and error details.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -16,17 +16,16 @@ export interface UnaryCallOptions {
   readonly signal: AbortSignal;
   readonly headers: Readonly<Record<string, string>>;
   readonly clock: Clock;
-  /** Largest answer. */
   readonly answerMaxBytes: number;
 }
 
 const statusOk = 200;
 
 /**
- * Calls a method, from bytes to bytes: both messages are serialized.
+ * Calls a method with a serialized request, and returns the serialized response.
  * @param path `/package.Service/Method`.
- * @throws {ConnectError} The other node's error; or `canceled` or `deadline_exceeded`: then the outcome is unknown.
- * @throws {Error} An error of the connection, such as that it could not be opened, or had no room for the request in time.
+ * @throws {ConnectError} The other node's error. After `canceled` or `deadline_exceeded` the outcome is unknown.
+ * @throws {Error} A connection error: for example, it could not be opened, or could not send the request in time.
  */
 export async function unaryBytes(
   connection: Pick<PeerConnection, "request">,
@@ -62,7 +61,7 @@ function answerOf(
       return;
     }
     let status = 0;
-    let isAnnounced = false;
+    let hasLength = false;
     const chunks: Uint8Array[] = [];
     let length = 0;
     const settle = () => {
@@ -78,7 +77,7 @@ function answerOf(
     const request = ask({
       onResponse(answered, fields) {
         status = answered;
-        isAnnounced = fields.some(({ name: field }) => field === "content-length");
+        hasLength = fields.some(({ name: field }) => field === "content-length");
       },
       onData(bytes) {
         length += bytes.length;
@@ -88,9 +87,8 @@ function answerOf(
       },
       onEnd() {
         settle();
-        // On Bun, the server of node:http2, which older versions use, ends an answer normally even if it was broken
-        // off.
-        if (!isAnnounced) {
+        // Older versions use the server of node:http2. On Bun, it ends an aborted response as if it were complete.
+        if (!hasLength) {
           reject(new Error(`the answer ended after ${length} of an unknown number of bytes`));
           return;
         }

@@ -28,14 +28,14 @@ import type { RouteContext } from "../leader-route.ts";
 import { type Patience, type PeerReadAnswer, type Peers, pathOf, type StreamRef, UnreachableError } from "../peers.ts";
 import { Waits } from "../waits.ts";
 
-/** Long enough for events that do happen, and short for tests in which none does. */
+/** Long enough for expected events, and short enough for tests that wait for a timeout. */
 export const quickLimits: Limits = { ...defaultLimits, leaderMaxWaitMs: 300, forwardMaxMs: 1000 };
 
 /** Answers of other nodes to the RPCs that a test expects. */
 export interface ScriptedNodes {
   read?(node: string, stream: StreamRef, read: AskedRead): Promise<PeerReadAnswer>;
   /** The committed end of a log. */
-  confirm?(patience: Patience): Promise<number>;
+  confirm?(callOptions: Patience): Promise<number>;
   /** Id of the stream with this name. */
   describe?(name: string): Promise<number>;
   create?(name: string): Promise<number>;
@@ -47,15 +47,15 @@ export interface AskedRead {
   readonly linearizable: boolean;
 }
 
-/** Other nodes that reject everything but what a test gives. */
+/** Peers that serve only the RPCs that the test has scripted. */
 function peersOf(nodes: ScriptedNodes): Peers {
   return {
     ...{ self: "here", clusterId: "test" },
     addressOf: (nodeId) => ({ nodeId, url: `http://${nodeId}:8400` }),
     openSeries: () => {
-      throw new Error("no test asks for it");
+      throw new Error("the test does not expect this call");
     },
-    call: async (node, path, message, patience) => {
+    call: async (node, path, message, callOptions) => {
       switch (path) {
         case pathOf(LogService.method.read): {
           const { stream, streamId, atLeastOffset, consistency } = fromBinary(ReadRequestSchema, message);
@@ -77,7 +77,7 @@ function peersOf(nodes: ScriptedNodes): Peers {
           return toBinary(ReadResponseSchema, create(ReadResponseSchema, answer));
         }
         case pathOf(PeerService.method.confirm): {
-          const index = BigInt(await expected(nodes.confirm)(patience));
+          const index = BigInt(await expected(nodes.confirm)(callOptions));
           return toBinary(ConfirmResponseSchema, create(ConfirmResponseSchema, { index }));
         }
         case pathOf(StreamService.method.getStream): {
@@ -95,17 +95,17 @@ function peersOf(nodes: ScriptedNodes): Peers {
           return new Uint8Array(0);
         }
         default:
-          throw new Error(`no test asks for ${path}`);
+          throw new Error(`the test does not expect ${path}`);
       }
     },
   };
 }
 
 function expected<T>(given: T | undefined): T {
-  return given ?? assert.fail("no test asks for it");
+  return given ?? assert.fail("the test does not expect this call");
 }
 
-/** Other nodes as gossip knows them. All live until the test says that one is silent. */
+/** Other nodes as gossip sees them. All are alive until the test calls `fallSilent`. */
 export class ScriptedMembers implements Pick<RouteContext, "isAlive" | "onMembers"> {
   readonly #silent = new Set<string>();
   readonly #listeners = new Set<() => void>();
@@ -124,7 +124,7 @@ export class ScriptedMembers implements Pick<RouteContext, "isAlive" | "onMember
 }
 
 /** The context of a route under test. */
-export function homeOf(
+export function routeContext(
   nodes: ScriptedNodes,
   holders: readonly string[] = [],
   limits = quickLimits,
@@ -147,10 +147,10 @@ export class ScriptedGroup {
   /** How often the replica was asked to request a leader. */
   wanted = 0;
   /** Index of the last batch whose commit was awaited. */
-  settledIndex: number | undefined;
+  awaitedIndex: number | undefined;
   /** How often `confirm` was called. */
   confirmed = 0;
-  /** Reads of the replica wait for it. */
+  /** Reads of the replica wait for this promise. */
   reading: Promise<void> = Promise.resolve();
   /** The result of appends to the replica. Undefined if the test expects none. */
   appending: Promise<never> | undefined;
@@ -168,7 +168,7 @@ export class ScriptedGroup {
     const commit = () => this.#commit;
     const isIncomplete = () => this.isIncomplete;
     const never = () => {
-      throw new Error("no test asks for it");
+      throw new Error("the test does not expect this call");
     };
     const replica: Pick<Replica, keyof Replica> = {
       group: this.id,
@@ -190,7 +190,7 @@ export class ScriptedGroup {
       },
       ...{ lagMs: 0, storedBytes: 0, isDamaged: false, isLoaded: true, base: { index: 0, offset: 0 } },
       whenCommitted: async (index) => {
-        this.settledIndex = index;
+        this.awaitedIndex = index;
       },
       confirm: async () => {
         this.confirmed += 1;
@@ -222,7 +222,7 @@ export class ScriptedGroup {
     this.#changed(node === undefined ? { kind: "unknown" } : { kind: "elsewhere", node });
   }
 
-  /** The replica has no vote from now on, and isn't told who leads. */
+  /** Turns the replica into an observer, which doesn't learn of leaders. */
   observe(): void {
     this.#changed({ kind: "observing" });
   }
@@ -243,7 +243,7 @@ export class ScriptedGroup {
   }
 }
 
-/** Scripted answers of nodes. A node that has no more of them is unreachable. */
+/** Scripted responses of nodes. A node that has run out of them is unreachable. */
 export class Answers {
   /** Nodes that were asked, in order. */
   readonly asked: string[] = [];
@@ -255,7 +255,7 @@ export class Answers {
     return this;
   }
 
-  readonly ask = (node: string, _patience?: Patience): Promise<string> => {
+  readonly ask = (node: string, _callOptions?: Patience): Promise<string> => {
     this.asked.push(node);
     const next = this.#answers.get(node)?.shift();
     return next === undefined ? Promise.reject(new UnreachableError(`${node} is down`)) : next();

@@ -1,6 +1,6 @@
 /**
- * Rumors that wait to be passed on, at most one about each member: a newer one takes an older one's place.
- * Those sent least often go first. Each is sent so many times and then no more (SWIM 4.1).
+ * The queue of rumors to broadcast. It holds at most one rumor per member: a newer one replaces the older one. The
+ * least sent rumors go first, and each is sent a limited number of times (SWIM 4.1).
  * @module
  */
 import { rumorBytes } from "./message-size.ts";
@@ -11,12 +11,11 @@ interface Waiting {
   readonly bytes: number;
 }
 
-/** No rumor is smaller. */
+/** A lower bound for the size of a rumor. */
 const rumorMinBytes = 24;
 
-/** The queue of one member. */
 export class Broadcasts {
-  /** By how often they were sent; within each, in the order in which they came there. */
+  /** Rumors by the number of times they were sent. Each map is in insertion order. */
   readonly #bySends: Map<NodeId, Waiting>[] = [];
   readonly #sends = new Map<NodeId, number>();
 
@@ -24,17 +23,17 @@ export class Broadcasts {
     return this.#sends.size;
   }
 
-  /** Whether something about this member waits. */
+  /** Whether a rumor about this member is queued. */
   has(id: NodeId): boolean {
     return this.#sends.has(id);
   }
 
   put(id: NodeId, rumor: Rumor): void {
     this.#remove(id);
-    this.#place(id, { rumor, bytes: rumorBytes(rumor) }, 0);
+    this.#insert(id, { rumor, bytes: rumorBytes(rumor) }, 0);
   }
 
-  /** Takes the one out that was sent most often: whom it is about. */
+  /** Removes the rumor that was sent most often, and returns the id of its member. */
   dropMostSent(): NodeId | undefined {
     const most = this.#bySends.findLast((waiting) => waiting.size > 0);
     const id = most?.keys().next().value;
@@ -42,7 +41,9 @@ export class Broadcasts {
     return id;
   }
 
-  /** Rumors for one message, together at most `maxBytes`. Each sent `sendsMax` times now is dropped. */
+  /**
+   * Returns rumors for one message, up to `maxBytes` in total. Drops those that have now been sent `sendsMax` times.
+   */
   take(maxBytes: number, sendsMax: number): Rumor[] {
     const taken: { id: NodeId; waiting: Waiting; sends: number }[] = [];
     let left = maxBytes;
@@ -57,12 +58,12 @@ export class Broadcasts {
     for (const { id, waiting, sends } of taken) {
       this.#remove(id);
       // rule limit-rumor-sends
-      if (sends + 1 < sendsMax) this.#place(id, waiting, sends + 1);
+      if (sends + 1 < sendsMax) this.#insert(id, waiting, sends + 1);
     }
     return taken.map(({ waiting }) => waiting.rumor);
   }
 
-  #place(id: NodeId, waiting: Waiting, sends: number): void {
+  #insert(id: NodeId, waiting: Waiting, sends: number): void {
     while (this.#bySends.length <= sends) this.#bySends.push(new Map());
     this.#bySends[sends]?.set(id, waiting);
     this.#sends.set(id, sends);

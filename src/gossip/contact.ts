@@ -1,26 +1,26 @@
 /**
- * Finding others: the first ones, by seeds; and those that were lost, when a network that was cut is whole again.
- * A member that was declared dead is asked for a sync every now and then, until its tombstone goes: if it lives, it
- * refutes its death, and the two parts of the cluster learn of each other. Seeds that are nobody's address are asked too:
- * so parts that never knew each other meet, and a cluster whose addresses have all changed.
+ * Finds other members: through the seeds at first, and again after a partition has healed.
+ * A member that was declared dead gets occasional sync requests until its tombstone expires. If it is alive, it refutes
+ * its death, and the two sides of the partition merge. Seeds that match no member's address are contacted too. This
+ * merges groups that never knew each other, and recovers a cluster whose addresses have all changed.
  * @module
  */
-import { clusterSize, type Gossip, refuse } from "./state.ts";
+import { clusterSize, type Gossip, reportLimit } from "./state.ts";
 import { startSync } from "./sync.ts";
 import type { Effect, NodeId } from "./types.ts";
 
-/** Takes the seeds' addresses of now. */
+/** Replaces the seed addresses. */
 export function setSeeds(g: Gossip, out: Effect[], addresses: readonly string[]): void {
   const { seedsMax } = g.settings;
   g.seeds = addresses.slice(0, seedsMax);
   const [refused] = addresses.slice(seedsMax);
-  if (refused !== undefined) refuse(g, out, { limit: "seedsMax", value: seedsMax, what: refused });
+  if (refused !== undefined) reportLimit(g, out, { limit: "seedsMax", value: seedsMax, what: refused });
 }
 
-/** While nobody is known, asks one seed after the other. */
+/** Contacts a random seed while no other member is known. */
 export function join(g: Gossip, out: Effect[]): void {
   if (g.view.size > 0 || g.nowMs < g.nextJoinMs) return;
-  // Many that start at once must not ask the same seed at the same moments.
+  // Jitter, so that members that start together don't contact a seed at the same moment.
   g.nextJoinMs = g.nowMs + g.settings.syncTimeoutMs * (0.5 + g.random());
   if (g.sync.kind === "asking") return;
   const seeds = g.seeds.filter((address) => address !== g.self.peerAddress);
@@ -29,7 +29,7 @@ export function join(g: Gossip, out: Effect[]): void {
   if (seed !== undefined) startSync(g, out, seed);
 }
 
-/** Asks the doubted member for a sync, which tells it of the suspicion. Its answer refutes that. */
+/** Starts a sync with the doubted member. The request tells it about the suspicion, and its response refutes it. */
 export function contactDoubted(g: Gossip, out: Effect[]): void {
   const { doubted } = g;
   if (doubted === undefined || g.sync.kind === "asking") return;
@@ -38,15 +38,15 @@ export function contactDoubted(g: Gossip, out: Effect[]): void {
   if (member?.standing.kind === "suspect") startSync(g, out, member.info.peerAddress, doubted);
 }
 
-/** Asks one of those who are not there, now and then. */
+/** Periodically starts a sync with a dead member or an unknown seed. */
 export function contactLost(g: Gossip, out: Effect[]): void {
   if (g.nowMs < g.nextContactMs) return;
   g.nextContactMs = g.nowMs + g.settings.contactIntervalMs * (0.5 + g.random());
   if (g.sync.kind === "asking") return;
-  // rule contact-the-dead: after a partition each side takes the other one for dead
+  // rule contact-the-dead: after a partition each side considers the other dead
   const lost = [...lostMembers(g), ...unknownSeeds(g)];
-  // All members together ask about as many times in each interval as there are lost ones, however large the cluster is.
-  // One that is left with few others asks each time; so does one to whom nobody answers, and who may be the lost one.
+  // Per interval, the whole cluster makes about one attempt for each lost member, whatever its size. A member with few
+  // peers left tries in every interval. So does a member in bad health, which may itself be the one that is cut off.
   const isCutOff = g.health > 0 && g.health >= g.settings.healthMax / 2;
   if (!isCutOff && g.random() * clusterSize(g) >= lost.length) return;
   const chosen = lost[Math.floor(g.random() * lost.length)];

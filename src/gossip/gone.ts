@@ -1,17 +1,21 @@
 /**
- * Members that are gone: how they are remembered, said, and forgotten after the tombstone time.
+ * Tombstones of members that died or left: creates them, reports them, and removes them after `tombstoneMs`.
  * @module
  */
-import { broadcast, type Gossip, reapIntervalMs, refuse } from "./state.ts";
+import { broadcast, type Gossip, reapIntervalMs, reportLimit } from "./state.ts";
 import type { Effect, NodeId, Rumor } from "./types.ts";
 import type { Tombstone } from "./view.ts";
 
-/** Someone is gone: it is remembered, and said if it was there. `by`: who declared it. `passOn`: others may not know. */
+/**
+ * Records a tombstone, and emits an event if the member was in the view.
+ * @param options.by The member that declared it gone.
+ * @param options.shouldBroadcast Whether to broadcast it.
+ */
 export function bury(
   g: Gossip,
   out: Effect[],
   tombstone: Tombstone,
-  { by, passOn }: { by: NodeId; passOn: boolean },
+  { by, shouldBroadcast }: { by: NodeId; shouldBroadcast: boolean },
 ): void {
   const { info, incarnation, how } = tombstone;
   const member = g.view.members.get(info.id);
@@ -19,15 +23,15 @@ export function bury(
   g.view.bury(tombstone);
   if (member)
     out.push({ kind: "event", event: { kind: how === "dead" ? "fail" : "leave", member: member.info, incarnation } });
-  if (passOn) broadcast(g, out, goneRumor(tombstone, by));
+  if (shouldBroadcast) broadcast(g, out, goneRumor(tombstone, by));
   const { tombstonesMax } = g.settings;
   if (g.view.tombstones.size <= tombstonesMax) return;
   const oldest = [...g.view.tombstones.values()].reduce((a, b) => (b.sinceMs < a.sinceMs ? b : a), tombstone);
   g.view.forget(oldest.info.id);
-  refuse(g, out, { limit: "tombstonesMax", value: tombstonesMax, what: oldest.info.id });
+  reportLimit(g, out, { limit: "tombstonesMax", value: tombstonesMax, what: oldest.info.id });
 }
 
-/** Forgets those whose time is over: a late word of them would be taken for news now. */
+/** Removes expired tombstones. After that, a late rumor about such a member counts as new. */
 export function reap(g: Gossip): void {
   if (g.nowMs < g.nextReapMs) return;
   g.nextReapMs = g.nowMs + reapIntervalMs(g.settings);
@@ -37,7 +41,7 @@ export function reap(g: Gossip): void {
   }
 }
 
-/** How it is told. */
+/** Returns the rumor that announces a tombstone. */
 export function goneRumor({ info: { id, instance }, incarnation, how }: Tombstone, by: NodeId): Rumor {
   switch (how) {
     case "dead":

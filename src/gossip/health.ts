@@ -1,23 +1,23 @@
 /**
- * Local health: a member that is slow itself, or badly connected, doubts itself before others (Lifeguard, LHA-Probe).
- * Its score goes up by what a healthy member would not meet: probes that fail, nacks that do not come, suspicions about
- * itself that it must refute, wake-ups that come late. It goes down by probes that succeed.
+ * Local health (Lifeguard, LHA-Probe): a member that is slow or badly connected becomes slower to suspect others.
+ * The score rises with failed probes, missing nacks, refuted suspicions of this member, and late timers. It falls with
+ * each successful probe.
  * @module
  */
 import type { Gossip } from "./state.ts";
 
-/** Something went wrong, perhaps here. */
+/** Records a failure that may be this member's fault. */
 export function worsenHealth(g: Gossip, points: number): void {
   g.health = Math.min(g.settings.healthMax, g.health + points);
 }
 
-/** A probe went well. */
+/** Records a successful probe. */
 export function improveHealth(g: Gossip): void {
   g.health = Math.max(0, g.health - 1);
 }
 
-/** An interval or a timeout of probes, as this member's health has it. */
-export function patientMs(g: Gossip, ms: number): number {
+/** Scales a probe interval or timeout by the health score. */
+export function scaleByHealth(g: Gossip, ms: number): number {
   // rule patience-in-bad-health
   return ms * (g.health + 1);
 }

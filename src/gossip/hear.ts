@@ -1,80 +1,80 @@
 /**
- * How rumors and entries change the view. All members order claims in the same way, so that they come to the same view.
- * - A higher incarnation counts more than a lower one, whichever process it is of.
- * - Within one incarnation alive < suspect < dead < left. Only the member itself takes a higher one.
- * - Only claims that changed the view are passed on.
+ * Applies rumors and sync entries to the view. All members order claims in the same way, so their views converge.
+ * - A higher incarnation overrides a lower one, even if it belongs to another process with the same id.
+ * - Within an incarnation, alive < suspect < dead < left. Only a member itself raises its incarnation.
+ * - Only claims that changed the view are broadcast.
  * @module
  */
 import { bury } from "./gone.ts";
 import { infoBytes } from "./message-size.ts";
-import { probeInTurn } from "./probe.ts";
+import { scheduleProbe } from "./probe.ts";
 import { claimedAlive, claimedGone, claimedSuspect } from "./self.ts";
-import { broadcast, type Gossip, refuse } from "./state.ts";
+import { broadcast, type Gossip, reportLimit } from "./state.ts";
 import { suspect } from "./suspicion.ts";
 import type { Claim, Effect, Entry, MemberInfo, NodeId, Rumor } from "./types.ts";
 import type { Tombstone } from "./view.ts";
 
-interface Heard {
+interface AliveClaim {
   readonly info: MemberInfo;
   readonly incarnation: number;
 }
 
-/** Takes up rumors, in order. */
+/** Applies rumors in order. */
 export function hear(g: Gossip, out: Effect[], rumors: readonly Rumor[]): void {
   for (const rumor of rumors) {
     switch (rumor.kind) {
       case "alive":
-        hearAlive(g, out, rumor, true);
+        applyAlive(g, out, rumor, true);
         break;
       case "suspect":
         if (rumor.id === g.self.id) claimedSuspect(g, out, rumor);
         else suspect(g, out, rumor, rumor.by);
         break;
       case "dead":
-        hearGone(g, out, rumor, { how: "dead", by: rumor.by });
+        applyGone(g, out, rumor, { how: "dead", by: rumor.by });
         break;
       case "left":
-        hearGone(g, out, rumor, { how: "left", by: rumor.id });
+        applyGone(g, out, rumor, { how: "left", by: rumor.id });
         break;
     }
   }
 }
 
 /**
- * Takes up what another's view has.
- * @param how.from Whose.
- * @param how.passOn Whether what is new here may be new to others too.
+ * Merges entries of another member's view.
+ * @param how.from The member that sent them.
+ * @param how.shouldBroadcast Whether to broadcast the changes.
  */
 export function merge(
   g: Gossip,
   out: Effect[],
   entries: readonly Entry[],
-  how: { from: NodeId; passOn: boolean },
+  how: { from: NodeId; shouldBroadcast: boolean },
 ): void {
-  const { from, passOn } = how;
+  const { from, shouldBroadcast } = how;
   for (const { info, incarnation, is, ageMs } of entries) {
     const claim = { id: info.id, instance: info.instance, incarnation };
     switch (is) {
       case "alive":
-        hearAlive(g, out, { info, incarnation }, passOn);
+        applyAlive(g, out, { info, incarnation }, shouldBroadcast);
         break;
       case "suspect":
-        hearAlive(g, out, { info, incarnation }, passOn);
+        applyAlive(g, out, { info, incarnation }, shouldBroadcast);
         hear(g, out, [{ kind: "suspect", ...claim, by: from }]);
         break;
       case "dead":
         // rule dead-may-refute: after a partition a member that is dead in another view may be alive in this one
         if (g.view.members.get(info.id)?.info.instance === info.instance) suspect(g, out, claim, from);
-        else hearTombstone(g, out, { info, incarnation, how: "dead", ageMs }, { by: from, passOn });
+        else applyTombstone(g, out, { info, incarnation, how: "dead", ageMs }, { by: from, shouldBroadcast });
         break;
       case "left":
-        hearTombstone(g, out, { info, incarnation, how: "left", ageMs }, { by: info.id, passOn });
+        applyTombstone(g, out, { info, incarnation, how: "left", ageMs }, { by: info.id, shouldBroadcast });
         break;
     }
   }
 }
 
-function hearAlive(g: Gossip, out: Effect[], heard: Heard, passOn: boolean): void {
+function applyAlive(g: Gossip, out: Effect[], heard: AliveClaim, shouldBroadcast: boolean): void {
   const { info, incarnation } = heard;
   if (info.id === g.self.id) {
     claimedAlive(g, out, heard);
@@ -87,64 +87,64 @@ function hearAlive(g: Gossip, out: Effect[], heard: Heard, passOn: boolean): voi
   if (isTooLarge(g, out, info)) return;
   if (member) {
     const before = member.info;
-    g.view.renew(info, incarnation);
+    g.view.update(info, incarnation);
     if (!isSame(info, before))
       out.push({ kind: "event", event: { kind: "update", member: info, incarnation, before } });
   } else {
     const { membersMax } = g.settings;
     if (g.view.size >= membersMax) {
-      refuse(g, out, { limit: "membersMax", value: membersMax, what: info.id });
+      reportLimit(g, out, { limit: "membersMax", value: membersMax, what: info.id });
       return;
     }
     g.view.add(info, incarnation);
-    probeInTurn(g, info.id);
+    scheduleProbe(g, info.id);
     out.push({ kind: "event", event: { kind: "join", member: info, incarnation } });
   }
-  if (passOn) broadcast(g, out, { kind: "alive", info, incarnation });
+  if (shouldBroadcast) broadcast(g, out, { kind: "alive", info, incarnation });
 }
 
-function hearGone(g: Gossip, out: Effect[], claim: Claim, { how, by }: { how: "dead" | "left"; by: NodeId }): void {
+function applyGone(g: Gossip, out: Effect[], claim: Claim, { how, by }: { how: "dead" | "left"; by: NodeId }): void {
   if (claim.id === g.self.id) {
     claimedGone(g, out, claim);
     return;
   }
   const known = g.view.members.get(claim.id) ?? g.view.tombstones.get(claim.id);
-  if (!known || !isNews(g, claim, how)) return;
+  if (!known || !overridesKnown(g, claim, how)) return;
   bury(
     g,
     out,
     { info: { ...known.info, instance: claim.instance }, incarnation: claim.incarnation, how, sinceMs: g.nowMs },
-    { by, passOn: true },
+    { by, shouldBroadcast: true },
   );
 }
 
-function hearTombstone(
+function applyTombstone(
   g: Gossip,
   out: Effect[],
   { info, incarnation, how, ageMs }: Omit<Tombstone, "sinceMs"> & { readonly ageMs: number },
-  by: { by: NodeId; passOn: boolean },
+  by: { by: NodeId; shouldBroadcast: boolean },
 ): void {
   const { id, instance } = info;
   if (id === g.self.id) {
     claimedGone(g, out, { id, instance, incarnation });
     return;
   }
-  // With its age, or it would live for ever by going from one view to the other.
-  if (ageMs >= g.settings.tombstoneMs || !isNews(g, { id, instance, incarnation }, how)) return;
+  // A tombstone keeps its age. Otherwise members would renew it for each other forever.
+  if (ageMs >= g.settings.tombstoneMs || !overridesKnown(g, { id, instance, incarnation }, how)) return;
   if (isTooLarge(g, out, info)) return;
   bury(g, out, { info, incarnation, how, sinceMs: g.nowMs - ageMs }, by);
 }
 
-/** One that no page has room for would keep a sync from ending: what is behind it would be asked for again and again. */
+/** An entry that fits in no page would stall syncs: the page that starts with it would be requested again and again. */
 function isTooLarge(g: Gossip, out: Effect[], info: MemberInfo): boolean {
   const { tagsMaxBytes: value } = g.settings;
   if (infoBytes(info) <= value) return false;
-  refuse(g, out, { limit: "tagsMaxBytes", value, what: info.id });
+  reportLimit(g, out, { limit: "tagsMaxBytes", value, what: info.id });
   return true;
 }
 
-/** Whether it is more than what is known of that id. Of an id not known, everything is. */
-function isNews(g: Gossip, { id, incarnation }: Claim, how: "dead" | "left"): boolean {
+/** Whether the claim overrides the known state of its id. Always true for an unknown id. */
+function overridesKnown(g: Gossip, { id, incarnation }: Claim, how: "dead" | "left"): boolean {
   const member = g.view.members.get(id);
   if (member) return incarnation >= member.incarnation;
   const tombstone = g.view.tombstones.get(id);

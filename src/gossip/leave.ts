@@ -1,16 +1,15 @@
 /**
- * A graceful leave: it is said before the member is gone, so that nobody suspects it.
+ * Graceful leave: a member announces its departure before it stops, so that nobody suspects it.
  * @module
  */
 import { broadcast, type Gossip } from "./state.ts";
 import type { Effect } from "./types.ts";
 
-/** Begins to leave. */
 export function leave(g: Gossip, out: Effect[]): void {
   switch (g.standing.kind) {
     case "member": {
       if (g.view.size === 0) {
-        beGone(g, out);
+        finishLeave(g, out);
         return;
       }
       const { id, instance } = g.self;
@@ -19,10 +18,10 @@ export function leave(g: Gossip, out: Effect[]): void {
       broadcast(g, out, { kind: "left", id, instance, incarnation: g.incarnation });
       return;
     }
-    // The name is another's, or may be: it must not be said to have left.
+    // Another process may hold the name, and must not be reported as having left.
     case "contending":
     case "displaced":
-      beGone(g, out);
+      finishLeave(g, out);
       return;
     case "leaving":
     case "gone":
@@ -30,13 +29,13 @@ export function leave(g: Gossip, out: Effect[]): void {
   }
 }
 
-/** Ends it, once the word was sent as often as any rumor, or there is no more time. */
+/** Completes the leave once its rumor has been sent the usual number of times, or at the deadline. */
 export function endLeave(g: Gossip, out: Effect[]): void {
   if (g.standing.kind !== "leaving") return;
-  if (!g.broadcasts.has(g.self.id) || g.nowMs >= g.standing.deadlineMs) beGone(g, out);
+  if (!g.broadcasts.has(g.self.id) || g.nowMs >= g.standing.deadlineMs) finishLeave(g, out);
 }
 
-function beGone(g: Gossip, out: Effect[]): void {
+function finishLeave(g: Gossip, out: Effect[]): void {
   g.standing = { kind: "gone" };
   out.push({ kind: "gone" });
 }

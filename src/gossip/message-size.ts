@@ -1,6 +1,6 @@
 /**
- * How large a message may be on the wire. It is an estimate from above, and pure: whatever protobuf or JSON-like encoding
- * the driver uses, a field costs at most its UTF-8 bytes or a number's nine, and three for its tag and length.
+ * Upper bounds for the encoded size of messages, independent of the driver's encoding. A field costs at most three
+ * bytes for its tag and length, plus the UTF-8 bytes of a string or nine bytes for a number.
  * @module
  */
 import type { Entry, MemberInfo, Message, Rumor, Sender } from "./types.ts";
@@ -8,7 +8,6 @@ import type { Entry, MemberInfo, Message, Rumor, Sender } from "./types.ts";
 const fieldBytes = 3;
 const numberBytes = 9 + fieldBytes;
 
-/** Bytes of a message, at most. */
 export function messageBytes(message: Message): number {
   return headBytes(message.sender) + bodyBytes(message);
 }
@@ -43,7 +42,6 @@ function bodyBytes(message: Message): number {
   }
 }
 
-/** Bytes that a rumor adds to a message, at most. */
 export function rumorBytes(rumor: Rumor): number {
   switch (rumor.kind) {
     case "alive":
@@ -56,12 +54,11 @@ export function rumorBytes(rumor: Rumor): number {
   }
 }
 
-/** Bytes that an entry adds to a message, at most. */
 export function entryBytes({ info }: Entry): number {
   return fieldBytes + infoBytes(info) + 2 * numberBytes + fieldBytes;
 }
 
-/** Bytes of what a member says of itself, at most: what `tagsMaxBytes` limits. */
+/** The size of a member's info, which `tagsMaxBytes` limits. */
 export function infoBytes(info: MemberInfo): number {
   const { id, instance, peerAddress, apiAddress, region, role, version } = info;
   return texts(id, instance, peerAddress, apiAddress, region, role, version) + fieldBytes;
@@ -71,12 +68,12 @@ function texts(...parts: readonly string[]): number {
   return sum(parts, (text) => fieldBytes + textBytes(text));
 }
 
-/** UTF-8 bytes of a text, at most. */
+/** An upper bound for the UTF-8 length of a string. */
 export function textBytes(text: string): number {
   let bytes = text.length;
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i);
-    // Half of a pair counts three where it needs two: from above is enough.
+    // Each half of a surrogate pair counts as three bytes instead of two, which is fine for an upper bound.
     if (code >= 0x800) bytes += 2;
     else if (code >= 0x80) bytes += 1;
   }

@@ -1,18 +1,18 @@
 /**
- * What is told to the one whom it is about, so that it can object as soon as it can be spoken with.
+ * Tells a member what is claimed about it, so that it can refute the claim as soon as it is reachable.
  * @module
  */
 import { goneRumor } from "./gone.ts";
 import { type Gossip, senderOf } from "./state.ts";
 import type { Effect, NodeId, Rumor, Sender } from "./types.ts";
 
-/** Claims about its id that a sender must learn of: none if this member has it as alive, and as the same process. */
-export function newsFor(g: Gossip, { id, instance, incarnation }: Sender): readonly Rumor[] {
+/** Returns the claims about a sender's id that it needs to know. None if the view has this very process as alive. */
+export function claimsFor(g: Gossip, { id, instance, incarnation }: Sender): readonly Rumor[] {
   const member = g.view.members.get(id);
   if (member) {
     const { info, standing } = member;
     if (member.incarnation < incarnation) return [];
-    // Another process: it learns where the one is that it must contend with.
+    // The view has another process under this id. The sender needs its address to contend for the name.
     if (info.instance !== instance) return [{ kind: "alive", info, incarnation: member.incarnation }];
     switch (standing.kind) {
       case "alive":
@@ -25,22 +25,22 @@ export function newsFor(g: Gossip, { id, instance, incarnation }: Sender): reado
   return tombstone && tombstone.incarnation >= incarnation ? [goneRumor(tombstone, g.self.id)] : [];
 }
 
-/** Tells it in a message of its own. */
-export function tellNews(g: Gossip, out: Effect[], sender: Sender): void {
-  const rumors = newsFor(g, sender);
+/** Sends those claims in a separate message. */
+export function sendClaims(g: Gossip, out: Effect[], sender: Sender): void {
+  const rumors = claimsFor(g, sender);
   if (rumors.length === 0) return;
   out.push({ kind: "send", to: sender.address, message: { kind: "gossip", sender: senderOf(g), rumors } });
 }
 
-/** The other way round: a sender of whom this member has missed something is asked for it. No rumor reaches everyone. */
-export function askNews(g: Gossip, out: Effect[], { id, incarnation, address }: Sender): void {
+/** Asks a sender for its info if the view lacks its current incarnation. Rumors don't always reach every member. */
+export function requestInfo(g: Gossip, out: Effect[], { id, incarnation, address }: Sender): void {
   const known = g.view.members.get(id) ?? g.view.tombstones.get(id);
   // rule ask-unknown-members
   if (id === g.self.id || (known && known.incarnation >= incarnation)) return;
   out.push({ kind: "send", to: address, message: { kind: "who", sender: senderOf(g) } });
 }
 
-/** Begins a ping to a suspected member (Lifeguard, Buddy System). */
+/** Returns the suspicion of a member, if any, for inclusion in a ping to it (Lifeguard, Buddy System). */
 export function suspicionOf(g: Gossip, id: NodeId): readonly Rumor[] {
   const member = g.view.members.get(id);
   // rule tell-suspects

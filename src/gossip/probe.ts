@@ -1,18 +1,18 @@
 /**
- * Failure detection: one member is probed in each period, directly and then through others (SWIM 3.1).
- * Members are taken in a random order, all of them before any comes again (SWIM 4.3): so each is probed within one round.
+ * Failure detection: each period probes one member, first directly and then through others (SWIM 3.1).
+ * Members are probed round-robin in a random order (SWIM 4.3), so each is probed once per round.
  * @module
  */
-import { improveHealth, patientMs, worsenHealth } from "./health.ts";
-import { askNews, newsFor, suspicionOf, tellNews } from "./news.ts";
-import { meetRival, rivalAnswers, yieldTo } from "./self.ts";
-import { type Gossip, nextSequence, type Probe, refuse, senderOf, sendPacket } from "./state.ts";
+import { improveHealth, scaleByHealth, worsenHealth } from "./health.ts";
+import { claimsFor, requestInfo, sendClaims, suspicionOf } from "./news.ts";
+import { onRivalAck, onRivalPing, yieldTo } from "./self.ts";
+import { type Gossip, nextSequence, type Probe, reportLimit, senderOf, sendPacket } from "./state.ts";
 import { prolongSuspicions, suspect } from "./suspicion.ts";
-import type { Effect, Message, NodeId } from "./types.ts";
+import type { Effect, MessageOf, NodeId } from "./types.ts";
 import type { Member } from "./view.ts";
 
-/** Goes on with the probe of this period, or begins the next. */
-export function goOnProbing(g: Gossip, out: Effect[]): void {
+/** Advances the current probe, or starts the next one. */
+export function advanceProbe(g: Gossip, out: Effect[]): void {
   const { probe } = g;
   if (g.nowMs < probeDueMs(probe)) return;
   switch (probe.kind) {
@@ -20,7 +20,7 @@ export function goOnProbing(g: Gossip, out: Effect[]): void {
       probeNext(g, out);
       return;
     case "direct":
-      probeThroughOthers(g, out, probe);
+      probeIndirectly(g, out, probe);
       return;
     case "indirect":
       failProbe(g, out, probe);
@@ -29,15 +29,18 @@ export function goOnProbing(g: Gossip, out: Effect[]): void {
   }
 }
 
-/** Lets a new member be probed: in this round if its random place is among those still to come, or else in the next (SWIM 4.3). */
-export function probeInTurn(g: Gossip, id: NodeId): void {
-  // Those who are gone are skipped when their turn comes; many that come and go must not make it long.
+/**
+ * Schedules a new member's probe at a random position. If that position has passed, it waits for the next round (SWIM
+ * 4.3).
+ */
+export function scheduleProbe(g: Gossip, id: NodeId): void {
+  // Departed members are normally skipped when their turn comes. Prune them here, so that churn can't grow the list.
   if (g.probeOrder.length > 2 * g.view.size) g.probeOrder = g.probeOrder.filter((other) => g.view.members.has(other));
   const place = Math.floor(g.random() * g.view.size);
   if (place <= g.probeOrder.length && !g.probeOrder.includes(id)) g.probeOrder.splice(place, 0, id);
 }
 
-/** When this member's prober must wake up at the latest. */
+/** Returns when the probe's next timer is due. */
 export function probeDueMs(probe: Probe): number {
   switch (probe.kind) {
     case "idle":
@@ -50,10 +53,10 @@ export function probeDueMs(probe: Probe): number {
 }
 
 /**
- * If this wake-up is far too late, this process stood still: a laptop's lid, a stopped container, a long collection.
- * Answers may lie unread, so nobody is blamed for what was not heard meanwhile.
+ * Detects from a very late timer that this process was paused: a suspended laptop, a frozen container, a long garbage
+ * collection. Responses may still be unread, so the silence during the pause counts against no other member.
  */
-export function noticePause(g: Gossip): void {
+export function detectPause(g: Gossip): void {
   const lateMs = g.nowMs - probeDueMs(g.probe);
   // rule notice-pauses
   if (lateMs < g.settings.pauseMs) return;
@@ -62,22 +65,22 @@ export function noticePause(g: Gossip): void {
   prolongSuspicions(g, lateMs);
 }
 
-/** A ping: answered if it is for this member, and not for one that had this address before. */
+/** Answers a ping, unless it is meant for a previous owner of this address. */
 export function onPing(g: Gossip, out: Effect[], { sender, sequence, target }: MessageOf<"ping">): void {
   // rule pings-name-their-target
   if (target !== g.self.id) {
     g.counters.misdirected += 1;
     return;
   }
-  if (sender.id === g.self.id) meetRival(g, out, sender.address);
+  if (sender.id === g.self.id) onRivalPing(g, out, sender.address);
   const upMs = g.nowMs - g.startedMs;
   // rule tell-the-dead
-  const rumors = sender.id === g.self.id ? yieldTo(g, sender) : newsFor(g, sender);
+  const rumors = sender.id === g.self.id ? yieldTo(g, sender) : claimsFor(g, sender);
   sendPacket(g, out, sender.address, { kind: "ack", sender: senderOf(g), sequence, upMs, rumors });
-  askNews(g, out, sender);
+  requestInfo(g, out, sender);
 }
 
-/** An ack: of the probed member, of one that was pinged for another, or of one with this member's id. */
+/** Handles an ack for this member's probe, for a relayed probe, or from a rival with the same id. */
 export function onAck(g: Gossip, out: Effect[], ack: MessageOf<"ack">): void {
   const { probe } = g;
   const relay = g.relays.get(ack.sequence);
@@ -89,38 +92,38 @@ export function onAck(g: Gossip, out: Effect[], ack: MessageOf<"ack">): void {
     const { upMs } = ack;
     const { sequence } = relay;
     sendPacket(g, out, relay.to, { kind: "ack", sender: senderOf(g), sequence, upMs, rumors: [] });
-  } else if (!rivalAnswers(g, out, ack)) {
+  } else if (!onRivalAck(g, out, ack)) {
     g.counters.stray += 1;
     return;
   }
-  tellNews(g, out, ack.sender);
-  askNews(g, out, ack.sender);
+  sendClaims(g, out, ack.sender);
+  requestInfo(g, out, ack.sender);
 }
 
-/** Another had no answer: the target is pinged for it. */
+/** Pings the target on behalf of a member whose direct probe timed out. */
 export function onPingRequest(g: Gossip, out: Effect[], request: MessageOf<"pingRequest">): void {
   const { sender, target, address } = request;
   const { relaysMax, probeIntervalMs, probeTimeoutMs } = g.settings;
   if (g.relays.size >= relaysMax) {
-    refuse(g, out, { limit: "relaysMax", value: relaysMax, what: sender.id });
+    reportLimit(g, out, { limit: "relaysMax", value: relaysMax, what: sender.id });
     return;
   }
   const sequence = nextSequence(g);
-  // So that the nack is there before the one who asked gives up (Lifeguard, LHA-Probe: at 80 % of the time).
+  // The nack must arrive before the requester gives up, so it is sent after 80 % of the time (Lifeguard, LHA-Probe).
   const nackMs = g.nowMs + 0.8 * (probeIntervalMs - probeTimeoutMs);
   g.relays.set(sequence, { to: sender.address, sequence: request.sequence, endMs: g.nowMs + probeIntervalMs, nackMs });
   const rumors = suspicionOf(g, target);
   sendPacket(g, out, address, { kind: "ping", sender: senderOf(g), sequence, target, rumors });
 }
 
-/** One of those who were asked to ping tried, and is well: so this member's own connection is. */
+/** A helper got no ack either. Its nack shows that this member's own connection works. */
 export function onNack(g: Gossip, { sender, sequence }: MessageOf<"nack">): void {
   const { probe } = g;
   if (probe.kind === "indirect" && probe.sequence === sequence) probe.nacks.add(sender.id);
   else g.counters.stray += 1;
 }
 
-/** Says what was not answered in time, and forgets what nobody waits for. */
+/** Sends nacks for relayed probes that weren't answered in time, and removes expired relays. */
 export function endRelays(g: Gossip, out: Effect[]): void {
   for (const [own, relay] of g.relays) {
     const { to, sequence } = relay;
@@ -132,24 +135,22 @@ export function endRelays(g: Gossip, out: Effect[]): void {
   }
 }
 
-type MessageOf<Kind extends Message["kind"]> = Extract<Message, { readonly kind: Kind }>;
-
 function probeNext(g: Gossip, out: Effect[]): void {
   const { probeIntervalMs, probeTimeoutMs } = g.settings;
   const member = nextInOrder(g);
-  const endMs = g.nowMs + patientMs(g, probeIntervalMs);
+  const endMs = g.nowMs + scaleByHealth(g, probeIntervalMs);
   if (!member) {
     g.probe = { kind: "idle", nextMs: endMs };
     return;
   }
   const { id, peerAddress } = member.info;
   const sequence = nextSequence(g);
-  g.probe = { kind: "direct", target: id, sequence, indirectMs: g.nowMs + patientMs(g, probeTimeoutMs), endMs };
+  g.probe = { kind: "direct", target: id, sequence, indirectMs: g.nowMs + scaleByHealth(g, probeTimeoutMs), endMs };
   const rumors = suspicionOf(g, id);
   sendPacket(g, out, peerAddress, { kind: "ping", sender: senderOf(g), sequence, target: id, rumors });
 }
 
-function probeThroughOthers(g: Gossip, out: Effect[], { target, sequence, endMs }: Probe & { kind: "direct" }): void {
+function probeIndirectly(g: Gossip, out: Effect[], { target, sequence, endMs }: Probe & { kind: "direct" }): void {
   const member = g.view.members.get(target);
   const isHelper = ({ info, standing }: Readonly<Member>) => info.id !== target && standing.kind === "alive";
   // rule probe-indirectly

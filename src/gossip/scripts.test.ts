@@ -1,17 +1,17 @@
 /**
- * The scripts in testdata/: what comes in to one member `a`, above `----`, and all that goes out, below it.
- * `REWRITE=1 npx bun test ./src/gossip/scripts.test.ts` writes what is below anew; read that diff.
+ * The scripts in testdata/: the inputs of one member, `a`, are above `----`, and its effects below.
+ * `REWRITE=1 npx bun test ./src/gossip/scripts.test.ts` rewrites the expected effects. Review the diff.
  *
- *     TIME <- PROCESS MESSAGE       a message comes in (testdata/notation.ts says how both are written)
- *     TIME tick                     time passes: whatever is due until then happens at its moment
- *     TIME seeds ADDRESS...         names resolve to these
- *     TIME change ADDRESS VERSION   what `a` says of itself changes
- *     TIME asleep                   until now nothing happened, whatever was due: the process stood still
+ *     TIME <- PROCESS MESSAGE       delivers a message (notation: testdata/notation.ts)
+ *     TIME tick                     advances time, and runs each timer when it is due
+ *     TIME seeds ADDRESS...         sets the seed addresses
+ *     TIME change ADDRESS VERSION   changes the address and tags of `a`
+ *     TIME asleep                   advances time without running timers, as after a pause
  *     TIME leave
- *     TIME know PROCESS...          gossip of these being alive, of which nothing is shown
- *     TIME show                     the view, and what `a` is itself
+ *     TIME know PROCESS...          silently adds live members to the view
+ *     TIME show                     prints the view and the state of `a`
  *
- * Syncs and contacts with the lost come by themselves only where a script's first line sets their intervals.
+ * Periodic syncs and contacts with dead members are off, unless the script's `with` line sets their intervals.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -42,15 +42,14 @@ for (const file of fs
   });
 }
 
-/** One script, as it runs. */
 class Script {
   readonly #lines: string[];
   readonly #g: Gossip;
-  readonly #said: string[] = [];
+  readonly #output: string[] = [];
 
   constructor(text: string) {
     this.#lines = text.split("\n").filter((line) => /^\d/.test(line));
-    // Nothing random in what it is: so the scripts can name its process and its sequence numbers.
+    // The member is created without randomness, so that scripts can name its instance and sequence numbers.
     let random = () => 0;
     const g = createGossip({
       settings: gossipSettings("lan", { syncIntervalMs: 1e9, contactIntervalMs: 1e9, ...settingsOf(text) }),
@@ -71,7 +70,7 @@ class Script {
 
   run(): string[] {
     for (const line of this.#lines) this.#do(line);
-    return this.#said;
+    return this.#output;
   }
 
   #do(line: string): void {
@@ -111,10 +110,10 @@ class Script {
         break;
       }
       case "show":
-        this.#said.push(...showText(this.#g).map((text) => `${time} ${text}`));
+        this.#output.push(...showText(this.#g).map((text) => `${time} ${text}`));
         break;
       default:
-        throw new RangeError(`"${line}" says nothing`);
+        throw new RangeError(`"${line}" is not a script command`);
     }
   }
 
@@ -126,7 +125,7 @@ class Script {
 
   #input(input: Input): void {
     const effects: Effect[] = step(this.#g, input);
-    this.#said.push(...effects.map((effect) => `${Math.round(input.nowMs)} ${effectText(effect)}`));
+    this.#output.push(...effects.map((effect) => `${Math.round(input.nowMs)} ${effectText(effect)}`));
   }
 }
 

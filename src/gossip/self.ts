@@ -1,18 +1,19 @@
 /**
- * Claims about this member's own id: by members that did not hear from it, about an earlier process with the id, or about another
- * one that has it now.
+ * Handles claims about this member's own id. They may be about this process, an earlier process with the id, or a
+ * *rival* that uses the id at the same time.
  * - Claims about this process are refuted with a higher incarnation (SWIM 4.2).
- * - Another process with the id may be long dead. This one takes the name over if the other one is known to be gone, had this
- *   very address, or doesn't answer.
- * - If it does answer, two nodes were given one id. The one that has run longer keeps it, and both say so. The other one is
- *   *displaced*: it refutes nothing, and asks again after `conflictIntervalMs`. So the name doesn't go back and forth.
+ * - Another process with the id may be long dead. This process takes over the name if the other one is known to be
+ *   gone, had the same address, or doesn't answer.
+ * - If the other one answers, two nodes were given the same id. The older process keeps it, and both report the
+ *   conflict. The younger one is *displaced*: it refutes nothing, and checks again after `conflictIntervalMs`. So the
+ *   name doesn't flap.
  * @module
  */
 import { worsenHealth } from "./health.ts";
-import { broadcast, type Gossip, mayBeSaid, nextSequence, type Rival, senderOf } from "./state.ts";
+import { broadcast, type Gossip, nextSequence, type Rival, senderOf, shouldReport } from "./state.ts";
 import type { Claim, Conflict, Effect, Message, Rumor, Sender } from "./types.ts";
 
-/** How often a rival is pinged before it counts as gone. */
+/** Unanswered pings after which a rival counts as gone. */
 const triesMax = 3;
 
 /** A rumor says that this process is suspected. */
@@ -48,7 +49,7 @@ export function claimedAlive(g: Gossip, out: Effect[], rival: Rival): void {
   const { standing } = g;
   switch (standing.kind) {
     case "member":
-      beOverridden(g, out, rival);
+      onRivalAlive(g, out, rival);
       return;
     case "contending":
       if (incarnation <= standing.rival.incarnation) return;
@@ -67,20 +68,23 @@ export function claimedAlive(g: Gossip, out: Effect[], rival: Rival): void {
   }
 }
 
-/** Another process with this id speaks to this one. */
-export function meetRival(g: Gossip, out: Effect[], address: string): void {
-  if (g.standing.kind === "member") sayConflict(g, out, address, "self");
+/** Another process with this id has pinged this one. */
+export function onRivalPing(g: Gossip, out: Effect[], address: string): void {
+  if (g.standing.kind === "member") reportConflict(g, out, address, "self");
 }
 
-/** The answer to a ping of another process with this id: if it displaced this one, it has the name. */
+/**
+ * Returns the rumors for the ack to a rival's ping. If that rival displaced this process, they confirm that it holds
+ * the name.
+ */
 export function yieldTo({ standing }: Gossip, { instance }: Sender): readonly Rumor[] {
   if (standing.kind !== "displaced" || standing.rival.info.instance !== instance) return [];
-  // rule displaced-yield: or two processes that displaced each other would both wait for ever
+  // rule displaced-yield: otherwise two processes that displaced each other would both wait forever
   return [{ kind: "alive", ...standing.rival }];
 }
 
-/** An ack that may be the rival's; false: it answers something else. */
-export function rivalAnswers(g: Gossip, out: Effect[], ack: Extract<Message, { readonly kind: "ack" }>): boolean {
+/** Resolves the conflict if the ack comes from the rival. Returns false for any other ack. */
+export function onRivalAck(g: Gossip, out: Effect[], ack: Extract<Message, { readonly kind: "ack" }>): boolean {
   const { standing } = g;
   if (standing.kind !== "contending" || ack.sequence !== standing.sequence) return false;
   const { sender } = ack;
@@ -92,17 +96,17 @@ export function rivalAnswers(g: Gossip, out: Effect[], ack: Extract<Message, { r
   const comparedMs = hasName ? standing.sentMs : g.nowMs;
   const upMs = comparedMs - g.startedMs;
   // rule elder-keeps-name
-  const isElder = upMs > ack.upMs || (upMs === ack.upMs && g.self.instance > sender.instance);
+  const isOlder = upMs > ack.upMs || (upMs === ack.upMs && g.self.instance > sender.instance);
   const isYielded = ack.rumors.some((rumor) => rumor.kind === "alive" && rumor.info.instance === g.self.instance);
   // rule take-yielded-names
-  const isHolder = isElder || isYielded;
-  sayConflict(g, out, sender.address, isHolder ? "self" : "other");
+  const isHolder = isOlder || isYielded;
+  reportConflict(g, out, sender.address, isHolder ? "self" : "other");
   if (isHolder) takeOver(g, out, { instance: sender.instance, incarnation });
   else g.standing = displacedBy(g, standing.rival);
   return true;
 }
 
-/** Pings the rival again, or counts it as gone; asks a displaced member's rival again. */
+/** Runs the timers of a name conflict: pings the rival again, or takes over the name after the last try. */
 export function contestName(g: Gossip, out: Effect[]): void {
   const { standing } = g;
   switch (standing.kind) {
@@ -114,7 +118,7 @@ export function contestName(g: Gossip, out: Effect[]): void {
       return;
     }
     case "displaced":
-      if (g.nowMs >= standing.againMs) contend(g, out, standing.rival, triesMax);
+      if (g.nowMs >= standing.retryAtMs) contend(g, out, standing.rival, triesMax);
       return;
     case "member":
     case "leaving":
@@ -123,14 +127,14 @@ export function contestName(g: Gossip, out: Effect[]): void {
   }
 }
 
-/** Says of itself what is true now, in a higher incarnation than all that was said of it. */
-export function assertSelf(g: Gossip, out: Effect[], above: number): void {
+/** Broadcasts this member's current info with an incarnation higher than `above`. */
+export function announceSelf(g: Gossip, out: Effect[], above: number): void {
   g.incarnation = above + 1;
   broadcast(g, out, { kind: "alive", info: g.self, incarnation: g.incarnation });
 }
 
-/** Another has missed what this member said of itself. */
-export function sayWho(g: Gossip, out: Effect[], { address }: Sender): void {
+/** Answers a `who` with this member's info. */
+export function onWho(g: Gossip, out: Effect[], { address }: Sender): void {
   switch (g.standing.kind) {
     case "member": {
       const rumors = [{ kind: "alive", info: g.self, incarnation: g.incarnation }] as const;
@@ -150,9 +154,9 @@ function refute(g: Gossip, out: Effect[], incarnation: number): void {
     case "member":
       worsenHealth(g, 1);
       // rule refute-suspicion
-      assertSelf(g, out, incarnation);
+      announceSelf(g, out, incarnation);
       return;
-    // Another process is known under the name, with a higher incarnation: nobody would listen.
+    // The cluster knows another process under this name, with a higher incarnation, and would ignore a refutation.
     case "contending":
     case "displaced":
     case "leaving":
@@ -161,16 +165,16 @@ function refute(g: Gossip, out: Effect[], incarnation: number): void {
   }
 }
 
-function beOverridden(g: Gossip, out: Effect[], rival: Rival): void {
+function onRivalAlive(g: Gossip, out: Effect[], rival: Rival): void {
   const { info, incarnation } = rival;
   const { overridden } = g;
-  // rule answer-ends-takeover: a rival that answered with a higher incarnation lives, even if this member can't reach it
+  // rule answer-ends-takeover: a rival that answered with a higher incarnation is alive, even if this member can't reach it
   const hasAnswered = overridden?.instance === info.instance && incarnation > overridden.incarnation;
   if (hasAnswered) {
     g.standing = displacedBy(g, rival);
-    sayConflict(g, out, info.peerAddress, "other");
+    reportConflict(g, out, info.peerAddress, "other");
   } else if (info.peerAddress === g.self.peerAddress) {
-    // An address has one process at a time, and now it has this one.
+    // Only one process can listen on an address, so the rival is gone.
     takeOver(g, out, { instance: info.instance, incarnation });
   } else {
     // rule ask-rival-first
@@ -184,7 +188,7 @@ function takeOver(
   { instance, incarnation }: { instance: string; incarnation: number },
 ): void {
   g.standing = { kind: "member" };
-  assertSelf(g, out, incarnation);
+  announceSelf(g, out, incarnation);
   g.overridden = { instance, incarnation: g.incarnation };
 }
 
@@ -203,12 +207,12 @@ function contend(g: Gossip, out: Effect[], rival: Rival, tries: number): void {
 }
 
 function displacedBy(g: Gossip, rival: Rival): Gossip["standing"] {
-  return { kind: "displaced", rival, againMs: g.nowMs + g.settings.conflictIntervalMs };
+  return { kind: "displaced", rival, retryAtMs: g.nowMs + g.settings.conflictIntervalMs };
 }
 
-function sayConflict(g: Gossip, out: Effect[], otherAddress: string, heldBy: Conflict["heldBy"]): void {
+function reportConflict(g: Gossip, out: Effect[], otherAddress: string, heldBy: Conflict["heldBy"]): void {
   // rule report-conflicts-rarely
-  if (!mayBeSaid(g, "conflict", g.settings.conflictIntervalMs)) return;
+  if (!shouldReport(g, "conflict", g.settings.conflictIntervalMs)) return;
   const { id, peerAddress } = g.self;
   out.push({ kind: "conflict", conflict: { id, ownAddress: peerAddress, otherAddress, heldBy } });
 }

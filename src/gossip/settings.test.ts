@@ -4,8 +4,8 @@ import { type GossipSettings, gossipSettings, presets } from "./settings.ts";
 import { createGossip } from "./state.ts";
 import { step } from "./step.ts";
 
-describe("settings of gossip", () => {
-  test("are the preset's where nothing is said", () => {
+describe("gossip settings", () => {
+  test("default to the preset", () => {
     assert.deepEqual(gossipSettings("lan"), presets.lan);
     assert.deepEqual(gossipSettings("wan", { gossipFanout: 9 }), { ...presets.wan, gossipFanout: 9 });
   });
@@ -19,10 +19,10 @@ describe("settings of gossip", () => {
     { suspicionMaxMult: 0.5 },
   ];
   for (const changes of refused) {
-    test(`refuse ${JSON.stringify(changes)}`, () => assert.throws(() => gossipSettings("lan", changes), RangeError));
+    test(`reject ${JSON.stringify(changes)}`, () => assert.throws(() => gossipSettings("lan", changes), RangeError));
   }
 
-  test("tags too large are refused by the limit's name, when a member is made and when it changes", () => {
+  test("oversized tags are rejected with the name of the limit, at creation and on a change", () => {
     const tags = { apiAddress: "a", region: "r", role: "voter", version: "1" };
     const settings = gossipSettings("lan");
     const options = { settings, cluster: "c", id: "a", peerAddress: "a", tags, random: () => 0.5, nowMs: 0 };

@@ -1,61 +1,64 @@
 /**
- * Times and limits of gossip. Two presets: `lan` for members within some milliseconds of each other, `wan` for regions.
+ * Timings and limits of gossip. There are two presets: `lan` for members a few milliseconds apart, `wan` for several
+ * regions.
  * @module
  */
 
-/** Times in milliseconds, sizes in bytes, counts. */
 export interface GossipSettings {
-  /** One member is probed in each such period (SWIM 3.1: the protocol period). */
+  /** Each interval probes one member (SWIM 3.1: the protocol period). */
   readonly probeIntervalMs: number;
-  /** A probe unanswered for so long is tried through others. */
+  /** Time without an ack after which the target is probed through other members. */
   readonly probeTimeoutMs: number;
-  /** Through how many others (SWIM 3.1: k). */
+  /** Number of members that are asked to probe indirectly (SWIM 3.1: k). */
   readonly indirectProbes: number;
-  /** Shortest suspicion: this, times log10 of the members, times the probe interval (Lifeguard, LHA-Suspicion: alpha). */
+  /** The minimum suspicion timeout is this × log10(members) × the probe interval (Lifeguard, LHA-Suspicion: alpha). */
   readonly suspicionMult: number;
-  /** Longest suspicion, in shortest ones (Lifeguard, LHA-Suspicion: beta); 1: confirmations change nothing. */
+  /**
+   * Maximum suspicion timeout as a multiple of the minimum (Lifeguard, LHA-Suspicion: beta). With 1, confirmations have
+   * no effect.
+   */
   readonly suspicionMaxMult: number;
-  /** So many others must confirm a suspicion to make it the shortest (Lifeguard, LHA-Suspicion: K). */
+  /** Confirmations that reduce the suspicion timeout to its minimum (Lifeguard, LHA-Suspicion: K). */
   readonly suspicionConfirmations: number;
-  /** Highest score of local health (Lifeguard, LHA-Probe: S); 0: a member never doubts itself. */
+  /** Maximum local health score (Lifeguard, LHA-Probe: S). 0 disables local health. */
   readonly healthMax: number;
-  /** Each ping tells a suspected member of the suspicion (Lifeguard, Buddy System). */
+  /** Whether pings to a suspected member include the suspicion (Lifeguard, Buddy System). */
   readonly tellsSuspects: boolean;
-  /** A wake-up that comes so late shows that this process stood still; `Infinity`: it is not noticed. */
+  /** A timer that is this late means that the process was paused. `Infinity` disables the detection. */
   readonly pauseMs: number;
-  /** Rumors are sent this often, while there are any. */
+  /** Interval between gossip messages while rumors are queued. */
   readonly gossipIntervalMs: number;
-  /** To so many members each time. */
+  /** Number of members that get a gossip message in each interval. */
   readonly gossipFanout: number;
-  /** A rumor is sent this many times log10 of the members, by each who heard it (SWIM 4.1: lambda). */
+  /** Each member sends a rumor this × log10(members) times (SWIM 4.1: lambda). */
   readonly retransmitMult: number;
-  /** Views are compared with a random member's this often, on average. */
+  /** Average interval between syncs with a random member. */
   readonly syncIntervalMs: number;
-  /** A sync whose next message takes longer is given up; a seed that does not answer is asked again. */
+  /** How long a sync waits for its next message. Also the average delay between attempts to join. */
   readonly syncTimeoutMs: number;
-  /** How often a member that was declared dead may be looked for; see `contact.ts` for how many do it. */
+  /** Interval between attempts to contact dead members. `contact.ts` decides whether this member makes one. */
   readonly contactIntervalMs: number;
-  /** The dead and the left are remembered for so long. */
+  /** How long members that died or left are remembered. */
   readonly tombstoneMs: number;
-  /** A taken name is said, and tried again, at most this often. */
+  /** Minimum interval between reports of a name conflict, and between attempts to regain the name. */
   readonly conflictIntervalMs: number;
-  /** Leaving takes at most this. */
+  /** Maximum duration of a graceful leave. */
   readonly leaveMs: number;
-  /** Largest probe or gossip message. */
+  /** Maximum size of a probe or gossip message. */
   readonly packetMaxBytes: number;
-  /** Largest message of a sync. */
+  /** Maximum size of a sync message. */
   readonly pageMaxBytes: number;
-  /** Most living members, this one not counted. */
+  /** Maximum number of live members, excluding this one. */
   readonly membersMax: number;
-  /** Most members that are remembered as dead or left; the longest gone go first. */
+  /** Maximum number of tombstones. The oldest are dropped first. */
   readonly tombstonesMax: number;
-  /** Most rumors that wait to be sent; those sent most often go first. */
+  /** Maximum number of queued rumors. The most sent are dropped first. */
   readonly broadcastsMax: number;
-  /** Most indirect probes at once that are done for others. */
+  /** Maximum number of concurrent probes on behalf of other members. */
   readonly relaysMax: number;
-  /** Longest id, addresses and tags of a member, and name of its cluster, together. */
+  /** Maximum total size of a member's id, addresses, tags and cluster name. */
   readonly tagsMaxBytes: number;
-  /** Most seed addresses. */
+  /** Maximum number of seed addresses. */
   readonly seedsMax: number;
 }
 
@@ -106,23 +109,22 @@ const wan: GossipSettings = {
   leaveMs: 15_000,
 };
 
-/** By the name that a configuration gives. */
 export const presets = { lan, wan } as const;
 
-/** Fills in a preset's values. @throws {RangeError} A value can't work. */
+/** Returns a preset with the given changes. @throws {RangeError} if a value is invalid. */
 export function gossipSettings(preset: keyof typeof presets, changes: Partial<GossipSettings> = {}): GossipSettings {
   const settings = { ...presets[preset], ...changes };
   const { probeTimeoutMs, probeIntervalMs, packetMaxBytes, pageMaxBytes, tagsMaxBytes } = settings;
   if (!(probeTimeoutMs > 0 && probeTimeoutMs < probeIntervalMs)) {
-    throw new RangeError(`probeTimeoutMs must be above 0 and below probeIntervalMs, ${probeIntervalMs}`);
+    throw new RangeError(`probeTimeoutMs must be above 0 and below probeIntervalMs (${probeIntervalMs})`);
   }
-  // Each message has room for its head (sender, target, where a page ends) and one member, or nothing would be passed on.
+  // A message must have room for its header (sender, target, page bounds) and one member, or no rumor could spread.
   const leastBytes = 4 * tagsMaxBytes + 256;
   if (Math.min(packetMaxBytes, pageMaxBytes) < leastBytes) {
     throw new RangeError(
-      `packetMaxBytes and pageMaxBytes must be ${leastBytes} at least, for tagsMaxBytes ${tagsMaxBytes}`,
+      `packetMaxBytes and pageMaxBytes must be at least ${leastBytes} when tagsMaxBytes is ${tagsMaxBytes}`,
     );
   }
-  if (settings.suspicionMaxMult < 1) throw new RangeError("suspicionMaxMult must be 1 at least");
+  if (settings.suspicionMaxMult < 1) throw new RangeError("suspicionMaxMult must be at least 1");
   return settings;
 }

@@ -1,17 +1,17 @@
 /**
- * What no member sends, whatever the driver decoded: it is counted and dropped, for a stranger must not be able to throw.
- * How large a message may be is the driver's to limit, before it decodes.
+ * Validates decoded messages. The caller counts and drops invalid ones, so that no peer can cause an exception.
+ * The driver limits the size of a message before it decodes it.
  * @module
  */
 import { textBytes } from "./message-size.ts";
 import type { GossipSettings } from "./settings.ts";
 import type { Claim, Entry, MemberInfo, Message, Rumor } from "./types.ts";
 
-/** Of an incarnation beyond this nobody could refute anything any more: whole numbers end at 2^53. */
+/** Leaves room to refute any accepted claim with a higher incarnation: safe integers end at 2^53. */
 const incarnationMax = 2 ** 52;
 
-/** Whether a message may be looked at. Tags that are only too large are refused later, by the limit's name. */
-export function isSound(message: Message, { tagsMaxBytes }: GossipSettings): boolean {
+/** Whether a message is well-formed. Oversized tags pass here, and are rejected later with the name of the limit. */
+export function isValidMessage(message: Message, { tagsMaxBytes }: GossipSettings): boolean {
   const isName = (text: string) => text !== "" && textBytes(text) <= tagsMaxBytes;
   const isClaim = ({ id, instance, incarnation }: Claim) =>
     isName(id) && isName(instance) && isIncarnation(incarnation);
@@ -28,7 +28,7 @@ export function isSound(message: Message, { tagsMaxBytes }: GossipSettings): boo
     }
   };
   const isEntry = ({ info, incarnation, ageMs }: Entry) =>
-    isMember(info) && isIncarnation(incarnation) && isSpan(ageMs);
+    isMember(info) && isIncarnation(incarnation) && isDuration(ageMs);
 
   if (!isClaim(message.sender) || !isName(message.sender.address)) return false;
   switch (message.kind) {
@@ -38,7 +38,7 @@ export function isSound(message: Message, { tagsMaxBytes }: GossipSettings): boo
     case "pingRequest":
       return isName(message.address) && message.rumors.every(isRumor);
     case "ack":
-      return isSpan(message.upMs) && message.rumors.every(isRumor);
+      return isDuration(message.upMs) && message.rumors.every(isRumor);
     case "nack":
     case "who":
     case "syncSame":
@@ -55,6 +55,6 @@ function isIncarnation(value: number): boolean {
   return Number.isInteger(value) && value >= 0 && value <= incarnationMax;
 }
 
-function isSpan(ms: number): boolean {
+function isDuration(ms: number): boolean {
   return Number.isFinite(ms) && ms >= 0;
 }

@@ -1,11 +1,11 @@
 /**
- * Passing rumors on, beside those that ride on probes.
+ * Sends rumors in dedicated gossip messages, in addition to those that are piggybacked on probes.
  * @module
  */
 import { type Gossip, senderOf, sendPacket } from "./state.ts";
 import type { Effect } from "./types.ts";
 
-/** Sends what waits to a few random members. */
+/** Sends queued rumors to a few random members. */
 export function spread(g: Gossip, out: Effect[]): void {
   if (g.nowMs < g.nextGossipMs || g.broadcasts.size === 0) return;
   g.nextGossipMs = g.nowMs + g.settings.gossipIntervalMs;

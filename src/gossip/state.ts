@@ -1,5 +1,5 @@
 /**
- * All that one member of the gossip is, and the few things that every part of it does.
+ * The state of one gossip member, and the helpers that all handlers share.
  * @module
  */
 import { Broadcasts } from "./broadcasts.ts";
@@ -8,33 +8,33 @@ import type { GossipSettings } from "./settings.ts";
 import type { Effect, MemberInfo, Message, NodeId, Refusal, Rumor, Sender, Tags } from "./types.ts";
 import { View } from "./view.ts";
 
-/** Whether this process has its name. */
+/** Whether this process holds its name (its node id) in the cluster. */
 export type Standing =
   | { readonly kind: "member" }
-  /** Another process is known under the name. Does it live? It is pinged, `triesLeft` times more. */
+  /** Another process is known under the name. It is pinged up to `triesLeft` more times to see whether it is alive. */
   | {
       readonly kind: "contending";
       readonly rival: Rival;
       readonly sequence: number;
       readonly triesLeft: number;
-      /** Whether this process had lost the name to a rival before it asked. */
+      /** Whether this process was displaced before it started to contend. */
       readonly wasDisplaced: boolean;
       /** When the last ping was sent. */
       readonly sentMs: number;
       readonly deadlineMs: number;
     }
-  /** It lives, and has the name. Asked again at `againMs`. */
-  | { readonly kind: "displaced"; readonly rival: Rival; readonly againMs: number }
+  /** The rival is alive and holds the name. It is pinged again at `retryAtMs`. */
+  | { readonly kind: "displaced"; readonly rival: Rival; readonly retryAtMs: number }
   | { readonly kind: "leaving"; readonly deadlineMs: number }
   | { readonly kind: "gone" };
 
-/** Another process with this member's id, as it was heard of. */
+/** Another process with this member's id, as last reported. */
 export interface Rival {
   readonly info: MemberInfo;
   readonly incarnation: number;
 }
 
-/** The probe of the present period. */
+/** The probe of the current period. */
 export type Probe =
   | { readonly kind: "idle"; readonly nextMs: number }
   | {
@@ -50,11 +50,11 @@ export type Probe =
       readonly sequence: number;
       readonly endMs: number;
       readonly asked: number;
-      /** Helpers that tried, and have no answer so far. */
+      /** Helpers that pinged the target and sent a nack. */
       readonly nacks: Set<NodeId>;
     };
 
-/** An indirect probe that is done for another. It waits for the target's ack, and says so when there is none in time. */
+/** A probe on behalf of another member. The target's ack is forwarded. Without one, a nack is sent at `nackMs`. */
 export interface Relay {
   readonly to: string;
   readonly sequence: number;
@@ -62,101 +62,116 @@ export interface Relay {
   nackMs: number;
 }
 
-/** A sync that this member began. */
+/** A sync that this member started. */
 export type Sync =
   | { readonly kind: "idle" }
   | {
       readonly kind: "asking";
       readonly sequence: number;
-      /** The next page begins behind this id. */
+      /** The next page starts after this id. */
       readonly after: NodeId;
-      /** Whether what is learned may be new to others too. */
-      readonly passOn: boolean;
+      /** Whether to broadcast the changes that the sync makes to the view. */
+      readonly shouldBroadcast: boolean;
       readonly deadlineMs: number;
     };
 
-/** Messages since the start that could not be used. */
+/** Counts of messages that were dropped since the start. */
 export interface Counters {
-  /** Malformed: values that no member sends. */
+  /** Malformed. */
   junk: number;
-  /** Of another cluster. */
+  /** From another cluster. */
   foreign: number;
-  /** For another id than this one's: an address that has changed hands. */
+  /** Addressed to another id, usually a previous owner of this address. */
   misdirected: number;
-  /** Answers to nothing that was asked, or too late. */
+  /** Unsolicited or late responses. */
   stray: number;
 }
 
 /** A message that carries rumors. */
 type Packet = Extract<Message, { readonly rumors: readonly Rumor[] }>;
 
-/** One member. */
+/** The state of one member. */
 export interface Gossip {
   readonly settings: GossipSettings;
   readonly cluster: string;
   readonly random: () => number;
   readonly startedMs: number;
-  /** Of the newest input. */
+  /** The time of the latest input. */
   nowMs: number;
   self: MemberInfo;
   incarnation: number;
   standing: Standing;
-  /** The last process whose name this one took over, and the incarnation that it took. */
+  /** The last process from which this one took over the name, and the incarnation with which it did so. */
   overridden: { readonly instance: string; readonly incarnation: number } | undefined;
   seeds: readonly string[];
   readonly view: View;
   readonly broadcasts: Broadcasts;
-  /** 0: well; each point makes probes slower by one interval, and more patient by one timeout (Lifeguard, LHA-Probe). */
+  /** 0 is healthy. Each point adds one base value to the probe interval and timeout (Lifeguard, LHA-Probe). */
   health: number;
   probe: Probe;
   /** A suspected member that no helper is known to have pinged. It is asked for a sync, so that it can refute the suspicion. */
   doubted: NodeId | undefined;
-  /** Members in the order in which they will be probed; ids of those who are gone are skipped. */
+  /** Members still to be probed in this round. Departed members are skipped. */
   probeOrder: NodeId[];
   readonly relays: Map<number, Relay>;
   sync: Sync;
   nextGossipMs: number;
   nextSyncMs: number;
-  /** So many of the first syncs come soon after each other: what was said just before this member came, nobody tells it. */
+  /**
+   * Remaining syncs that use a short interval. A new member needs them, because it missed the rumors from just before
+   * it joined.
+   */
   earlySyncs: number;
   nextJoinMs: number;
   nextContactMs: number;
   nextReapMs: number;
-  /** No suspicion ends before this. */
+  /** No suspicion expires before this time. */
   suspicionsEndMs: number;
   lastSequence: number;
   readonly counters: Counters;
-  /** When a conflict, or the meeting of a limit, was last said. */
-  readonly saidMs: Map<"conflict" | Refusal["limit"], number>;
+  /** When a conflict, and each limit, was last reported. */
+  readonly reportedAtMs: Map<"conflict" | Refusal["limit"], number>;
 }
 
-/** Options of a member. */
 export interface GossipOptions {
   readonly settings: GossipSettings;
-  /** Only members with the same are spoken with. */
+  /** Messages from clusters with another name are dropped. */
   readonly cluster: string;
   readonly id: NodeId;
   readonly peerAddress: string;
   readonly tags: Tags;
-  /** At or above 0, below 1. */
+  /** Returns a number from 0 (inclusive) to 1 (exclusive). */
   readonly random: () => number;
   readonly nowMs: number;
 }
 
-/** Makes a member that knows nobody. @throws {RangeError} Its id and tags pass `tagsMaxBytes`. */
+/** Creates a member with an empty view. @throws {RangeError} if its id and tags exceed `tagsMaxBytes`. */
 export function createGossip(options: GossipOptions): Gossip {
   const { settings, cluster, id, peerAddress, tags, random, nowMs } = options;
   const instance = [random(), random()].map((part) => Math.floor(part * 2 ** 30).toString(36)).join("-");
   const self = { id, instance, peerAddress, ...tags };
-  refuseLarge(self, cluster, settings);
-  // Members that start together must not act together.
+  checkInfoSize(self, cluster, settings);
+  // Jitter, so that members that start together don't act in lockstep.
   const within = (ms: number) => nowMs + random() * ms;
   return {
-    ...{ settings, cluster, random, startedMs: nowMs, nowMs, self, incarnation: 0 },
+    settings,
+    cluster,
+    random,
+    startedMs: nowMs,
+    nowMs,
+    self,
+    incarnation: 0,
     standing: { kind: "member" },
-    ...{ overridden: undefined, seeds: [], view: new View(random), broadcasts: new Broadcasts(), health: 0 },
+    overridden: undefined,
+    seeds: [],
+    view: new View(random),
+    broadcasts: new Broadcasts(),
+    health: 0,
     probe: { kind: "idle", nextMs: within(settings.probeIntervalMs) },
-    ...{ doubted: undefined, probeOrder: [], relays: new Map(), sync: { kind: "idle" } },
+    doubted: undefined,
+    probeOrder: [],
+    relays: new Map(),
+    sync: { kind: "idle" },
     nextGossipMs: within(settings.gossipIntervalMs),
     nextSyncMs: within(settings.syncIntervalMs),
     earlySyncs: 3,
@@ -164,73 +179,73 @@ export function createGossip(options: GossipOptions): Gossip {
     nextContactMs: within(settings.contactIntervalMs),
     nextReapMs: within(reapIntervalMs(settings)),
     suspicionsEndMs: Number.POSITIVE_INFINITY,
-    // Answers to an earlier process at this address must not pass for answers to this one.
+    // Random, so that responses to an earlier process at this address don't match requests of this one.
     lastSequence: Math.floor(random() * 2 ** 32),
     counters: { junk: 0, foreign: 0, misdirected: 0, stray: 0 },
-    saidMs: new Map(),
+    reportedAtMs: new Map(),
   };
 }
 
-/** @throws {RangeError} What a member says of itself is too large to be passed on. */
-export function refuseLarge(info: MemberInfo, cluster: string, { tagsMaxBytes }: GossipSettings): void {
+/** @throws {RangeError} if the member's info is too large to gossip. */
+export function checkInfoSize(info: MemberInfo, cluster: string, { tagsMaxBytes }: GossipSettings): void {
   const bytes = infoBytes(info) + textBytes(cluster);
   if (bytes <= tagsMaxBytes) return;
   const what = `cluster, id, addresses and tags of "${info.id}" take ${bytes} bytes`;
   throw new RangeError(`${what}, the limit tagsMaxBytes is ${tagsMaxBytes}`);
 }
 
-/** How often tombstones are looked at: none stays a hundredth longer than it should. */
+/** Interval between scans for expired tombstones. A tombstone outlives `tombstoneMs` by at most 1 %. */
 export function reapIntervalMs({ tombstoneMs }: GossipSettings): number {
   return tombstoneMs / 100;
 }
 
-/** All members that are thought to live, this one too. */
+/** Number of members that are alive or suspected, including this one. */
 export function clusterSize(g: Gossip): number {
   return g.view.size + 1;
 }
 
-/** The beginning of each message of this member. */
+/** The header of this member's messages. */
 export function senderOf({ cluster, self, incarnation }: Gossip): Sender {
   return { cluster, id: self.id, instance: self.instance, incarnation, address: self.peerAddress };
 }
 
-/** A number that no message of this process had before. */
+/** Returns a sequence number that this process hasn't used yet. */
 export function nextSequence(g: Gossip): number {
   g.lastSequence += 1;
   return g.lastSequence;
 }
 
-/** How often each rumor is sent (SWIM 4.1). */
+/** How many times each rumor is sent (SWIM 4.1). */
 function sendsMax(g: Gossip): number {
   return g.settings.retransmitMult * Math.ceil(Math.log10(clusterSize(g) + 1));
 }
 
-/** Sends a message, with as many of the rumors that wait behind its own as it has room for. */
+/** Sends a message, and piggybacks as many queued rumors as fit. */
 export function sendPacket(g: Gossip, out: Effect[], to: string, packet: Packet): void {
   const room = g.settings.packetMaxBytes - messageBytes(packet);
   const rumors = [...packet.rumors, ...g.broadcasts.take(room, sendsMax(g))];
   out.push({ kind: "send", to, message: { ...packet, rumors } });
 }
 
-/** Lets a rumor be passed on. */
+/** Queues a rumor for broadcast. */
 export function broadcast(g: Gossip, out: Effect[], rumor: Rumor): void {
   const id = rumor.kind === "alive" ? rumor.info.id : rumor.id;
   g.broadcasts.put(id, rumor);
   const { broadcastsMax } = g.settings;
   if (g.broadcasts.size <= broadcastsMax) return;
   const dropped = g.broadcasts.dropMostSent();
-  if (dropped !== undefined) refuse(g, out, { limit: "broadcastsMax", value: broadcastsMax, what: dropped });
+  if (dropped !== undefined) reportLimit(g, out, { limit: "broadcastsMax", value: broadcastsMax, what: dropped });
 }
 
-/** Says that a limit was met, unless that was said less than a minute ago. */
-export function refuse(g: Gossip, out: Effect[], refusal: Refusal): void {
-  if (mayBeSaid(g, refusal.limit, 60_000)) out.push({ kind: "refused", refusal });
+/** Reports that a limit was reached, at most once a minute for each limit. */
+export function reportLimit(g: Gossip, out: Effect[], refusal: Refusal): void {
+  if (shouldReport(g, refusal.limit, 60_000)) out.push({ kind: "refused", refusal });
 }
 
-/** Whether `what` was not said within the last `intervalMs`; then it counts as said now. */
-export function mayBeSaid(g: Gossip, what: "conflict" | Refusal["limit"], intervalMs: number): boolean {
-  const last = g.saidMs.get(what);
+/** Rate-limits reports. Returns true, and records the time, if `what` wasn't reported within `intervalMs`. */
+export function shouldReport(g: Gossip, what: "conflict" | Refusal["limit"], intervalMs: number): boolean {
+  const last = g.reportedAtMs.get(what);
   if (last !== undefined && g.nowMs - last < intervalMs) return false;
-  g.saidMs.set(what, g.nowMs);
+  g.reportedAtMs.set(what, g.nowMs);
   return true;
 }

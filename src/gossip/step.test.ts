@@ -15,7 +15,7 @@ const settings = gossipSettings("lan", {
   seedsMax: 2,
 });
 
-/** Mostly what members send, and now and then what none does: a message with one bad part is dropped as a whole. */
+/** Generates mostly valid values, because a single invalid field makes the member drop the whole message. */
 function mostly<T>(good: readonly T[], bad: readonly T[]): fc.Arbitrary<T> {
   return fc.oneof(
     { weight: 40, arbitrary: fc.constantFrom(...good) },
@@ -69,15 +69,15 @@ const message: fc.Arbitrary<Message> = fc.oneof(
 const inputs = fc.array(fc.record({ message, passMs: fc.constantFrom(0, 1, 300, 1_000, 30_000) }), { maxLength: 60 });
 
 describe("a member", () => {
-  test("stands whatever it is sent: nothing is thrown, limits and the order of events hold", {
+  test("handles arbitrary messages without throwing, within its limits, and with ordered events", {
     timeout: 60_000,
   }, () => {
     fc.assert(
-      fc.property(inputs, fc.infiniteStream(fc.double({ min: 0, max: 0.999, noNaN: true })), (all, luck) => {
+      fc.property(inputs, fc.infiniteStream(fc.double({ min: 0, max: 0.999, noNaN: true })), (all, randoms) => {
         const g = createGossip({
           ...{ settings, cluster: "c", id: "a", peerAddress: "a", nowMs: 0 },
           tags: { apiAddress: "api", region: "r", role: "voter", version: "1" },
-          random: () => luck.next().value,
+          random: () => randoms.next().value,
         });
         const there = new Set<string>();
         let nowMs = 0;
@@ -95,7 +95,7 @@ describe("a member", () => {
           while (wakeAtMs(g) <= untilMs) {
             nowMs = Math.max(nowMs, wakeAtMs(g));
             take(step(g, { kind: "tick", nowMs }));
-            assert.ok(wakeAtMs(g) > nowMs, "a tick does all that is due");
+            assert.ok(wakeAtMs(g) > nowMs, "a tick runs all timers that are due");
           }
           nowMs = untilMs;
           take(step(g, { kind: "message", nowMs, message }));

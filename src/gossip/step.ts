@@ -1,32 +1,32 @@
 /**
- * Gossip: who is in the cluster, agreed on by rumor. SWIM (Das, Gupta, Motivala 2002) with Lifeguard (Dadgar, Phillips,
- * Currey 2017), as a pure machine: an input in, effects out. docs/gossip.md has its rules in words.
- * - Time comes with each input, random numbers from a function given at the start; messages go out as effects.
- * - It advises. Nothing durable hangs on it, and it may forget all at a restart.
- * - Messages may be lost, doubled, late and in any order.
+ * Cluster membership by gossip: SWIM (Das, Gupta, Motivala 2002) with Lifeguard (Dadgar, Phillips, Currey 2017), as a
+ * pure state machine. docs/gossip.md describes the protocol.
+ * - Each input carries the time, random numbers come from an injected function, and messages are returned as effects.
+ * - The view is advisory. Nothing durable depends on it, and a restart may lose it.
+ * - Messages may be lost, duplicated, delayed and reordered.
  * @module
  */
 import { contactDoubted, contactLost, join, setSeeds } from "./contact.ts";
 import { reap } from "./gone.ts";
 import { hear } from "./hear.ts";
 import { endLeave, leave } from "./leave.ts";
-import { endRelays, goOnProbing, noticePause, onAck, onNack, onPing, onPingRequest, probeDueMs } from "./probe.ts";
-import { assertSelf, contestName, sayWho } from "./self.ts";
-import { isSound } from "./sound.ts";
+import { advanceProbe, detectPause, endRelays, onAck, onNack, onPing, onPingRequest, probeDueMs } from "./probe.ts";
+import { announceSelf, contestName, onWho } from "./self.ts";
+import { isValidMessage } from "./sound.ts";
 import { spread } from "./spread.ts";
-import { type Gossip, refuseLarge } from "./state.ts";
+import { checkInfoSize, type Gossip } from "./state.ts";
 import { endSuspicions } from "./suspicion.ts";
-import { onSyncAsk, onSyncNext, onSyncPage, onSyncRest, onSyncSame, syncSometimes } from "./sync.ts";
+import { onSyncAsk, onSyncNext, onSyncPage, onSyncRest, onSyncSame, syncPeriodically } from "./sync.ts";
 import type { Effect, Input, Message } from "./types.ts";
 
 /**
- * Advances one member by one input. Changes `g` and nothing else; the driver runs the effects in order.
- * @throws {RangeError} A `change` to tags that pass `tagsMaxBytes`; nothing is changed then.
+ * Advances a member by one input. Mutates only `g`; the driver executes the returned effects in order.
+ * @throws {RangeError} if the tags of a `change` exceed `tagsMaxBytes`. The change is then not applied.
  */
 export function step(g: Gossip, input: Input): Effect[] {
   if (g.standing.kind === "gone") return [];
   g.nowMs = Math.max(g.nowMs, input.nowMs);
-  noticePause(g);
+  detectPause(g);
   const out: Effect[] = [];
   switch (input.kind) {
     case "tick":
@@ -40,9 +40,9 @@ export function step(g: Gossip, input: Input): Effect[] {
       break;
     case "change": {
       const changed = { ...g.self, ...input.tags, peerAddress: input.peerAddress };
-      refuseLarge(changed, g.cluster, g.settings);
+      checkInfoSize(changed, g.cluster, g.settings);
       g.self = changed;
-      if (g.standing.kind === "member") assertSelf(g, out, g.incarnation);
+      if (g.standing.kind === "member") announceSelf(g, out, g.incarnation);
       break;
     }
     case "leave":
@@ -52,7 +52,7 @@ export function step(g: Gossip, input: Input): Effect[] {
   return out;
 }
 
-/** When a tick is due, if nothing comes in before. An earlier one does no harm. */
+/** Returns when the next tick is due. An earlier tick is harmless. */
 export function wakeAtMs(g: Gossip): number {
   if (g.standing.kind === "gone") return Number.POSITIVE_INFINITY;
   const relays = [...g.relays.values()].map(({ nackMs, endMs }) => Math.min(nackMs, endMs));
@@ -79,17 +79,17 @@ function standingDueMs({ standing }: Gossip): number {
     case "leaving":
       return standing.deadlineMs;
     case "displaced":
-      return standing.againMs;
+      return standing.retryAtMs;
   }
 }
 
 function onTick(g: Gossip, out: Effect[]): void {
   endRelays(g, out);
   contestName(g, out);
-  goOnProbing(g, out);
-  // A probe that failed may have confirmed a suspicion, and so ended it.
+  advanceProbe(g, out);
+  // After probing, because a failed probe may confirm a suspicion and make it expire.
   endSuspicions(g, out);
-  syncSometimes(g, out);
+  syncPeriodically(g, out);
   contactDoubted(g, out);
   join(g, out);
   contactLost(g, out);
@@ -100,7 +100,7 @@ function onTick(g: Gossip, out: Effect[]): void {
 
 function onMessage(g: Gossip, out: Effect[], message: Message): void {
   const { sender } = message;
-  if (!isSound(message, g.settings)) {
+  if (!isValidMessage(message, g.settings)) {
     g.counters.junk += 1;
     return;
   }
@@ -132,7 +132,7 @@ function onMessage(g: Gossip, out: Effect[], message: Message): void {
       hear(g, out, message.rumors);
       break;
     case "who":
-      sayWho(g, out, sender);
+      onWho(g, out, sender);
       break;
     case "syncAsk":
       onSyncAsk(g, out, message);

@@ -1,5 +1,6 @@
 /**
- * Suspected members: from the first who had no answer, through others who confirm it, to the death or the refutation.
+ * The course of a suspicion: a failed probe starts it, confirmations shorten it, and it ends with a refutation or a
+ * death.
  * @module
  */
 import { bury } from "./gone.ts";
@@ -7,11 +8,11 @@ import { broadcast, clusterSize, type Gossip } from "./state.ts";
 import type { Claim, Effect, NodeId } from "./types.ts";
 import type { Member, Suspicion } from "./view.ts";
 
-/** A member, perhaps this one, got no answer. Claims about an older incarnation are ignored. */
+/** Starts or confirms a suspicion raised by `by`, which may be this member. Ignores claims about older incarnations. */
 export function suspect(g: Gossip, out: Effect[], claim: Claim, by: NodeId): void {
   const { id, instance, incarnation } = claim;
   const member = g.view.members.get(id);
-  // A suspicion of an unknown process is of no use: it comes without an address.
+  // A suspicion carries no address, so it is useless if the process is unknown.
   if (!member || member.info.instance !== instance || incarnation < member.incarnation) return;
   const { standing } = member;
   if (standing.kind === "suspect" && incarnation === member.incarnation) {
@@ -25,24 +26,24 @@ export function suspect(g: Gossip, out: Effect[], claim: Claim, by: NodeId): voi
   broadcast(g, out, { kind: "suspect", id, instance, incarnation, by });
 }
 
-/** Declares dead whose time is over. */
+/** Declares members dead whose suspicion has expired. */
 export function endSuspicions(g: Gossip, out: Effect[]): void {
   if (g.nowMs < g.suspicionsEndMs) return;
   for (const member of suspected(g)) {
     if (g.nowMs < deadlineOf(member)) continue;
     const { info, incarnation } = member;
-    bury(g, out, { info, incarnation, how: "dead", sinceMs: g.nowMs }, { by: g.self.id, passOn: true });
+    bury(g, out, { info, incarnation, how: "dead", sinceMs: g.nowMs }, { by: g.self.id, shouldBroadcast: true });
   }
   g.suspicionsEndMs = Math.min(Number.POSITIVE_INFINITY, ...suspected(g).map(deadlineOf));
 }
 
-/** This process stood still for a while: what would have refuted suspicions meanwhile may still wait to be read. */
+/** Extends all suspicions after a pause of this process, because refutations may still be unread. */
 export function prolongSuspicions(g: Gossip, byMs: number): void {
   for (const { standing } of suspected(g)) if (standing.kind === "suspect") standing.deadlineMs += byMs;
   g.suspicionsEndMs += byMs;
 }
 
-/** From the longest to the shortest with the logarithm of those who confirmed it (Lifeguard, LHA-Suspicion). */
+/** The timeout falls from `maxMs` to `minMs` with the logarithm of the confirmations (Lifeguard, LHA-Suspicion). */
 function suspicionMs(of: Pick<Suspicion, "minMs" | "maxMs" | "confirmationsMax">, confirmations: number): number {
   const { minMs, maxMs, confirmationsMax } = of;
   if (confirmationsMax < 1) return minMs;
@@ -53,14 +54,14 @@ function suspicionMs(of: Pick<Suspicion, "minMs" | "maxMs" | "confirmationsMax">
 function newSuspicion(g: Gossip, by: NodeId): Suspicion {
   const { suspicionMult, suspicionMaxMult, suspicionConfirmations, probeIntervalMs } = g.settings;
   const minMs = suspicionMult * Math.max(1, Math.log10(clusterSize(g))) * probeIntervalMs;
-  // Neither the suspected one nor the first who suspects can confirm it.
+  // Neither the suspect nor its first accuser can confirm the suspicion.
   const confirmationsMax = Math.min(suspicionConfirmations, clusterSize(g) - 2);
   const times = { minMs, maxMs: suspicionMaxMult * minMs, confirmationsMax };
   const deadlineMs = g.nowMs + suspicionMs(times, 0);
   return { kind: "suspect", sinceMs: g.nowMs, ...times, by: new Set([by]), deadlineMs };
 }
 
-/** Whether `by` is new, and still counts. */
+/** Adds a confirmation. Returns false if it is a duplicate, or if there are enough already. */
 function confirm(suspicion: Suspicion, by: NodeId): boolean {
   if (suspicion.by.has(by) || suspicion.by.size > suspicion.confirmationsMax) return false;
   suspicion.by.add(by);

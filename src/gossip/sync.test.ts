@@ -23,13 +23,13 @@ function ids(count: number, from: number): string[] {
   return Array.from({ length: count }, (_, i) => `member-${String(from + i).padStart(5, "0")}`);
 }
 
-/** Lets a member know these, as if it had heard of each. */
+/** Adds live members to a view. */
 function know(g: Gossip, known: readonly string[]): void {
   for (const id of known) g.view.add(infoOf(id), 3);
 }
 
-/** Two members speak until neither has anything more to say. Every message that was sent. */
-function speak(one: Gossip, other: Gossip, first: readonly Effect[]): Message[] {
+/** Exchanges messages between two members until both are silent. Returns all messages sent. */
+function exchange(one: Gossip, other: Gossip, first: readonly Effect[]): Message[] {
   const sent: Message[] = [];
   const waiting = [...first];
   for (let effect = waiting.shift(); effect !== undefined; effect = waiting.shift()) {
@@ -44,7 +44,7 @@ function speak(one: Gossip, other: Gossip, first: readonly Effect[]): Message[] 
 
 const cases = [
   { name: "a newcomer and 1,000 members", one: [], other: ids(1_000, 0) },
-  { name: "1,000 members and one that forgot all", one: ids(1_000, 0), other: [] },
+  { name: "1,000 members and one with an empty view", one: ids(1_000, 0), other: [] },
   { name: "two halves of 1,000 that never met", one: ids(500, 0), other: ids(500, 500) },
   { name: "two views of 1,000 that overlap", one: ids(700, 0), other: ids(700, 300) },
   { name: "equal views", one: ids(1_000, 0), other: ids(1_000, 0) },
@@ -52,20 +52,20 @@ const cases = [
 
 describe("a sync", () => {
   for (const { name, one, other } of cases) {
-    test(`makes two views equal, and no message larger than it may be: ${name}`, () => {
+    test(`makes two views equal within the message size limit: ${name}`, () => {
       const [a, b] = [member("a"), member("b")];
       know(a, one);
       know(b, other);
       a.view.add(b.self, 0);
-      const sent = speak(a, b, syncWith(a, "b"));
+      const sent = exchange(a, b, syncWith(a, "b"));
       const whole = new Set(["a", "b", ...one, ...other]);
       for (const g of [a, b]) {
         assert.deepEqual(new Set([g.self.id, ...g.view.members.keys()]), whole);
       }
       assert.deepEqual(a.view.digestWith(a.self, 0), b.view.digestWith(b.self, 0));
       for (const message of sent) assert.ok(messageBytes(message) <= settings.pageMaxBytes, message.kind);
-      // Once they are equal, a sync is one question and one short answer.
-      const again = speak(a, b, syncWith(a, "b"));
+      // Between equal views, a sync is one request and one short response.
+      const again = exchange(a, b, syncWith(a, "b"));
       assert.deepEqual(
         again.map(({ kind }) => kind),
         ["syncAsk", "syncSame"],
@@ -73,7 +73,7 @@ describe("a sync", () => {
     });
   }
 
-  test("ends, although one that is gone is said to be larger than a page", () => {
+  test("terminates even if a peer reports a tombstone larger than a page", () => {
     const [a, b] = [member("a"), member("b")];
     a.view.add(b.self, 0);
     const info = { ...infoOf("c"), apiAddress: "x".repeat(settings.pageMaxBytes) };
@@ -85,11 +85,10 @@ describe("a sync", () => {
     const refusal = { limit: "tagsMaxBytes", value: settings.tagsMaxBytes, what: "c0" } as const;
     assert.deepEqual(effects, [{ kind: "refused", refusal }]);
     assert.equal(b.view.tombstones.size, 0);
-    assert.ok(speak(a, b, syncWith(a, "b")).length < 5);
+    assert.ok(exchange(a, b, syncWith(a, "b")).length < 5);
   });
 });
 
-/** Begins one. */
 function syncWith(g: Gossip, address: string): Effect[] {
   const out: Effect[] = [];
   startSync(g, out, address);

@@ -1,37 +1,40 @@
 /**
- * Push-pull: two members compare their whole views, and each takes what the other knows better.
- * - It begins with a digest: equal views cost one short answer.
- * - Otherwise the one who was asked sends its view in pages, in the order of ids, each with a range that it is complete for.
- *   The one who asked answers with what the range lacks, and with where the next page is to begin. So no message is
- *   larger than `pageMaxBytes`, however large the cluster, and the one who was asked keeps nothing in mind.
- * - A lost message ends it. The next sync begins anew.
+ * Push-pull sync: two members compare their whole views, and each adopts the other's newer entries.
+ * - The initiator sends a digest first, so equal views cost one short response.
+ * - Otherwise the responder sends its view in pages, sorted by id. Each page is complete for a range of ids. The
+ *   initiator replies with the entries that the page lacks, and with the start of the next page. So no message exceeds
+ *   `pageMaxBytes`, however large the cluster is, and the responder keeps no state.
+ * - A lost message ends the sync. The next one starts from the beginning.
  * @module
  */
 import { merge } from "./hear.ts";
 import { entryBytes, messageBytes } from "./message-size.ts";
 import { type Gossip, nextSequence, senderOf } from "./state.ts";
-import type { Effect, Entry, Message, NodeId, Sender } from "./types.ts";
+import type { Effect, Entry, MessageOf, NodeId, Sender } from "./types.ts";
 import { compareIds } from "./view.ts";
 
-/** Asks whoever is at this address. `about`: an id that it should be told about, as it is probably its own. */
+/**
+ * Starts a sync with the member at an address.
+ * @param about The id expected at that address. The request includes its entry, so that the member can refute it.
+ */
 export function startSync(g: Gossip, out: Effect[], address: string, about?: NodeId): void {
-  // A member that knows nobody learns only what the others already know.
-  const passOn = g.view.size > 0;
-  if (!passOn) syncAfter(g, g.settings.syncTimeoutMs);
+  // A joining member learns only what the others already know, so it has nothing to broadcast.
+  const shouldBroadcast = g.view.size > 0;
+  if (!shouldBroadcast) syncAfter(g, g.settings.syncTimeoutMs);
   const sequence = nextSequence(g);
-  g.sync = { kind: "asking", sequence, after: "", passOn, deadlineMs: g.nowMs + g.settings.syncTimeoutMs };
+  g.sync = { kind: "asking", sequence, after: "", shouldBroadcast, deadlineMs: g.nowMs + g.settings.syncTimeoutMs };
   const ids = about === undefined ? [g.self.id] : [g.self.id, about];
   const entries = ids.flatMap((id) => entryOf(g, id) ?? []);
   const digest = g.view.digestWith(g.self, g.incarnation);
   out.push({ kind: "send", to: address, message: { kind: "syncAsk", sender: senderOf(g), sequence, digest, entries } });
 }
 
-/** Compares with a random member, every now and then. */
-export function syncSometimes(g: Gossip, out: Effect[]): void {
+/** Periodically syncs with a random member. */
+export function syncPeriodically(g: Gossip, out: Effect[]): void {
   if (g.sync.kind === "asking" && g.nowMs >= g.sync.deadlineMs) g.sync = { kind: "idle" };
   if (g.nowMs < g.nextSyncMs) return;
   if (g.sync.kind === "asking") {
-    // rule searches-delay-syncs: a member that misses many others is nearly always searching for one of them
+    // rule searches-delay-syncs: a member with many dead peers is nearly always contacting one of them
     g.nextSyncMs = g.sync.deadlineMs;
     return;
   }
@@ -44,28 +47,28 @@ export function syncSometimes(g: Gossip, out: Effect[]): void {
   startSync(g, out, member.info.peerAddress);
 }
 
-/** Another begins a sync. */
+/** Answers the first message of a sync. */
 export function onSyncAsk(g: Gossip, out: Effect[], { sender, sequence, digest, entries }: MessageOf<"syncAsk">): void {
-  merge(g, out, entries, { from: sender.id, passOn: true });
+  merge(g, out, entries, { from: sender.id, shouldBroadcast: true });
   const own = g.view.digestWith(g.self, g.incarnation);
   if (own.high === digest.high && own.low === digest.low) {
     out.push({ kind: "send", to: sender.address, message: { kind: "syncSame", sender: senderOf(g), sequence } });
   } else sendPage(g, out, sender, { sequence, after: "" });
 }
 
-/** Another goes on with its sync. */
+/** Answers a request for the next page. */
 export function onSyncNext(g: Gossip, out: Effect[], message: MessageOf<"syncNext">): void {
   const { sender, sequence, after, entries } = message;
-  merge(g, out, entries, { from: sender.id, passOn: true });
+  merge(g, out, entries, { from: sender.id, shouldBroadcast: true });
   sendPage(g, out, sender, { sequence, after });
 }
 
-/** The end of another's sync. */
+/** Merges the last message of a sync. */
 export function onSyncRest(g: Gossip, out: Effect[], { sender, entries }: MessageOf<"syncRest">): void {
-  merge(g, out, entries, { from: sender.id, passOn: true });
+  merge(g, out, entries, { from: sender.id, shouldBroadcast: true });
 }
 
-/** The views are equal. */
+/** Ends a sync whose digests were equal. */
 export function onSyncSame(g: Gossip, { sequence }: MessageOf<"syncSame">): void {
   if (g.sync.kind !== "asking" || g.sync.sequence !== sequence) {
     g.counters.stray += 1;
@@ -76,7 +79,7 @@ export function onSyncSame(g: Gossip, { sequence }: MessageOf<"syncSame">): void
   g.earlySyncs = 0;
 }
 
-/** A page of the other's view. */
+/** Merges a page of the responder's view, and replies with the entries that it lacks. */
 export function onSyncPage(g: Gossip, out: Effect[], page: MessageOf<"syncPage">): void {
   const { sender, sequence, after, upTo, entries } = page;
   const { sync } = g;
@@ -84,7 +87,7 @@ export function onSyncPage(g: Gossip, out: Effect[], page: MessageOf<"syncPage">
     g.counters.stray += 1;
     return;
   }
-  merge(g, out, entries, { from: sender.id, passOn: sync.passOn });
+  merge(g, out, entries, { from: sender.id, shouldBroadcast: sync.shouldBroadcast });
   const theirs = new Map(entries.map((entry) => [entry.info.id, entry]));
   const isLacking = (own: Entry) => knowsMore(own, theirs.get(own.info.id));
   const head = { kind: "syncNext", sender: senderOf(g), sequence, after: upTo ?? "", entries: [] } as const;
@@ -102,12 +105,10 @@ export function onSyncPage(g: Gossip, out: Effect[], page: MessageOf<"syncPage">
   }
 }
 
-/** The next one comes after about so long: not at the same moment as others'. */
+/** Schedules the next sync in about `ms`, with jitter. */
 function syncAfter(g: Gossip, ms: number): void {
   g.nextSyncMs = g.nowMs + ms * (0.5 + g.random());
 }
-
-type MessageOf<Kind extends Message["kind"]> = Extract<Message, { readonly kind: Kind }>;
 
 function sendPage(
   g: Gossip,
@@ -116,13 +117,16 @@ function sendPage(
   { sequence, after }: { sequence: number; after: NodeId },
 ): void {
   const head = { kind: "syncPage", sender: senderOf(g), sequence, after, upTo: undefined, entries: [] } as const;
-  // The id that ends the page is not known yet; no id is longer than a member's whole tags.
+  // Reserve room for `upTo`, which isn't known yet. No id is longer than `tagsMaxBytes`.
   const room = g.settings.pageMaxBytes - messageBytes(head) - g.settings.tagsMaxBytes;
   const { entries, upTo } = entriesWithin(g, { after, upTo: undefined, room, fits: () => true });
   out.push({ kind: "send", to: to.address, message: { ...head, upTo, entries } });
 }
 
-/** Entries behind `after`, up to `upTo`, in the order of ids, until `room` is used up. `upTo` of the answer: how far they go; `undefined`: all the way. */
+/**
+ * Collects the matching entries with ids in (`after`, `upTo`], in order, until `room` is used up. The returned `upTo`
+ * is the last id covered, or undefined if the whole range is covered.
+ */
 function entriesWithin(
   g: Gossip,
   of: { after: NodeId; upTo: NodeId | undefined; room: number; fits: (entry: Entry) => boolean },
@@ -130,7 +134,7 @@ function entriesWithin(
   const entries: Entry[] = [];
   let { room } = of;
   let last = of.after;
-  for (const id of idsBehind(g, of.after)) {
+  for (const id of idsAfter(g, of.after)) {
     if (of.upTo !== undefined && compareIds(id, of.upTo) > 0) break;
     const entry = entryOf(g, id);
     if (entry && of.fits(entry)) {
@@ -144,8 +148,8 @@ function entriesWithin(
   return { entries, upTo: undefined };
 }
 
-/** All ids behind one, this member's own too, in order. */
-function* idsBehind(g: Gossip, after: NodeId): Generator<NodeId> {
+/** Yields all ids greater than `after` in order, including this member's. */
+function* idsAfter(g: Gossip, after: NodeId): Generator<NodeId> {
   const ids = g.view.sortedIds();
   let [low, high] = [0, ids.length];
   while (low < high) {
@@ -171,7 +175,7 @@ function entryOf(g: Gossip, id: NodeId): Entry | undefined {
   const tombstone = g.view.tombstones.get(id);
   if (!tombstone) return undefined;
   const { info, incarnation, how, sinceMs } = tombstone;
-  // rule tombstones-keep-their-age: or nodes that tell each other of it would keep it forever
+  // rule tombstones-keep-their-age: otherwise members would renew it for each other forever
   return { info, incarnation, is: how, ageMs: g.nowMs - sinceMs };
 }
 
@@ -191,7 +195,7 @@ function selfEntry(g: Gossip): Entry | undefined {
   }
 }
 
-/** In the order in which all claims are. That one suspects is not passed on by a sync alone. */
+/** Whether `own` overrides `theirs`. A suspicion alone is no reason to send an entry. */
 function knowsMore(own: Entry, theirs: Entry | undefined): boolean {
   if (!theirs || own.incarnation !== theirs.incarnation) return !theirs || own.incarnation > theirs.incarnation;
   return rank[own.is] > rank[theirs.is];

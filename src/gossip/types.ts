@@ -1,22 +1,22 @@
 /**
- * What goes in and out of the gossip machine, and what members tell each other. Everything here is immutable: a record
- * may be shared by messages, tables and, in the simulator, by whole clusters.
+ * Inputs, effects and messages of the gossip state machine. All of them are immutable, so messages, views and whole
+ * simulated clusters can share the same objects.
  * @module
  */
 
-/** Names a node for as long as its data lives; an address never does. */
+/** Identifies a node for as long as its data exists, even if its address changes. */
 export type NodeId = string;
 
-/** What a member says of itself. It changes only together with the member's incarnation. */
+/** A member's description of itself. It changes only together with the member's incarnation. */
 export interface MemberInfo extends Tags {
   readonly id: NodeId;
-  /** Drawn at random when the process starts: tells a node's lives, and two nodes of one id, apart. */
+  /** Chosen at random when the process starts. Distinguishes restarts of a node, and two nodes with the same id. */
   readonly instance: string;
-  /** Where its gossip is to be sent. */
+  /** The address at which the member receives gossip. */
   readonly peerAddress: string;
 }
 
-/** The part of it that is for others than the machine. */
+/** Metadata that gossip distributes but doesn't interpret. */
 export interface Tags {
   readonly apiAddress: string;
   readonly region: string;
@@ -24,21 +24,21 @@ export interface Tags {
   readonly version: string;
 }
 
-/** One thing about one member, passed on by gossip. */
+/** A statement about one member, spread by gossip. */
 export type Rumor =
   | { readonly kind: "alive"; readonly info: MemberInfo; readonly incarnation: number }
   | (Claim & { readonly kind: "suspect"; readonly by: NodeId })
   | (Claim & { readonly kind: "dead"; readonly by: NodeId })
   | (Claim & { readonly kind: "left" });
 
-/** Whom a rumor is about: this incarnation of this process. */
+/** The subject of a rumor: one incarnation of one process. */
 export interface Claim {
   readonly id: NodeId;
   readonly instance: string;
   readonly incarnation: number;
 }
 
-/** All that one member knows of another, for a sync. `ageMs`: how long it has been gone; 0 for those who are not. */
+/** One member of a view, as sent in a sync. `ageMs` is the age of a tombstone, and 0 for a live member. */
 export interface Entry {
   readonly info: MemberInfo;
   readonly incarnation: number;
@@ -46,15 +46,15 @@ export interface Entry {
   readonly ageMs: number;
 }
 
-/** Two views with equal digests are equal, up to who is suspected. */
+/** Views with equal digests are equal, except for suspicions. */
 export interface Digest {
   readonly high: number;
   readonly low: number;
 }
 
-/** Begins every message. */
+/** The header of every message. */
 export interface Sender extends Claim {
-  /** Members of another cluster are strangers, whatever address they came by. */
+  /** Messages from another cluster are dropped, whatever their address. */
   readonly cluster: string;
   readonly address: string;
 }
@@ -69,11 +69,11 @@ export type Message = { readonly sender: Sender } & (
       readonly address: string;
       readonly rumors: readonly Rumor[];
     }
-  /** `upMs`: for how long the process has run that was pinged. */
+  /** `upMs` is the uptime of the pinged process. */
   | { readonly kind: "ack"; readonly sequence: number; readonly upMs: number; readonly rumors: readonly Rumor[] }
   | { readonly kind: "nack"; readonly sequence: number }
   | { readonly kind: "gossip"; readonly rumors: readonly Rumor[] }
-  /** Say who you are: this member has missed it. */
+  /** Asks the receiver for its `alive` rumor, which the sender has missed. */
   | { readonly kind: "who" }
   | {
       readonly kind: "syncAsk";
@@ -82,7 +82,7 @@ export type Message = { readonly sender: Sender } & (
       readonly entries: readonly Entry[];
     }
   | { readonly kind: "syncSame"; readonly sequence: number }
-  /** Of the ids behind `after` all those up to `upTo`, in order; `undefined`: to the end. */
+  /** All entries with ids in (`after`, `upTo`], in order. `upTo` is undefined on the last page. */
   | {
       readonly kind: "syncPage";
       readonly sequence: number;
@@ -97,52 +97,54 @@ export type Message = { readonly sender: Sender } & (
       readonly after: NodeId;
       readonly entries: readonly Entry[];
     }
-  /** Entries that the last page lacked. There is no answer. */
+  /** Entries that the last page lacked. It has no response. */
   | { readonly kind: "syncRest"; readonly entries: readonly Entry[] }
 );
 
-/** Inputs of a member. `nowMs`: a clock that does not go back; where it begins means nothing. */
-export type Input = { readonly nowMs: number } /** Time passed: due at `wakeAtMs()`. */ & (
+export type MessageOf<Kind extends Message["kind"]> = Extract<Message, { readonly kind: Kind }>;
+
+/** Inputs of a member. `nowMs` is a monotonic clock with an arbitrary origin. A `tick` is due at `wakeAtMs()`. */
+export type Input = { readonly nowMs: number } & (
   | { readonly kind: "tick" }
   | { readonly kind: "message"; readonly message: Message }
-  /** Addresses where members may be found, as names resolve now. They replace those given before. */
+  /** The currently resolved seed addresses. They replace the previous ones. */
   | { readonly kind: "seeds"; readonly addresses: readonly string[] }
   /** New tags and address of this member. */
   | { readonly kind: "change"; readonly tags: Tags; readonly peerAddress: string }
-  /** Go, and say so: `gone` follows. */
+  /** Starts a graceful leave. The `gone` effect reports its end. */
   | { readonly kind: "leave" }
 );
 
-/** Effects for the driver, in this order. */
+/** Effects of a step. The driver executes them in order. */
 export type Effect =
   | { readonly kind: "send"; readonly to: string; readonly message: Message }
   | { readonly kind: "event"; readonly event: MemberEvent }
-  /** Another process uses this member's id. At most once in `conflictIntervalMs`, on either side. */
+  /** Another process uses this member's id. Each side reports it at most once per `conflictIntervalMs`. */
   | { readonly kind: "conflict"; readonly conflict: Conflict }
-  /** Something was not taken, or dropped, as a limit was met. At most once a minute for each limit. */
+  /** A limit caused something to be rejected or dropped. Reported at most once a minute for each limit. */
   | { readonly kind: "refused"; readonly refusal: Refusal }
-  /** This member has left: it does and answers nothing any more. */
+  /** This member has left, and ignores all further inputs. */
   | { readonly kind: "gone" };
 
-/** A change of who is there. For each member `join` comes first, then any number of `update`, then `leave` or `fail`. */
+/** A change of membership. A member's events are `join`, then any number of `update`, then `leave` or `fail`. */
 export type MemberEvent = { readonly member: MemberInfo; readonly incarnation: number } & (
   | { readonly kind: "join" | "leave" | "fail" }
   | { readonly kind: "update"; readonly before: MemberInfo }
 );
 
-/** One id, two living processes. */
+/** Two live processes with the same id. */
 export interface Conflict {
   readonly id: NodeId;
   readonly ownAddress: string;
   readonly otherAddress: string;
-  /** The process that has the name now. The other one takes no part in the cluster under it. */
+  /** The process that holds the name now. The other one doesn't take part in the cluster. */
   readonly heldBy: "self" | "other";
 }
 
-/** Which limit was met, and what it kept out. */
+/** A limit that was reached. */
 export interface Refusal {
   readonly limit: "membersMax" | "tombstonesMax" | "broadcastsMax" | "relaysMax" | "tagsMaxBytes" | "seedsMax";
   readonly value: number;
-  /** The id or address that it was about. */
+  /** The id or address that was rejected or dropped. */
   readonly what: string;
 }

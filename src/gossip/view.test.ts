@@ -17,7 +17,7 @@ const changes = fc.array(
 );
 
 describe("a view", () => {
-  test("has the digest of what is in it, whatever was done to it before", () => {
+  test("has a digest that depends only on its contents, not on its history", () => {
     fc.assert(
       fc.property(changes, (done) => {
         const view = new View(() => 0.5);
@@ -33,14 +33,14 @@ describe("a view", () => {
     );
   });
 
-  test("picks as many as there are, each once", () => {
+  test("picks distinct members, up to the number available", () => {
     fc.assert(
       fc.property(
         changes,
         fc.nat(6),
         fc.infiniteStream(fc.double({ min: 0, max: 0.999, noNaN: true })),
-        (done, count, luck) => {
-          const view = new View(() => luck.next().value);
+        (done, count, randoms) => {
+          const view = new View(() => randoms.next().value);
           for (const change of done) apply(view, change);
           const picked = view.pick(count, () => true).map(({ info }) => info.id);
           assert.equal(picked.length, Math.min(count, view.size));

@@ -1,37 +1,36 @@
 /**
- * One member's view of all others, present and past.
- * - A member is in one of two tables: `members`, alive or suspected, or `tombstones`, dead or left.
+ * One member's view of all other members, present and past. `hear.ts` decides how rumors change it.
+ * - A member is in one of two tables: `members` (alive or suspected) or `tombstones` (dead or left).
  * - The state of an id only advances: to a higher incarnation, or within one in the order alive, suspect, dead, left.
- * - The digest covers both tables, but not suspicions: they end by themselves. Elsewhere: what a rumor changes (`hear.ts`), what
- *   of it is told to whom.
+ * - The digest covers both tables. It ignores suspicions, because they resolve by themselves.
  * @module
  */
 import { assert, present } from "../base/assert.ts";
 import type { Digest, MemberInfo, NodeId } from "./types.ts";
 
-/** A suspicion, on its way to a death. */
+/** A suspicion. Unless it is refuted, the member is declared dead at `deadlineMs`. */
 export interface Suspicion {
   readonly kind: "suspect";
   readonly sinceMs: number;
   readonly minMs: number;
   readonly maxMs: number;
-  /** So many confirmations make it the shortest. */
+  /** Confirmations that reduce the timeout to `minMs`. */
   readonly confirmationsMax: number;
   /** The members that suspect it, including the first one. */
   readonly by: Set<NodeId>;
   deadlineMs: number;
 }
 
-/** A living member, as far as is known. */
+/** A member that is alive or suspected. */
 export interface Member {
   info: MemberInfo;
   incarnation: number;
   standing: { readonly kind: "alive" } | Suspicion;
-  /** Its place in the list that random choices are made from. */
-  place: number;
+  /** Its index in the array used for random selection. */
+  index: number;
 }
 
-/** One that is gone. */
+/** A member that died or left. */
 export interface Tombstone {
   readonly info: MemberInfo;
   readonly incarnation: number;
@@ -39,15 +38,14 @@ export interface Tombstone {
   readonly sinceMs: number;
 }
 
-/** The one standing of all who are not suspected. */
+/** Shared by all members that aren't suspected. */
 export const alive = { kind: "alive" } as const;
 
-/** Both tables. */
 export class View {
   readonly #members = new Map<NodeId, Member>();
   readonly #tombstones = new Map<NodeId, Tombstone>();
   readonly #suspects = new Set<NodeId>();
-  /** Living members in no order. */
+  /** Live members in arbitrary order, for random selection. */
   readonly #living: Member[] = [];
   readonly #random: () => number;
   #sortedIds: readonly NodeId[] | undefined;
@@ -58,7 +56,7 @@ export class View {
     this.#random = random;
   }
 
-  /** How many are alive or suspected. */
+  /** Number of members that are alive or suspected. */
   get size(): number {
     return this.#living.length;
   }
@@ -75,7 +73,7 @@ export class View {
     return this.#suspects;
   }
 
-  /** Stands for both tables and for this member itself. */
+  /** Returns the digest of both tables and of this member itself. */
   digestWith(self: MemberInfo, incarnation: number): Digest {
     const { high, low } = hashOf(self, incarnation, "alive");
     return { high: (this.#high ^ high) >>> 0, low: (this.#low ^ low) >>> 0 };
@@ -87,68 +85,68 @@ export class View {
     return this.#sortedIds;
   }
 
-  /** Adds a living member, and forgets what was known of it before. */
+  /** Adds a live member, replacing any earlier state of its id. */
   add(info: MemberInfo, incarnation: number): void {
     this.forget(info.id);
-    const member = { info, incarnation, standing: alive, place: this.#living.length };
+    const member = { info, incarnation, standing: alive, index: this.#living.length };
     this.#living.push(member);
     this.#members.set(info.id, member);
-    this.#fold(info, incarnation, "alive");
+    this.#toggleDigest(info, incarnation, "alive");
     this.#sortedIds = undefined;
   }
 
-  /** A living member says something new of itself; that ends a suspicion. */
-  renew(info: MemberInfo, incarnation: number): void {
+  /** Updates a live member to a higher incarnation, which clears a suspicion. */
+  update(info: MemberInfo, incarnation: number): void {
     const member = this.#member(info.id);
-    assert(incarnation > member.incarnation, "an incarnation goes up");
-    this.#fold(member.info, member.incarnation, "alive");
+    assert(incarnation > member.incarnation, "an update raises the incarnation");
+    this.#toggleDigest(member.info, member.incarnation, "alive");
     // rule newest-address-counts
     member.info = info;
     member.incarnation = incarnation;
     member.standing = alive;
     this.#suspects.delete(info.id);
-    this.#fold(info, incarnation, "alive");
+    this.#toggleDigest(info, incarnation, "alive");
   }
 
-  /** A living member is suspected in this incarnation, at or above the one known. */
+  /** Marks a live member as suspected, in its known incarnation or a higher one. */
   suspect(id: NodeId, incarnation: number, suspicion: Suspicion): void {
     const member = this.#member(id);
-    assert(incarnation >= member.incarnation, "a suspicion is about what is known, or newer");
-    this.#fold(member.info, member.incarnation, "alive");
+    assert(incarnation >= member.incarnation, "a suspicion is not about an older incarnation");
+    this.#toggleDigest(member.info, member.incarnation, "alive");
     member.incarnation = incarnation;
     member.standing = suspicion;
     this.#suspects.add(id);
-    this.#fold(member.info, incarnation, "alive");
+    this.#toggleDigest(member.info, incarnation, "alive");
   }
 
-  /** Someone is gone, who may have been known before. */
+  /** Adds a tombstone, replacing any earlier state of its id. */
   bury(tombstone: Tombstone): void {
     const { info, incarnation, how } = tombstone;
     this.forget(info.id);
     this.#tombstones.set(info.id, tombstone);
-    this.#fold(info, incarnation, how);
+    this.#toggleDigest(info, incarnation, how);
     this.#sortedIds = undefined;
   }
 
-  /** Takes an id out of the table that it is in. */
+  /** Removes an id from both tables. */
   forget(id: NodeId): void {
     const tombstone = this.#tombstones.get(id);
     if (tombstone) {
       this.#tombstones.delete(id);
-      this.#fold(tombstone.info, tombstone.incarnation, tombstone.how);
+      this.#toggleDigest(tombstone.info, tombstone.incarnation, tombstone.how);
     }
     const member = this.#members.get(id);
     if (member) {
       this.#members.delete(id);
       this.#suspects.delete(id);
-      this.#fold(member.info, member.incarnation, "alive");
-      const last = present(this.#living.pop(), "who is in the table is in the list");
-      if (last !== member) this.#put(last, member.place);
+      this.#toggleDigest(member.info, member.incarnation, "alive");
+      const last = present(this.#living.pop(), "every member of the table is in the list");
+      if (last !== member) this.#put(last, member.index);
     }
     this.#sortedIds = undefined;
   }
 
-  /** Up to `count` living members that `fits`, each as likely as the other. */
+  /** Picks up to `count` live members that satisfy `fits`, uniformly at random. */
   pick(count: number, fits: (member: Readonly<Member>) => boolean): Readonly<Member>[] {
     const picked: Readonly<Member>[] = [];
     const living = this.#living;
@@ -162,34 +160,34 @@ export class View {
     return picked;
   }
 
-  #put(member: Member, place: number): void {
-    member.place = place;
-    this.#living[place] = member;
+  #put(member: Member, index: number): void {
+    member.index = index;
+    this.#living[index] = member;
   }
 
-  #at(place: number): Member {
-    return present(this.#living[place], "a place in the list");
+  #at(index: number): Member {
+    return present(this.#living[index], "the index is within the list");
   }
 
   #member(id: NodeId): Member {
     return present(this.#members.get(id), `${id} is a living member`);
   }
 
-  /** Puts into the digest, or takes out. */
-  #fold(info: MemberInfo, incarnation: number, is: "alive" | "dead" | "left"): void {
+  /** Toggles an entry in the digest: XOR both adds and removes it. */
+  #toggleDigest(info: MemberInfo, incarnation: number, is: "alive" | "dead" | "left"): void {
     const { high, low } = hashOf(info, incarnation, is);
     this.#high ^= high;
     this.#low ^= low;
   }
 }
 
-/** The order of ids: by UTF-16 units, the same everywhere. */
+/** Orders ids by UTF-16 code units, independent of the locale. */
 export function compareIds(a: NodeId, b: NodeId): number {
   if (a === b) return 0;
   return a < b ? -1 : 1;
 }
 
-/** Twice FNV-1a with different beginnings, each mixed at its end: for telling views apart, not for secrecy. */
+/** Two FNV-1a hashes with different offsets, each with a final mix. Not cryptographic. */
 function hashOf({ id, instance }: MemberInfo, incarnation: number, is: string): Digest {
   const text = `${id}\n${instance}\n${incarnation}\n${is}`;
   let [high, low] = [0x811c9dc5, 0x050c5d1f];

@@ -115,5 +115,5 @@ export type Effect =
     }
   | { readonly kind: "toFollower"; readonly hello: Hello; readonly messages: readonly LeaderMessage[] }
   | { readonly kind: "call"; readonly to: NodeId; readonly calls: readonly Call[] }
-  /** Calls `step()` with a `tick` at this time, if there is no input before. Infinity cancels the timer. */
+  /** The driver calls `step()` with a `tick` at this time. Infinity cancels the timer. */
   | { readonly kind: "wake"; readonly atMs: number };

@@ -16,7 +16,9 @@ import { type Call, type LogEnd, nodeOf, type ReplicaId } from "./types.ts";
 type VoteRequest = Extract<Call, { kind: "vote" }>;
 type VoteResponse = Extract<Call, { kind: "voted" }>;
 
-/** Heartbeats after which a request for pre-votes lets another group campaign. Later answers count, too. */
+/**
+ * Heartbeat intervals after which a pending pre-vote stops blocking other groups' campaigns. Later answers still count.
+ */
 const answerHeartbeats = 5;
 
 /** Whether a replica may campaign: it is in the latest or the last committed set of voters, and its log reaches the floor. */
@@ -39,8 +41,8 @@ export function campaign(g: Group, context: StepContext): void {
 }
 
 /**
- * Campaigns, unless too many groups of this node do so already. Then it waits for a while. That applies to repeated campaigns,
- * too: a group that can't get a majority must not block the others.
+ * Campaigns, or waits briefly if too many groups of this node are campaigning. This also applies to repeated campaigns,
+ * because a group that can't get a majority must not block the others.
  */
 export function tryCampaign(g: Group, context: StepContext): void {
   if (context.mayStartCampaign) {

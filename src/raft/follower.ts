@@ -80,8 +80,9 @@ export function onLead(g: Group, call: Extract<Call, { kind: "lead" }>, context:
 }
 
 /**
- * Names a replica to follow. Ignored by an observer that already follows the leader, and by a replica that is about to replace its
- * log. A voter needs it only while it requests pre-votes: the voters in its log may have been replaced, and be gone.
+ * Handles a hint about which replica to follow. Ignored by an observer that already follows the leader, and by a
+ * replica that is about to replace its log. A voter uses it only while it requests pre-votes, because the voters in its
+ * log may have been replaced.
  */
 export function onHint(g: Group, from: ReplicaId, context: StepContext): void {
   const upstream = upstreamOf(g);
@@ -91,7 +92,10 @@ export function onHint(g: Group, from: ReplicaId, context: StepContext): void {
   fetchFrom(g, from, context);
 }
 
-/** Asks the leader whether this node may delete the replica, or withdraws that. Any later fetch withdraws it, too. */
+/**
+ * Asks the leader whether this node may delete the replica, or withdraws the request. Any later fetch withdraws it,
+ * too.
+ */
 export function onLeave(g: Group, isLeaving: boolean, context: StepContext): void {
   const upstream = upstreamOf(g);
   if (!upstream || upstream.isLeaving === isLeaving) return;

@@ -97,7 +97,8 @@ export type Role =
       upstream: Upstream | undefined;
       readonly granted: Set<ReplicaId>;
       /**
-       * When it stops to count toward `campaigningMaxGroups`, because the other voters may be down. Infinity once that has happened.
+       * When the group stops counting toward `campaigningMaxGroups`, because the other voters may be down. Infinity
+       * after that.
        */
       countsUntilMs: number;
       retryAtMs: number;
@@ -122,7 +123,7 @@ export interface LeaderRole {
   /** When the leader lost its majority of followers. Undefined while it has one. */
   quorumLostAtMs: number | undefined;
   /**
-   * Since when a majority has stored a batch that this disk hasn't, and this disk has stored nothing. Undefined if it keeps up.
+   * When this disk fell behind a majority of the voters. Cleared by each local sync. Undefined while the disk keeps up.
    */
   diskBehindSinceMs: number | undefined;
   /** A replica with `hasLostData` is up to date again. The leader starts a new term, in which that replica counts. */
@@ -200,8 +201,8 @@ export interface Group {
 /** Two replicas have different batches with the same index and term, or this log is corrupt. */
 export interface Mismatch {
   /**
-   * Found by: `upstream` batches received from the upstream; `follower` a follower's fetch or `badBatch`; `leader` a `disagree`
-   * of the upstream; `self` a read of this log.
+   * How it was found. `upstream`: in batches from the upstream. `follower`: in a follower's fetch or `badBatch`.
+   * `leader`: by the upstream's `disagree`. `self`: by a read of this log.
    */
   readonly kind: "upstream" | "follower" | "leader" | "self";
   readonly node: NodeId;
@@ -214,7 +215,7 @@ export interface Mismatch {
 export function openGroup(opened: OpenedGroup, campaignAtMs: number): Group {
   const { group, self, hardState, floor } = opened;
   const log = new LogView(opened.log);
-  // The log of an only voter is committed as far as it is durable.
+  // With a single voter, every durable batch is committed.
   const isOnlyVoter = log.voters.every((voter) => voter === self);
   if (isOnlyVoter) log.commitTo(log.end);
   // The term comes from the log, so this replica saved no vote in it.

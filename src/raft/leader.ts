@@ -242,8 +242,8 @@ export function continueTransfer(g: Group, role: LeaderRole, context: StepContex
 }
 
 /**
- * This node's disk doesn't respond, but those of other voters do. A leader without whose vote they have a majority steps down,
- * even if nothing was appended to its group: the next append would wait, too.
+ * This node's disk hangs, while those of other voters work. The leader steps down if the others form a majority without
+ * it. It does so even if its group is idle, because the next append would hang too.
  */
 export function stepDownForDisk(g: Group, context: StepContext): void {
   if (isMajority(g.log.voters, (voter) => voter !== g.self)) stepDown(g, "stepped down: cannot write", context);

@@ -176,7 +176,7 @@ export class RaftNode implements NodeContext {
         const { opened } = input;
         const group = openGroup(opened, this.nowMs + this.#electionTimeout());
         this.#groups.set(opened.group, group);
-        // An only voter knows the commit index at once.
+        // A sole voter knows the commit index at once.
         if (group.commitIsCurrent) reportCommit(group, this);
         this.#stepped(group);
         return;

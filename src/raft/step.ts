@@ -245,7 +245,7 @@ export function deadlineOf(g: Group, electionMaxMs: number): number {
   }
 }
 
-/** An only voter campaigns as soon as it is needed, and not before. So a start with thousands of idle groups writes nothing. */
+/** A sole voter campaigns only when a leader is needed, so a start with thousands of idle groups writes nothing. */
 function campaignIfOnlyVoter(g: Group, context: StepContext): void {
   const { role, log, self } = g;
   if (role.kind === "follower" && log.voters.every((voter) => voter === self) && mayCampaign(g)) campaign(g, context);

@@ -208,15 +208,15 @@ export interface RaftSettings {
   readonly sessionCreditBytes: number;
   readonly callMaxGroups: number;
   /**
-   * Groups of a node that may campaign at once. If thousands of groups campaigned together, their timeouts would expire before
-   * the votes arrive, and none would get a leader.
+   * Maximum number of groups of a node that campaign at once. If thousands of groups campaigned together, their
+   * timeouts would expire before the votes arrive, and none would get a leader.
    */
   readonly campaigningMaxGroups: number;
-  /** Pending linearizable reads of a group. */
+  /** Maximum number of pending linearizable reads of a group. */
   readonly readsMax: number;
   /**
-   * Uncommitted batches of a group. Appends above it are rejected. Every replica keeps the digest of each of these batches in
-   * memory, so they must be bounded while the followers' disks don't respond.
+   * Maximum number of uncommitted batches of a group. Further appends are rejected. Every replica keeps the digests of
+   * these batches in memory, so their number must stay bounded while the followers' disks hang.
    */
   readonly uncommittedMaxBatches: number;
 }

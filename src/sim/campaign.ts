@@ -1,5 +1,5 @@
 /**
- * Runs many seeds of a simulator, shortens the runs that fail, and says how to repeat them.
+ * Runs many seeds of a simulator, shrinks the runs that fail, and prints the commands that repeat them.
  * @module
  */
 import { appendFileSync } from "node:fs";
@@ -13,8 +13,8 @@ export interface Campaign<Profile extends string = string> {
   readonly seeds: number;
   readonly nodes?: number | undefined;
   readonly profile?: Profile | undefined;
-  /** Events that the runs must meet. By default, those of the simulator if there are enough runs, and no profile. */
-  readonly mustMeet?: readonly string[] | undefined;
+  /** Events that must occur. Defaults to the simulator's expected events if there are enough runs and no profile. */
+  readonly mustCover?: readonly string[] | undefined;
   /** Real time after which no further run starts. By default there is no limit. */
   readonly maxMs?: number | undefined;
   /** A file that receives each failing seed with its command. */
@@ -27,15 +27,15 @@ export interface CampaignReport {
   readonly counts: Tally;
   /** For each seed that failed: why, and the command that repeats it. */
   readonly failed: readonly string[];
-  /** Events that the runs had to meet, but that never occurred. */
+  /** Required events that never occurred. */
   readonly missing: readonly string[];
   readonly seconds: number;
 }
 
-/** So many runs without a profile meet all that a simulator expects. Its rarest events occur about once in 1,000 runs. */
+/** This many runs without a profile cover all expected events. The rarest occur about once in 1,000 runs. */
 const enoughRuns = 10_000;
 
-/** Shortening a run takes as long as some hundred runs, so only the first failures are shortened. */
+/** Shrinking a run costs a few hundred runs, so only the first failures are shrunk. */
 const shortenedMax = 5;
 
 /** Runs the seeds in order, and prints each failure as soon as it is found. */
@@ -61,7 +61,7 @@ export async function runCampaign<Script, Profile extends string>(
     if (keep !== undefined) appendFileSync(keep, `${text}\n`);
   }
   const usual = runs >= enoughRuns && profile === undefined ? simulation.expectedEvents : [];
-  const missing = (campaign.mustMeet ?? usual).filter((event) => !counts.has(event));
+  const missing = (campaign.mustCover ?? usual).filter((event) => !counts.has(event));
   return { runs, counts, failed, missing, seconds: (performance.now() - beginMs) / 1000 };
 }
 
@@ -75,7 +75,7 @@ export function shortened<Script, Profile extends string>(
   return shrink(failed, run, (script) => simulation.shorter(script));
 }
 
-/** The command that repeats a run and prints what happens in it. */
+/** The command that repeats a run with a trace. */
 export function commandOf<Script, Profile extends string>(
   simulation: Simulation<Script, Profile>,
   { seed, script }: SimulationReport<Script>,
@@ -85,7 +85,7 @@ export function commandOf<Script, Profile extends string>(
   return `npm run -s sim -- ${simulation.name} ${steered}--from ${seed} --run ${simulation.scriptText(script)} --trace`;
 }
 
-/** The counts, one event a line. */
+/** Formats the counts, one event per line. */
 export function countsText(counts: Tally): string {
   const sorted = [...counts].sort(([a], [b]) => (a < b ? -1 : 1));
   return sorted.map(([event, count]) => `${String(count).padStart(9)}  ${event}`).join("\n");

@@ -1,4 +1,4 @@
-/** The list of what random runs must have met leaves out no kind of record. */
+/** The coverage list includes every kind of record. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RecordKind } from "../log/format.ts";
@@ -11,6 +11,6 @@ test("each kind of record must be written and replayed", () => {
   assert.deepEqual(missing, []);
 });
 
-test("nothing stands twice on the list", () => {
+test("the list has no duplicates", () => {
   assert.equal(new Set(mustHappen).size, mustHappen.length);
 });

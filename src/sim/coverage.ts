@@ -1,6 +1,6 @@
 /**
- * Counts the events of a run from outside the log: by the frames that it writes, its disk calls and its answers. `mustHappen` lists the
- * events that a large set of runs must meet. If one is missing, the runs don't test what they should.
+ * Counts the events of a run by observing the log from outside: its frames, disk calls and results. `mustHappen` lists
+ * the events that a large set of runs must cover. If one is missing, the runs don't test what they should.
  * @module
  */
 import { getU64, viewOf } from "../base/bytes.ts";
@@ -30,7 +30,7 @@ const recordNames = [
 
 const ways = ["flip", "cut", "remove"] as const;
 
-/** Some 10,000 runs may not meet it. The profile `full` must. */
+/** May not occur even in 10,000 runs. The profile `full` must produce it. */
 export const rarest = "removal rejected";
 
 /** Events that must occur at least once in a set of runs. */
@@ -43,7 +43,7 @@ export const mustHappen: readonly string[] = [
   "frame written: clean",
   "journal file used again",
   "journal file freed",
-  // How it starts.
+  // Starts.
   "start: clean",
   "start: by the journal's index",
   "start: clean, without the journal's index",
@@ -88,12 +88,12 @@ export const mustHappen: readonly string[] = [
   "change rejected: cut",
   "change rejected: drop",
   "change rejected: install",
-  "refused: ENOSPC",
-  "refused: free_space_reserve",
-  "refused: no room",
-  "refused: stream_not_found",
-  "refused: append_queue_max_bytes",
-  "refused: journaled_batch_max_bytes",
+  "rejected: ENOSPC",
+  "rejected: free_space_reserve",
+  "rejected: no room",
+  "rejected: stream_not_found",
+  "rejected: append_queue_max_bytes",
+  "rejected: journaled_batch_max_bytes",
   "start rejected: no space",
   // Faults.
   "process ended at work",
@@ -113,10 +113,10 @@ export const mustHappen: readonly string[] = [
   "corruption: repaired",
 ];
 
-/** Events so rare that a few thousand runs may not meet them. */
+/** Events so rare that a few thousand runs may miss them. */
 export const seldom: readonly string[] = [
   ...[rarest, "change rejected: cut", "change rejected: drop", "change rejected: install"],
-  ...["refused: no room", "start rejected: no space"],
+  ...["rejected: no room", "start rejected: no space"],
 ];
 
 /** Counts for one run. */
@@ -194,13 +194,13 @@ export class Coverage {
     for (const name of names) this.count(`record written: ${name}`);
     if (freed > this.#freed) this.count("journal file freed");
     this.#freed = freed;
-    if (this.#isFirst) this.#firstOfLife(number, frameKind, names);
+    if (this.#isFirst) this.#firstOfProcess(number, frameKind, names);
     this.#isFirst = false;
     this.#frames.set(number, { crc, names });
     for (const old of this.#frames.keys()) if (old <= freed) this.#frames.delete(old);
   }
 
-  #firstOfLife(number: number, frameKind: string, names: readonly string[]): void {
+  #firstOfProcess(number: number, frameKind: string, names: readonly string[]): void {
     for (const [before, replayed] of this.#frames) {
       if (before >= number) this.#frames.delete(before);
       else for (const name of replayed.names) this.count(`record replayed: ${name}`);

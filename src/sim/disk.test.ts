@@ -1,4 +1,4 @@
-/** The simulated disk keeps what docs/disk.md promises, and breaks the rest. */
+/** The simulated disk keeps the promises of docs/disk.md, and no others. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
@@ -58,7 +58,7 @@ async function outcomes(steps: (process: Disk, machine: Machine) => Promise<void
 const sectors = (digit: number, count: number) => new Uint8Array(512 * count).fill(digit);
 
 describe("after a power cut", () => {
-  test("what was synced is there, each unsynced sector on its own or not", async () => {
+  test("synced data survives, and each unsynced sector survives or not independently", async () => {
     const found = await outcomes(async (process) => {
       const file = await opened(process, "/a");
       await process.syncFolder("/");
@@ -69,7 +69,7 @@ describe("after a power cut", () => {
     assert.deepEqual(found, ["111", "121", "211", "221"]);
   });
 
-  test("an unsynced file has any of its sizes, and zeros where nothing arrived", async () => {
+  test("an unsynced file has any of its sizes, with zeros in the lost sectors", async () => {
     const found = await outcomes(async (process) => {
       const file = await opened(process, "/a");
       await process.syncFolder("/");
@@ -79,7 +79,7 @@ describe("after a power cut", () => {
     assert.deepEqual(found, ["", "0", "00", "02", "1", "10", "12"].sort());
   });
 
-  test("any version of a sector may be there, not only the newest", async () => {
+  test("any version of a sector may survive, not only the newest", async () => {
     const found = await outcomes(async (process) => {
       const file = await opened(process, "/a");
       await process.syncFolder("/");
@@ -90,7 +90,7 @@ describe("after a power cut", () => {
     assert.deepEqual(found, ["1", "2", "3"]);
   });
 
-  test("a cut that was not synced has happened or not, and what is below it is as it was", async () => {
+  test("an unsynced truncation may be lost, and the bytes below it are unchanged", async () => {
     const found = await outcomes(async (process) => {
       const file = await opened(process, "/a");
       await process.syncFolder("/");
@@ -101,7 +101,7 @@ describe("after a power cut", () => {
     assert.deepEqual(found, ["1", "10", "11"]);
   });
 
-  test("what was written while a sync was on its way is not promised by it", async () => {
+  test("a write issued during a sync is not covered by it", async () => {
     const found = await outcomes(async (process) => {
       const file = await opened(process, "/a");
       await process.syncFolder("/");
@@ -113,7 +113,7 @@ describe("after a power cut", () => {
     assert.deepEqual(found, ["1", "2"]);
   });
 
-  test("a name is there once its folder was synced, else perhaps: each on its own", async () => {
+  test("a name survives if its folder was synced; each unsynced name may be lost independently", async () => {
     const unsynced = await outcomes(async (process) => {
       await (await opened(process, "/a")).sync();
     });
@@ -133,7 +133,7 @@ describe("after a power cut", () => {
     assert.deepEqual([...found].sort(), ["", "new", "new old", "old"]);
   });
 
-  test("a file that is renamed over another stands for one of the two", async () => {
+  test("a rename over another file leaves one of the two", async () => {
     const found = await outcomes(async (process) => {
       for (const [path, digit] of [
         ["/a", 1],
@@ -151,7 +151,7 @@ describe("after a power cut", () => {
 });
 
 describe("a failed sync", () => {
-  test("leaves pages that all see, and the disk may not have; the next sync has nothing to do", async () => {
+  test("leaves cached pages that may not be on disk, and the next sync does not write them", async () => {
     const found = await outcomes(async (process, machine) => {
       const file = await opened(process, "/a");
       await process.syncFolder("/");
@@ -169,7 +169,7 @@ describe("a failed sync", () => {
     assert.deepEqual(found, ["1", "2"]);
   });
 
-  test("is told to one of two that wait: the other returns as if all were well", async () => {
+  test("is reported to only one of two concurrent syncs", async () => {
     let lost = 0;
     for (let seed = 0; seed < 40; seed++) {
       const machine = new Machine(seed);
@@ -190,7 +190,7 @@ describe("a failed sync", () => {
     assert.ok(lost > 0);
   });
 
-  test("of writing back in the background is told to who has the file open, and to nobody else", async () => {
+  test("in a background write-back is reported only to handles that were open", async () => {
     const machine = new Machine(3);
     await machine.run(async (process) => {
       const file = await opened(process, "/a");
@@ -203,7 +203,7 @@ describe("a failed sync", () => {
     });
   });
 
-  test("is undone by writing the same again", async () => {
+  test("is repaired by writing the same bytes again", async () => {
     const found = await outcomes(async (process, machine) => {
       const file = await opened(process, "/a");
       await process.syncFolder("/");
@@ -219,7 +219,7 @@ describe("a failed sync", () => {
 });
 
 describe("a kill", () => {
-  test("leaves all that was written, the names too, and frees the lock", async () => {
+  test("keeps all completed writes and names, and releases the lock", async () => {
     const machine = new Machine(1);
     await machine.run(async (process) => {
       assert.ok(await process.lock("/"));
@@ -232,14 +232,14 @@ describe("a kill", () => {
     await machine.run(async (process) => assert.ok(await process.lock("/")));
   });
 
-  test("leaves a write that was on its way undone, done, or done in part; its call never returns", async () => {
+  test("applies a write in flight fully, partly or not at all, and the call never returns", async () => {
     const sizes = new Set<number>();
     for (let seed = 0; seed < 40; seed++) {
       const machine = new Machine(seed);
       await machine.run(async (process) => {
         const file = await opened(process, "/a");
         file.write([sectors(1, 2)], 0).then(
-          () => assert.fail("a dead process was answered"),
+          () => assert.fail("a call of a killed process returned"),
           () => {},
         );
         process.kill();
@@ -250,8 +250,8 @@ describe("a kill", () => {
   });
 });
 
-describe("without room", () => {
-  test("a write takes what fits and says so; overwriting needs none; cutting gives it back", async () => {
+describe("on a full disk", () => {
+  test("a write stores what fits and fails; overwriting needs no space; truncating frees it", async () => {
     const machine = new Machine(1, 5 * 4096);
     await machine.run(async (process) => {
       const file = await opened(process, "/a");
@@ -267,7 +267,7 @@ describe("without room", () => {
     });
   });
 
-  test("on a copy-on-write file system overwriting needs room too", async () => {
+  test("on a copy-on-write file system overwriting needs space too", async () => {
     const machine = new Machine(1, 4096);
     machine.disk.faults = { ...noFaults, copyOnWrite: true };
     await machine.run(async (process) => {

@@ -17,13 +17,13 @@ import type { Timeline } from "./timeline.ts";
 /** Probabilities of faults for each call. */
 export interface DiskFaults {
   readonly syncFails: number;
-  /** The system's own write-back fails before the call. */
+  /** The kernel's background write-back fails before the call. */
   readonly writeBackFails: number;
   /** Overwriting needs space, too, as on a copy-on-write file system. */
   readonly copyOnWrite: boolean;
 }
 
-/** Decisions of a test. Absent ones are random. */
+/** Lets a test dictate outcomes. Those that it leaves out are random. */
 export interface DiskScript {
   /** Whether this sync fails. */
   readonly syncFails?: (path: string) => boolean;
@@ -31,11 +31,14 @@ export interface DiskScript {
   readonly syncLies?: (path: string) => boolean;
   /** Which unsynced changes are on the disk after a power cut or a failed sync. */
   readonly survives?: {
-    /** True: the newest content of the sector. "first": the first content since its last sync. */
+    /**
+     * Whether a sector survives. True: with its newest content. "first": with the first content written since its last
+     * sync.
+     */
     sector(path: string, sector: number): boolean | "first";
-    /** True: the newest size. "largest": the largest size that the file had. */
+    /** Whether a size change survives. True: the newest size. "largest": the largest size that the file had. */
     size(path: string): boolean | "largest";
-    /** The change of a name: given or removed. */
+    /** Whether the creation (`isGiven`) or removal of a directory entry survives. */
     name(path: string, isGiven: boolean): boolean;
   };
 }
@@ -98,7 +101,7 @@ export class SimDisk {
       lost += losses.lost;
     }
     this.count(lost > 0 ? "power cut that lost sectors" : "power cut");
-    this.trace?.(`the power goes: ${lost} of ${unsynced} unsynced sectors are lost`);
+    this.trace?.(`power cut: ${lost} of ${unsynced} unsynced sectors are lost`);
     this.#recount();
   }
 
@@ -112,7 +115,7 @@ export class SimDisk {
     for (const process of this.#processes) process.kill();
     this.#root = image.copyOfDisk();
     this.#recount();
-    this.trace?.("an old copy of the disk is put back");
+    this.trace?.("an old copy of the disk is restored");
   }
 
   /** Whether a sync of this file or folder fails. */
@@ -120,7 +123,7 @@ export class SimDisk {
     return this.script.syncFails ? this.script.syncFails(path) : this.random.chance(this.faults.syncFails);
   }
 
-  /** The decisions of a test about which parts of a file survive. */
+  /** The script's decisions about which parts of a file survive. */
   survivalOf(path: string): FileSurvival | undefined {
     const { survives } = this.script;
     return survives && { sector: (sector) => survives.sector(path, sector), size: () => survives.size(path) };
@@ -157,7 +160,7 @@ export class SimDisk {
     return node;
   }
 
-  /** The folder above a path. @throws {DiskError} It is not there. */
+  /** Returns the parent folder of a path. @throws {DiskError} if it doesn't exist. */
   above(path: string): { folder: FolderNode; name: string } {
     const parts = partsOf(path);
     const name = parts.pop() ?? "";
@@ -171,14 +174,14 @@ export class SimDisk {
     for (let depth = 1; depth <= parts.length; depth++) {
       const { folder, name } = this.above(`/${parts.slice(0, depth).join("/")}`);
       if (folder.names.has(name)) continue;
-      this.takeRoom(blockBytes, path);
+      this.allocate(blockBytes, path);
       folder.set(name, new FolderNode());
     }
   }
 
   makeFile(path: string): FileNode {
     const { folder, name } = this.above(path);
-    this.takeRoom(0, path);
+    this.allocate(0, path);
     const file = new FileNode();
     folder.set(name, file);
     return file;
@@ -187,11 +190,11 @@ export class SimDisk {
   rename(from: string, to: string): void {
     const source = this.above(from);
     const node = source.folder.names.get(source.name);
-    if (!node) throw new DiskError(`${from}: not there`, "ENOENT");
+    if (!node) throw new DiskError(`${from}: no such file or folder`, "ENOENT");
     const target = this.above(to);
     const old = target.folder.names.get(target.name);
     if (old instanceof FolderNode && old.names.size > 0) throw new DiskError(`${to}: not empty`, "ENOTEMPTY");
-    this.takeRoom(0, to);
+    this.allocate(0, to);
     target.folder.set(target.name, node);
     source.folder.set(source.name, undefined);
     this.#recount();
@@ -206,7 +209,7 @@ export class SimDisk {
     this.#recount();
   }
 
-  /** Writes as much as fits. @throws {NoRoomError} The volume is full, and only a part was written. */
+  /** Writes as much as fits. @throws {NoRoomError} if the volume is full. A part may have been written. */
   write(file: FileNode, path: string, parts: readonly Uint8Array[], at: number): void {
     this.onWrite?.(path, parts, at);
     let length = 0;
@@ -243,8 +246,8 @@ export class SimDisk {
     this.#locks.delete(path);
   }
 
-  /** @throws {NoRoomError} The volume is full. */
-  takeRoom(bytes: number, path: string): void {
+  /** @throws {NoRoomError} if the volume is full. */
+  allocate(bytes: number, path: string): void {
     if (this.space.freeBytes < Math.max(bytes, 1)) throw new NoRoomError(`${path}: no space left`, "ENOSPC");
     this.#usedBytes += bytes;
   }
@@ -260,7 +263,7 @@ export class SimDisk {
     if (!(node instanceof FileNode)) return;
     node.failWriteBack(() => only !== undefined || !this.random.chance(0.5));
     this.count(node.handles.size > 0 ? "write-back failed" : "write-back failed without an open file");
-    this.trace?.(`writing back ${path} fails`);
+    this.trace?.(`the write-back of ${path} fails`);
   }
 
   #recount(): void {

@@ -13,26 +13,26 @@ import { must } from "./must.ts";
 export function checkFiles(world: LogWorld): void {
   for (const group of namesIn(world, "/data/groups")) {
     const model = world.groups.get(Number(group));
-    must(model?.stage === "made", `a folder of group ${group} is left, which is ${model?.stage}`);
+    must(model?.stage === "made", `group ${group} still has a folder, but its stage is ${model?.stage}`);
     const logs = namesIn(world, `/data/groups/${group}`);
-    must(logs.length <= 1, `group ${group} has the logs ${logs.join(" and ")}`);
+    must(logs.length <= 1, `group ${group} has more than one log: ${logs.join(" and ")}`);
     for (const log of logs) checkLog(model, namesIn(world, `/data/groups/${group}/${log}`));
   }
   const leftover = namesIn(world, "/data/leftover");
-  must(leftover.length === 0, `what was deleted is left: ${leftover.join(" ")}`);
+  must(leftover.length === 0, `deleted files remain: ${leftover.join(" ")}`);
 }
 
 function checkLog(model: GroupModel, names: readonly string[]): void {
   const { group, base } = model;
   const begun = names.map(parseSegmentName).filter((index) => index !== undefined);
-  must(begun.length === 0 || begun.includes(base), `group ${group}: no file begins at its base, ${base}`);
+  must(begun.length === 0 || begun.includes(base), `group ${group}: no segment starts at the base, ${base}`);
   for (const index of begun) {
     const isOne = model.batchAt(index)?.kind === BatchKind.checkpoint;
-    must(isOne, `group ${group}: a segment is left that begins at ${index}, where no checkpoint is`);
+    must(isOne, `group ${group}: a segment starts at ${index}, which is not a checkpoint`);
   }
   const known = new Set(begun.flatMap((index) => [segmentName(index), indexName(index)]));
   const other = names.filter((name) => !known.has(name));
-  must(other.length === 0, `group ${group}: ${other.join(" ")} are left`);
+  must(other.length === 0, `group ${group}: unexpected files remain: ${other.join(" ")}`);
 }
 
 function namesIn(world: LogWorld, path: string): string[] {

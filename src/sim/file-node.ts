@@ -10,11 +10,11 @@ import type { SimRandom } from "./random.ts";
 /** A sector is written completely or not at all. */
 export const sectorBytes = 512;
 
-/** Most kept versions of an unsynced sector. Any of them may survive a power cut. */
+/** Maximum number of versions kept of an unsynced sector. Any of them may survive a power cut. */
 const versionsMax = 3;
 
 /** A sync in flight. */
-export interface SyncUnderWay {
+export interface PendingSync {
   /** Ranges of sectors in order, ends exclusive. */
   readonly runs: readonly { readonly from: number; readonly to: number }[];
   /** Contents at the time of the call, for sectors that were overwritten since. */
@@ -24,11 +24,14 @@ export interface SyncUnderWay {
   readonly size: number;
 }
 
-/** Decisions of a test: which unsynced parts of a file are durable. */
+/** Lets a test dictate which unsynced parts of a file survive. */
 export interface FileSurvival {
-  /** True: the newest content of the sector. "first": the first content since its last sync. */
+  /**
+   * Whether a sector survives. True: with its newest content. "first": with the first content written since its last
+   * sync.
+   */
   sector(sector: number): boolean | "first";
-  /** True: the newest size. "largest": the largest size that the file had. */
+  /** Whether a size change survives. True: the newest size. "largest": the largest size that the file had. */
   size(): boolean | "largest";
 }
 
@@ -52,7 +55,7 @@ export class FileNode {
   #older = new Map<number, Uint8Array[]>();
   /** Earlier sizes since the last sync. */
   #sizes: number[] = [];
-  #syncs: SyncUnderWay[] = [];
+  #syncs: PendingSync[] = [];
   /** The cache may differ from the durable content. */
   #isTouched = false;
   /** Open handles, which learn of failed write-backs. */
@@ -89,13 +92,13 @@ export class FileNode {
   }
 
   /** Corrupts bytes in the cache and, as far as they are durable, on the disk. */
-  spoil(at: number, bytes: Uint8Array): void {
+  corrupt(at: number, bytes: Uint8Array): void {
     this.#cache.set(bytes, at);
     if (at + bytes.length <= this.#disk.length) this.#disk.set(bytes, at);
   }
 
   /** Truncates the file without a trace, in the cache and on the disk. */
-  spoilEnd(size: number): void {
+  corruptEnd(size: number): void {
     this.#cache.fill(0, size);
     this.#disk.fill(0, size);
     this.#size = size;
@@ -141,7 +144,7 @@ export class FileNode {
     this.#resize(size);
   }
 
-  beginSync(): SyncUnderWay {
+  beginSync(): PendingSync {
     const runs: { from: number; to: number }[] = [];
     for (let sector = this.#dirtyFrom; sector < this.#dirtyTo; sector++) {
       if (this.#dirty[sector] !== 1) continue;
@@ -157,7 +160,7 @@ export class FileNode {
   }
 
   /** The sync succeeded: all writes before its call are durable, including those of earlier syncs in flight. */
-  endSync(sync: SyncUnderWay): void {
+  endSync(sync: PendingSync): void {
     const index = this.#syncs.indexOf(sync);
     for (const done of this.#syncs.splice(0, index + 1)) {
       for (const { from, to } of done.runs)
@@ -178,7 +181,7 @@ export class FileNode {
     }
   }
 
-  /** A write-back of the system failed: the lost sectors count as clean, but are not durable. */
+  /** The kernel's write-back failed: the lost sectors count as clean, but are not durable. */
   failWriteBack(isLost: () => boolean): void {
     for (let sector = this.#dirtyFrom; sector < this.#dirtyTo; sector++) {
       if (this.#dirty[sector] !== 1 || !isLost()) continue;
@@ -300,11 +303,11 @@ export class FileNode {
   }
 }
 
-function* sectorsOf(sync: SyncUnderWay): Generator<number> {
+function* sectorsOf(sync: PendingSync): Generator<number> {
   for (const { from, to } of sync.runs) for (let sector = from; sector < to; sector++) yield sector;
 }
 
-function contentOf(sync: SyncUnderWay, sector: number, cache: Uint8Array): Uint8Array {
+function contentOf(sync: PendingSync, sector: number, cache: Uint8Array): Uint8Array {
   return sync.contents.get(sector) ?? sectorOf(cache, sector);
 }
 

@@ -61,7 +61,7 @@ export class FolderNode {
     this.#synced += count;
   }
 
-  /** A power cut. @param survives The decision of a test whether an unsynced change is durable. */
+  /** Applies a power cut. @param survives Lets a test dictate whether an unsynced change survives. */
   powerCut(random: SimRandom, survives?: (name: string, isGiven: boolean) => boolean): void {
     const share = random.pick([0, 1, 0.5]);
     const lastOf = new Map<string, number>();

@@ -1,5 +1,6 @@
 /**
- * The load of a follower's log: batches of a leader on another node, checkpoints included, which continue at the end of the log.
+ * The workload of a follower's log: appends batches, including checkpoints, as if a leader on another node had sent
+ * them.
  * @module
  */
 import { BatchKind } from "../base/batch.ts";
@@ -31,35 +32,35 @@ export class FollowerLoad {
   readonly #model: GroupModel;
   readonly #log: GroupLog;
   readonly #context: ProcessContext;
-  readonly #stamps: FoldTracker;
+  readonly #folds: FoldTracker;
   readonly #settle: Settle;
   /** Number of rejections. Each one also rejects all batches that wait behind it. */
-  #refusals = 0;
-  /** Number of rejected own appends. Afterwards, a batch of the leader may fit at their index. */
-  #ownRefusals = 0;
-  /** Whether the current batches must be rejected, because own appends get their indexes. */
+  #rejections = 0;
+  /** Number of rejected local appends. After one, a leader's batch may fit at its index. */
+  #ownRejections = 0;
+  /** Whether the current batches must be rejected, because pending local appends will take their indexes. */
   #isMisplaced = false;
 
-  constructor(of: { model: GroupModel; log: GroupLog; context: ProcessContext }, stamps: FoldTracker, settle: Settle) {
+  constructor(of: { model: GroupModel; log: GroupLog; context: ProcessContext }, folds: FoldTracker, settle: Settle) {
     this.#model = of.model;
     this.#log = of.log;
     this.#context = of.context;
-    this.#stamps = stamps;
+    this.#folds = folds;
     this.#settle = settle;
     of.log.onRolledBack(() => {
-      this.#refusals += 1;
+      this.#rejections += 1;
       this.#context.world.disk.count("rolled back");
     });
   }
 
-  /** An own append was rejected. */
-  ownRefused(): void {
-    this.#ownRefusals += 1;
+  /** A local append was rejected. */
+  ownRejected(): void {
+    this.#ownRejections += 1;
   }
 
   /**
-   * Appends some batches.
-   * @param isMisplaced Own appends wait, and will get the indexes of these batches.
+   * Appends `count` batches.
+   * @param isMisplaced Local appends are pending, and will take the indexes of these batches.
    */
   feed(random: SimRandom, count: number, isMisplaced: boolean): void {
     const { hash, trace } = this.#context.world;
@@ -74,13 +75,18 @@ export class FollowerLoad {
       isCheckpoint = kind === BatchKind.checkpoint;
       const next = this.#batchAt(random, kind, end);
       const [verified] = verifyStored(next.bytes, { after: end, group, hash }).batches;
-      must(verified !== undefined, `group ${group}: what a leader stamps at ${end.index} does not fit there`);
+      must(verified !== undefined, `group ${group}: the leader's batch at ${end.index} fails verification`);
       end = verified.end;
       fed.push(next);
     }
     const run = verifyStored(Buffer.concat(fed.map(({ bytes }) => bytes)), { after, group, hash });
-    must(run.end.index === end.index, `group ${group}: of a run up to ${end.index} ${run.end.index} is refused`);
-    trace?.(`feed group ${group} from ${after.index} to ${end.index}${isMisplaced ? ", where its own come" : ""}`);
+    must(
+      run.end.index === end.index,
+      `group ${group}: batch ${run.end.index} of a run up to ${end.index} fails verification`,
+    );
+    trace?.(
+      `replicate to group ${group} from ${after.index} to ${end.index}${isMisplaced ? ", racing local appends" : ""}`,
+    );
     for (const [i, batch] of run.batches.entries()) {
       const of = fed[i];
       if (of) this.#append(batch, of);
@@ -88,9 +94,9 @@ export class FollowerLoad {
   }
 
   #kindOf(random: SimRandom, where: { mayBegin: boolean; isCheckpoint: boolean }): BatchKind {
-    const { mustBegin, promises } = this.#model;
-    if ((where.mayBegin && mustBegin) || random.chance(0.04)) return BatchKind.leaderChange;
-    if (!promises.isComing && random.chance(0.03)) return BatchKind.voters;
+    const { mustBeginTerm, promises } = this.#model;
+    if ((where.mayBegin && mustBeginTerm) || random.chance(0.04)) return BatchKind.leaderChange;
+    if (!promises.isSaving && random.chance(0.03)) return BatchKind.voters;
     const mayRoll = !where.isCheckpoint && !this.#isMisplaced;
     return mayRoll && random.chance(0.1) ? BatchKind.checkpoint : BatchKind.records;
   }
@@ -116,7 +122,7 @@ export class FollowerLoad {
     model.promises.begin(promised);
     if (!isOurs) return { bytes, submission: undefined, promised };
     // A batch that will be rejected changes no state.
-    if (!this.#isMisplaced) this.#stamps.stamped(index, payload);
+    if (!this.#isMisplaced) this.#folds.appended(index, payload);
     const id = world.lastAppend;
     const submission: Submission = {
       ...{ id, kind, payload, recordCount, outcome: "pending" },
@@ -139,8 +145,8 @@ export class FollowerLoad {
 
   #checkpoint({ index, term, digest }: LogPosition): Uint8Array {
     const { group } = this.#model;
-    const fold = this.#stamps.before(index);
-    must(fold !== undefined, `group ${group}: a checkpoint comes at ${index}, where the state is not known`);
+    const fold = this.#folds.before(index);
+    must(fold !== undefined, `group ${group}: the state for the checkpoint at ${index} is unknown`);
     return checkpointPayload(term, digest, checkpointState(fold, group, index));
   }
 
@@ -148,23 +154,23 @@ export class FollowerLoad {
     const model = this.#model;
     const { disk } = this.#context.world;
     const { index } = batch.batch;
-    const [changes, refusals, isMisplaced] = [model.changes, this.#refusals, this.#isMisplaced];
-    const ownRefusals = this.#ownRefusals;
+    const [changes, rejections, isMisplaced] = [model.changes, this.#rejections, this.#isMisplaced];
+    const ownRejections = this.#ownRejections;
     if (of.submission) model.appends.submit(of.submission);
     const work = this.#log.appendStored(batch, of.promised.note ? { note: of.promised.note } : {});
     const watched = work.then(
       (appended) => {
-        const mayFit = !isMisplaced || ownRefusals !== this.#ownRefusals;
-        must(mayFit, `group ${model.group}: batch ${index} is taken though another comes there`);
+        const mayFit = !isMisplaced || ownRejections !== this.#ownRejections;
+        must(mayFit, `group ${model.group}: batch ${index} was accepted although a local append has its index`);
         return appended;
       },
       (error: unknown) => {
-        const isExpected = isMisplaced || changes !== model.changes || refusals !== this.#refusals;
+        const isExpected = isMisplaced || changes !== model.changes || rejections !== this.#rejections;
         if (error instanceof BatchRejectedError) {
-          must(isExpected, `group ${model.group}: batch ${index} is refused for no reason: ${error.why}`);
+          must(isExpected, `group ${model.group}: batch ${index} was rejected unexpectedly: ${error.why}`);
           disk.count("follower rejected a batch: another position");
         }
-        this.#refusals += 1;
+        this.#rejections += 1;
         throw error;
       },
     );

@@ -1,5 +1,5 @@
 /**
- * Faults of a gossiping cluster. Each one begins when it is called, and ends by itself after the returned time.
+ * Faults of a gossip cluster. Each one starts when it is called, and ends by itself after the returned time.
  * @module
  */
 import type { NodeId } from "../gossip/types.ts";
@@ -12,21 +12,21 @@ export type Fault = (world: GossipWorld) => number;
 export const faults: Readonly<Record<string, Fault>> = {
   "cut in two": (world) => cut(world, "both ways"),
   "cut one way": (world) => cut(world, "one way"),
-  "storm of losses": storm,
-  "some stand still": someStandStill,
+  "heavy loss": storm,
+  "some paused": pauseSome,
   "one killed": (world) => killSome(world, 1),
   "some killed": (world) => killSome(world, world.random.between(1, Math.max(1, world.net.living.length - 2))),
-  "one restarts where it was": (world) => restart(world, 1, "same"),
+  "one restarts in place": (world) => restart(world, 1, "same"),
   "one restarts elsewhere": (world) => restart(world, 1, "new"),
   "most restart elsewhere": (world) => restart(world, Math.ceil(world.net.living.length * 0.7), "new"),
-  "all restart where they were": (world) => restart(world, world.net.living.length, "same"),
+  "all restart in place": (world) => restart(world, world.net.living.length, "same"),
   "all restart elsewhere": (world) => restart(world, world.net.living.length, "new"),
   "one leaves": leaveOne,
   "one is new": (world) => {
     world.startNew();
     return 100;
   },
-  "a name is taken twice": startTwin,
+  "name conflict": startTwin,
 };
 
 function cut(world: GossipWorld, ways: "both ways" | "one way"): number {
@@ -38,7 +38,7 @@ function cut(world: GossipWorld, ways: "both ways" | "one way"): number {
     ways === "both ways"
       ? (from, to) => side.has(from) !== side.has(to)
       : (from, to) => side.has(from) && !side.has(to);
-  world.markRough(world.nowMs + forMs);
+  world.markNetworkFaulty(world.nowMs + forMs);
   net.timeline.after(forMs, () => {
     net.isCut = () => false;
   });
@@ -49,20 +49,20 @@ function storm(world: GossipWorld): number {
   const { random, net } = world;
   const forMs = random.skewed(1_000, 60_000);
   const loss = random.between(10, 50) / 100;
-  net.weather = { ...world.weather, loss, doubled: 0.1, delayMaxMs: random.pick([5, 100, 700]) };
-  world.markRough(world.nowMs + forMs);
+  net.conditions = { ...world.conditions, loss, doubled: 0.1, delayMaxMs: random.pick([5, 100, 700]) };
+  world.markNetworkFaulty(world.nowMs + forMs);
   net.timeline.after(forMs, () => {
-    net.weather = world.weather;
+    net.conditions = world.conditions;
   });
   return forMs;
 }
 
-function someStandStill(world: GossipWorld): number {
+function pauseSome(world: GossipWorld): number {
   const { random, net } = world;
   let longest = 0;
   for (const process of some(world, random.between(1, Math.ceil(net.living.length / 3)))) {
     const forMs = random.skewed(200, 60_000);
-    world.standStill(process, forMs);
+    world.pause(process, forMs);
     longest = Math.max(longest, forMs);
   }
   return longest + 1;
@@ -101,7 +101,7 @@ function startTwin(world: GossipWorld): number {
   const [process] = some(world, 1);
   if (!process || process.state === "ended") return 0;
   const forMs = world.random.pick([3_000, 400_000]);
-  world.markUnwell(process.id, world.nowMs + forMs);
+  world.markUnhealthy(process.id, world.nowMs + forMs);
   const twin = world.start(process.id);
   world.net.timeline.after(forMs, () => {
     if (twin.state !== "ended") world.net.kill(twin);

@@ -3,7 +3,7 @@
  * @module
  */
 import { type GossipSettings, gossipSettings, type presets } from "../gossip/settings.ts";
-import { GossipNet, type NetWeather, type Process } from "./gossip-net.ts";
+import { GossipNet, type NetConditions, type Process } from "./gossip-net.ts";
 import { must } from "./must.ts";
 import { SimRandom } from "./random.ts";
 import { Timeline } from "./timeline.ts";
@@ -33,12 +33,12 @@ export interface FalsePositives {
 }
 
 /** The networks of the presets. */
-const weathers = {
+const networks = {
   lan: { loss: 0, doubled: 0, delayMinMs: 0.2, delayMaxMs: 2 },
   wan: { loss: 0, doubled: 0, delayMinMs: 10, delayMaxMs: 150 },
-} as const satisfies Record<keyof typeof presets, NetWeather>;
+} as const satisfies Record<keyof typeof presets, NetConditions>;
 
-const lookEveryMs = 10;
+const pollIntervalMs = 10;
 
 /** Number of members that are killed after the false positives were counted. */
 const killedAfter = 5;
@@ -51,7 +51,7 @@ export function figuresOfSize(of: {
   seed: number;
 }): SizeFigures {
   const { members, deaths, preset, seed } = of;
-  const net = new GossipNet({ ...newWorld(seed), settings: gossipSettings(preset), weather: weathers[preset] });
+  const net = new GossipNet({ ...newWorld(seed), settings: gossipSettings(preset), conditions: networks[preset] });
   for (let i = 0; i < members; i++) {
     net.start(`n${i}`, `address-${i}:8401`, seedsOf(net));
     net.run(20);
@@ -95,7 +95,7 @@ export function falsePositives(of: {
   const declared = new Set<string>();
   const net = new GossipNet({
     ...newWorld(seed),
-    ...{ settings, weather: weathers.lan },
+    ...{ settings, conditions: networks.lan },
     onEvent: (_, { kind, member }) => {
       const subject = net.living.find(({ gossip }) => gossip.self.instance === member.instance);
       if (kind !== "fail" || !subject || sick.has(subject)) return;
@@ -107,9 +107,9 @@ export function falsePositives(of: {
     net.run(20);
   }
   waitFor(net, () => net.living.every(({ gossip }) => gossip.view.size === members - 1), 200);
-  net.weather = { ...weathers.lan, loss };
+  net.conditions = { ...networks.lan, loss };
   const sick = new Set<Process>(net.living.slice(0, paused));
-  for (const process of sick) standStillAgain(net, process, random);
+  for (const process of sick) pauseRepeatedly(net, process, random);
   declared.clear();
   net.run(forMs);
   const deaths = declared.size;
@@ -124,27 +124,27 @@ function seedsOf(net: GossipNet): string[] {
   return net.living.slice(0, 3).map(({ address }) => address);
 }
 
-function standStillAgain(net: GossipNet, process: Process, random: SimRandom): void {
+function pauseRepeatedly(net: GossipNet, process: Process, random: SimRandom): void {
   const forMs = random.between(1_000, 16_000);
-  net.standStill(process, forMs);
-  net.timeline.after(forMs + random.between(10, 1_000), () => standStillAgain(net, process, random));
+  net.pause(process, forMs);
+  net.timeline.after(forMs + random.between(10, 1_000), () => pauseRepeatedly(net, process, random));
 }
 
 /** Kills the running member that started last. */
 function killOne(net: GossipNet): SizeFigures["deaths"][number] {
   const victim = net.living.findLast(({ state }) => state === "runs");
-  must(victim !== undefined, "there is somebody to kill");
+  must(victim !== undefined, "no running member is left to kill");
   const { id } = victim;
   const sinceMs = net.timeline.nowMs;
   net.kill(victim);
   const others = net.living;
   const isSuspected = () => others.some(({ gossip }) => gossip.view.suspects.has(id) || gossip.view.tombstones.has(id));
-  waitFor(net, isSuspected, lookEveryMs);
+  waitFor(net, isSuspected, pollIntervalMs);
   const suspectedMs = net.timeline.nowMs - sinceMs;
-  waitFor(net, () => others.some(({ gossip }) => gossip.view.tombstones.has(id)), lookEveryMs);
+  waitFor(net, () => others.some(({ gossip }) => gossip.view.tombstones.has(id)), pollIntervalMs);
   const declaredMs = net.timeline.nowMs - sinceMs;
   const running = () => others.filter(({ state }) => state === "runs");
-  waitFor(net, () => running().every(({ gossip }) => !gossip.view.members.has(id)), lookEveryMs);
+  waitFor(net, () => running().every(({ gossip }) => !gossip.view.members.has(id)), pollIntervalMs);
   return { suspectedMs, declaredMs, knownMs: net.timeline.nowMs - sinceMs };
 }
 
@@ -153,7 +153,7 @@ function startOne(net: GossipNet, id: string): number {
   return waitFor(
     net,
     () => net.living.every((other) => other.id === id || other.gossip.view.members.has(id)),
-    lookEveryMs,
+    pollIntervalMs,
   );
 }
 
@@ -167,10 +167,10 @@ function sentBy(processes: readonly Process[]): { messages: number; bytes: numbe
 }
 
 /** Runs until a condition holds. Returns the elapsed time. */
-function waitFor(net: GossipNet, isSo: () => boolean, everyMs: number): number {
+function waitFor(net: GossipNet, holds: () => boolean, everyMs: number): number {
   const sinceMs = net.timeline.nowMs;
-  while (!isSo()) {
-    must(net.timeline.nowMs - sinceMs < 600_000, "it is so within ten minutes");
+  while (!holds()) {
+    must(net.timeline.nowMs - sinceMs < 600_000, "the awaited condition did not hold within ten minutes");
     net.run(everyMs);
   }
   return net.timeline.nowMs - sinceMs;

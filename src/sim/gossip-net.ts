@@ -13,7 +13,7 @@ import type { SimRandom } from "./random.ts";
 import type { Timeline } from "./timeline.ts";
 
 /** Behavior of the network: probabilities and milliseconds. */
-export interface NetWeather {
+export interface NetConditions {
   readonly loss: number;
   readonly doubled: number;
   readonly delayMinMs: number;
@@ -25,11 +25,11 @@ export interface Process {
   readonly id: NodeId;
   readonly address: string;
   readonly gossip: Gossip;
-  state: "runs" | "stands still" | "ended";
+  state: "runs" | "paused" | "ended";
   /** Messages that arrived during a pause. */
   readonly unread: Message[];
-  /** The members that are present according to its events. */
-  readonly told: Set<NodeId>;
+  /** The members that are present according to this process's events. */
+  readonly reported: Set<NodeId>;
   /** Time of its next timer. */
   wakeMs: number;
   readonly sent: Traffic;
@@ -48,14 +48,14 @@ export interface NetWatch {
   readonly onConflict?: (process: Process, conflict: Conflict) => void;
 }
 
-/** Most messages that wait for a paused process, as in the buffer of a socket. */
+/** Maximum number of messages that wait for a paused process, as in a socket buffer. */
 const unreadMax = 200;
 
 export class GossipNet {
   readonly timeline: Timeline;
   readonly processes: Process[] = [];
   readonly settings: GossipSettings;
-  weather: NetWeather;
+  conditions: NetConditions;
   /** Whether the link from one node to another has failed. */
   isCut: (from: NodeId, to: NodeId) => boolean = () => false;
   /** Number of messages to addresses without a process. */
@@ -66,10 +66,12 @@ export class GossipNet {
   readonly #watch: NetWatch;
   readonly #byAddress = new Map<string, Process>();
 
-  constructor(of: { timeline: Timeline; random: SimRandom; settings: GossipSettings; weather: NetWeather } & NetWatch) {
+  constructor(
+    of: { timeline: Timeline; random: SimRandom; settings: GossipSettings; conditions: NetConditions } & NetWatch,
+  ) {
     this.timeline = of.timeline;
     this.settings = of.settings;
-    this.weather = of.weather;
+    this.conditions = of.conditions;
     this.#random = of.random;
     this.#watch = of;
   }
@@ -93,28 +95,28 @@ export class GossipNet {
       nowMs: this.timeline.nowMs,
     });
     const process: Process = {
-      ...{ id, address, gossip, state: "runs", unread: [], told: new Set() },
+      ...{ id, address, gossip, state: "runs", unread: [], reported: new Set() },
       ...{ wakeMs: Number.POSITIVE_INFINITY, sent: { messages: 0, bytes: 0 } },
     };
     this.processes.push(process);
     this.#byAddress.set(address, process);
-    this.#tell(process, `starts at ${address}`);
+    this.#trace(process, `starts at ${address}`);
     this.input(process, { kind: "seeds", nowMs: this.timeline.nowMs, addresses: seeds });
     return process;
   }
 
   /** Kills a process. */
   kill(process: Process): void {
-    this.#tell(process, "is killed");
+    this.#trace(process, "is killed");
     this.#end(process);
   }
 
   /** Pauses a process. Messages wait meanwhile. */
-  standStill(process: Process, forMs: number): void {
+  pause(process: Process, forMs: number): void {
     if (process.state !== "runs") return;
-    this.#tell(process, `stands still for ${Math.round(forMs)} ms`);
-    process.state = "stands still";
-    this.timeline.after(forMs, () => this.#goOn(process));
+    this.#trace(process, `is paused for ${Math.round(forMs)} ms`);
+    process.state = "paused";
+    this.timeline.after(forMs, () => this.#resume(process));
   }
 
   /** Steps a process with an input, and runs the effects. */
@@ -131,12 +133,12 @@ export class GossipNet {
       isOver = true;
     });
     while (!isOver) this.timeline.step();
-    must(this.timeline.nowMs === untilMs, "time passes");
+    must(this.timeline.nowMs === untilMs, "the timeline did not stop at the requested time");
   }
 
-  #goOn(process: Process): void {
-    if (process.state !== "stands still") return;
-    this.#tell(process, "goes on");
+  #resume(process: Process): void {
+    if (process.state !== "paused") return;
+    this.#trace(process, "resumes");
     process.state = "runs";
     const nowMs = this.timeline.nowMs;
     // Timers fire before sockets are read, which is the worse order.
@@ -171,43 +173,43 @@ export class GossipNet {
         break;
       case "conflict": {
         const { otherAddress, heldBy } = effect.conflict;
-        this.#tell(process, `its name is taken by ${otherAddress} too, held by ${heldBy}`);
+        this.#trace(process, `reports a name conflict with ${otherAddress}, held by ${heldBy}`);
         this.#watch.onConflict?.(process, effect.conflict);
         break;
       }
       case "refused":
-        this.#tell(process, `refuses ${effect.refusal.what}: ${effect.refusal.limit}`);
+        this.#trace(process, `rejects ${effect.refusal.what}: ${effect.refusal.limit}`);
         break;
       case "gone":
-        this.#tell(process, "has left");
+        this.#trace(process, "has left");
         this.#end(process);
         break;
     }
   }
 
-  /** Checks that the events of a member alternate, which their receivers rely on. */
+  /** Checks that joins and departures of a member alternate. Consumers of the events rely on that. */
   #checkEvent(process: Process, event: MemberEvent): void {
     const { id } = event.member;
-    this.#tell(process, `says ${event.kind} ${id} at ${event.member.peerAddress}`);
-    must(id !== process.id, `${process.id} says ${event.kind} of itself`);
-    const isThere = process.told.has(id);
+    this.#trace(process, `reports ${event.kind} of ${id} at ${event.member.peerAddress}`);
+    must(id !== process.id, `${process.id} reports ${event.kind} of itself`);
+    const isThere = process.reported.has(id);
     must(
       isThere === (event.kind !== "join"),
-      `${process.id} says ${event.kind} of ${id}, which ${isThere ? "is" : "is not"} there`,
+      `${process.id} reports ${event.kind} of ${id}, which ${isThere ? "is already" : "is not"} a member`,
     );
-    if (event.kind === "join") process.told.add(id);
-    else if (event.kind !== "update") process.told.delete(id);
+    if (event.kind === "join") process.reported.add(id);
+    else if (event.kind !== "update") process.reported.delete(id);
   }
 
   #send(from: Process, to: string, message: Message): void {
     const bytes = messageBytes(message);
     const { packetMaxBytes, pageMaxBytes } = this.settings;
     const maxBytes = message.kind.startsWith("sync") ? pageMaxBytes : packetMaxBytes;
-    must(bytes <= maxBytes, `a ${message.kind} of ${bytes} bytes is larger than ${maxBytes}`);
+    must(bytes <= maxBytes, `a ${message.kind} of ${bytes} bytes exceeds the limit of ${maxBytes}`);
     this.largestBytes = Math.max(this.largestBytes, bytes);
     from.sent.messages += 1;
     from.sent.bytes += bytes;
-    const { loss, doubled, delayMinMs, delayMaxMs } = this.weather;
+    const { loss, doubled, delayMinMs, delayMaxMs } = this.conditions;
     const random = this.#random;
     if (!this.#byAddress.has(to)) this.toNobody.set(to, (this.toNobody.get(to) ?? 0) + 1);
     for (let copies = random.chance(doubled) ? 2 : 1; copies > 0; copies--) {
@@ -222,11 +224,11 @@ export class GossipNet {
   }
 
   #deliver(process: Process, message: Message): void {
-    if (this.#watch.trace) this.#tell(process, `<- ${message.sender.id} ${messageText(message)}`);
+    if (this.#watch.trace) this.#trace(process, `<- ${message.sender.id} ${messageText(message)}`);
     this.input(process, { kind: "message", nowMs: this.timeline.nowMs, message });
   }
 
-  #tell({ id }: Process, what: string): void {
+  #trace({ id }: Process, what: string): void {
     this.#watch.trace?.(`${this.timeline.nowMs.toFixed(0).padStart(8)} ms  ${id} ${what}`);
   }
 }

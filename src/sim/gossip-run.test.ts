@@ -9,8 +9,8 @@ const seeds = 400;
 
 describe("gossip in random runs", () => {
   test(`all members agree after each fault, for seeds 1 to ${seeds}`, { timeout: 300_000 }, async () => {
-    const mustMeet = gossipSimulation.expectedEvents;
-    const { failed, missing } = await runCampaign(gossipSimulation, { from: 1, seeds, mustMeet });
+    const mustCover = gossipSimulation.expectedEvents;
+    const { failed, missing } = await runCampaign(gossipSimulation, { from: 1, seeds, mustCover });
     assert.deepEqual(failed, []);
     assert.deepEqual(missing, [], "these never happened");
   });
@@ -36,11 +36,11 @@ describe("gossip in random runs", () => {
   });
 });
 
-describe("the word of a run of gossip", () => {
+describe("the script of a gossip run", () => {
   for (const word of ["n2t", "n5t0-3,6", "n16t11"]) {
-    test(`${word} is written again as it was`, () => assert.equal(scriptText(readScript(word)), word));
+    test(`${word} survives a round trip`, () => assert.equal(scriptText(readScript(word)), word));
   }
   for (const word of ["", "n5", "n0t1", "n5t1-", "t1"]) {
-    test(`"${word}" is none`, () => assert.throws(() => readScript(word), RangeError));
+    test(`"${word}" is rejected`, () => assert.throws(() => readScript(word), RangeError));
   }
 });

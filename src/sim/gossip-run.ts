@@ -14,7 +14,7 @@ import { Timeline } from "./timeline.ts";
 
 /** The result of a run. */
 export interface GossipRunReport extends SimulationReport<GossipScript> {
-  /** A fingerprint of all messages. */
+  /** The membership events of the run, one per line. */
   readonly history: string;
 }
 
@@ -24,7 +24,7 @@ const agreeMaxMs = 150_000;
 /** Time without faults after that. */
 const quietMs = 10_000;
 
-const lookEveryMs = 200;
+const pollIntervalMs = 200;
 
 /** Runs one seed. */
 export function runGossip(seed: number, options: SimulationOptions<GossipScript> = {}): GossipRunReport {
@@ -33,17 +33,17 @@ export function runGossip(seed: number, options: SimulationOptions<GossipScript>
   const drawn = random.skewed(2, 16);
   const count = script?.nodes ?? options.nodes ?? drawn;
   const loss = random.pick([0, 0, 0.02, 0.1]);
-  const weather = { loss, doubled: random.pick([0, 0.05]), delayMinMs: 0.2, delayMaxMs: random.pick([2, 40, 150]) };
+  const conditions = { loss, doubled: random.pick([0, 0.05]), delayMinMs: 0.2, delayMaxMs: random.pick([2, 40, 150]) };
   const settings = gossipSettings("lan");
-  const world = new GossipWorld({ timeline: new Timeline(), random, settings, weather, trace });
-  trace?.(`seed ${seed}: ${count} nodes, ${JSON.stringify(weather)}`);
+  const world = new GossipWorld({ timeline: new Timeline(), random, settings, conditions, trace });
+  trace?.(`seed ${seed}: ${count} nodes, ${JSON.stringify(conditions)}`);
   // If a tenth of all messages is lost, healthy members may be declared dead even without other faults.
-  if (loss > 0.02) world.markRough(Number.POSITIVE_INFINITY);
+  if (loss > 0.02) world.markNetworkFaulty(Number.POSITIVE_INFINITY);
   const met: number[] = [];
   const report = { seed, script: { nodes: count, faults: met }, tally: world.tally };
-  let drawnTroubles = 0;
+  let drawnFaults = 0;
   const isMet = () => {
-    const number = drawnTroubles++;
+    const number = drawnFaults++;
     if (script && !script.faults.includes(number)) return false;
     met.push(number);
     return true;
@@ -56,9 +56,9 @@ export function runGossip(seed: number, options: SimulationOptions<GossipScript>
     }
     agree(world);
     for (let rounds = random.between(1, 4); rounds > 0; rounds--) {
-      beTroubled(world, isMet);
+      injectFaults(world, isMet);
       agree(world);
-      beQuiet(world);
+      checkQuiet(world);
     }
     return { ...report, failure: undefined, history: world.history.join("\n") };
   } catch (error) {
@@ -69,7 +69,7 @@ export function runGossip(seed: number, options: SimulationOptions<GossipScript>
 }
 
 /** @param isMet Returns whether the script contains the next fault. */
-function beTroubled(world: GossipWorld, isMet: () => boolean): void {
+function injectFaults(world: GossipWorld, isMet: () => boolean): void {
   const { random, net } = world;
   let untilMs = world.nowMs;
   for (let times = random.between(1, 3); times > 0; times--) {
@@ -85,21 +85,21 @@ function beTroubled(world: GossipWorld, isMet: () => boolean): void {
   net.run(5_001);
   while (world.nowMs < untilMs) net.run(untilMs - world.nowMs);
   net.isCut = () => false;
-  net.weather = world.weather;
+  net.conditions = world.conditions;
 }
 
 /** Waits until all members have the right view. */
 function agree(world: GossipWorld): void {
   const sinceMs = world.nowMs;
   for (let why = world.disagreement(); why !== undefined; why = world.disagreement()) {
-    must(world.nowMs - sinceMs < agreeMaxMs, `after ${agreeMaxMs} ms still ${why}`);
-    world.net.run(lookEveryMs);
+    must(world.nowMs - sinceMs < agreeMaxMs, `no convergence after ${agreeMaxMs} ms: ${why}`);
+    world.net.run(pollIntervalMs);
   }
-  world.checkTwinsSaid();
+  world.checkConflictsReported();
   world.count(`agreed within ${Math.max(1, Math.ceil((world.nowMs - sinceMs) / 30_000)) * 30} s`);
 }
 
-function beQuiet(world: GossipWorld): void {
+function checkQuiet(world: GossipWorld): void {
   // Seeds may contain old addresses until names are resolved again.
   world.net.run(resolveMs + 2 * world.net.settings.syncTimeoutMs);
   world.net.toNobody.clear();
@@ -107,12 +107,12 @@ function beQuiet(world: GossipWorld): void {
   const toSettle = world.idsToSettle();
   world.net.run(quietMs);
   world.checkAddresses();
-  if (world.weather.loss > 0.02) return;
+  if (world.conditions.loss > 0.02) return;
   const more = world.historyOfHolders.slice(said).filter((line) => !toSettle.has(line.split(" ").at(-1) ?? ""));
-  must(more.length === 0, `nothing happens, and yet: ${more[0]}`);
-  if (world.weather.loss === 0) world.checkRumorsEnd();
+  must(more.length === 0, `unexpected event in a cluster without faults: ${more[0]}`);
+  if (world.conditions.loss === 0) world.checkRumorsEnd();
 }
 
 const [first, ...others] = Object.entries(faults);
-must(first !== undefined, "there are faults");
+must(first !== undefined, "no faults are defined");
 const namedFaults = [first, ...others] as const;

@@ -18,10 +18,10 @@ export function scriptText({ nodes, faults }: GossipScript): string {
   return `n${nodes}t${rangesOf(faults)}`;
 }
 
-/** Parses the text of `scriptText`. @throws {RangeError} The text is invalid. */
+/** Parses the output of `scriptText`. @throws {RangeError} if the text is invalid. */
 export function readScript(text: string): GossipScript {
   const found = /^n([1-9]\d*)t((?:\d+(?:-\d+)?(?:,\d+(?:-\d+)?)*)?)$/.exec(text);
-  if (!found) throw new RangeError(`"${text}" is no word of a run, such as n5t0-3,6`);
+  if (!found) throw new RangeError(`"${text}" is not a valid run script. Example: n5t0-3,6`);
   const [, nodes, faults = ""] = found;
   return { nodes: Number(nodes), faults: numbersIn(faults) };
 }

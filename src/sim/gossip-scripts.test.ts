@@ -1,19 +1,19 @@
 /**
- * Scripts of whole clusters, in gossip/testdata/clusters/: what happens, above `----`, and what is seen of it, below.
- * `REWRITE=1 npx bun test ./src/sim/gossip-scripts.test.ts` writes what is below anew; read that diff.
+ * Scripts of whole clusters, in gossip/testdata/clusters/: commands above `----`, observations below.
+ * `REWRITE=1 npx bun test ./src/sim/gossip-scripts.test.ts` rewrites the observations. Review the diff.
  *
- *     cluster COUNT loss=PART       starts n1 to nCOUNT; every number of a script comes from one seed
- *     agree SECONDS                 all must come to one view within this
- *     restart ID...|all within=S away=S [elsewhere]    each is killed within so many seconds and starts again
- *     kill ID [first]               all of its processes, or the first
- *     start ID, twin ID             at a new address
- *     cut ID... / heal              these from all others
- *     still ID SECONDS              it stands still
+ *     cluster COUNT loss=PART       starts n1 to nCOUNT; one seed determines all random choices
+ *     agree SECONDS                 all views must converge within this time
+ *     restart ID...|all within=S away=S [elsewhere]    kills each node within that time, and restarts it
+ *     kill ID [first]               kills all of its processes, or the first
+ *     start ID, twin ID             starts a process at a new address
+ *     cut ID... / heal              partitions these nodes from all others
+ *     still ID SECONDS              pauses the node
  *     leave ID
  *     unseed                        from now on names resolve to nothing
  *     wait SECONDS
- *     said ID                       what was said of it since it was last asked for, by how many
- *     old ID                        whether anything was sent to addresses that it had before, within 20 s
+ *     said ID                       counts the events about the node since the last `said`
+ *     old ID                        counts the messages sent to its former addresses within 20 s
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -51,10 +51,10 @@ function runScript(text: string): string[] {
     timeline: new Timeline(),
     random: SimRandom.of(1),
     settings: gossipSettings("lan"),
-    weather: { loss, doubled: 0, delayMinMs: 0.2, delayMaxMs: 5 },
+    conditions: { loss, doubled: 0, delayMinMs: 0.2, delayMaxMs: 5 },
   });
-  // Scripts do to single members what they will: it is for them to say what follows.
-  world.markRough(Number.POSITIVE_INFINITY);
+  // Scripts inject their own faults, and state the expected consequences themselves.
+  world.markNetworkFaulty(Number.POSITIVE_INFINITY);
   return lines.flatMap((line) => doLine(world, line));
 }
 
@@ -94,7 +94,7 @@ function doLine(world: GossipWorld, line: string): string[] {
       net.isCut = () => false;
       return [];
     case "still":
-      for (const process of named()) net.standStill(process, Number(words.at(-1)) * 1000);
+      for (const process of named()) net.pause(process, Number(words.at(-1)) * 1000);
       return [];
     case "leave":
       for (const process of named()) net.input(process, { kind: "leave", nowMs: world.nowMs });
@@ -110,7 +110,7 @@ function doLine(world: GossipWorld, line: string): string[] {
     case "old":
       return words.map((id) => `${oldAddressesUsed(world, id)} messages to where ${id} was`);
     default:
-      throw new RangeError(`"${line}" says nothing`);
+      throw new RangeError(`"${line}" is not a script command`);
   }
 }
 

@@ -17,7 +17,7 @@ export const gossipSimulation: Simulation<GossipScript, never> = {
     ...["join", "update", "leave", "fail"].map((kind) => `event ${kind}`),
     "living member declared dead",
     "twin displaced",
-    "conflict said, name held by self",
-    "conflict said, name held by other",
+    "conflict reported, name held by self",
+    "conflict reported, name held by other",
   ],
 };

@@ -26,14 +26,14 @@ describe("the process that should have a name", () => {
 describe("a healthy member in a healthy network", () => {
   test("is declared dead by no process that has its name", () => {
     const { world, older } = healthyCluster();
-    assert.throws(() => hearDeath(world, older), /n1 declares n2 dead, which is well/);
+    assert.throws(() => hearDeath(world, older), /n1 declares n2 dead, although/);
   });
 
   test("may be declared dead by a displaced process, which gets no rumors", () => {
     const { world, older, younger } = healthyCluster();
     displace(younger, older);
     hearDeath(world, younger);
-    assert.equal(younger.told.has("n2"), false);
+    assert.equal(younger.reported.has("n2"), false);
   });
 });
 
@@ -42,7 +42,7 @@ function newWorld(): GossipWorld {
     timeline: new Timeline(),
     random: SimRandom.of(1),
     settings: gossipSettings("lan"),
-    weather: { loss: 0, doubled: 0, delayMinMs: 0.2, delayMaxMs },
+    conditions: { loss: 0, doubled: 0, delayMinMs: 0.2, delayMaxMs },
   });
 }
 
@@ -64,7 +64,7 @@ function healthyCluster(): { world: GossipWorld; older: Process; younger: Proces
 
 function displace(process: Process, by: Process): void {
   const rival = { info: by.gossip.self, incarnation: by.gossip.incarnation };
-  process.gossip.standing = { kind: "displaced", rival, againMs: Number.POSITIVE_INFINITY };
+  process.gossip.standing = { kind: "displaced", rival, retryAtMs: Number.POSITIVE_INFINITY };
 }
 
 /** Tells a process that n2 is dead. */

@@ -5,20 +5,18 @@
 
 import type { GossipSettings } from "../gossip/settings.ts";
 import type { Conflict, MemberEvent, NodeId } from "../gossip/types.ts";
-import { GossipNet, type NetWeather, type Process } from "./gossip-net.ts";
+import type { Tally } from "./disk.ts";
+import { GossipNet, type NetConditions, type Process } from "./gossip-net.ts";
 import { must } from "./must.ts";
 import type { SimRandom } from "./random.ts";
 import type { Timeline } from "./timeline.ts";
-
-/** Number of occurrences by event. */
-export type Tally = Map<string, number>;
 
 export interface WorldOptions {
   readonly timeline: Timeline;
   readonly random: SimRandom;
   readonly settings: GossipSettings;
   /** Behavior of the network between faults. */
-  readonly weather: NetWeather;
+  readonly conditions: NetConditions;
   readonly trace?: ((line: string) => void) | undefined;
 }
 
@@ -32,28 +30,28 @@ export class GossipWorld {
   readonly net: GossipNet;
   readonly random: SimRandom;
   readonly tally: Tally = new Map();
-  readonly weather: NetWeather;
+  readonly conditions: NetConditions;
   /** The events of all processes, in order. */
   readonly history: string[] = [];
   /** The events without those of displaced processes, which get no rumors and may declare a healthy member dead. */
   readonly historyOfHolders: string[] = [];
   readonly #conflicts = new Map<Process, number[]>();
   /** The last time at which a node had no process, or more than one. */
-  readonly #unwellMs = new Map<NodeId, number>();
+  readonly #unhealthyUntilMs = new Map<NodeId, number>();
   /** The end of the last pause of each process. */
-  readonly #stillMs = new Map<Process, number>();
+  readonly #pausedUntilMs = new Map<Process, number>();
   /** The incarnation of each member that a process has reported as gone. */
   readonly #gone = new Map<string, number>();
-  #roughMs = Number.NEGATIVE_INFINITY;
+  #networkFaultyUntilMs = Number.NEGATIVE_INFINITY;
   #seedsAreGiven = true;
   #lastAddress = 0;
   #lastId = 0;
 
-  constructor({ timeline, random, settings, weather, trace }: WorldOptions) {
+  constructor({ timeline, random, settings, conditions, trace }: WorldOptions) {
     this.random = random;
-    this.weather = weather;
+    this.conditions = conditions;
     this.net = new GossipNet({
-      ...{ timeline, random: random.fork(), settings, weather, trace },
+      ...{ timeline, random: random.fork(), settings, conditions, trace },
       onEvent: (process, event) => this.#onEvent(process, event),
       onConflict: (process, conflict) => this.#onConflict(process, conflict),
     });
@@ -88,25 +86,25 @@ export class GossipWorld {
 
   /** Starts a process of a node, at a new address or at one of its old ones. */
   start(id: NodeId, address = this.#newAddress()): Process {
-    this.markUnwell(id);
+    this.markUnhealthy(id);
     return this.net.start(id, address, this.seeds);
   }
 
   /** Pauses a process. It may be declared dead meanwhile. */
-  standStill(process: Process, forMs: number): void {
-    this.markUnwell(process.id, this.nowMs + forMs);
-    this.#stillMs.set(process, this.nowMs + forMs);
-    this.net.standStill(process, forMs);
+  pause(process: Process, forMs: number): void {
+    this.markUnhealthy(process.id, this.nowMs + forMs);
+    this.#pausedUntilMs.set(process, this.nowMs + forMs);
+    this.net.pause(process, forMs);
   }
 
   /** Ignores events about a node for a while. */
-  markUnwell(id: NodeId, untilMs = this.nowMs): void {
-    this.#unwellMs.set(id, Math.max(untilMs, this.#unwellMs.get(id) ?? untilMs));
+  markUnhealthy(id: NodeId, untilMs = this.nowMs): void {
+    this.#unhealthyUntilMs.set(id, Math.max(untilMs, this.#unhealthyUntilMs.get(id) ?? untilMs));
   }
 
   /** The network is faulty until this time. */
-  markRough(untilMs: number): void {
-    this.#roughMs = Math.max(this.#roughMs, untilMs);
+  markNetworkFaulty(untilMs: number): void {
+    this.#networkFaultyUntilMs = Math.max(this.#networkFaultyUntilMs, untilMs);
   }
 
   /**
@@ -156,17 +154,20 @@ export class GossipWorld {
       }
       const gone = [...gossip.view.members.keys()].find((seen) => !holders.has(seen));
       if (gone !== undefined) return `${id} sees ${gone}, which is gone`;
-      must(process.told.size === gossip.view.size, `the events of ${id} do not tell its view`);
+      must(process.reported.size === gossip.view.size, `the events of ${id} do not match its view`);
     }
     return undefined;
   }
 
   /** A process that lost its name to another one must have reported it. (The holder may not have been asked yet.) */
-  checkTwinsSaid(): void {
+  checkConflictsReported(): void {
     const holders = this.holders();
     for (const process of this.net.living) {
       if (holders.get(process.id) === process) continue;
-      must(this.#conflicts.has(process), `${process.id} at ${process.address} has lost its name and never said so`);
+      must(
+        this.#conflicts.has(process),
+        `${process.id} at ${process.address} lost its name without reporting a conflict`,
+      );
       this.count("twin displaced");
     }
   }
@@ -176,7 +177,7 @@ export class GossipWorld {
     for (const { id, gossip } of this.net.living) {
       must(
         gossip.view.size === 0 || gossip.broadcasts.size === 0,
-        `${id} still passes on ${gossip.broadcasts.size} rumors`,
+        `${id} is still broadcasting ${gossip.broadcasts.size} rumors`,
       );
     }
   }
@@ -186,7 +187,7 @@ export class GossipWorld {
     const left = new Set(this.net.living.map(({ id }) => id));
     const stale = new Set(this.net.processes.filter(({ id }) => left.has(id)).map(({ address }) => address));
     for (const address of this.net.toNobody.keys()) {
-      must(!stale.has(address), `messages still go to ${address}, whose node is elsewhere now`);
+      must(!stale.has(address), `messages are still sent to ${address}, although its node has moved`);
     }
   }
 
@@ -210,7 +211,7 @@ export class GossipWorld {
         this.#checkRevival(process, event);
         break;
       case "update":
-        if (subject) this.#checkElder(process, subject);
+        if (subject) this.#checkOlderKeepsName(process, subject);
         break;
     }
   }
@@ -222,40 +223,46 @@ export class GossipWorld {
   /** A member that was reported gone comes back only with a new incarnation. */
   #checkRevival(process: Process, { member, incarnation }: MemberEvent): void {
     const gone = this.#gone.get(`${process.address} ${process.gossip.self.instance} ${member.id}`) ?? -1;
-    must(incarnation > gone, `${process.id} revives ${member.id} at ${incarnation}, after its end at ${gone}`);
+    must(
+      incarnation > gone,
+      `${process.id} revives ${member.id} at incarnation ${incarnation}, but it was gone at ${gone}`,
+    );
   }
 
   /** In a healthy network, a running process never loses its name to a younger one. */
-  #checkElder(process: Process, subject: Process): void {
+  #checkOlderKeepsName(process: Process, subject: Process): void {
     const elder = this.holders().get(subject.id);
     if (!elder || elder === subject || elder.gossip.standing.kind !== "member" || !this.#isCalm) return;
-    const hasRun = this.nowMs - Math.max(elder.gossip.startedMs, this.#stillMs.get(elder) ?? 0) > aftermathMs;
+    const hasRun = this.nowMs - Math.max(elder.gossip.startedMs, this.#pausedUntilMs.get(elder) ?? 0) > aftermathMs;
     must(!hasRun, `${process.id} gives the name ${subject.id} to ${subject.address}, though ${elder.address} has it`);
   }
 
   #areTied(older: Process, younger: Process): boolean {
     const apartMs = younger.gossip.startedMs - older.gossip.startedMs;
-    return apartMs >= 0 && apartMs <= this.weather.delayMaxMs;
+    return apartMs >= 0 && apartMs <= this.conditions.delayMaxMs;
   }
 
   get #isCalm(): boolean {
-    return this.nowMs - this.#roughMs > aftermathMs;
+    return this.nowMs - this.#networkFaultyUntilMs > aftermathMs;
   }
 
   #checkFalsePositive(process: Process, id: NodeId): void {
     this.count("living member declared dead");
-    const isWell = this.nowMs - (this.#unwellMs.get(id) ?? Number.NEGATIVE_INFINITY) > aftermathMs;
-    must(!this.#isCalm || !isWell, `${process.id} declares ${id} dead, which is well, in a network that is`);
+    const isHealthy = this.nowMs - (this.#unhealthyUntilMs.get(id) ?? Number.NEGATIVE_INFINITY) > aftermathMs;
+    must(
+      !this.#isCalm || !isHealthy,
+      `${process.id} declares ${id} dead, although that member and the network are healthy`,
+    );
   }
 
   #onConflict(process: Process, { heldBy }: Conflict): void {
-    this.count(`conflict said, name held by ${heldBy}`);
+    this.count(`conflict reported, name held by ${heldBy}`);
     const said = this.#conflicts.get(process) ?? [];
     const last = said.at(-1) ?? Number.NEGATIVE_INFINITY;
-    must(this.nowMs - last >= this.net.settings.conflictIntervalMs, `${process.id} says a conflict again at once`);
+    must(this.nowMs - last >= this.net.settings.conflictIntervalMs, `${process.id} reports conflicts too often`);
     this.#conflicts.set(process, [...said, this.nowMs]);
     const isOne = this.net.processes.filter(({ id }) => id === process.id).length > 1;
-    must(isOne, `${process.id} says that its name is taken, and nobody else ever had it`);
+    must(isOne, `${process.id} reports a name conflict, but no other process ever had its id`);
   }
 
   #newAddress(): string {

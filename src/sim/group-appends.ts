@@ -37,23 +37,26 @@ export class GroupAppends {
     const { index } = appended;
     const name = `group ${this.#group}`;
     must(submission.outcome === "pending", `${name}: append ${submission.id} is acknowledged twice`);
-    must(!this.#acknowledged.has(index), `${name}: index ${index} is given twice`);
-    must(appended.nextOffset === appended.baseOffset + submission.recordCount, `${name}: next offset of ${index}`);
+    must(!this.#acknowledged.has(index), `${name}: index ${index} was assigned twice`);
+    must(
+      appended.nextOffset === appended.baseOffset + submission.recordCount,
+      `${name}: batch ${index} has a wrong next offset`,
+    );
     submission.outcome = "acknowledged";
     this.#acknowledged.set(index, { appended, submission });
   }
 
-  /** A batch that is no checkpoint was read for the first time. */
+  /** Checks a batch, other than a checkpoint, that is read for the first time. */
   take(batch: StoredBatch): void {
     const name = `group ${this.#group}: batch ${batch.index}`;
     const submission = this.#submissionOf(batch);
     must(submission !== undefined, `${name} was never appended`);
     const { id, kind, payload, recordCount, begins, outcome } = submission;
     must(outcome !== "refused" && outcome !== "truncated", `${name} holds append ${id}, which was ${outcome}`);
-    must(sameBytes(batch.payload, payload), `${name} has another payload than append ${id}`);
-    must(batch.kind === kind && batch.recordCount === recordCount, `${name} has another kind or count`);
-    must(begins === undefined || begins.term === batch.term, `${name} is of term ${batch.term}`);
-    must(id > this.#lastId, `${name} holds append ${id}, after ${this.#lastId}`);
+    must(sameBytes(batch.payload, payload), `${name} has a different payload than append ${id}`);
+    must(batch.kind === kind && batch.recordCount === recordCount, `${name} has the wrong kind or record count`);
+    must(begins === undefined || begins.term === batch.term, `${name} has the wrong term, ${batch.term}`);
+    must(id > this.#lastId, `${name} is out of order: append ${id} follows ${this.#lastId}`);
     this.#lastId = id;
   }
 
@@ -68,10 +71,10 @@ export class GroupAppends {
       appended.term === batch.term &&
       sameBytes(appended.digest, batch.digest) &&
       sameBytes(submission.payload, batch.payload);
-    must(same, `group ${this.#group}: batch ${batch.index} is not the one that its receipt names`);
+    must(same, `group ${this.#group}: batch ${batch.index} does not match its receipt`);
   }
 
-  /** Truncates the acknowledged batches from `index` on, and these ones, which were read. None may come back. */
+  /** Marks the acknowledged batches from `index` on, and those in `read`, as truncated. None may reappear. */
   cutFrom(index: number, read: readonly StoredBatch[]): void {
     for (const [at, { submission }] of this.#acknowledged) {
       if (at < index) continue;

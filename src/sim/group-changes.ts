@@ -28,7 +28,7 @@ export async function changeLog(
 ): Promise<void> {
   const { model, log } = load;
   const { world } = context;
-  // Appends in flight during a truncation get indexes behind it. Before other changes, they usually end first.
+  // Appends in flight during a truncation get indexes after it. Often, wait for them before the change.
   if (random.chance(0.6)) await load.quiet();
   const change = await changeOf(random, load, context);
   if (!change || model.change || load.hasEnded || model.stage !== "made") return;
@@ -62,13 +62,13 @@ export async function changeLog(
 
 /** After a start, an interrupted change must be complete or without effect. */
 export async function resolveChange(model: GroupModel, log: GroupLog): Promise<void> {
-  const { change, group, isSpoiled } = model;
+  const { change, group, isCorrupted } = model;
   if (change && (await isDone(change, model, log))) model.done();
   else if (change) model.undone();
   // A later corruption may be in the log that replaced this one.
-  model.isSpoiled = isSpoiled;
+  model.isCorrupted = isCorrupted;
   const { index } = log.base;
-  must(index === model.base, `group ${group}: it begins at ${index}, not at ${model.base}`);
+  must(index === model.base, `group ${group}: the log starts at ${index}, expected ${model.base}`);
 }
 
 async function isDone(change: Change, model: GroupModel, log: GroupLog): Promise<boolean> {
@@ -84,9 +84,9 @@ async function isDone(change: Change, model: GroupModel, log: GroupLog): Promise
       // The log has the truncated batch at this index, or the one that replaced it.
       const { index } = change;
       const [batch] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
-      must(batch !== undefined, `group ${model.group}: batch ${index} is not there, and the log ends behind it`);
+      must(batch !== undefined, `group ${model.group}: batch ${index} is missing, although the log ends after it`);
       const known = model.batchAt(index);
-      must(known !== undefined, `group ${model.group}: batch ${index} was to be cut off, and was never read`);
+      must(known !== undefined, `group ${model.group}: batch ${index} was to be truncated, but was never read`);
       return !sameBytes(known.digest, batch.digest);
     }
   }
@@ -159,7 +159,7 @@ function cutOf(random: SimRandom, model: GroupModel, log: GroupLog): Change | un
 
 /** Truncates the prefix below a committed checkpoint: a random one, or the last one below an offset. */
 async function dropOf(random: SimRandom, { model, log, reads }: GroupLoad): Promise<Change | undefined> {
-  // After a start the log knows only what its marks said.
+  // After a start, the log knows only the commit index that it had persisted.
   reads.commit(model.commit);
   const fit = model.batches.filter(
     ({ kind, index }) => kind === BatchKind.checkpoint && index < model.commit && index > model.base,
@@ -179,13 +179,13 @@ async function dropOf(random: SimRandom, { model, log, reads }: GroupLoad): Prom
   return index > model.base && index < model.commit ? { kind: "drop", checkpointIndex: index } : undefined;
 }
 
-/** As after the loss of the log. */
+/** Rebuilds the replica, as after the loss of its log. */
 function nextGeneration(
   random: SimRandom,
   { model, log }: GroupLoad,
   { world, clock }: ProcessContext,
 ): Change | undefined {
-  if (model.promises.isComing) return undefined;
+  if (model.promises.isSaving) return undefined;
   const { group } = model;
   const state = checkpointState(noFold, group, random.between(0, 1500));
   const [startOffset, appendTimeMicros, note] = [random.pick([0, 7]), clock.nowMicros(), random.bytes(12)];
@@ -221,6 +221,6 @@ function checkpointAt(
   bytes.set(payload, batchHeader.bytes);
   writeBatchHeader(bytes, payload, { kind: BatchKind.checkpoint, recordCount: 0, ...place }, digestBefore, hash);
   const batch = readBatch(bytes, place.group, hash);
-  must(batch !== undefined, `the checkpoint that was made for group ${place.group} is none`);
+  must(batch !== undefined, `the checkpoint generated for group ${place.group} is invalid`);
   return batch;
 }

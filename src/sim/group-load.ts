@@ -1,5 +1,6 @@
 /**
- * The load of one process on one log: appends as a leader does, keeps the log's state, and saves votes, floors and notes.
+ * The workload of one process on one log: appends as a leader does, tracks the log's state, and saves votes, floors and
+ * notes.
  * @module
  */
 import { BatchKind } from "../base/batch.ts";
@@ -14,8 +15,8 @@ import { must } from "./must.ts";
 import type { SimRandom } from "./random.ts";
 import { checkpointState, FoldTracker, foldIn, foldOver, noFold } from "./state-fold.ts";
 
-/** Turns of promises after which a refusal has been heard. */
-const refusalTurns = 16;
+/** Number of microtask turns within which an immediate rejection arrives. */
+const rejectionTurns = 16;
 
 export class GroupLoad {
   readonly model: GroupModel;
@@ -24,14 +25,14 @@ export class GroupLoad {
   hasEnded = false;
   readonly reads: LogReads;
   readonly #context: ProcessContext;
-  readonly #stamps: FoldTracker;
+  readonly #folds: FoldTracker;
   /** Operations of this log that are in progress. */
   readonly #pending = new Set<Promise<void>>();
   #isReady = false;
-  /** Own appends in flight, without batches of other leaders. */
+  /** Local appends in flight, excluding batches from other leaders. */
   readonly #own = new Set<Promise<void>>();
-  /** Ids of own appends that have no index yet. */
-  readonly #unplaced = new Set<number>();
+  /** Ids of local appends that have no index yet. */
+  readonly #withoutIndex = new Set<number>();
   readonly #feed: FollowerLoad;
 
   constructor(model: GroupModel, log: GroupLog, context: ProcessContext) {
@@ -39,23 +40,23 @@ export class GroupLoad {
     this.log = log;
     this.#context = context;
     this.reads = new LogReads(model, log, context);
-    this.#stamps = new FoldTracker(context.world.hash, (index) => model.foldBefore(index));
+    this.#folds = new FoldTracker(context.world.hash, (index) => model.foldBefore(index));
     log.attach({
       admit: () => undefined,
       apply: ({ kind, index }, payload, isProposed) => {
         if (!isProposed || kind === BatchKind.checkpoint) return;
-        this.#unplaced.delete(viewOf(payload).getUint32(0, true));
-        this.#stamps.stamped(index, payload);
+        this.#withoutIndex.delete(viewOf(payload).getUint32(0, true));
+        this.#folds.appended(index, payload);
       },
       truncate: () => {},
       committed: () => {},
       snapshot: ({ index }) => {
-        const fold = this.#stamps.before(index);
-        must(fold !== undefined, `group ${model.group}: a checkpoint at ${index}, where the state is not known`);
+        const fold = this.#folds.before(index);
+        must(fold !== undefined, `group ${model.group}: the state for the checkpoint at ${index} is unknown`);
         return checkpointState(fold, model.group, index);
       },
     });
-    this.#feed = new FollowerLoad({ model, log, context }, this.#stamps, (work, of) => void this.#settle(work, of));
+    this.#feed = new FollowerLoad({ model, log, context }, this.#folds, (work, of) => void this.#settle(work, of));
   }
 
   /** Resolves when no operation of this log is in flight. */
@@ -66,7 +67,7 @@ export class GroupLoad {
   /** The log was just created, so its state is known. */
   begin(): void {
     this.#isReady = true;
-    this.#stamps.begin(1, noFold);
+    this.#folds.begin(1, noFold);
     this.log.setSegmentLimits(this.#context.world.plan.rolling);
   }
 
@@ -85,7 +86,10 @@ export class GroupLoad {
     const newest = model.lastCheckpoint;
     try {
       const checkpoint = await log.lastCheckpoint();
-      must(checkpoint.kind === BatchKind.checkpoint, `group ${model.group}: the last checkpoint is none`);
+      must(
+        checkpoint.kind === BatchKind.checkpoint,
+        `group ${model.group}: lastCheckpoint() returned another kind of batch`,
+      );
       let fold = foldIn(checkpoint.payload);
       let next = checkpoint.index + 1;
       while (next < log.durableEnd.index) {
@@ -94,10 +98,10 @@ export class GroupLoad {
         next += read.length;
       }
       if (changes !== model.changes || this.hasEnded) return false;
-      const isOld = checkpoint.index < (newest?.index ?? 0) && !model.isSpoiled;
-      must(!isOld, `group ${model.group}: an old checkpoint for the last one`);
+      const isOld = checkpoint.index < (newest?.index ?? 0) && !model.isCorrupted;
+      must(!isOld, `group ${model.group}: lastCheckpoint() returned an outdated checkpoint`);
       model.expectFold(next, fold);
-      this.#stamps.begin(next, fold);
+      this.#folds.begin(next, fold);
       this.#context.world.disk.count("state from the last checkpoint");
     } catch (error) {
       if (changes !== model.changes || this.hasEnded) return false;
@@ -118,7 +122,7 @@ export class GroupLoad {
       ? random.skewed(plan.largeMaxBytes >> 4, plan.largeMaxBytes)
       : random.skewed(4, plan.payloadMaxBytes);
     const payload = new Uint8Array(bytes).fill(random.between(0, 255), 4);
-    const note = random.chance(0.03) && !model.promises.isComing ? newNote(random) : undefined;
+    const note = random.chance(0.03) && !model.promises.isSaving ? newNote(random) : undefined;
     const promised: HardState = note ? { note } : {};
     void this.#submit(
       {
@@ -131,25 +135,27 @@ export class GroupLoad {
     );
   }
 
-  /** Resolves when no own append is in flight. */
-  async ownAreOver(): Promise<void> {
+  /** Resolves when no local append is in flight. */
+  async ownAppendsDone(): Promise<void> {
     while (this.#own.size > 0) await Promise.all(this.#own);
   }
 
-  /** Resolves when immediate rejections, such as those of too large batches, have arrived. They take some microtasks. */
-  async refusedAtOnce(): Promise<void> {
-    for (let turn = 0; turn < refusalTurns && this.#unplaced.size > 0; turn++) await undefined;
+  /**
+   * Resolves when immediate rejections, such as those of oversized batches, have arrived. They take a few microtasks.
+   */
+  async immediateRejections(): Promise<void> {
+    for (let turn = 0; turn < rejectionTurns && this.#withoutIndex.size > 0; turn++) await undefined;
   }
 
   /** Appends batches of a leader on another node. */
   feed(random: SimRandom, count: number): void {
-    this.#feed.feed(random, count, this.#unplaced.size > 0);
+    this.#feed.feed(random, count, this.#withoutIndex.size > 0);
   }
 
   /** Appends the leader change of a new term. Resolves when it is acknowledged or rejected. */
   async beginTerm(): Promise<void> {
     const { model, log } = this;
-    if (model.promises.isComing || model.stage !== "made") return;
+    if (model.promises.isSaving || model.stage !== "made") return;
     const term = Math.max(log.vote.term, log.durableEnd.term, model.termSeen) + 1;
     const vote = { term, votedFor: { diskId: this.#context.folder.diskId, life: 0 } };
     await this.#submit(
@@ -158,11 +164,11 @@ export class GroupLoad {
     );
   }
 
-  /** Saves promises, each newer than the last. */
+  /** Saves a random hard state that is newer than the last one. */
   save(random: SimRandom): void {
     const { model, log } = this;
     const { world } = this.#context;
-    if (model.promises.isComing || model.stage !== "made") return;
+    if (model.promises.isSaving || model.stage !== "made") return;
     const promised = newPromise(random, model);
     model.promises.begin(promised);
     world.trace?.(`save ${JSON.stringify(Object.keys(promised))} of group ${model.group}`);
@@ -195,13 +201,13 @@ export class GroupLoad {
     world.trace?.(
       `append ${id}, ${payload.length} bytes${begins ? `, begins term ${begins.term}` : ""}, to group ${model.group}`,
     );
-    this.#unplaced.add(id);
+    this.#withoutIndex.add(id);
     const appending = this.#settle(log.append(batch), { submission, promised });
     this.#own.add(appending);
     await appending;
     this.#own.delete(appending);
-    this.#unplaced.delete(id);
-    if (submission.outcome === "refused") this.#feed.ownRefused();
+    this.#withoutIndex.delete(id);
+    if (submission.outcome === "refused") this.#feed.ownRejected();
   }
 
   /** Awaits an append, and records its outcome. */
@@ -219,10 +225,10 @@ export class GroupLoad {
           world.trace?.(`${name} is batch ${appended.index} of group ${model.group}`);
           world.disk.count(submission ? "append" : "follower received a checkpoint");
           if (promises) model.promises.done(promised);
-          if (submission?.begins) model.mustBegin = false;
+          if (submission?.begins) model.mustBeginTerm = false;
           model.termSeen = Math.max(model.termSeen, appended.term);
           if (submission) model.acknowledge(submission, appended);
-          must(log.durableEnd.index > appended.index, `${name} is answered before it is durable`);
+          must(log.durableEnd.index > appended.index, `${name} was acknowledged before it was durable`);
         },
         (error: unknown) => {
           world.trace?.(`${name}: ${error}`);

@@ -22,7 +22,7 @@ class Saved<T> {
     return this.#now;
   }
 
-  get isComing(): boolean {
+  get isSaving(): boolean {
     return this.#coming.length > 0;
   }
 
@@ -42,7 +42,7 @@ class Saved<T> {
     this.#coming = [];
   }
 
-  /** Takes the value that a start found. Returns whether it is a possible one. */
+  /** Adopts the value that a start found. Returns whether it is one of the allowed values. */
   found(value: T): boolean {
     const isRight = this.#same(value, this.#now) || this.#coming.some((coming) => this.#same(value, coming));
     this.done(value);
@@ -71,8 +71,8 @@ export class GroupPromises {
   }
 
   /** Whether a save is in flight. */
-  get isComing(): boolean {
-    return this.#vote.isComing || this.#floor.isComing || this.#note.isComing;
+  get isSaving(): boolean {
+    return this.#vote.isSaving || this.#floor.isSaving || this.#note.isSaving;
   }
 
   begin({ vote, floor, note }: HardState): void {
@@ -96,17 +96,20 @@ export class GroupPromises {
     const { term } = this.vote;
     const name = `group ${this.#group}`;
     const before = JSON.stringify(this.#floor.now);
-    must(this.#vote.found(log.vote), `${name}: the vote in term ${term} is another, or of term ${log.vote.term}`);
-    must(this.#floor.found(log.floor), `${name}: the floor is ${JSON.stringify(log.floor)}, and was ${before}`);
-    must(this.#note.found(log.note.slice()), `${name}: the note is not what was saved`);
+    must(
+      this.#vote.found(log.vote),
+      `${name}: the vote saved in term ${term} changed; the log has term ${log.vote.term}`,
+    );
+    must(this.#floor.found(log.floor), `${name}: the floor is ${JSON.stringify(log.floor)}, expected ${before}`);
+    must(this.#note.found(log.note.slice()), `${name}: the note differs from the saved one`);
   }
 
   /** Checks the promises that the open log reports. */
   check(log: Pick<GroupLog, "vote" | "floor" | "note">): void {
-    if (this.isComing) return;
+    if (this.isSaving) return;
     const same =
       sameVote(log.vote, this.vote) && sameFloor(log.floor, this.floor) && sameBytes(log.note, this.#note.now);
-    must(same, `group ${this.#group}: it has other promises than were made`);
+    must(same, `group ${this.#group}: the hard state differs from the saved one`);
   }
 }
 

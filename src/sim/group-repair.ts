@@ -1,5 +1,5 @@
 /**
- * Repairs a log whose files were corrupted, with the batches that another replica would have: all that were ever read.
+ * Repairs a log whose files were corrupted. The batches that were read earlier stand in for another replica.
  * @module
  */
 import { sameBytes } from "../base/bytes.ts";
@@ -7,7 +7,7 @@ import type { GroupLoad } from "./group-load.ts";
 import { outcomeOf, type ProcessContext } from "./log-world.ts";
 import { must } from "./must.ts";
 
-/** More than the corrupted places of a run. */
+/** An upper bound for the number of corrupted places in a run. */
 const placesMax = 20;
 
 /** Verifies the log, and repairs each corrupt batch, unless its file is missing. */
@@ -24,7 +24,7 @@ export async function repairLog(load: GroupLoad, context: ProcessContext): Promi
         await isWhole(load, isOver);
         return;
       }
-      trace?.(`batch ${unfit.index} of group ${group} is not what it was`);
+      trace?.(`batch ${unfit.index} of group ${group} is corrupt`);
       disk.count("corruption: found by a self-check");
       const known = model.batches.slice(unfit.index - model.base);
       const bytes = Buffer.concat(known.flatMap(({ header, payload }) => [header, payload]));
@@ -38,7 +38,7 @@ export async function repairLog(load: GroupLoad, context: ProcessContext): Promi
   }
 }
 
-/** The chain of digests is valid. If no batch is missing, the log counts as intact again. */
+/** Called when the chain of digests is valid. Marks the log as intact again if no batch is missing. */
 async function isWhole({ model, log, reads }: GroupLoad, isOver: () => unknown): Promise<void> {
   const { end, group } = model;
   const last = model.batchAt(end - 1);
@@ -46,7 +46,7 @@ async function isWhole({ model, log, reads }: GroupLoad, isOver: () => unknown):
   const digest = await log.digestAt(end - 1);
   if (isOver()) return;
   const isSame = digest !== undefined && sameBytes(digest, last.digest);
-  must(isSame, `group ${group}: its chain is whole up to ${end}, and is another`);
-  model.isSpoiled = false;
+  must(isSame, `group ${group}: the chain of digests is valid up to ${end}, but differs from the original`);
+  model.isCorrupted = false;
   reads.unblock();
 }

@@ -1,5 +1,6 @@
 /**
- * The load of one process on the logs of its data folder: creates and removes logs, appends to them, truncates them and reads them.
+ * The workload of one process on the logs of its data folder: it creates, removes, appends to, truncates and reads
+ * them.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -42,9 +43,9 @@ export class LogLoad {
     // Draw the next step before the first await.
     const [what, change] = [random.fraction(), random.chance(plan.changes)];
     if (model.change) return;
-    if (model.isSpoiled && model.stage === "made" && random.chance(0.15))
+    if (model.isCorrupted && model.stage === "made" && random.chance(0.15))
       this.#context.spawn(repairLog(load, this.#context));
-    if (change) await changeLog(load, random, this.#context, (old) => this.#followAnew(old));
+    if (change) await changeLog(load, random, this.#context, (old) => this.#followNewHandle(old));
     else if (what < 0.02) this.#remove(load);
     else if (what < 0.05) load.save(random);
     else if (what < 0.15) this.#context.spawn(load.reads.anywhere(random));
@@ -69,9 +70,9 @@ export class LogLoad {
   /** Appends batches of another leader, usually after the log's own appends have ended. */
   async #feed(load: GroupLoad, random: SimRandom): Promise<void> {
     const [count, waits] = [random.skewed(1, 8), random.chance(0.7)];
-    if (waits) await load.ownAreOver();
+    if (waits) await load.ownAppendsDone();
     if (!(await load.prepare())) return;
-    await load.refusedAtOnce();
+    await load.immediateRejections();
     const { model } = load;
     if (!model.change && !load.hasEnded && model.stage === "made") load.feed(random, count);
   }
@@ -88,7 +89,7 @@ export class LogLoad {
     }
     for (const load of this.#loads.values()) this.#checkSettled(load);
     const { ringBytesUsed, ringBytesMax } = folder.metrics;
-    must(ringBytesUsed <= ringBytesMax, `the ring has ${ringBytesUsed} bytes of ${ringBytesMax}`);
+    must(ringBytesUsed <= ringBytesMax, `the journal uses ${ringBytesUsed} bytes, above its limit of ${ringBytesMax}`);
   }
 
   /** Resolves when no operation is in flight. */
@@ -99,23 +100,26 @@ export class LogLoad {
 
   #checkSettled({ model, log, reads, hasEnded }: GroupLoad): void {
     const { group } = model;
-    if (hasEnded || this.#context.hasFailed() || model.isSpoiled) return;
+    if (hasEnded || this.#context.hasFailed() || model.isCorrupted) return;
     must(log.corruption === undefined, `group ${group} is reported as corrupt: ${log.corruption}`);
     must(reads.isCaughtUp, `group ${group}: it was read up to ${model.end} of ${log.durableEnd.index}`);
     model.promises.check(log);
     must(
       log.commit.index <= model.commit,
-      `group ${group}: ${log.commit.index} is called committed, not ${model.commit}`,
+      `group ${group}: the commit index is ${log.commit.index}, expected at most ${model.commit}`,
     );
     const at = model.batchAt(log.commit.index)?.baseOffset ?? log.durableEnd.offset;
-    must(log.commit.offset === at, `group ${group}: offset ${log.commit.offset} is at ${log.commit.index}, not ${at}`);
+    must(
+      log.commit.offset === at,
+      `group ${group}: commit index ${log.commit.index} has offset ${log.commit.offset}, not ${at}`,
+    );
   }
 
   async #isReady(load: GroupLoad): Promise<boolean> {
     const { model } = load;
     if (!(await load.prepare())) return false;
-    if (model.mustBegin) await load.beginTerm();
-    return !model.mustBegin && !model.change && !load.hasEnded;
+    if (model.mustBeginTerm) await load.beginTerm();
+    return !model.mustBeginTerm && !model.change && !load.hasEnded;
   }
 
   #commit({ reads, log, model }: GroupLoad, random: SimRandom): void {
@@ -131,7 +135,7 @@ export class LogLoad {
   }
 
   /** Continues with a new log handle, because the log was replaced or its removal was rejected. */
-  #followAnew(old: GroupLoad): void {
+  #followNewHandle(old: GroupLoad): void {
     old.hasEnded = true;
     old.reads.end();
     this.#follow(old.model);
@@ -163,8 +167,8 @@ export class LogLoad {
       },
       (error: unknown) => {
         load.hasEnded = true;
-        trace?.(`making group ${group}: ${error}`);
-        if (outcomeOf(error, `making group ${group}`, this.#context, model) === "unknown") return;
+        trace?.(`creating group ${group}: ${error}`);
+        if (outcomeOf(error, `creating group ${group}`, this.#context, model) === "unknown") return;
         world.disk.count("creation rejected");
         model.stage = "refused";
       },
@@ -193,7 +197,7 @@ export class LogLoad {
         if (outcomeOf(error, `removing group ${group}`, this.#context, model) === "unknown") return;
         disk.count("removal rejected");
         model.stage = "made";
-        this.#followAnew(load);
+        this.#followNewHandle(load);
       },
     );
     this.#context.spawn(done);
@@ -220,6 +224,6 @@ export class LogLoad {
       }
       await sleep(600);
     }
-    must(false, `group ${model.group} takes no appends though there is room again`);
+    must(false, `group ${model.group} accepts no appends although space was freed`);
   }
 }

@@ -49,7 +49,7 @@ export class GroupModel {
   /** A removal was requested, successful or not. Concurrent reads may have failed because of it. */
   wasRemoved = false;
   /** Some of its files were corrupted on purpose. Reads must report that. */
-  isSpoiled = false;
+  isCorrupted = false;
   /** The commit index that the log was told. */
   commit = 0;
   /** The replica generation: how often the log was rebuilt. */
@@ -61,7 +61,7 @@ export class GroupModel {
   /** The highest term of any batch, truncated ones included. */
   termSeen = 0;
   /** The next batch must begin a term, because the log was replaced. */
-  mustBegin = false;
+  mustBeginTerm = false;
   /** Durable batches that were read, from the base on. They must stay. */
   #known: KnownBatch[] = [];
   #base = 0;
@@ -105,7 +105,7 @@ export class GroupModel {
     return this.#known.map(({ batch }) => batch);
   }
 
-  /** How many are known. */
+  /** Number of known batches. */
   get count(): number {
     return this.#known.length;
   }
@@ -120,12 +120,14 @@ export class GroupModel {
     return this.#known.findLast(({ batch }) => batch.kind === BatchKind.checkpoint)?.batch;
   }
 
-  /** The state before `index`, if all before it is known. */
+  /** The state before `index`, if all earlier batches are known. */
   foldBefore(index: number): Fold | undefined {
     return index === 0 ? noFold : this.#known[index - 1 - this.#base]?.after;
   }
 
-  /** The state before `index`, as computed from a checkpoint. The batches from the first one on must give the same. */
+  /**
+   * Records the state before `index` as computed from a checkpoint. Replaying the whole log must give the same state.
+   */
   expectFold(index: number, fold: Fold): void {
     const known = this.foldBefore(index);
     if (known) this.#checkFold(index, known, fold);
@@ -145,7 +147,7 @@ export class GroupModel {
     const { group } = this;
     must(
       end.index >= this.#leastEnd,
-      `group ${group}: the log ends at ${end.index}, and ${this.#leastEnd} was durable`,
+      `group ${group}: the log ends at ${end.index}, but was durable up to ${this.#leastEnd}`,
     );
     this.#leastEnd = end.index;
   }
@@ -168,7 +170,7 @@ export class GroupModel {
   /** The change is complete. */
   done(): void {
     const { change } = this;
-    must(change !== undefined, `group ${this.group}: a change is over that never began`);
+    must(change !== undefined, `group ${this.group}: a change completed without having begun`);
     switch (change.kind) {
       case "cut":
         this.#cutTo(change.index);
@@ -190,10 +192,10 @@ export class GroupModel {
     this.changes += 1;
   }
 
-  /** Takes batches that were read from index `from` on; those that are known must be the same. */
+  /** Records batches that were read from index `from` on. Those already known must be unchanged. */
   take(from: number, read: readonly StoredBatch[]): void {
     for (const [i, batch] of read.entries()) {
-      must(batch.index === from + i, `group ${this.group}: batch ${batch.index} was read where ${from + i} was due`);
+      must(batch.index === from + i, `group ${this.group}: read batch ${batch.index}, expected ${from + i}`);
       const known = this.batchAt(batch.index);
       if (known) this.#checkSame(known, batch);
       else this.#takeNew(batch);
@@ -223,7 +225,7 @@ export class GroupModel {
     const indexes = (batches: readonly StoredBatch[]) => batches.map(({ index }) => index).join(" ");
     must(
       read.length === expected.length,
-      `group ${this.group}: ${what} gives ${indexes(read)}, not ${indexes(expected)}`,
+      `group ${this.group}: ${what} returned ${indexes(read)}, expected ${indexes(expected)}`,
     );
     for (const [i, batch] of read.entries()) {
       const other = expected[i];
@@ -240,7 +242,7 @@ export class GroupModel {
     );
     this.#expectedFolds.clear();
     this.#leastEnd = Math.min(this.#leastEnd, end);
-    this.mustBegin = true;
+    this.mustBeginTerm = true;
   }
 
   #beginWith(checkpoint: StoredBatch): void {
@@ -250,13 +252,13 @@ export class GroupModel {
     this.#known = [{ batch: checkpoint, after: foldIn(checkpoint.payload) }];
     this.#leastEnd = checkpoint.index + 1;
     this.commit = checkpoint.index + 1;
-    this.isSpoiled = false;
+    this.isCorrupted = false;
   }
 
   #checkSame(known: StoredBatch, batch: StoredBatch): void {
     const same =
       known.index === batch.index && sameBytes(known.header, batch.header) && sameBytes(known.payload, batch.payload);
-    must(same, `group ${this.group}: batch ${batch.index} is not what it was`);
+    must(same, `group ${this.group}: batch ${batch.index} has changed`);
   }
 
   #takeNew(batch: StoredBatch): void {
@@ -266,12 +268,12 @@ export class GroupModel {
     must(batch.index === this.end, `${name} leaves a gap after ${this.end - 1}`);
     const offset = before ? before.baseOffset + before.recordCount : this.startOffset;
     must(batch.baseOffset === offset, `${name} is at offset ${batch.baseOffset}, not ${offset}`);
-    must(batch.term >= (before?.term ?? 0), `${name} goes back in terms`);
-    must(batch.appendTimeMicros >= (before?.appendTimeMicros ?? 0), `${name} goes back in time`);
+    must(batch.term >= (before?.term ?? 0), `${name} has a lower term than its predecessor`);
+    must(batch.appendTimeMicros >= (before?.appendTimeMicros ?? 0), `${name} has an earlier time than its predecessor`);
     const digest = before?.digest ?? new Uint8Array(digestBytes);
     must(digestFollows(batch, digest, this.#hash), `${name} breaks the chain of digests`);
     const fold = this.foldBefore(batch.index);
-    must(fold !== undefined, `${name} is read before the one before it`);
+    must(fold !== undefined, `${name} was read before its predecessor`);
     if (batch.kind === BatchKind.checkpoint) this.#checkCheckpoint(batch, before, fold);
     else this.appends.take(batch);
     const after = foldOver(fold, batch, this.#hash);
@@ -287,14 +289,14 @@ export class GroupModel {
     const [a, b] = [`${known.count} batches (${known.sum})`, `${worked.count} (${worked.sum})`];
     must(
       sameFold(known, worked),
-      `group ${this.group}: before ${index} the first batch on gives ${a}, the last checkpoint ${b}`,
+      `group ${this.group}: the state before ${index} is ${a} by a full replay, but ${b} from the last checkpoint`,
     );
   }
 
   #checkCheckpoint(batch: StoredBatch, before: StoredBatch | undefined, fold: Fold): void {
     const state = before ? checkpointState(fold, this.group, batch.index) : this.checkpointState;
     const payload = checkpointPayload(before?.term ?? 0, before?.digest ?? new Uint8Array(digestBytes), state);
-    must(sameBytes(batch.payload, payload), `group ${this.group}: checkpoint ${batch.index} says something else`);
+    must(sameBytes(batch.payload, payload), `group ${this.group}: checkpoint ${batch.index} has the wrong content`);
   }
 }
 

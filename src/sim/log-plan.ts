@@ -9,44 +9,44 @@ import { type Profile, profiles } from "./log-profiles.ts";
 import type { SimRandom } from "./random.ts";
 
 /** The kind of faults in a run, besides kills and power cuts. */
-export type FaultKind = "none" | "sync" | "room" | "damage";
+export type FaultKind = "none" | "sync" | "room" | "corruption";
 
 /** The plan of a run. Numbers without a unit are probabilities. */
 export interface LogPlan {
   readonly faultKind: FaultKind;
   readonly processes: number;
-  /** Fewest and most steps of a process. Most processes have few. */
+  /** Minimum and maximum number of steps of a process. Most processes have few. */
   readonly stepsMin: number;
   readonly stepsMax: number;
   readonly settings: LogOptions & { readonly journalFileBytes: number; readonly journalFiles: number };
   readonly volumeBytes: number;
   readonly rolling: SegmentLimits;
   readonly groupsMax: number;
-  /** By call of the disk. */
+  /** Per disk call. */
   readonly syncFails: number;
   readonly writeBackFails: number;
   /** Replaces `syncFails` while a log is truncated, trimmed or replaced. */
   readonly changeSyncFails: number | undefined;
   readonly copyOnWrite: boolean;
-  /** By step: the volume fills up. */
+  /** Per step: the volume fills up. */
   readonly fills: number;
   /** Largest payload. Most are smaller. */
   readonly payloadMaxBytes: number;
-  /** By append: it is large enough to be written to its segment at once. */
+  /** Per append: the batch is large enough to be written directly to its segment. */
   readonly large: number;
   readonly largeMaxBytes: number;
-  /** By step: a log is truncated, trimmed or replaced. */
+  /** Per step: a log is truncated, trimmed or replaced. */
   readonly changes: number;
   /** Which of these changes occur. */
   readonly changeKinds: readonly [Change["kind"], ...Change["kind"][]];
-  /** By new log: it belongs to a follower, and may be truncated and replaced. */
+  /** Per new log: it belongs to a follower, and may be truncated and replaced. */
   readonly followers: number;
-  /** By step: another log is created, up to `groupsMax`. */
+  /** Per step: another log is created, up to `groupsMax`. */
   readonly creations: number;
   /** Longest pause between two steps, in milliseconds. */
   readonly pauseMaxMs: number;
   readonly endings: EndingPlan;
-  /** By append: the batches come from a leader on another node. */
+  /** Per append: the batches come from a leader on another node. */
   readonly feeds: number;
 }
 
@@ -58,7 +58,7 @@ export interface EndingPlan {
   readonly countsSome: number;
   /** How often a process that counts all calls ends early. */
   readonly soon: number;
-  /** Fewest and most calls of a process that ends early, and of others. */
+  /** Range of the number of calls for a process that ends early (`soon`), and for the others (`late`). */
   readonly soonFrom: number;
   readonly soonMax: number;
   readonly lateFrom: number;
@@ -72,8 +72,8 @@ export interface EndingPlan {
 }
 
 /**
- * The disk calls that count toward the end of a process: all, those on segments and their folders, or turns of the ring. A turn is the
- * first write to another journal file.
+ * The disk calls that count toward the end of a process: all, those on segments and their folders, or turns of the
+ * journal. A turn is the first write to another journal file.
  */
 export type Counted = "all" | "segments" | "turns";
 
@@ -105,7 +105,7 @@ export function planOf(random: SimRandom, { faultKind, profile }: PlanChoice = {
 }
 
 function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
-  const drawn = random.pick<FaultKind>(["none", "none", "none", "sync", "sync", "room", "room", "damage"]);
+  const drawn = random.pick<FaultKind>(["none", "none", "none", "sync", "sync", "room", "room", "corruption"]);
   const faultKind = given ?? drawn;
   const room = faultKind === "room";
   // A full ring keeps a sixteenth of a file free for starts and stops, which take 4 KiB each.

@@ -16,11 +16,10 @@ import { SimRandom } from "./random.ts";
 import type { ProcessScript } from "./run-script.ts";
 import { SimClock } from "./timeline.ts";
 
-/** Where the data folder is. */
 const folderPath = "/data";
 
 /** How the process ended. */
-export type ProcessEnd = "closed" | "dead" | "failed" | "damage refused";
+export type ProcessEnd = "closed" | "dead" | "failed" | "corruption rejected";
 
 export class LogProcess {
   readonly #world: LogWorld;
@@ -88,9 +87,11 @@ export class LogProcess {
     }
     const { report } = folder;
     const { kind, groups, unflushedBatches, keptBytes, truncatedBytes, droppedBatches } = report;
-    trace?.(`opened: ${kind}, ${groups} groups, tail ${unflushedBatches}, kept ${keptBytes}, cut ${truncatedBytes}`);
+    trace?.(
+      `opened: ${kind}, ${groups} groups, unflushed ${unflushedBatches}, kept ${keptBytes}, truncated ${truncatedBytes}`,
+    );
     coverage.started(report);
-    const mayDrop = [...this.#world.groups.values()].some(({ isSpoiled }) => isSpoiled);
+    const mayDrop = [...this.#world.groups.values()].some(({ isCorrupted }) => isCorrupted);
     must(droppedBatches === 0 || mayDrop, `recovery dropped ${droppedBatches} journaled batches`);
     void folder.failed.then((error) => this.#failed(error));
     const context = this.#contextOf(folder);
@@ -114,7 +115,7 @@ export class LogProcess {
       return "failed";
     }
     const { openFiles } = this.#process;
-    must(this.#hasFailed || openFiles.length === 0, `left open at the end: ${openFiles.join(" ")}`);
+    must(this.#hasFailed || openFiles.length === 0, `files are still open after close: ${openFiles.join(" ")}`);
     this.#process.kill();
     // Operations that were in progress at the failure never end.
     if (this.#hasFailed) return "failed";
@@ -143,7 +144,7 @@ export class LogProcess {
     this.#outstanding.add(watched);
   }
 
-  async #open(): Promise<DataFolder | "failed" | "damage refused"> {
+  async #open(): Promise<DataFolder | "failed" | "corruption rejected"> {
     const { disk, seed, plan, hash } = this.#world;
     try {
       const folder = await openDataFolder({
@@ -153,14 +154,14 @@ export class LogProcess {
       this.#world.isMade = true;
       return folder;
     } catch (error) {
-      if (error instanceof DataFolderError && this.#world.planted?.refusesStart) {
-        this.#world.trace?.(`refused: ${error.message}`);
-        return "damage refused";
+      if (error instanceof DataFolderError && this.#world.planted?.failsStart) {
+        this.#world.trace?.(`start rejected: ${error.message}`);
+        return "corruption rejected";
       }
       if (error instanceof DiskError && this.#mayFail) return "failed";
       // An existing folder must open on a full disk, too, unless overwriting needs space.
-      const mayRefuse = !this.#world.isMade || plan.copyOnWrite;
-      if (!(error instanceof NoRoomError) || !mayRefuse) throw error;
+      const mayReject = !this.#world.isMade || plan.copyOnWrite;
+      if (!(error instanceof NoRoomError) || !mayReject) throw error;
       disk.totalBytes = plan.volumeBytes * 4;
       disk.count("start rejected: no space");
       return "failed";
@@ -177,7 +178,7 @@ export class LogProcess {
   #failed(error: Error): void {
     const { trace } = this.#world;
     if (!this.#process.isAlive) return;
-    trace?.(`failed for good: ${error.message}`);
+    trace?.(`fatal disk failure: ${error.message}`);
     this.#hasFailed = true;
     if (!(error instanceof DiskError) || !this.#mayFail) {
       this.#fail(error);
@@ -189,16 +190,19 @@ export class LogProcess {
   async #checkGroups(context: ProcessContext): Promise<void> {
     const { groups, planted } = this.#world;
     const { folder } = context;
-    must(!planted?.refusesStart, `it starts, whatever was done to ${planted?.path}`);
+    must(!planted?.failsStart, `the start succeeded although ${planted?.path} is corrupt`);
     for (const model of groups.values()) {
       const log = folder.log(model.group);
       const { group, stage } = model;
       must(stage !== "made" || log !== undefined, `group ${group} is gone`);
-      must((stage !== "gone" && stage !== "refused") || log === undefined, `group ${group} is back, and was ${stage}`);
+      must(
+        (stage !== "gone" && stage !== "refused") || log === undefined,
+        `group ${group} reappeared after it was ${stage}`,
+      );
       if (stage === "making" || stage === "removing") model.stage = log ? "made" : "gone";
       if (log) await this.#checkLog(model, log, context);
     }
-    for (const group of folder.groups()) must(groups.has(group), `group ${group} was never made`);
+    for (const group of folder.groups()) must(groups.has(group), `group ${group} exists, but was never created`);
   }
 
   async #checkLog(
@@ -209,14 +213,14 @@ export class LogProcess {
     const { group } = model;
     model.promises.found(log);
     if (log.corruption !== undefined) {
-      must(model.isSpoiled, `group ${group} is reported as corrupt: ${log.corruption}`);
+      must(model.isCorrupted, `group ${group} is reported as corrupt: ${log.corruption}`);
       this.#world.disk.count("corruption: reported by a start");
       return;
     }
     try {
       await resolveChange(model, log);
     } catch (error) {
-      outcomeOf(error, `looking at group ${group}`, context, model);
+      outcomeOf(error, `checking group ${group}`, context, model);
       return;
     }
     model.endSeen(log.durableEnd);

@@ -56,7 +56,7 @@ function cuts(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
   };
 }
 
-/** Many laps of a tiny ring that is freed in haste, ended while it is written. */
+/** Many laps of a tiny journal whose reclamation barely keeps up. Processes end while they write to it. */
 function ring(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPlan> {
   return {
     processes: random.between(2, 4),
@@ -67,7 +67,8 @@ function ring(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
       journalFileBytes: 64 * kibibyte,
       journalFiles: 2,
       unflushedMaxBytes: 2 * mebibyte,
-      // Where all tails are flushed, and logs are new, freeing takes longer than the ring has room for.
+      // If all batches must be flushed instead of relocated, and logs are new, the journal fills up before it is
+      // reclaimed.
       relocateMaxBytes: random.pick([0, 0, 4 * kibibyte]),
       flushedPositionDelayMs: random.pick([1, 20]),
     },

@@ -23,7 +23,7 @@ export class LogReads {
   #isBlocked = false;
   /** Digests of batches that were read before they were durable. */
   readonly #ahead = new Map<number, Uint8Array>();
-  #timesTakenBack = 0;
+  #rollbacks = 0;
   /** Another reader has replaced this one. */
   #isOver = false;
 
@@ -38,7 +38,7 @@ export class LogReads {
   follow(): void {
     this.#log.onDurable(() => this.#durable());
     this.#log.onRolledBack(() => {
-      this.#timesTakenBack += 1;
+      this.#rollbacks += 1;
       this.#ahead.clear();
     });
     this.#durable();
@@ -71,7 +71,7 @@ export class LogReads {
   #durable(): void {
     const model = this.#model;
     if (model.change || this.#isOver) return;
-    if (!model.isSpoiled) model.endSeen(this.#log.durableEnd);
+    if (!model.isCorrupted) model.endSeen(this.#log.durableEnd);
     if (!model.isFollower) this.commit(this.#log.durableEnd.index);
     this.#context.spawn(this.#read());
   }
@@ -81,7 +81,7 @@ export class LogReads {
     const [model, log] = [this.#model, this.#log];
     model.commit = Math.max(model.commit, index);
     // A corrupt log may end below the commit index.
-    log.setCommit(model.isSpoiled ? Math.min(model.commit, log.durableEnd.index) : model.commit);
+    log.setCommit(model.isCorrupted ? Math.min(model.commit, log.durableEnd.index) : model.commit);
   }
 
   /** False during a truncation or replacement, when the expected batches are unknown. */
@@ -113,7 +113,7 @@ export class LogReads {
       if (!model.change) this.#next = Math.min(this.#next, model.end);
       return;
     }
-    must(batches.length > 0, `group ${model.group}: nothing is read from ${from.index} on, below ${belowIndex}`);
+    must(batches.length > 0, `group ${model.group}: a read from ${from.index} below ${belowIndex} returned nothing`);
     model.take(from.index, batches);
     this.#checkAhead(batches);
     this.#next += batches.length;
@@ -139,23 +139,26 @@ export class LogReads {
     const [model, log] = [this.#model, this.#log];
     if (model.change || this.#isOver || model.stage !== "made") return;
     const { changes } = model;
-    const taken = this.#timesTakenBack;
+    const taken = this.#rollbacks;
     const from = { index: random.between(Math.min(model.end, log.end.index), log.end.index) };
     const request = { from, belowIndex: log.end.index, maxBytes: random.skewed(1, 100_000), unsynced: true };
     try {
       const read = await log.read(request);
       // After a disk failure, the unsynced batches are unknown.
-      if (changes !== model.changes || taken !== this.#timesTakenBack || this.#context.hasFailed()) return;
+      if (changes !== model.changes || taken !== this.#rollbacks || this.#context.hasFailed()) return;
       must(
         from.index === request.belowIndex || read.length > 0,
-        `group ${model.group}: nothing is ahead of ${from.index}`,
+        `group ${model.group}: an unsynced read from ${from.index} returned nothing`,
       );
       let next = from.index;
       for (const batch of read) {
-        must(batch.index === next, `group ${model.group}: batch ${batch.index} is ahead, where ${next} is due`);
+        must(
+          batch.index === next,
+          `group ${model.group}: an unsynced read returned batch ${batch.index}, expected ${next}`,
+        );
         const before = this.#ahead.get(next - 1) ?? model.batchAt(next - 1)?.digest;
         const follows = !before || digestFollows(batch, before, this.#context.world.hash);
-        must(follows, `group ${model.group}: batch ${next} is ahead, and does not follow`);
+        must(follows, `group ${model.group}: unsynced batch ${next} breaks the chain of digests`);
         this.#ahead.set(next, batch.digest.slice());
         next += 1;
       }
@@ -166,23 +169,26 @@ export class LogReads {
     }
   }
 
-  /** Facts about a batch by its index must match the batch that was read there. */
+  /** `digestAt()` must match the unsynced batch that was read at that index. */
   async #factsAhead(index: number): Promise<void> {
     const [model, log] = [this.#model, this.#log];
     const digest = this.#ahead.get(index);
     const { changes } = model;
-    const taken = this.#timesTakenBack;
+    const taken = this.#rollbacks;
     const said = await log.digestAt(index);
-    if (!digest || changes !== model.changes || taken !== this.#timesTakenBack) return;
-    must(said !== undefined && sameBytes(said, digest), `group ${model.group}: another digest is said of ${index}`);
+    if (!digest || changes !== model.changes || taken !== this.#rollbacks) return;
+    must(said !== undefined && sameBytes(said, digest), `group ${model.group}: digestAt(${index}) is wrong`);
   }
 
-  /** Batches that were read before they were durable must be the durable ones. */
+  /** Batches that were read before their sync must be the same once they are durable. */
   #checkAhead(batches: readonly StoredBatch[]): void {
     for (const { index, digest } of batches) {
       const ahead = this.#ahead.get(index);
       this.#ahead.delete(index);
-      must(!ahead || sameBytes(ahead, digest), `group ${this.#model.group}: batch ${index} was read ahead as another`);
+      must(
+        !ahead || sameBytes(ahead, digest),
+        `group ${this.#model.group}: batch ${index} changed after an unsynced read`,
+      );
     }
   }
 
@@ -196,16 +202,16 @@ export class LogReads {
       await this.#log.termStarts(),
     ];
     // A corrupt log may end before batches that were read earlier.
-    if (changes !== model.changes || model.isSpoiled) return;
+    if (changes !== model.changes || model.isCorrupted) return;
     const known = model.batchAt(index);
     const isSame =
       known !== undefined && term === known.term && digest !== undefined && sameBytes(digest, known.digest);
-    must(isSame, `group ${model.group}: of batch ${index} another term or digest is said`);
+    must(isSame, `group ${model.group}: the term or digest reported for batch ${index} is wrong`);
     const expected = batches.filter((batch, at) => at === 0 || batch.term !== batches[at - 1]?.term);
     const text = (all: readonly { term: number; index: number }[]) =>
       all.map((start) => `${start.term} from ${start.index}`).join(", ");
     const [said, due] = [text(starts.filter((start) => start.index < end)), text(expected)];
-    must(said === due, `group ${model.group}: its terms are said to be ${said}, and are ${due}`);
+    must(said === due, `group ${model.group}: the log reports the terms ${said}, expected ${due}`);
     this.#context.world.disk.count("read by terms");
   }
 
@@ -235,11 +241,11 @@ export class LogReads {
       const known = model.batchAt(next);
       must(
         index === next && known !== undefined && sameBytes(known.digest, digest),
-        `group ${model.group}: the header at ${next} is another`,
+        `group ${model.group}: the header at ${next} is wrong`,
       );
       next += 1;
     }
-    const isWhole = next === end || changes !== model.changes || model.wasRemoved || model.isSpoiled;
+    const isWhole = next === end || changes !== model.changes || model.wasRemoved || model.isCorrupted;
     must(isWhole, `group ${model.group}: headers end at ${next}, not at ${end}`);
     this.#context.world.disk.count("read by headers");
   }
@@ -248,7 +254,7 @@ export class LogReads {
     const model = this.#model;
     const { end: belowIndex, changes } = model;
     const picked = model.batchAt(random.between(model.base, belowIndex - 1));
-    must(picked !== undefined, `group ${model.group}: a known batch is not known`);
+    must(picked !== undefined, `group ${model.group}: the model lacks a batch within its own range`);
     const offset = picked.baseOffset + random.between(-1, picked.recordCount);
     const from = random.chance(0.5) ? { index: picked.index } : { offset: Math.max(offset, 0) };
     const request = { from, belowIndex, maxBytes: random.skewed(1, 300_000) };
@@ -256,9 +262,10 @@ export class LogReads {
     const read = await this.#log.read(request);
     if (changes !== model.changes) return;
     // A removed log may have lost its last files already, and a corrupt one can be read only up to the corruption.
-    const mayBeShort = model.wasRemoved || this.#log.corruption !== undefined || (model.isSpoiled && read.length > 0);
+    const mayBeShort = model.wasRemoved || this.#log.corruption !== undefined || (model.isCorrupted && read.length > 0);
     if (mayBeShort) {
-      // Batches without records have the offset of the next one, which is found instead if theirs is in a missing file.
+      // A batch without records has the same offset as the next batch. If its file is missing, the read finds that next
+      // batch.
       const [first] = read;
       const isAtOffset = "offset" in from && first !== undefined && first.baseOffset === expected[0]?.baseOffset;
       if (isAtOffset) expected = model.expectedRead({ ...request, from: { index: first.index } });

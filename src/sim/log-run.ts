@@ -26,7 +26,7 @@ export interface RunReport extends SimulationReport<RunScript> {
 /** Options of a run. */
 export interface RunOptions extends PlanChoice, Pick<SimulationOptions<RunScript>, "script" | "trace"> {
   /** Changes the simulated disk before the run. */
-  readonly spoilDisk?: (disk: SimDisk) => void;
+  readonly breakDisk?: (disk: SimDisk) => void;
 }
 
 /** Runs one seed. The same seed gives the same run. */
@@ -34,22 +34,22 @@ export async function runLog(seed: number, options: RunOptions = {}): Promise<Ru
   const timeline = new Timeline();
   const tally: Tally = new Map();
   const { trace } = options;
-  const tell = trace && ((line: string) => trace(`${timeline.nowMs.toFixed(3).padStart(10)} ms  ${line}`));
+  const timedTrace = trace && ((line: string) => trace(`${timeline.nowMs.toFixed(3).padStart(10)} ms  ${line}`));
   const plan = planOf(SimRandom.of(seed), options);
   const disk = new SimDisk({ timeline, random: SimRandom.of(seed, 0), totalBytes: plan.volumeBytes, tally });
-  const world = worldOn(disk, { seed, plan, trace: tell });
-  options.spoilDisk?.(disk);
+  const world = worldOn(disk, { seed, plan, trace: timedTrace });
+  options.breakDisk?.(disk);
   const script = options.script ?? scriptOf(seed, plan);
-  tell?.(`seed ${seed}: ${JSON.stringify(plan)}`);
-  tell?.(`processes ${scriptText(script)}`);
+  timedTrace?.(`seed ${seed}: ${JSON.stringify(plan)}`);
+  timedTrace?.(`processes ${scriptText(script)}`);
   const report = { seed, script, tally, contents: () => disk.fingerprint(systemHash) };
   try {
     for (const process of script) await runProcess(world, process);
     await runLastProcess(world);
     return { ...report, failure: undefined };
   } catch (error) {
-    tell?.(`failed: ${error instanceof Error ? error.stack : error}`);
-    if (tell) for (const { path, node } of disk.files()) tell(`left: ${path}, ${node.size} bytes`);
+    timedTrace?.(`failed: ${error instanceof Error ? error.stack : error}`);
+    if (timedTrace) for (const { path, node } of disk.files()) timedTrace(`left: ${path}, ${node.size} bytes`);
     return { ...report, failure: error instanceof Error ? error : new Broken(String(error)) };
   }
 }
@@ -65,9 +65,12 @@ function worldOn(disk: SimDisk, of: { seed: number; plan: LogPlan; trace: LogWor
     if (slot === undefined) return;
     const end = parts.reduce((sum, { length }) => sum + length, at);
     // If segments are corrupt, a start may need one more file.
-    const most = plan.faultKind === "damage" ? journalFiles + 1 : journalFiles;
+    const most = plan.faultKind === "corruption" ? journalFiles + 1 : journalFiles;
     const fits = Number(slot) < most && end <= journalFileBytes;
-    if (!fits) throw new Broken(`the ring has ${journalFiles} files of ${journalFileBytes}, and ${path} gets ${end}`);
+    if (!fits)
+      throw new Broken(
+        `${path} is written up to ${end}, but the journal has ${journalFiles} files of ${journalFileBytes} bytes`,
+      );
   };
   return {
     ...{ seed, disk, plan, coverage, trace, hash: systemHash, groups: new Map() },
@@ -83,9 +86,9 @@ async function runProcess(world: LogWorld, process: ProcessScript): Promise<Proc
   const leaveIndex = ignoresIndex ? takeJournalIndex(world) : undefined;
   const end = await passTime(disk.timeline, new LogProcess(world, process).run());
   trace?.(`=== process ${process.number} ended: ${end}`);
-  if (end === "damage refused") disk.count("corruption: start rejected");
+  if (end === "corruption rejected") disk.count("corruption: start rejected");
   // The corruption that made the start fail is undone. The start itself must have changed nothing.
-  if (world.planted?.refusesStart) {
+  if (world.planted?.failsStart) {
     world.planted.undo();
     world.planted = undefined;
   }
@@ -94,7 +97,7 @@ async function runProcess(world: LogWorld, process: ProcessScript): Promise<Proc
   const random = SimRandom.of(seed, process.number, 5);
   // After the last process nothing would detect it.
   const isBetween = process.number < plan.processes;
-  if (plan.faultKind === "damage" && isBetween && world.isMade && random.chance(0.6)) {
+  if (plan.faultKind === "corruption" && isBetween && world.isMade && random.chance(0.6)) {
     world.planted = await plantCorruption(world, random);
   }
   return end;
@@ -115,6 +118,6 @@ async function runLastProcess(world: LogWorld): Promise<void> {
   let end: ProcessEnd;
   const calm = { ...world, plan: { ...plan, syncFails: 0, writeBackFails: 0, changeSyncFails: undefined } };
   do end = await runProcess(calm, process);
-  while (end === "damage refused");
-  if (end === "closed" && plan.faultKind !== "damage") checkFiles(world);
+  while (end === "corruption rejected");
+  if (end === "closed" && plan.faultKind !== "corruption") checkFiles(world);
 }

@@ -24,7 +24,7 @@ export interface LogWorld {
   readonly trace: ((line: string) => void) | undefined;
   lastGroup: number;
   lastAppend: number;
-  /** Damage that the next start meets. */
+  /** Corruption that the next start will encounter. */
   planted: PlantedCorruption | undefined;
   /** The data folder was opened successfully before. */
   isMade: boolean;
@@ -52,8 +52,8 @@ export function* groupsAt(world: LogWorld, ...stages: readonly Stage[]): Generat
 }
 
 /**
- * The outcome of a request according to its error: nothing was done, it is unknown, or files are corrupt.
- * @throws {Broken} The error is not allowed here.
+ * Classifies the error of a request: it had no effect, its outcome is unknown, or files are corrupt.
+ * @throws {Broken} if the error is not allowed here.
  */
 export function outcomeOf(
   error: unknown,
@@ -64,13 +64,13 @@ export function outcomeOf(
   if (error instanceof DiskError && hasFailed()) return "unknown";
   if (error instanceof BatchRejectedError) return "refused";
   if (error instanceof NoRoomError) {
-    world.disk.count(`refused: ${error.code ?? "no room"}`);
+    world.disk.count(`rejected: ${error.code ?? "no room"}`);
     return "refused";
   }
   if (error instanceof TailraceError && error.reason === "damaged") {
-    if (model.isSpoiled) return "damaged";
+    if (model.isCorrupted) return "damaged";
   } else if (error instanceof TailraceError) {
-    world.disk.count(`refused: ${error.facts.limit?.name ?? error.reason}`);
+    world.disk.count(`rejected: ${error.facts.limit?.name ?? error.reason}`);
     return "refused";
   }
   throw error instanceof Broken ? error : new Broken(`${what}: ${error instanceof Error ? error.stack : error}`);

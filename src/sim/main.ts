@@ -22,14 +22,14 @@ const profiles = simulations.map(({ name, profiles }) => `  ${name.padEnd(9)}${p
 
 const program = new Command("npm run sim --")
   .description("Runs a part of tailrace in virtual time, with faults. A seed determines the whole run.")
-  .addArgument(new Argument("[simulator]", "what to simulate").choices(simulationNames).default("cluster"))
+  .addArgument(new Argument("[simulator]", "the part to simulate").choices(simulationNames).default("cluster"))
   .option("--seeds <count>", "number of runs", wholeNumberFrom(1), 100)
   .option("--from <seed>", "first seed", wholeNumberFrom(0), 1)
   .option("--nodes <count>", "nodes of each cluster; by default, the seed determines it", wholeNumberFrom(2))
   .option("--profile <name>", "make some faults more frequent")
   .option("--hours <hours>", "run for this time instead of a number of seeds", hoursIn)
   .option("--keep <file>", "with --hours: append the seeds that fail to this file", "sim-failures.txt")
-  .option("--run <word>", "repeat a shortened run of the seed --from")
+  .option("--run <word>", "repeat a shortened run of the seed --from, given by its script")
   .option("--trace", "run only the seed --from, and print every event")
   .addHelpText("after", `\nProfiles:\n${profiles.join("\n")}`)
   .action(async (name: SimulationName, flags: Flags) => {
@@ -55,12 +55,12 @@ async function simulate(name: SimulationName, flags: Flags): Promise<boolean> {
   const report = await runCampaign(simulation, { from, nodes, profile, keep, ...limits });
   const { runs, counts, failed, missing, seconds } = report;
   console.log(countsText(counts));
-  for (const event of missing) console.log(`never occurred, but must in ${runs} runs: ${event}`);
+  for (const event of missing) console.log(`expected in ${runs} runs, but never occurred: ${event}`);
   console.log(`${runs - failed.length} runs passed, ${failed.length} failed, in ${seconds.toFixed(1)} s`);
   return failed.length + missing.length === 0;
 }
 
-/** Ends the process with a message if the text of an option is wrong. */
+/** Parses an option. Exits with a message if it is invalid. */
 function parsed<T>(text: string | undefined, parse: (text: string) => T): T | undefined {
   if (text === undefined) return undefined;
   try {
@@ -75,12 +75,12 @@ function wholeNumberFrom(min: number): (text: string) => number {
   return (text) => {
     const number = /^\d+$/.test(text) ? Number(text) : -1;
     if (number >= min && Number.isSafeInteger(number)) return number;
-    throw new InvalidArgumentError(`Give a whole number from ${min} on.`);
+    throw new InvalidArgumentError(`Expected a whole number of at least ${min}.`);
   };
 }
 
 function hoursIn(text: string): number {
   const hours = Number(text);
   if (hours > 0) return hours;
-  throw new InvalidArgumentError("Give a number above 0.");
+  throw new InvalidArgumentError("Expected a number above 0.");
 }

@@ -1,9 +1,10 @@
 /**
- * Corrupts files between two processes: flips bits, truncates files or removes them. The log must detect it: the start fails, or the
- * group or a read reports corruption. Index files are rebuilt.
- * - Nothing is planted that looks like the result of a crash: above a flushed position, or in the journal's newest frame.
- * - Nothing is planted while that frame is not synced. A power cut at the next start could lose it, and with it the flushed position or
- *   the frame behind the corruption.
+ * Corrupts files between two processes: flips bits, truncates files or removes them. The log must detect it: the start
+ * fails, or the group or a read reports corruption. Index files are rebuilt.
+ * - Nothing is planted that looks like the result of a crash: above a flushed position, or in the journal's newest
+ *   frame.
+ * - Nothing is planted while that frame is unsynced. A power cut at the next start could lose it, and with it the
+ *   flushed position or the frame after the corruption.
  * @module
  */
 import { allZero, sameBytes } from "../base/bytes.ts";
@@ -24,7 +25,7 @@ export interface PlantedCorruption {
   readonly path: string;
   readonly what: string;
   /** Every start must fail. */
-  readonly refusesStart: boolean;
+  readonly failsStart: boolean;
   /** Restores the original content. */
   readonly undo: () => void;
 }
@@ -35,13 +36,13 @@ export async function plantCorruption(world: LogWorld, random: SimRandom): Promi
   const planted = await plantIn[kind](world, random);
   if (!planted) return undefined;
   world.disk.count(`corruption planted: ${kind}, ${planted.what}`);
-  world.trace?.(`--- damage: ${planted.path}, ${planted.what}`);
+  world.trace?.(`--- corruption: ${planted.path}, ${planted.what}`);
   return planted;
 }
 
 /**
- * Takes the journal's index away, if there is one. The returned function puts it back, unless there is a newer one: a
- * version that doesn't know the index leaves it like that.
+ * Removes the journal's index, if there is one. The returned function restores it unless a newer one exists. This
+ * imitates an older version of tailrace, which ignores the index and leaves it outdated.
  */
 export function takeJournalIndex({ disk }: LogWorld): (() => void) | undefined {
   const path = `/data/journal/${journalIndexFile.name}`;
@@ -65,7 +66,7 @@ const plantIn: Record<"segment" | "index" | "journal" | "id", Planter> = {
   id: async (world, random) => {
     // A data folder without any writes is created again if its id is missing.
     const ways: readonly Way[] = isUsed(world) ? ["flip", "cut", "remove"] : ["flip", "cut"];
-    return spoil(world, random, { path: "/data/id", from: 0, to: idFile.bytes, refusesStart: true, ways });
+    return corrupt(world, random, { path: "/data/id", from: 0, to: idFile.bytes, failsStart: true, ways });
   },
 };
 
@@ -89,9 +90,9 @@ async function plantInSegment(world: LogWorld, random: SimRandom): Promise<Plant
   if (!store) return undefined;
   const picked = random.pick([store, ...others]);
   const model = world.groups.get(group);
-  must(model !== undefined, `group ${group} is in the journal, and was never made`);
-  const planted = spoil(world, random, { path: picked.path, from: 0, to: picked.syncedBytes, refusesStart: false });
-  if (planted) model.isSpoiled = true;
+  must(model !== undefined, `group ${group} is in the journal, but was never created`);
+  const planted = corrupt(world, random, { path: picked.path, from: 0, to: picked.syncedBytes, failsStart: false });
+  if (planted) model.isCorrupted = true;
   return planted;
 }
 
@@ -118,7 +119,7 @@ async function plantInIndex(world: LogWorld, random: SimRandom): Promise<Planted
   const [first, ...rest] = files;
   if (!first) return undefined;
   const { path, node } = random.pick([first, ...rest]);
-  return spoil(world, random, { path, from: 0, to: node.size, refusesStart: false });
+  return corrupt(world, random, { path, from: 0, to: node.size, failsStart: false });
 }
 
 /** Corrupts a live frame, but not the newest: its loss would look like a torn write. */
@@ -139,7 +140,7 @@ async function plantInJournal(world: LogWorld, random: SimRandom): Promise<Plant
   const { path, position, length, isLast } = random.pick([first, ...rest]);
   // A truncation of the newest file would remove its newest frames, which would look like a torn write.
   const ways: readonly Way[] = isLast ? ["flip", "remove"] : ["flip", "cut", "remove"];
-  return spoil(world, random, { path, from: position, to: position + length, refusesStart: true, ways });
+  return corrupt(world, random, { path, from: position, to: position + length, failsStart: true, ways });
 }
 
 function isJournalSynced({ disk }: LogWorld): boolean {
@@ -151,13 +152,13 @@ async function scanned(world: LogWorld) {
   const { hash } = world;
   const disk = readOnlyDisk(world.disk);
   const id = world.disk.find("/data/id");
-  must(id instanceof FileNode, "there is no id to read");
+  must(id instanceof FileNode, "the data folder has no id file");
   const owner = readId(id.content(), "/data/id", hash);
   const place = { folder: "/data/journal", owner, disk, hash };
   const ring: ScannedRing = await scanRing(place);
   const reader = (path: string) => {
     const run = ring.runs.find((candidate) => candidate.path === path);
-    must(run !== undefined, `${path} is not in the ring`);
+    must(run !== undefined, `${path} is not part of the journal`);
     return new FrameReader(run.file, owner, hash);
   };
   return { place, ring, reader };
@@ -175,30 +176,30 @@ async function replayed(world: LogWorld): Promise<JournalReplay> {
 
 type Way = "flip" | "cut" | "remove";
 
-function spoil(
+function corrupt(
   world: LogWorld,
   random: SimRandom,
-  of: { path: string; from: number; to: number; refusesStart: boolean; ways?: readonly Way[] },
+  of: { path: string; from: number; to: number; failsStart: boolean; ways?: readonly Way[] },
 ): PlantedCorruption | undefined {
-  const { path, from, to, refusesStart } = of;
+  const { path, from, to, failsStart } = of;
   const node = world.disk.find(path);
   if (!(node instanceof FileNode) || to <= from) return undefined;
   const [first = "flip", ...rest] = of.ways ?? ["flip", "cut", "remove"];
   const what = random.pick([first, ...rest]);
   const at = random.between(from, to - 1);
   const content = node.content();
-  const done = { path, what, refusesStart };
+  const done = { path, what, failsStart };
   switch (what) {
     case "flip": {
       const before = content.slice(at, at + 1);
-      node.spoil(
+      node.corrupt(
         at,
         before.map((byte) => byte ^ (1 << random.between(0, 7))),
       );
-      return { ...done, undo: () => node.spoil(at, before) };
+      return { ...done, undo: () => node.corrupt(at, before) };
     }
     case "cut":
-      node.spoilEnd(at);
+      node.corruptEnd(at);
       return { ...done, undo: () => node.restore(content) };
     case "remove": {
       const { folder, name } = world.disk.above(path);

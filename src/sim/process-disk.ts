@@ -7,7 +7,7 @@ import { assert } from "../base/assert.ts";
 import { DiskError } from "../base/disk-errors.ts";
 import type { Disk, DiskFile, DiskSpace, FolderLock, OpenOptions } from "../host/disk.ts";
 import type { SimDisk } from "./disk.ts";
-import { FileNode, type SyncUnderWay } from "./file-node.ts";
+import { FileNode, type PendingSync } from "./file-node.ts";
 import { FolderNode } from "./folder-node.ts";
 
 /** A call that has not taken effect yet. */
@@ -217,7 +217,7 @@ export class SimFile implements DiskFile {
   }
 
   sync(): Promise<void> {
-    const sync: SyncUnderWay = this.#node.beginSync();
+    const sync: PendingSync = this.#node.beginSync();
     const effect = () => {
       this.#disk.count("sync");
       if (this.writeBackFailed || this.#disk.syncFails(this.path)) {

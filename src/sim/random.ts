@@ -1,6 +1,6 @@
 import type { Random } from "../host/random.ts";
 
-/** Random numbers that a seed determines. Simulated runs use no other source. */
+/** A seeded random number generator. Simulated runs use no other source of randomness. */
 export class SimRandom implements Random {
   #state: number;
 
@@ -10,14 +10,14 @@ export class SimRandom implements Random {
     for (let i = 0; i < 4; i++) this.word();
   }
 
-  /** A source for one purpose, named by a seed and further numbers. It is independent of all other sources. */
+  /** Returns an independent generator for one purpose, identified by a seed and further numbers. */
   static of(...name: readonly number[]): SimRandom {
     let seed = 0;
     for (const part of name) seed = new SimRandom(seed ^ Math.imul(part + 1, 0x85ebca6b)).word();
     return new SimRandom(seed);
   }
 
-  /** 32 bits. */
+  /** A random unsigned 32-bit integer. */
   word(): number {
     this.#state = (this.#state + 0x6d2b79f5) >>> 0;
     let mixed = Math.imul(this.#state ^ (this.#state >>> 15), this.#state | 1);
@@ -25,7 +25,7 @@ export class SimRandom implements Random {
     return (mixed ^ (mixed >>> 14)) >>> 0;
   }
 
-  /** At or above 0, below 1. */
+  /** A number from 0 (inclusive) to 1 (exclusive). */
   fraction(): number {
     return this.word() / 2 ** 32;
   }
@@ -35,7 +35,7 @@ export class SimRandom implements Random {
     return low + Math.floor(this.fraction() * (high - low + 1));
   }
 
-  /** Many small numbers, few large ones: each doubling of the range is as likely as the one before. */
+  /** A whole number with a log-uniform distribution: mostly small, occasionally large. */
   skewed(low: number, high: number): number {
     return Math.min(
       high,
@@ -43,12 +43,11 @@ export class SimRandom implements Random {
     );
   }
 
-  /** True in `likelihood` of the cases. */
+  /** Returns true with this probability. */
   chance(likelihood: number): boolean {
     return this.fraction() < likelihood;
   }
 
-  /** One of these. */
   pick<T>(options: readonly [T, ...T[]]): T {
     return options[this.between(0, options.length - 1)] ?? options[0];
   }
@@ -59,7 +58,7 @@ export class SimRandom implements Random {
     return new Uint8Array(words.buffer, 0, count);
   }
 
-  /** Another source, whose draws do not change this one's. */
+  /** Returns a new generator whose draws don't affect this one. */
   fork(): SimRandom {
     return new SimRandom(this.word());
   }

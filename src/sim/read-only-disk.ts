@@ -18,11 +18,11 @@ export function readOnlyDisk(disk: SimDisk): Disk {
       return node instanceof FolderNode ? [...node.names.keys()] : undefined;
     },
     space: async () => disk.space,
-    makeFolder: refuse,
-    rename: refuse,
-    remove: refuse,
-    syncFolder: refuse,
-    lock: refuse,
+    makeFolder: reject,
+    rename: reject,
+    remove: reject,
+    syncFolder: reject,
+    lock: reject,
   };
 }
 
@@ -32,13 +32,13 @@ function readOnlyFile(node: FileNode): DiskFile {
     size: async () => node.size,
     read,
     readRecent: read,
-    write: refuse,
-    sync: refuse,
-    truncate: refuse,
+    write: reject,
+    sync: reject,
+    truncate: reject,
     close: async () => {},
   };
 }
 
-async function refuse(): Promise<never> {
-  throw new Error("the disk is opened for reading only");
+async function reject(): Promise<never> {
+  throw new Error("the disk is read-only");
 }

@@ -56,8 +56,8 @@ const kinds = { c: "close", k: "kill", p: "power cut" } as const;
 const countedLetters = { all: "", segments: "s", turns: "t" } as const satisfies Record<Counted, string>;
 
 /**
- * Writes a script as one word, such as `0k35+:0-4,7/1c:0,1`: for each process its number, end, disk call and steps. Behind the call, `s`
- * means that only calls on segments count, and `t` only turns to another journal file.
+ * Formats a script as one word, such as `0k35+:0-4,7/1c:0,1`: for each process its number, ending, disk call and steps.
+ * After the call, `s` means that only calls on segments count, and `t` only turns to another journal file.
  */
 export function scriptText(script: RunScript): string {
   return script
@@ -68,13 +68,13 @@ export function scriptText(script: RunScript): string {
     .join("/");
 }
 
-/** Parses the text of `scriptText`. @throws {RangeError} The text is invalid. */
+/** Parses the output of `scriptText`. @throws {RangeError} if the text is invalid. */
 export function readScript(text: string): RunScript {
   return text.split("/").map((process) => {
     const found = /^(\d+)([ckp])(\d*)([st]?)(\+?):([\d,-]*)$/.exec(process) ?? [];
     const [, number, letter, call, counts, plus, steps = ""] = found;
     if (letter !== "c" && letter !== "k" && letter !== "p")
-      throw new RangeError(`"${process}" is no process of a script`);
+      throw new RangeError(`"${process}" is not a valid process in a run script. Example: 0k35+:0-4,7`);
     return {
       number: Number(number),
       kind: kinds[letter],

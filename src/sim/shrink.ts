@@ -9,7 +9,7 @@ export interface ScriptedRun<Script> {
   readonly failure: Error | undefined;
 }
 
-/** Limit of runs for one shrinking. */
+/** Maximum number of runs spent on shrinking one failure. */
 const runsMax = 400;
 
 /**
@@ -39,7 +39,10 @@ export async function shrink<Script, Run extends ScriptedRun<Script>>(
   return best;
 }
 
-/** The list without some adjacent items: first without all, then without a half, a quarter and so on, from the end. */
+/**
+ * Yields the list with a block of adjacent items removed: first all, then each half, each quarter and so on, from the
+ * end.
+ */
 export function* withoutParts<Item>(list: readonly Item[]): Generator<Item[]> {
   for (let part = list.length; part >= 1; part = part > 1 ? Math.ceil(part / 2) : 0) {
     for (let from = list.length - part; from > -part; from -= part) {

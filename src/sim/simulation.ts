@@ -16,9 +16,9 @@ export interface Simulation<Script, Profile extends string = string> {
   shorter(script: Script): Iterable<Script>;
   /** Writes a script as one word, for the command that repeats the run. */
   scriptText(script: Script): string;
-  /** @throws {RangeError} if `scriptText` writes no such word. */
+  /** @throws {RangeError} if the text is not a valid script. */
   readScript(text: string): Script;
-  /** Events that thousands of runs must meet. If one never occurs, the runs don't test what they should. */
+  /** Events that must occur within thousands of runs. If one doesn't, the runs don't test what they should. */
   readonly expectedEvents: readonly string[];
 }
 

@@ -28,7 +28,7 @@ export function foldOver(fold: Fold, batch: StoredBatch, hash: Hash): Fold {
 
 const foldBytes = 8;
 
-/** The state in a checkpoint, behind its first 40 bytes, followed by filler that depends on the position. */
+/** The state stored in a checkpoint after its first 40 bytes: the fold, then filler that depends on the position. */
 export function checkpointState(fold: Fold, group: number, index: number): Uint8Array {
   const state = new Uint8Array(foldBytes + ((group * 131 + index * 977) % 1500));
   state.fill((group + index) & 0xff);
@@ -55,7 +55,7 @@ export class FoldTracker {
   readonly #hash: Hash;
   readonly #known: (index: number) => Fold | undefined;
   /** The state after each appended batch, in order. */
-  #stamps: { index: number; fold: Fold }[] = [];
+  #folds: { index: number; fold: Fold }[] = [];
 
   /** @param known Returns the state before an index that is below the tracked ones, as after a truncation. */
   constructor(hash: Hash, known: (index: number) => Fold | undefined) {
@@ -65,21 +65,21 @@ export class FoldTracker {
 
   /** Sets the state before `index`, and forgets later ones. */
   begin(index: number, fold: Fold): void {
-    this.#stamps = [{ index: index - 1, fold }];
+    this.#folds = [{ index: index - 1, fold }];
   }
 
   /** A batch got this index. Earlier batches at or above it were rejected or truncated. */
-  stamped(index: number, payload: Uint8Array): void {
+  appended(index: number, payload: Uint8Array): void {
     const before = this.before(index);
-    if (before) this.#stamps.push({ index, fold: foldOn(before, payload, this.#hash) });
+    if (before) this.#folds.push({ index, fold: foldOn(before, payload, this.#hash) });
   }
 
   /** The state before `index`. Undefined if it is unknown. */
   before(index: number): Fold | undefined {
-    while ((this.#stamps.at(-1)?.index ?? -1) >= index) this.#stamps.pop();
-    const last = this.#stamps.at(-1)?.fold;
+    while ((this.#folds.at(-1)?.index ?? -1) >= index) this.#folds.pop();
+    const last = this.#folds.at(-1)?.fold;
     const known = last ?? this.#known(index);
-    if (!last && known) this.#stamps.push({ index: index - 1, fold: known });
+    if (!last && known) this.#folds.push({ index: index - 1, fold: known });
     return known;
   }
 }

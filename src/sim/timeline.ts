@@ -4,7 +4,7 @@
  */
 import type { Clock, Timer } from "../host/clock.ts";
 
-interface Happening {
+interface ScheduledEvent {
   readonly atMs: number;
   /** Order among events of the same time. */
   readonly order: number;
@@ -16,7 +16,7 @@ export class Timeline {
   #nowMs = 0;
   #order = 0;
   /** A heap with the next event first. */
-  readonly #heap: Happening[] = [];
+  readonly #heap: ScheduledEvent[] = [];
 
   /** Virtual milliseconds since the run began. */
   get nowMs(): number {
@@ -55,7 +55,7 @@ export class Timeline {
     return true;
   }
 
-  #take(): Happening | undefined {
+  #take(): ScheduledEvent | undefined {
     const heap = this.#heap;
     const next = heap[0];
     const last = heap.pop();
@@ -93,7 +93,7 @@ function quiet(): Promise<void> {
   });
 }
 
-/** Runs events until `work` is done. @throws {Error} No event is left, and `work` is still pending. */
+/** Runs events until `work` is done. @throws {Error} if no event is left while `work` is still pending. */
 export async function passTime<T>(timeline: Timeline, work: Promise<T>): Promise<T> {
   let isDone = false;
   const watched = work.finally(() => {

@@ -1,4 +1,4 @@
-/** The first half of the random runs of clusters: two files, so that two of them run at once. */
+/** The first half of the random cluster runs. They are split into two files so that they run in parallel. */
 import { describe } from "node:test";
 import { mustHappen, seldom } from "../../src/sim/cluster/coverage.ts";
 import { clusterRuns } from "./support/cluster-runs.ts";
@@ -7,7 +7,7 @@ describe("clusters of simulated nodes", () => {
   clusterRuns({
     parts: [
       { from: 1, seeds: 200 },
-      // One that was paused wins its term when later ones have committed.
+      // A paused candidate wins its term after later terms have committed.
       { from: 9089, seeds: 1 },
       { from: 1, seeds: 32, profile: "partitions" },
       { from: 1, seeds: 100, profile: "disks" },
@@ -18,6 +18,6 @@ describe("clusters of simulated nodes", () => {
       { from: 1, seeds: 16, profile: "streams" },
       { from: 1, seeds: 8, profile: "calm" },
     ],
-    mustMeet: [...mustHappen, seldom.leader],
+    mustCover: [...mustHappen, seldom.leader],
   });
 });

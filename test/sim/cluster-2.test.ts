@@ -1,4 +1,4 @@
-/** The second half of the random runs of clusters: two files, so that two of them run at once. */
+/** The second half of the random cluster runs. */
 import { describe } from "node:test";
 import { mustHappen, seldom } from "../../src/sim/cluster/coverage.ts";
 import { clusterRuns } from "./support/cluster-runs.ts";
@@ -16,6 +16,6 @@ describe("clusters of simulated nodes", () => {
       { from: 1001, seeds: 16, profile: "streams" },
       { from: 1001, seeds: 8, profile: "calm" },
     ],
-    mustMeet: [...mustHappen, seldom.voter, seldom.gone],
+    mustCover: [...mustHappen, seldom.voter, seldom.gone],
   });
 });

@@ -1,4 +1,4 @@
-/** The simulator of clusters still reports these faults, though one of its checks makes an exception. */
+/** Tests the cluster simulator itself: the exceptions in its checks must not hide these faults. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { mayWipe } from "../../src/sim/cluster/old-disks.ts";
@@ -30,7 +30,7 @@ describe("a simulated cluster fails", () => {
     for (const failure of failures) assert.match(failure ?? "passed", /^invariant 6: .* commits batch/);
   });
 
-  test("if a replica is given up during the final comparison and never comes back", async () => {
+  test("if a replica is removed during the final comparison and never returns", async () => {
     const failures = await failuresOf("cut-off leader", async (stage) => {
       const director = new Director(stage);
       const [, follower] = await director.leader();

@@ -1,15 +1,18 @@
-/** The tail of a damaged log is carried in some frames, wherever in a file of the ring those begin. */
+/**
+ * The unflushed batches of a corrupt log can only be relocated. That takes several frames, which may start anywhere in
+ * a journal file.
+ */
 import assert from "node:assert/strict";
 import { FileNode } from "../../src/sim/file-node.ts";
 import { append, appendAll, execution, journal, kibibyte, store, watch } from "./support/machine.ts";
 import { flip } from "./support/planted.ts";
 
-/** Twelve batches, more than two frames take. */
+/** Twelve batches, which need more than two frames. */
 const tailLabels = Array.from({ length: 12 }, (_, batch) => `tail ${batch}`);
 const tailBytes = 2500;
 
 execution(
-  "the copies of a damaged log's tail may stand in two files of the ring, with a snapshot between them",
+  "the relocated batches of a corrupt log may span two journal files, with a snapshot between them",
   async (machine, others) => {
     const first = await machine.open();
     await append(first.log, "flushed", 9000);
@@ -39,7 +42,7 @@ execution(
 );
 
 execution(
-  "a batch in the ring that is not what it was is not carried on as if it were: the node ends, and says where",
+  "a corrupt batch in the journal is not relocated: the node stops, and reports its position",
   async (machine, bit) => {
     const first = await machine.open();
     await append(first.log, "a");
@@ -61,7 +64,7 @@ execution(
     );
     const failure = await folder.failed;
     assert.match(failure.message, /^journal\/0 is damaged: batch 2 of group 1/);
-    await machine.until("appends are refused", () => writing.outcome === failure);
+    await machine.until("appends are rejected", () => writing.outcome === failure);
     machine.kill();
     await assert.rejects(machine.open(), /The journal is damaged: .*journal\/0/);
   },
@@ -69,7 +72,7 @@ execution(
 );
 
 execution(
-  "a node whose journal is full of a damaged log's tail starts all the same",
+  "a node starts even if its journal is full of a corrupt log's unflushed batches",
   async (machine) => {
     const first = await machine.open();
     await append(first.log, "flushed", 9000);

@@ -1,4 +1,4 @@
-/** Runs of the log on the simulated disk: the same again from the same seed, and lives that die at each of their calls in turn. */
+/** Runs of the log on the simulated disk: determinism, and processes that die at each of their disk calls in turn. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { runLog } from "../../src/sim/log-run.ts";
@@ -20,22 +20,22 @@ const closed: ProcessScript = {
   ...{ counts: "all", powerCutAfter: true, steps: numbersTo(4) },
 };
 
-describe("one life dies at each of its calls", () => {
+describe("a process dies at each of its disk calls", () => {
   const deaths = [
-    { name: "killed, and the power goes", script: (atCall: number) => [died(0, "kill", atCall, true)] },
-    { name: "the power goes", script: (atCall: number) => [died(0, "power cut", atCall)] },
+    { name: "a kill, then a power cut", script: (atCall: number) => [died(0, "kill", atCall, true)] },
+    { name: "a power cut", script: (atCall: number) => [died(0, "power cut", atCall)] },
     {
-      name: "killed, opened and closed, and the power goes",
+      name: "a kill, a start and a clean stop, then a power cut",
       script: (atCall: number) => [died(0, "kill", atCall), closed],
     },
     {
-      name: "killed in the recovery from a power cut, and the power goes",
+      name: "a kill during recovery from a power cut, then another power cut",
       script: (atCall: number) => [died(0, "power cut", 170), died(1, "kill", atCall, true)],
     },
   ];
   for (const { name, script } of deaths) {
     test(name, { timeout: 120_000 }, async () => {
-      // Each seed is another load; the first start is among the calls.
+      // Each seed gives a different workload. The calls include those of the first start.
       for (const seed of [11, 12]) {
         for (let atCall = 1; atCall <= 120; atCall++) {
           const { failure } = await runLog(seed, { script: script(atCall), faultKind: "none" });

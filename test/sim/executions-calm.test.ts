@@ -1,9 +1,9 @@
-/** What holds as long as nothing goes wrong: the rules of the log can be undone one by one, and this does not notice. */
+/** The control test for mutants: without faults, it passes whichever single rule of the log is broken. */
 import assert from "node:assert/strict";
 import { append, appendAll, execution, labels, large } from "./support/machine.ts";
 
 execution(
-  "without trouble every rule could be broken",
+  "without faults, no rule is needed",
   async (machine) => {
     machine.segmentMaxBytes = 20_000;
     const { folder, log } = await machine.open();

@@ -1,6 +1,4 @@
-/**
- * The executions of logs that begin anew, are cut at their front or are deleted, and of batches that fit nothing.
- */
+/** Logs that are replaced by a checkpoint, trimmed or deleted. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { BatchKind, type StoredBatch } from "../../src/base/batch.ts";
@@ -24,7 +22,7 @@ import {
 import { storedBytes } from "./support/planted.ts";
 import { calls } from "./support/scripted-disk.ts";
 
-/** Only what was synced, and all that was done to names. */
+/** Only synced data survives, but all changes of names do. */
 const namesSurvive = { ...nothingSurvives, name: () => true };
 
 /** Checkpoints of a log, after the first. */
@@ -32,7 +30,7 @@ async function checkpoints(log: GroupLog): Promise<StoredBatch[]> {
   return (await readAll(log)).filter(({ kind, index }) => kind === BatchKind.checkpoint && index > 0);
 }
 
-/** A checkpoint of group 1 that another replica has, further on than this one. */
+/** A checkpoint of group 1 from another replica that is ahead of this one. */
 async function theirCheckpoint(machine: Machine): Promise<StoredBatch> {
   machine.segmentMaxBytes = 8000;
   const { folder, log } = await machine.open();
@@ -49,8 +47,8 @@ async function names(machine: Machine, path: string): Promise<string[]> {
   return (await machine.disk.attach().list(path)) ?? [];
 }
 
-describe("files that were dropped", () => {
-  execution("are not held open by who was about to read them: their room would stay taken", async (machine) => {
+describe("trimmed files", () => {
+  execution("are not kept open by a pending read, which would keep their space in use", async (machine) => {
     machine.segmentMaxBytes = 3000;
     const { folder, log } = await machine.open();
     await appendAll(log, ["a", "b", "c", "d", "e"], large);
@@ -60,13 +58,13 @@ describe("files that were dropped", () => {
     await folder.close();
     const again = await machine.open();
     again.log.setCommit(again.log.durableEnd.index);
-    // It looks for an offset in the first segment: where the ones in the middle begin it sees first.
+    // The read searches for an offset in the first segment, but first checks where the middle segments start.
     const reading = again.disk.hold(calls("read", store(third)));
     const removing = again.disk.hold(calls("remove", store(first)));
     const read = again.log.read({ from: { offset: 0 }, belowIndex: again.log.durableEnd.index, maxBytes: 1 });
     await machine.until("it is about to read", () => reading.held.length > 0);
     const dropped = again.log.truncatePrefix(second ?? 0);
-    await machine.until("the file is about to go", () => removing.held.length > 0);
+    await machine.until("the file is about to be removed", () => removing.held.length > 0);
     reading.release();
     await machine.until("it reads", () => machine.openFiles.includes(store(first)));
     await machine.pass(5);
@@ -77,8 +75,8 @@ describe("files that were dropped", () => {
   });
 });
 
-describe("a log that begins anew", () => {
-  execution("journal-why 7: it is there when its record is", async (machine) => {
+describe("a log that is replaced by a checkpoint", () => {
+  execution("exists once its journal record is durable", async (machine) => {
     const checkpoint = await theirCheckpoint(machine);
     const { log } = await machine.open();
     await append(log, "a");
@@ -95,7 +93,7 @@ describe("a log that begins anew", () => {
     ["its file", `${dataFolder}/groups/1/2/`],
     ["its record", journal(0)],
   ] as const) {
-    execution(`nothing is left of one if ${what} has no room`, async (machine) => {
+    execution(`leaves nothing behind if there is no space for ${what}`, async (machine) => {
       const checkpoint = await theirCheckpoint(machine);
       const { disk, log } = await machine.open();
       await append(log, "a", large);
@@ -106,7 +104,7 @@ describe("a log that begins anew", () => {
     });
   }
 
-  execution("journal-why 7: without its record the old one goes on, and its files are leftovers", async (machine) => {
+  execution("leaves the old log in force if its record is lost, and its files become leftovers", async (machine) => {
     const checkpoint = await theirCheckpoint(machine);
     const { disk, log } = await machine.open();
     await append(log, "a");
@@ -146,14 +144,14 @@ describe("a log that begins anew", () => {
     });
   }
 
-  execution("journal-why 7: what the ring has of the old one counts no more", async (machine) => {
+  execution("ignores the old log's batches in the journal", async (machine) => {
     const checkpoint = await theirCheckpoint(machine);
     const { disk, log } = await machine.open();
     await append(log, "a", large);
     await appendAll(log, ["b", "c"]);
     const hold = disk.hold(calls("remove", `${dataFolder}/groups/1/1`));
     watch(log.install(storedBytes(checkpoint)));
-    await machine.until("the old files are to go", () => hold.held.length > 0);
+    await machine.until("the old files are to be removed", () => hold.held.length > 0);
     machine.powerCut(allSurvives);
     const again = await machine.open();
     assert.equal(again.log.durableEnd.index, checkpoint.index + 1);
@@ -164,8 +162,8 @@ describe("a log that begins anew", () => {
   });
 });
 
-describe("a log whose front is dropped", () => {
-  /** Three segments and more, all committed; gives the checkpoint that is to be the base. */
+describe("a log whose prefix is truncated", () => {
+  /** Creates at least three committed segments. Returns the checkpoint that will become the base. */
   async function trimmed(machine: Machine) {
     machine.segmentMaxBytes = 4000;
     const life = await machine.open();
@@ -176,16 +174,16 @@ describe("a log whose front is dropped", () => {
     return { ...life, base };
   }
 
-  execution("journal-why 21: its record is synced before files go", async (machine) => {
+  execution("syncs its record before it removes files", async (machine) => {
     const { disk, log, base } = await trimmed(machine);
     const all = await labels(log);
     const hold = disk.hold((call) => calls("write", `${dataFolder}/journal/`)(call) || call.name === "remove");
     watch(log.truncatePrefix(base.index));
-    await machine.until("something is done about it", () => hold.held.length > 0);
+    await machine.until("the truncation reaches the disk", () => hold.held.length > 0);
     await machine.pass(50);
     assert.ok(
       hold.held.every(({ name }) => name === "write"),
-      "files go before the record is there",
+      "files are removed before the record is durable",
     );
     machine.powerCut(namesSurvive);
     const again = await machine.open();
@@ -194,7 +192,7 @@ describe("a log whose front is dropped", () => {
   });
 
   execution(
-    "journal-why 21: its files may go in any order",
+    "may lose its files in any order",
     async (machine, stays) => {
       const { log, base } = await trimmed(machine);
       const dropped = (await machine.stores()).filter((name) => Number.parseInt(name, 10) < base.index);
@@ -211,7 +209,7 @@ describe("a log whose front is dropped", () => {
 });
 
 describe("a group that is deleted", () => {
-  execution("journal-why 7: its record is synced before its files are touched", async (machine) => {
+  execution("syncs its record before it touches its files", async (machine) => {
     const { folder, disk, log } = await machine.open();
     await append(log, "a", large);
     await append(log, "b");
@@ -224,25 +222,25 @@ describe("a group that is deleted", () => {
     assert.deepEqual(await labels(again.log), ["a", "b"]);
   });
 
-  execution("journal-why 7: with its record it is gone, whatever is left of it", async (machine) => {
+  execution("is gone once its record is durable, whatever files remain", async (machine) => {
     const { folder, disk, log } = await machine.open();
     await append(log, "a", large);
     await append(log, "b");
     const hold = disk.hold(calls("rename", `${dataFolder}/groups/1`));
     watch(folder.remove(1));
-    await machine.until("its files are to go", () => hold.held.length > 0);
+    await machine.until("its files are to be removed", () => hold.held.length > 0);
     machine.powerCut(allSurvives);
     const { log: another } = await machine.open();
     assert.deepEqual(await names(machine, `${dataFolder}/groups`), []);
     assert.deepEqual(await labels(another), []);
   });
 
-  execution("journal-why 7: a snapshot that comes behind its record does not name it again", async (machine) => {
+  execution("is not listed by a snapshot that follows its record", async (machine) => {
     const { folder, disk, log } = await machine.open();
     await append(log, "a", large);
     const hold = disk.hold(calls("rename", `${dataFolder}/groups/1`));
     watch(folder.remove(1));
-    await machine.until("its files are to go", () => hold.held.length > 0);
+    await machine.until("its files are to be removed", () => hold.held.length > 0);
     const other = machine.logOf(folder, 2);
     for (let i = 0; i < 60; i++) await append(other, `${i}`, 3000);
     machine.powerCut(nothingSurvives);

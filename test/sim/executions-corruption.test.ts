@@ -1,6 +1,6 @@
 /**
- * The executions of a log that a start finds corrupt: later starts find it corrupt, too, and its files stay as they are,
- * however the process between them ended.
+ * Logs that a start finds corrupt. Later starts must find the same, and the files must stay unchanged, however the
+ * process in between ended.
  */
 import assert from "node:assert/strict";
 import {
@@ -9,25 +9,25 @@ import {
   dataFolder,
   execution,
   kibibyte,
-  type Life,
   labels,
   type Machine,
   mebibyte,
   nothingSurvives,
+  type OpenProcess,
   store,
 } from "./support/machine.ts";
 import { flip } from "./support/planted.ts";
 import { sizeOf } from "./support/segment-file.ts";
 
-/** Three of these are more than two torn flushes. */
+/** Three batches of this size exceed two torn flushes. */
 const largeBytes = 7 * mebibyte;
 
 /** How a process ends. */
-const endings: Record<string, (machine: Machine, life: Life) => Promise<void>> = {
+const endings: Record<string, (machine: Machine, life: OpenProcess) => Promise<void>> = {
   "a kill": async (machine) => machine.kill(),
   "a power cut": async (machine) => machine.powerCut(nothingSurvives),
   "a clean stop": async (_, { folder }) => await folder.close(),
-  "a turn of the journal's ring": async (machine, { folder }) => {
+  "a lap of the journal": async (machine, { folder }) => {
     const busy = machine.logOf(folder, 2);
     const endBytes = folder.metrics.frameBytes + 400 * kibibyte;
     while (folder.metrics.frameBytes < endBytes) await append(busy, "more", 3500);
@@ -57,7 +57,7 @@ async function staysCorrupt(machine: Machine, end: (typeof endings)[string], rea
 }
 
 for (const [ending, end] of Object.entries(endings)) {
-  execution(`a log that is corrupt beyond its flushed position stays so after ${ending}`, async (machine) => {
+  execution(`a log that is corrupt beyond its flushed position stays corrupt after ${ending}`, async (machine) => {
     const { log } = await machine.open();
     await append(log, "a", largeBytes);
     const position = sizeOf(machine, store());
@@ -67,7 +67,7 @@ for (const [ending, end] of Object.entries(endings)) {
     await staysCorrupt(machine, end, []);
   });
 
-  execution(`a log that is corrupt in a later segment keeps the segments before after ${ending}`, async (machine) => {
+  execution(`a log that is corrupt in a later segment keeps its earlier segments after ${ending}`, async (machine) => {
     machine.segmentMaxBytes = 4 * largeBytes;
     const { log } = await machine.open();
     await appendAll(log, ["a", "b", "c", "d", "e", "f", "g", "h"], largeBytes);

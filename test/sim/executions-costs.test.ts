@@ -1,5 +1,6 @@
 /**
- * The executions in which an earlier draft lost nothing, and missed its numbers or stood still: what they cost now, counted.
+ * The cost of the log's operations, counted in disk calls and bytes. These tests guard against slowness and stalls, not
+ * data loss.
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
@@ -14,10 +15,10 @@ import {
   execution,
   journal,
   kibibyte,
-  type Life,
   labels,
   large,
   mebibyte,
+  type OpenProcess,
   roomy,
   store,
   watch,
@@ -31,7 +32,7 @@ function groupOf({ path }: DiskCall): number {
   return Number(path.slice(ofSegments.length).split("/")[0]);
 }
 
-/** Fills the ring with frames that belong to no tail, as long as that is wanted. */
+/** Fills the journal with frames that hold no unflushed batches, while `isWanted` returns true. */
 async function fillRing(log: GroupLog, isWanted: () => boolean): Promise<void> {
   for (let term = log.vote.term + 1; isWanted(); term++) await log.save({ vote: { term } });
 }
@@ -39,8 +40,14 @@ async function fillRing(log: GroupLog, isWanted: () => boolean): Promise<void> {
 describe("freeing", () => {
   const settings = { journalFileBytes: 256 * kibibyte };
 
-  /** Some tails in the first file: of the groups 1 to 6 as many batches as their number says, of the others one each. */
-  async function tails(machine: { logOf(folder: Life["folder"], group: number): GroupLog }, { folder }: Life) {
+  /**
+   * Puts unflushed batches into the first journal file: n batches for group n from 1 to 6, and one for each other
+   * group.
+   */
+  async function tails(
+    machine: { logOf(folder: OpenProcess["folder"], group: number): GroupLog },
+    { folder }: OpenProcess,
+  ) {
     for (const group of [3, 6, 1, 5, 2, 4]) {
       const log = machine.logOf(folder, group);
       for (let i = 0; i < group; i++) await append(log, `${i}`, 5000);
@@ -49,7 +56,7 @@ describe("freeing", () => {
   }
 
   execution(
-    "journal-why 11: the largest tails are flushed first, and small ones are carried",
+    "reclamation flushes the largest logs first, and relocates small ones",
     async (machine) => {
       const life = await machine.open();
       await tails(machine, life);
@@ -66,14 +73,14 @@ describe("freeing", () => {
   );
 
   execution(
-    "journal-why 11: at most two flushes are synced at once, however much waits for it",
+    "at most two flushes sync at once, however many are waiting",
     async (machine) => {
       const life = await machine.open();
       await tails(machine, life);
       const { folder, disk } = life;
       const hold = disk.hold(calls("sync", ofSegments));
       watch(fillRing(machine.logOf(folder, 10), () => true));
-      await machine.until("the ring is full", () => folder.metrics.ringWaits > 0);
+      await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
       await machine.pass(100);
       assert.equal(hold.held.length, 2);
     },
@@ -83,12 +90,12 @@ describe("freeing", () => {
 
 describe("room", () => {
   execution(
-    "journal-why 12: a start finds room on a full disk, again and again",
+    "repeated starts succeed on a full disk",
     async (machine) => {
       const { log } = await machine.open();
       const acknowledged: string[] = [];
       machine.fill();
-      // Until not even one more border of the journal can be had.
+      // Fill the disk until the journal can't grow by even one minimal frame.
       for (const bytes of [100_000, 3000]) {
         for (let isFull = false; !isFull; ) {
           const label = `${acknowledged.length}`;
@@ -114,9 +121,9 @@ describe("room", () => {
   );
 });
 
-describe("what a start, an append and a stream cost", () => {
+describe("the cost of starts, appends and streams", () => {
   execution(
-    "indexes of logs that are gone take none of the memory that those of others have",
+    "indexes of deleted logs don't count toward the index memory limit",
     async (machine) => {
       machine.segmentMaxBytes = 3000;
       const { folder, disk, log } = await machine.open();
@@ -175,11 +182,11 @@ describe("what a start, an append and a stream cost", () => {
     { settings: { indexMemoryBytes: 0 } },
   );
 
-  execution("journal-why 13: a start reads of each log what is beyond its mark, and the ring", async (machine) => {
+  execution("a start reads only the journal, and each log beyond its flushed position", async (machine) => {
     const { folder } = await machine.open();
     const groups = Array.from({ length: 20 }, (_, i) => i + 1);
     for (const group of groups) {
-      // Segments of 100 KiB and, in the journal, their marks with a small batch.
+      // Segments of 100 KiB. The journal holds their flushed positions and a small batch.
       await appendAll(
         machine.logOf(folder, group),
         Array.from({ length: 20 }, (_, i) => `${i}`),
@@ -191,31 +198,28 @@ describe("what a start, an append and a stream cost", () => {
     const { disk } = await machine.open();
     const read = (path: string) => disk.calls.filter(calls("read", path)).reduce((sum, { bytes }) => sum + bytes, 0);
     const opened = disk.calls.filter(calls("open", ofSegments));
-    console.log(`read of 20 logs of 100 KiB: ${read(ofSegments)} bytes; of the ring: ${read(ofJournal)}`);
+    console.log(`bytes read: ${read(ofSegments)} from 20 logs of 100 KiB, ${read(ofJournal)} from the journal`);
     assert.ok(read(ofSegments) <= groups.length * 4 * kibibyte);
-    // The file of the mark, and the next one, which may have begun.
+    // The segment with the flushed position, and the next one, which may exist.
     assert.ok(opened.length <= 2 * groups.length);
-    // Once to find its end, once to look behind that, once for what it says.
+    // Once to find its end, once to scan beyond that, and once to replay it.
     assert.ok(read(ofJournal) <= 4 * 3 * 64 * kibibyte);
   });
 
-  execution(
-    "journal-why 13: after a clean stop a log's file is asked for its size and its first header",
-    async (machine) => {
-      const first = await machine.open();
-      await append(first.log, "a", large);
-      await append(first.log, "b");
-      await first.folder.close();
-      const { disk } = await machine.open();
-      const opened = disk.calls.filter((call) => calls("open", ofSegments)(call) || calls("read", ofSegments)(call));
-      assert.deepEqual(
-        opened.map(({ name, path, bytes }) => `${name} ${path} ${bytes}`),
-        [`open ${store()} 0`, `read ${store()} ${batchHeaderBytes}`],
-      );
-    },
-  );
+  execution("after a clean stop, a start reads only the size and the first header of a log's file", async (machine) => {
+    const first = await machine.open();
+    await append(first.log, "a", large);
+    await append(first.log, "b");
+    await first.folder.close();
+    const { disk } = await machine.open();
+    const opened = disk.calls.filter((call) => calls("open", ofSegments)(call) || calls("read", ofSegments)(call));
+    assert.deepEqual(
+      opened.map(({ name, path, bytes }) => `${name} ${path} ${bytes}`),
+      [`open ${store()} 0`, `read ${store()} ${batchHeaderBytes}`],
+    );
+  });
 
-  execution("journal-why 14: appends to 25 streams are one write and one sync", async (machine) => {
+  execution("appends to 25 streams are one write and one sync", async (machine) => {
     const { folder, disk } = await machine.open();
     const logs = Array.from({ length: 25 }, (_, i) => machine.logOf(folder, i + 1));
     await Promise.all(logs.map((log) => append(log, "first")));
@@ -227,7 +231,7 @@ describe("what a start, an append and a stream cost", () => {
     );
   });
 
-  execution("journal-why 15: a batch of a tail takes 16 bytes of memory", async () => {
+  execution("an unflushed batch takes 16 bytes of memory", async () => {
     // Counts the memory that the entries allocate.
     const allocated: number[] = [];
     const real = globalThis.Uint32Array;
@@ -247,11 +251,11 @@ describe("what a start, an append and a stream cost", () => {
     } finally {
       globalThis.Uint32Array = real;
     }
-    // Room doubles, so up to twice as much is there; of the power of two exactly what it takes.
+    // The capacity doubles, so it may be up to twice the need. At a power of two it is exact.
     assert.equal(Math.max(...allocated), 16 * count);
   });
 
-  execution("journal-why 16: making a stream costs one sync, of the journal", async (machine) => {
+  execution("creating a stream costs one sync, of the journal", async (machine) => {
     const { folder, disk } = await machine.open();
     await machine.pass(20);
     const before = disk.calls.length;
@@ -264,7 +268,7 @@ describe("what a start, an append and a stream cost", () => {
 });
 
 execution(
-  "a tail of many small batches is flushed in parts, so that it does not hold up everything else",
+  "many small unflushed batches are flushed in parts, so that they don't block other work",
   async (machine) => {
     const { folder, disk } = await machine.open();
     const log = machine.logOf(folder, 1);
@@ -276,7 +280,7 @@ execution(
     await folder.close();
     const written = disk.calls.filter((call) => calls("write", ofSegments)(call) && call.path.endsWith(".log"));
     assert.ok(written.length > 0);
-    // Of the tail's limit, 512 KiB, no more than 2,000 batches of 136 bytes go at once.
+    // The limit for unflushed batches is 512 KiB, but one flush takes at most 2,000 batches of 136 bytes.
     for (const { bytes } of written) assert.ok(bytes < 300_000, `${bytes} bytes at once`);
   },
   { settings: { unflushedMaxBytes: 512 * kibibyte, journalFileBytes: 16 * mebibyte } },

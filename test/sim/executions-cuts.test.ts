@@ -1,6 +1,6 @@
 /**
- * The executions of cuts: each broke an earlier draft of the journal, and shows the rule that came of it. Follows what a
- * replica does: batches, cuts that a leader asks for, and batches again.
+ * Suffix truncations. Each test follows a replica through appends, a truncation that a leader requests, and more
+ * appends, and shows why one rule of the journal is needed.
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
@@ -28,21 +28,21 @@ import {
 import { storedBytes } from "./support/planted.ts";
 import { calls, type ScriptedDisk } from "./support/scripted-disk.ts";
 
-/** Two small batches and a large one that are all in the segment: indexes 1 to 3. */
+/** Writes two small batches and a large one, at indexes 1 to 3, all flushed to the segment. */
 async function threeInSegment(log: GroupLog): Promise<void> {
   await appendAll(log, ["a", "b"]);
   await append(log, "c", large);
 }
 
-/** Waits for the journal's write that begins now, and holds its sync. */
+/** Waits for the next write to the journal, and holds its sync. */
 async function holdNextFrame(machine: Machine, disk: ScriptedDisk) {
   const hold = disk.hold(calls("sync", journal(0)));
   await machine.until("a frame is written", () => hold.held.length > 0);
   return hold;
 }
 
-describe("a cut into segments", () => {
-  execution("journal-why 1: a redone truncation destroys nothing that came after it", async (machine) => {
+describe("a truncation into segments", () => {
+  execution("destroys no later batches when recovery repeats it", async (machine) => {
     const { log } = await machine.open();
     await threeInSegment(log);
     await log.truncateSuffix(2);
@@ -53,17 +53,17 @@ describe("a cut into segments", () => {
     assert.deepEqual(await labels(again.log), ["a", "B", "C"]);
   });
 
-  execution("journal-why 1: nothing is written to segments before cut done is synced", async (machine) => {
+  execution("blocks writes to segments until its completion is synced", async (machine) => {
     const { disk, log } = await machine.open();
     await threeInSegment(log);
-    // The files are cut; there is no room for the frame that says so.
+    // The files are truncated, but there is no space for the frame that records it.
     let allow = () => {};
     disk.behind(calls("sync", store()), () => {
       allow = disk.refuse(calls("write", journal(0)));
     });
     await log.truncateSuffix(2);
     const refused = watch(append(log, "B", large));
-    await machine.until("it is refused, or taken", () => refused.outcome !== "waits");
+    await machine.until("it is rejected, or accepted", () => refused.outcome !== "waits");
     allow();
     const taken = refused.outcome === "done" ? ["B"] : [];
     await append(log, "D", large);
@@ -72,7 +72,7 @@ describe("a cut into segments", () => {
     assert.deepEqual(await labels(again.log), ["a", ...taken, "D"]);
   });
 
-  execution("journal-why 1: when a cut is done its files are cut on the disk", async (machine) => {
+  execution("is durable in the files once it completes", async (machine) => {
     const { log } = await machine.open();
     await threeInSegment(log);
     await log.truncateSuffix(2);
@@ -80,7 +80,7 @@ describe("a cut into segments", () => {
     assert.deepEqual(await labels((await machine.open()).log), ["a"]);
   });
 
-  execution("journal-why 3: a cut that recovery acts on is on the disk before its files are cut", async (machine) => {
+  execution("is made durable by recovery before the files are truncated", async (machine) => {
     const { disk, folder, log } = await machine.open();
     await threeInSegment(log);
     machine.disk.script = { syncFails: (path) => path === journal(0), survives: nothingSurvives };
@@ -96,13 +96,13 @@ describe("a cut into segments", () => {
       machine.powerCut(nothingSurvives);
       isOver = true;
     });
-    await machine.until("the files are cut, and the power goes", () => isOver);
+    await machine.until("the files are truncated, and the power is cut", () => isOver);
     const again = await machine.open();
     assert.equal(again.log.corruption, undefined);
     assert.deepEqual(await labels(again.log), ["a"]);
   });
 
-  execution("journal-why 3: a cut is redone by shortening, which the page cache can't hide", async (machine) => {
+  execution("is repeated by shortening the file, which the page cache can't hide", async (machine) => {
     const { folder, log } = await machine.open();
     await threeInSegment(log);
     machine.disk.script = { syncFails: (path) => path === store(), survives: nothingSurvives };
@@ -115,12 +115,12 @@ describe("a cut into segments", () => {
     assert.deepEqual(await labels((await machine.open()).log), ["a"]);
   });
 
-  execution("journal-why 6: a cut that was synced is redone, and what it cut off is not back", async (machine) => {
+  execution("is repeated if its record was synced, and the truncated batches stay gone", async (machine) => {
     const { disk, log } = await machine.open();
     await threeInSegment(log);
     const hold = disk.hold(calls("truncate", store()));
     watch(log.truncateSuffix(2));
-    await machine.until("the files are to be cut", () => hold.held.length > 0);
+    await machine.until("the files are to be truncated", () => hold.held.length > 0);
     machine.powerCut(nothingSurvives);
     const again = await machine.open();
     assert.deepEqual(await labels(again.log), ["a"]);
@@ -128,41 +128,38 @@ describe("a cut into segments", () => {
     assert.deepEqual(await labels((await machine.open()).log), ["a"]);
   });
 
-  execution("journal-why 6: what is appended after a redone cut outlives the next recovery", async (machine) => {
+  execution("keeps appends made after its repetition through the next recovery", async (machine) => {
     const { disk, log } = await machine.open();
     await threeInSegment(log);
     const hold = disk.hold(calls("truncate", store()));
     watch(log.truncateSuffix(2));
-    await machine.until("the files are to be cut", () => hold.held.length > 0);
+    await machine.until("the files are to be truncated", () => hold.held.length > 0);
     machine.powerCut(nothingSurvives);
     await append((await machine.open()).log, "B", large);
     machine.powerCut(nothingSurvives);
     assert.deepEqual(await labels((await machine.open()).log), ["a", "B"]);
   });
 
-  execution(
-    "journal-why 6: a flush that is on its way when a cut comes counts for nothing beyond it",
-    async (machine) => {
-      const { disk, log } = await machine.open();
-      await threeInSegment(log);
-      const hold = disk.hold(calls("sync", store()));
-      const flushed = watch(append(log, "d", large));
-      await machine.until("it is written", () => hold.held.length > 0);
-      const cut = watch(log.truncateSuffix(2));
-      await machine.pass(50);
-      hold.release();
-      await machine.until("both are over", () => cut.outcome === "done" && flushed.outcome !== "waits");
-      assert.equal(log.durableEnd.index, 2);
-      await append(log, "B");
-      assert.deepEqual(await labels(log), ["a", "B"]);
-      machine.powerCut(nothingSurvives);
-      assert.deepEqual(await labels((await machine.open()).log), ["a", "B"]);
-    },
-  );
+  execution("voids the part of a flush in flight that lies beyond it", async (machine) => {
+    const { disk, log } = await machine.open();
+    await threeInSegment(log);
+    const hold = disk.hold(calls("sync", store()));
+    const flushed = watch(append(log, "d", large));
+    await machine.until("it is written", () => hold.held.length > 0);
+    const cut = watch(log.truncateSuffix(2));
+    await machine.pass(50);
+    hold.release();
+    await machine.until("both are over", () => cut.outcome === "done" && flushed.outcome !== "waits");
+    assert.equal(log.durableEnd.index, 2);
+    await append(log, "B");
+    assert.deepEqual(await labels(log), ["a", "B"]);
+    machine.powerCut(nothingSurvives);
+    assert.deepEqual(await labels((await machine.open()).log), ["a", "B"]);
+  });
 });
 
-describe("a cut that removes segments", () => {
-  execution("loses nothing that is appended later, though a read opens one of them just before", async (machine) => {
+describe("a truncation that removes segments", () => {
+  execution("loses no later append, even if a read opens one of the segments just before", async (machine) => {
     machine.segmentMaxBytes = 1000;
     const before = await machine.open();
     for (const label of ["a", "b", "c", "d"]) await append(before.log, label, large);
@@ -181,7 +178,7 @@ describe("a cut that removes segments", () => {
     await machine.until("the last segment is to be removed", () => removals.held.length > 0);
     await machine.until("it is read, too", () => disk.calls.some(calls("read", opened)));
     removals.release();
-    await machine.until("the cut is done", () => cut.outcome === "done");
+    await machine.until("the truncation is done", () => cut.outcome === "done");
     for (const label of ["B", "C", "D", "E"]) await append(log, label, large);
     assert.ok((await machine.stores()).includes(names.at(-1) ?? ""), "a segment has the same name again");
     machine.kill();
@@ -189,8 +186,8 @@ describe("a cut that removes segments", () => {
   });
 });
 
-describe("a cut within the tail", () => {
-  execution("also ends what waits behind a large write", async (machine) => {
+describe("a truncation of unflushed batches", () => {
+  execution("also ends the appends that wait behind a large write", async (machine) => {
     const leader = await machine.open();
     await append(leader.log, "a", large);
     await appendAll(leader.log, ["b", "c", "d"]);
@@ -217,7 +214,7 @@ describe("a cut within the tail", () => {
     assert.equal(log.end.index, 3);
   });
 
-  execution("journal-why 6: what it cut off is not back, whatever follows", async (machine) => {
+  execution("never lets the truncated batches reappear", async (machine) => {
     const { log } = await machine.open();
     await appendAll(log, ["a", "b", "c"]);
     await log.truncateSuffix(2);
@@ -229,10 +226,10 @@ describe("a cut within the tail", () => {
     assert.deepEqual(await labels((await machine.open()).log), ["a", "B"]);
   });
 
-  execution("journal-why 18: a mark that waits when a cut comes does not lead", async (machine) => {
+  execution("is not overridden by a pending flushed position", async (machine) => {
     const { disk, log } = await machine.open();
     await threeInSegment(log);
-    // The mark of all three waits; the cut goes below it.
+    // The flushed position after all three batches is pending. The truncation goes below it.
     await log.truncateSuffix(2);
     await append(log, "B");
     const hold = await Promise.all([holdNextFrame(machine, disk), watch(append(log, "C"))]);
@@ -243,32 +240,29 @@ describe("a cut within the tail", () => {
     assert.deepEqual(await labels(again.log), ["a", "B", "C"]);
   });
 
-  execution(
-    "a checkpoint that waits when a cut comes is not for the place that the log ends at then",
-    async (machine) => {
-      machine.segmentMaxBytes = 1000;
-      const { folder, disk, log } = await machine.open();
-      await appendAll(log, ["a", "b", "c"]);
-      machine.segmentMaxBytes = 1 << 30;
-      const others = [2, 3, 4, 5].map((group) => machine.logOf(folder, group));
-      await Promise.all(others.map((other) => append(other, "first")));
-      // Of a frame some 200 bytes are left when this log's turn comes: its checkpoint, which is due, waits for the next one.
-      const hold = disk.hold(calls("sync", journal(0)));
-      for (const other of others) for (const label of ["p", "q", "r"]) watch(append(other, label, 1200));
-      const appended = append(log, "d");
-      await machine.until("a frame is written", () => hold.held.length > 0);
-      const cut = log.truncateSuffix(2);
-      hold.release();
-      await Promise.all([cut, appended]);
-      await appendAll(log, ["e", "f", "g"]);
-      assert.deepEqual(await labels(log), ["a", "d", "e", "f", "g"]);
-      const batches = await readAll(log);
-      const later = batches.filter(({ kind, index }) => kind === BatchKind.checkpoint && index > 0);
-      assert.ok(later.length > 0);
-      for (const { index, payload } of later) {
-        const before = payload.subarray(checkpointPrefixBytes - digestBytes, checkpointPrefixBytes);
-        assert.deepEqual(before, batches[index - 1]?.digest, `checkpoint ${index} tells of another batch before it`);
-      }
-    },
-  );
+  execution("discards a pending checkpoint that was prepared for the old end of the log", async (machine) => {
+    machine.segmentMaxBytes = 1000;
+    const { folder, disk, log } = await machine.open();
+    await appendAll(log, ["a", "b", "c"]);
+    machine.segmentMaxBytes = 1 << 30;
+    const others = [2, 3, 4, 5].map((group) => machine.logOf(folder, group));
+    await Promise.all(others.map((other) => append(other, "first")));
+    // About 200 bytes of the frame are left at this log's turn, so its due checkpoint waits for the next frame.
+    const hold = disk.hold(calls("sync", journal(0)));
+    for (const other of others) for (const label of ["p", "q", "r"]) watch(append(other, label, 1200));
+    const appended = append(log, "d");
+    await machine.until("a frame is written", () => hold.held.length > 0);
+    const cut = log.truncateSuffix(2);
+    hold.release();
+    await Promise.all([cut, appended]);
+    await appendAll(log, ["e", "f", "g"]);
+    assert.deepEqual(await labels(log), ["a", "d", "e", "f", "g"]);
+    const batches = await readAll(log);
+    const later = batches.filter(({ kind, index }) => kind === BatchKind.checkpoint && index > 0);
+    assert.ok(later.length > 0);
+    for (const { index, payload } of later) {
+      const before = payload.subarray(checkpointPrefixBytes - digestBytes, checkpointPrefixBytes);
+      assert.deepEqual(before, batches[index - 1]?.digest, `checkpoint ${index} names the wrong previous batch`);
+    }
+  });
 });

@@ -1,4 +1,4 @@
-/** The executions of flushes: those that fail or are not synced, and marks that say too much. */
+/** Flushes that fail or are not synced, and flushed positions that claim too much. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import type { DataFolder, GroupLog } from "../../src/log/types.ts";
@@ -18,7 +18,7 @@ import {
 import { calls } from "./support/scripted-disk.ts";
 import { holdFlush } from "./support/segment-file.ts";
 
-/** Lets the next sync of the first store that ends fail, and only that one; then lets marks be written. */
+/** Fails the next sync of the first segment, and only that one. Then lets flushed positions be written. */
 async function failFirstSync(machine: Machine, folder: DataFolder, act: () => unknown): Promise<void> {
   let syncs = 0;
   const syncFails = (path: string) => path === store() && ++syncs === 1;
@@ -29,7 +29,7 @@ async function failFirstSync(machine: Machine, folder: DataFolder, act: () => un
   machine.disk.script = {};
 }
 
-/** Nobody was told of more than a power cut leaves. */
+/** Checks that all acknowledged batches survive a power cut. */
 async function lostNothing(machine: Machine, log: GroupLog, acknowledged: readonly string[]): Promise<void> {
   const { index } = log.durableEnd;
   machine.powerCut(nothingSurvives);
@@ -39,15 +39,15 @@ async function lostNothing(machine: Machine, log: GroupLog, acknowledged: readon
   assert.equal(again.log.durableEnd.index, index);
 }
 
-describe("what a sync is for", () => {
-  execution("journal-why 3: what recovery keeps above a mark it writes again", async (machine) => {
+describe("syncs of segments", () => {
+  execution("recovery rewrites the bytes that it keeps above the flushed position", async (machine) => {
     const { folder, log } = await machine.open();
     await append(log, "z", large);
     await appendAll(log, ["a", "b"]);
     machine.disk.script = { syncFails: (path) => path === store(), survives: nothingSurvives };
     watch(append(log, "c", large));
     await folder.failed;
-    // The pages are clean now, and not on the disk.
+    // The pages are now clean, but not on the disk.
     machine.kill();
     machine.disk.script = {};
     const kept = await labels((await machine.open()).log);
@@ -56,7 +56,7 @@ describe("what a sync is for", () => {
     assert.deepEqual(await labels((await machine.open()).log), kept);
   });
 
-  execution("journal-why 3: a segment's name that recovery relies on is synced", async (machine) => {
+  execution("recovery syncs the name of a segment that it relies on", async (machine) => {
     const { disk, log } = await machine.open();
     await append(log, "a");
     const hold = disk.hold(calls("sync folder", `${dataFolder}/groups/`));
@@ -69,7 +69,7 @@ describe("what a sync is for", () => {
     assert.deepEqual(await labels((await machine.open()).log), kept);
   });
 
-  execution("journal-why 4: a write whose write-back failed is told of by the sync", async (machine) => {
+  execution("a sync reports a failed write-back", async (machine) => {
     const { folder, disk, log } = await machine.open();
     await append(log, "z", large);
     disk.behind(calls("write", store()), () => machine.disk.failWriteBack(store()));
@@ -80,7 +80,7 @@ describe("what a sync is for", () => {
     assert.deepEqual(await labels((await machine.open()).log), acknowledged);
   });
 
-  execution("journal-why 6: nothing is acknowledged before what it follows is on the disk", async (machine) => {
+  execution("a batch is not acknowledged before its predecessors are durable", async (machine) => {
     const life = await machine.open();
     const { disk, log } = life;
     await append(log, "z", large);
@@ -96,7 +96,7 @@ describe("what a sync is for", () => {
   });
 
   execution(
-    "a flush behind one that failed counts for nothing",
+    "a flush after a failed one does not count",
     async (machine) => {
       const life = await machine.open();
       const { folder, log } = life;
@@ -114,13 +114,13 @@ describe("what a sync is for", () => {
   );
 
   execution(
-    "of two syncs of one file the second begins when the first has returned",
+    "a second sync of a file starts only after the first has returned",
     async (machine) => {
       const { folder, log } = await machine.open();
       await append(log, "z", large);
       const first = watch(append(log, "a", large));
       await machine.pass(0.1);
-      // Were both called, the one that ends first would be told that writing failed, and the other not.
+      // If both ran concurrently, only the first to finish would report the failed write.
       await failFirstSync(machine, folder, () => watch(append(log, "b", large)));
       const acknowledged = first.outcome === "done" ? ["z", "a"] : ["z"];
       await lostNothing(machine, log, acknowledged);
@@ -128,7 +128,7 @@ describe("what a sync is for", () => {
     { settings: { flushedPositionDelayMs: 1 } },
   );
 
-  execution("a segment is there after a power cut as soon as something in it is acknowledged", async (machine) => {
+  execution("a segment survives a power cut once one of its batches is acknowledged", async (machine) => {
     machine.segmentMaxBytes = 3000;
     const { log } = await machine.open();
     for (const [i, label] of ["a", "b", "c"].entries()) {
@@ -142,7 +142,7 @@ describe("what a sync is for", () => {
 
 describe("marks", () => {
   execution(
-    "journal-why 18: a mark tells of what is synced in segments, and of no more",
+    "the flushed position covers only synced segment bytes",
     async (machine) => {
       const life = await machine.open();
       await append(life.log, "z", large);
@@ -160,7 +160,7 @@ describe("marks", () => {
     { settings: { flushedPositionDelayMs: 1 } },
   );
 
-  execution("journal-why 18: what is journaled after a start follows what recovery kept", async (machine) => {
+  execution("batches journaled after a start follow those that recovery kept", async (machine) => {
     const first = await machine.open();
     await append(first.log, "z", large);
     machine.kill();
@@ -169,7 +169,7 @@ describe("marks", () => {
     assert.deepEqual(await labels((await machine.open()).log), ["z", "s"]);
   });
 
-  execution("journal-why 18: what is journaled comes behind the mark that it follows", async (machine) => {
+  execution("a journaled batch comes after the flushed position that it follows", async (machine) => {
     const { log } = await machine.open();
     await append(log, "z", large);
     await append(log, "s");
@@ -178,7 +178,7 @@ describe("marks", () => {
   });
 
   execution(
-    "journal-why 25: a flush's mark tells of its own log only",
+    "a flushed position applies only to its own log",
     async (machine) => {
       const life = await machine.open();
       const other = machine.logOf(life.folder, 2);
@@ -186,7 +186,7 @@ describe("marks", () => {
       watch(append(life.log, "a", large));
       await holdFlush(machine, life);
       await append(other, "x", large);
-      // Its mark is in a frame now, and nothing of the first log is in a segment.
+      // Its flushed position is now in a frame, while the first log has nothing in a segment.
       await machine.pass(50);
       await append(other, "y");
       machine.powerCut(nothingSurvives);

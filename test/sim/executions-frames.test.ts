@@ -1,4 +1,4 @@
-/** The executions of frames: what torn, forged and lost ones did to an earlier draft of the journal. */
+/** Journal frames that are torn, forged or lost. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { BatchKind } from "../../src/base/batch.ts";
@@ -23,12 +23,12 @@ import { flip } from "./support/planted.ts";
 import { busy, bytesOf, groupLog } from "./support/ring-load.ts";
 import { calls } from "./support/scripted-disk.ts";
 
-/** With these an append that is journaled may take two borders. */
+/** With these settings, a journaled append may span two frame boundaries. */
 const largerFiles = { journalUnitBytes: 128 * kibibyte, journalFileBytes: 128 * kibibyte };
 
-describe("frames that are torn", () => {
+describe("torn frames", () => {
   execution(
-    "journal-why 8: an ordinary power cut does not look like a disk that forgot",
+    "an ordinary power cut is not mistaken for corruption",
     async (machine, lost) => {
       const { folder, disk, log } = await machine.open();
       const logs = [log, ...[2, 3, 4, 5].map((group) => machine.logOf(folder, group))];
@@ -46,32 +46,29 @@ describe("frames that are torn", () => {
     { variants: Array.from({ length: 12 }, (_, sector) => sector) },
   );
 
-  execution(
-    "journal-why 8: nothing is acknowledged, and no frame written, before the sync returned",
-    async (machine) => {
-      const { folder, disk, log } = await machine.open();
-      await append(log, "a");
-      const other = machine.logOf(folder, 2);
-      await append(other, "a");
-      const hold = disk.hold(calls("sync", journal(0)));
-      const first = watch(append(log, "b"));
-      await machine.until("it is written", () => hold.held.length > 0);
-      const writes = disk.calls.filter(calls("write", journal(0))).length;
-      watch(append(other, "b"));
-      await machine.pass(100);
-      assert.equal(first.outcome, "waits");
-      assert.equal(disk.calls.filter(calls("write", journal(0))).length, writes);
-      machine.powerCut(nothingSurvives);
-      assert.deepEqual(await labels((await machine.open()).log), ["a"]);
-    },
-  );
+  execution("no batch is acknowledged, and no further frame written, before the sync returns", async (machine) => {
+    const { folder, disk, log } = await machine.open();
+    await append(log, "a");
+    const other = machine.logOf(folder, 2);
+    await append(other, "a");
+    const hold = disk.hold(calls("sync", journal(0)));
+    const first = watch(append(log, "b"));
+    await machine.until("it is written", () => hold.held.length > 0);
+    const writes = disk.calls.filter(calls("write", journal(0))).length;
+    watch(append(other, "b"));
+    await machine.pass(100);
+    assert.equal(first.outcome, "waits");
+    assert.equal(disk.calls.filter(calls("write", journal(0))).length, writes);
+    machine.powerCut(nothingSurvives);
+    assert.deepEqual(await labels((await machine.open()).log), ["a"]);
+  });
 
   execution(
-    "journal-why 5: of a frame that never was nothing is taken, whatever is written over it",
+    "no part of a torn frame is accepted, whatever is written over it",
     async (machine, turn) => {
       let { disk, log } = await machine.open();
       await append(log, "a");
-      // Of the first one some parts survive, and of the second, in the same place, the others.
+      // Some sectors of the first frame survive, and the other sectors of the second one, at the same position.
       for (const label of ["x", "y"]) {
         const hold = disk.hold(calls("sync", journal(0)));
         watch(append(log, label, 7000));
@@ -87,11 +84,11 @@ describe("frames that are torn", () => {
   );
 
   execution(
-    "journal-why 5: no payload passes for a frame",
+    "a payload can't pass for a frame",
     async (machine) => {
       const { folder, disk, log } = await machine.open();
       await append(log, "a");
-      // A client that knows the format and the disk id, and not the key, hides a frame where a border will be.
+      // A client that knows the format and the disk id, but not the key, hides a frame at a future frame boundary.
       const stamp = { kind: FrameKind.frame, files: 1, number: 1000, incarnation: 1, freed: 0 };
       const forged = new FrameBuilder(new Uint8Array(frameHeader.border));
       const frame = forged.finish({ ...stamp, diskId: folder.diskId, crcKey: 0 }, systemHash);
@@ -104,7 +101,7 @@ describe("frames that are torn", () => {
       const { at = 0 } = disk.calls.findLast(calls("write", journal(0))) ?? {};
       const there = bytesOf(machine, journal(0), at + frameHeader.border + frameHeader.magicAt, 4);
       assert.equal(new TextDecoder().decode(there), "TRJF");
-      // The frame that it is in is torn: its first sector is lost.
+      // The enclosing frame is torn: its first sector is lost.
       const first = at / sectorBytes;
       machine.powerCut({ ...nothingSurvives, sector: (path, sector) => path === journal(0) && sector !== first });
       assert.deepEqual(await labels((await machine.open()).log), ["a"]);
@@ -113,7 +110,7 @@ describe("frames that are torn", () => {
   );
 });
 
-describe("damage of the journal", () => {
+describe("corruption of the journal", () => {
   const refused = (words: RegExp) => (error: unknown) => {
     assert.ok(error instanceof DataFolderError, String(error));
     assert.match(error.message, words);
@@ -121,7 +118,7 @@ describe("damage of the journal", () => {
     return true;
   };
 
-  execution("journal-why 24: a synced frame that is bad is refused in words", async (machine) => {
+  execution("a corrupt synced frame fails the start with an explanation", async (machine) => {
     const { disk, log } = await machine.open();
     await appendAll(log, ["a", "b", "c"]);
     const [, second] = disk.calls.filter(calls("write", journal(0))).slice(-3);
@@ -130,7 +127,7 @@ describe("damage of the journal", () => {
     await assert.rejects(machine.open(), refused(/^The journal is damaged: .*journal\/0, from byte \d+: .* is whole$/));
   });
 
-  execution("journal-why 24: an emptied journal is no new node", async (machine) => {
+  execution("an emptied journal is not mistaken for a new node", async (machine) => {
     const { folder, log } = await machine.open();
     await append(log, "a");
     await folder.close();
@@ -139,7 +136,7 @@ describe("damage of the journal", () => {
     await assert.rejects(machine.open(), refused(/^The journal is damaged: .*it holds no whole frame/));
   });
 
-  execution("journal-why 24: a missing file of the ring is refused", async (machine) => {
+  execution("a missing journal file fails the start", async (machine) => {
     const { folder } = await machine.open();
     await busy(machine.logOf(folder, 2), 40).done;
     await folder.close();
@@ -153,11 +150,11 @@ describe("damage of the journal", () => {
     await machine.open();
   });
 
-  execution("journal-why 24: a file of the ring that begins badly is refused", async (machine) => {
+  execution("a journal file with a corrupt beginning fails the start", async (machine) => {
     const { folder, disk } = await machine.open();
     disk.hold(calls("write", `${dataFolder}/groups/`));
     watch(busy(machine.logOf(folder, 2), 120).done);
-    await machine.until("the ring is full", () => folder.metrics.ringWaits > 0);
+    await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
     machine.kill();
     for (const slot of [0, 1, 2]) {
       await flip(machine, journal(slot), frameHeader.numberAt);
@@ -168,12 +165,12 @@ describe("damage of the journal", () => {
   });
 
   execution(
-    "journal-why 24: a file of the ring of which nothing is left is refused",
+    "a journal file that has lost all its content fails the start",
     async (machine, slot) => {
       const { folder, disk } = await machine.open();
       disk.hold(calls("write", `${dataFolder}/groups/`));
       watch(busy(machine.logOf(folder, 2), 120).done);
-      await machine.until("the ring is full", () => folder.metrics.ringWaits > 0);
+      await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
       machine.kill();
       const process = machine.disk.attach();
       const file = await process.open(journal(slot), { create: false });
@@ -181,11 +178,11 @@ describe("damage of the journal", () => {
       process.kill();
       await assert.rejects(machine.open(), refused(/^The journal is damaged: .* (missing|whole)$/));
     },
-    // Of the newest one nobody would know that it ever held anything.
+    // The newest file is exempt: nothing shows that it ever held data.
     { variants: [0, 1] },
   );
 
-  execution("journal-why 26: a journal with another disk's id is refused", async (machine) => {
+  execution("a journal with another disk's id fails the start", async (machine) => {
     const { folder, log } = await machine.open();
     await append(log, "a");
     await folder.close();

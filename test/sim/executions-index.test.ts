@@ -69,7 +69,7 @@ describe("after a clean stop", () => {
       assert.deepEqual([folder.report.kind, folder.report.isIndexed], ["clean", true]);
       assert.deepEqual(await labels(log), ["a", "b", "c"]);
       assert.deepEqual(await labels(groupLog(folder, 2)), acknowledged);
-      // The ring goes round once more, with what the index said of its files.
+      // The journal does another lap, relying on the index's description of its files.
       const more = busy(machine.logOf(folder, 3), 250);
       await more.done;
       machine.powerCut(nothingSurvives);
@@ -132,7 +132,7 @@ describe("after a clean stop", () => {
   );
 
   execution(
-    "an index that another version has left doesn't count",
+    "an index left behind by another version is ignored",
     async (machine, frames) => {
       const before = await machine.open();
       const early = busy(before.log, frames);

@@ -1,6 +1,6 @@
 /**
- * The executions of a log with damaged bytes: it says where they are, and is mended in place with what another replica has,
- * if its own chain says that this is what was there.
+ * Repair of corrupt bytes. The log reports their position, and is repaired in place with another replica's bytes if
+ * those fit its own chain of digests.
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
@@ -23,7 +23,7 @@ import {
 import { flip, storedBytes } from "./support/planted.ts";
 import { calls } from "./support/scripted-disk.ts";
 
-/** A stopped log of some segments, what it has, and where each batch of a segment begins. */
+/** A stopped log with several segments: its batches, and the position of each in its segment. */
 interface Stopped {
   readonly batches: readonly StoredBatch[];
   readonly places: ReadonlyMap<number, { path: string; at: number }>;
@@ -55,7 +55,7 @@ function bytesOf(batches: readonly StoredBatch[]): Uint8Array {
   return Buffer.concat(batches.map(storedBytes));
 }
 
-async function spoil(machine: Machine, { places }: Stopped, index: number, at: number): Promise<void> {
+async function corrupt(machine: Machine, { places }: Stopped, index: number, at: number): Promise<void> {
   const place = places.get(index);
   assert.ok(place);
   await flip(machine, place.path, place.at + at);
@@ -65,19 +65,19 @@ async function readOne(log: GroupLog, index: number): Promise<StoredBatch[]> {
   return await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
 }
 
-const isDamaged = (error: unknown) => error instanceof TailraceError && error.reason === "damaged";
+const isCorrupt = (error: unknown) => error instanceof TailraceError && error.reason === "damaged";
 
-describe("a log with damaged bytes", () => {
-  execution("says where they begin, and is mended whichever batch and part of it they are in", async (machine) => {
+describe("a log with corrupt bytes", () => {
+  execution("reports where they start, and is repaired whichever batch and field they are in", async (machine) => {
     const known = await stopped(machine);
     assert.ok([...known.places.values()].filter(({ at }) => at === 0).length >= 3);
     for (const [index] of known.places) {
       // Its magic, its index, its digest and its payload.
       for (const at of [5, 24, 100, 140]) {
-        await spoil(machine, known, index, at);
+        await corrupt(machine, known, index, at);
         const { folder, log } = await machine.open();
         assert.deepEqual(await log.selfCheck(), { index }, `batch ${index}, byte ${at}`);
-        await assert.rejects(readOne(log, index), isDamaged);
+        await assert.rejects(readOne(log, index), isCorrupt);
         assert.match(log.corruption ?? "", /damaged/);
         assert.deepEqual(await log.repair(index, bytesOf(known.batches.slice(index))), { belowIndex: index + 1 });
         assert.deepEqual([log.corruption, await log.selfCheck()], [undefined, undefined]);
@@ -94,11 +94,11 @@ describe("a log with damaged bytes", () => {
     assert.deepEqual((await labels(again.log)).join(""), "abcdefghijkl");
   });
 
-  execution("in a row, across segments, is mended at once, and on its own where it is apart", async (machine) => {
+  execution("repairs adjacent batches at once, across segments, and separate ones one by one", async (machine) => {
     const known = await stopped(machine);
     const checkpoint = [...known.places].find(([index, { at }]) => index > 0 && at === 0)?.[0] ?? 0;
     for (const index of [checkpoint - 1, checkpoint, checkpoint + 1, checkpoint + 3]) {
-      await spoil(machine, known, index, 30);
+      await corrupt(machine, known, index, 30);
     }
     const { log } = await machine.open();
     assert.deepEqual(await log.selfCheck(), { index: checkpoint - 1 });
@@ -111,33 +111,36 @@ describe("a log with damaged bytes", () => {
     assert.equal(await log.selfCheck(), undefined);
   });
 
-  execution("goes on with what nobody needs any more, and is whole once that is trimmed", async (machine) => {
-    const known = await stopped(machine);
-    const base = [...known.places].find(([index, { at }]) => index > 0 && at === 0)?.[0] ?? 0;
-    await spoil(machine, known, 1, 200);
-    const { folder, log } = await machine.open();
-    const { index, offset } = log.durableEnd;
-    log.setCommit(index);
-    await assert.rejects(readOne(log, 1), isDamaged);
-    await assert.rejects(append(log, "k"), isDamaged);
-    log.ignoreCorruption();
-    await append(log, "k");
-    assert.equal(log.durableEnd.offset, offset + 1);
-    // A read meets it still, and nothing is appended behind that until it has gone.
-    await assert.rejects(readOne(log, 1), isDamaged);
-    await assert.rejects(append(log, "l"), isDamaged);
-    await log.truncatePrefix(base);
-    assert.equal(await log.selfCheck(), undefined);
-    assert.equal(log.corruption, undefined);
-    await append(log, "l");
-    await folder.close();
-    assert.equal(await (await machine.open()).log.selfCheck(), undefined);
-  });
+  execution(
+    "continues if the corrupt batches are no longer needed, and is intact once they are trimmed",
+    async (machine) => {
+      const known = await stopped(machine);
+      const base = [...known.places].find(([index, { at }]) => index > 0 && at === 0)?.[0] ?? 0;
+      await corrupt(machine, known, 1, 200);
+      const { folder, log } = await machine.open();
+      const { index, offset } = log.durableEnd;
+      log.setCommit(index);
+      await assert.rejects(readOne(log, 1), isCorrupt);
+      await assert.rejects(append(log, "k"), isCorrupt);
+      log.ignoreCorruption();
+      await append(log, "k");
+      assert.equal(log.durableEnd.offset, offset + 1);
+      // A read still hits the corruption, and blocks appends until it is trimmed.
+      await assert.rejects(readOne(log, 1), isCorrupt);
+      await assert.rejects(append(log, "l"), isCorrupt);
+      await log.truncatePrefix(base);
+      assert.equal(await log.selfCheck(), undefined);
+      assert.equal(log.corruption, undefined);
+      await append(log, "l");
+      await folder.close();
+      assert.equal(await (await machine.open()).log.selfCheck(), undefined);
+    },
+  );
 
-  execution("is not mended with anything else", async (machine) => {
+  execution("rejects a repair with any other bytes", async (machine) => {
     const known = await stopped(machine);
     const index = 2;
-    await spoil(machine, known, index, 200);
+    await corrupt(machine, known, index, 200);
     const { log, disk } = await machine.open();
     const [before, batch, next] = known.batches.slice(index - 1);
     assert.ok(before && batch && next);
@@ -146,11 +149,11 @@ describe("a log with damaged bytes", () => {
     const cases: { what: string; from?: number; bytes: Uint8Array; why: RegExp }[] = [
       { what: "nothing", bytes: new Uint8Array(0), why: /what comes behind it does not follow/ },
       { what: "another payload", bytes: other, why: /its payload is not what its checksum says/ },
-      { what: "the batch behind it", bytes: storedBytes(next), why: /its index is 3/ },
+      { what: "the next batch", bytes: storedBytes(next), why: /its index is 3/ },
       { what: "half of it", bytes: storedBytes(batch).subarray(0, 300), why: /its bytes end in its payload/ },
       { what: "too few", from: index - 1, bytes: storedBytes(before), why: /what comes behind it does not follow/ },
       {
-        what: "what is in the tail",
+        what: "an unflushed batch",
         from: known.batches.length - 1,
         bytes: bytesOf(known.batches.slice(-1)),
         why: /in no segment/,
@@ -170,10 +173,10 @@ describe("a log with damaged bytes", () => {
     assert.deepEqual(await log.selfCheck(), { index });
   });
 
-  execution("is as it was, or mended, after a power cut at any sector", async (machine) => {
+  execution("is unchanged or repaired after a power cut at any sector", async (machine) => {
     const known = await stopped(machine);
     const index = 2;
-    for (const at of [40, 700, 1500, 4000]) await spoil(machine, known, index, at);
+    for (const at of [40, 700, 1500, 4000]) await corrupt(machine, known, index, at);
     const bytes = bytesOf(known.batches.slice(index, index + 1));
     for (let time = 0; time < 20; time++) {
       const { log, disk } = await machine.open();
@@ -184,7 +187,7 @@ describe("a log with damaged bytes", () => {
       const sync = disk.hold(calls("sync", known.places.get(index)?.path ?? ""));
       watch(log.repair(index, bytes));
       await machine.until("it is about to be synced", () => sync.held.length > 0);
-      // It is random how much of it reached the disk.
+      // A random part of the repair reached the disk.
       machine.powerCut();
     }
     const { log } = await machine.open();
@@ -195,7 +198,7 @@ describe("a log with damaged bytes", () => {
     assert.deepEqual((await readAll(again.log)).map(storedBytes), known.batches.map(storedBytes));
   });
 
-  execution("is mended where a file before its last one lost its end", async (machine) => {
+  execution("is repaired if a sealed segment has lost its end", async (machine) => {
     const known = await stopped(machine);
     const second = [...known.places].findLast(([, { at }]) => at === 0)?.[0] ?? 0;
     const cut = known.places.get(second - 1);
@@ -215,7 +218,7 @@ describe("a log with damaged bytes", () => {
     assert.deepEqual((await readAll(again.log)).map(storedBytes), known.batches.map(storedBytes));
   });
 
-  execution("is not mended where a file is gone", async (machine) => {
+  execution("is not repaired if a file is missing", async (machine) => {
     const known = await stopped(machine);
     const begins = [...known.places].filter(([, { at }]) => at === 0);
     const [index, { path }] = begins[1] ?? [0, { path: "" }];
@@ -230,7 +233,7 @@ describe("a log with damaged bytes", () => {
     );
   });
 
-  execution("that its start found short is not mended so", async (machine) => {
+  execution("is not repaired if the start found it too short", async (machine) => {
     const known = await stopped(machine);
     const last = [...known.places.values()].at(-1);
     assert.ok(last);
@@ -243,6 +246,6 @@ describe("a log with damaged bytes", () => {
     const { log } = await machine.open();
     assert.match(log.corruption ?? "", /were synced/);
     const index = known.places.size - 1;
-    await assert.rejects(log.repair(index, bytesOf(known.batches.slice(index))), isDamaged);
+    await assert.rejects(log.repair(index, bytesOf(known.batches.slice(index))), isCorrupt);
   });
 });

@@ -1,4 +1,4 @@
-/** The executions of votes and other records that wait for the journal: each is durable when its call is over, and written once. */
+/** Votes and other records that wait for the journal. Each is durable when its call returns, and is written once. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { append, dataFolder, execution, large, nothingSurvives, watch } from "./support/machine.ts";

@@ -1,6 +1,6 @@
 /**
- * The executions of a group whose log was lost here: it begins again as another replica, or is what it was, and nothing of
- * the old log comes into the new one.
+ * Rebuilding a replica whose log was lost. It either starts the next generation or stays unchanged, and nothing of the
+ * old log leaks into the new one.
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
@@ -13,11 +13,11 @@ import {
   dataFolder,
   execution,
   journal,
-  type Life,
   labels,
   large,
   type Machine,
   nothingSurvives,
+  type OpenProcess,
   store,
   watch,
 } from "./support/machine.ts";
@@ -29,11 +29,11 @@ const batch0: NewGroup = {
 };
 const vote = { term: 5, votedFor: { diskId: new Uint8Array(16).fill(3), life: 2 } };
 const floor = { term: 4, index: 77 };
-/** Letting go a log takes fewer calls of the disk. */
+/** An upper bound for the disk calls of a rebuild. */
 const deathsMax = 24;
 
-/** A log with a segment and a tail, whose segment a bit of is spoiled, and that was said to be damaged. */
-async function damaged(machine: Machine): Promise<Life> {
+/** A log with unflushed batches and a segment with a flipped bit. The corruption has been reported. */
+async function damaged(machine: Machine): Promise<OpenProcess> {
   const first = await machine.open();
   await first.log.save({ vote, floor });
   await append(first.log, "a", large);
@@ -54,8 +54,8 @@ async function names(machine: Machine, path: string): Promise<string[]> {
   return (await machine.disk.attach().list(`${dataFolder}/${path}`)) ?? [];
 }
 
-describe("a log that was lost here", () => {
-  execution("begins a new life, with what its replica promised", async (machine) => {
+describe("a rebuilt log", () => {
+  execution("starts a new generation, and keeps its replica's hard state", async (machine) => {
     const { folder, log } = await damaged(machine);
     const renewed = await folder.rebuild(batch0);
     assert.equal(folder.log(1), renewed);
@@ -84,7 +84,7 @@ describe("a log that was lost here", () => {
     assert.deepEqual([last.log.life, await labels(last.log)], [2, []]);
   });
 
-  execution("is what it was as long as its record is not synced", async (machine) => {
+  execution("is unchanged until its record is synced", async (machine) => {
     const { folder, disk } = await damaged(machine);
     const sync = disk.hold(calls("sync", journal(0)));
     watch(folder.rebuild(batch0));
@@ -96,11 +96,11 @@ describe("a log that was lost here", () => {
     await assert.rejects(readFirst(again.log), /is damaged at byte/);
   });
 
-  execution("and whose old files were about to go is the new one", async (machine) => {
+  execution("is the new one even if the old files were not removed yet", async (machine) => {
     const { folder, disk } = await damaged(machine);
     const rename = disk.hold(calls("rename", `${dataFolder}/groups/1/1`));
     watch(folder.rebuild(batch0));
-    await machine.until("the old files are about to go", () => rename.held.length > 0);
+    await machine.until("the old files are about to be removed", () => rename.held.length > 0);
     const renewed = folder.log(1);
     assert.ok(renewed);
     await append(renewed, "d");
@@ -110,7 +110,7 @@ describe("a log that was lost here", () => {
     assert.deepEqual(await names(machine, "groups"), []);
   });
 
-  execution("with all its files begins a new life too", async (machine) => {
+  execution("starts a new generation even if all its files were lost", async (machine) => {
     const first = await machine.open();
     await append(first.log, "a", large);
     await append(first.log, "b");
@@ -125,16 +125,16 @@ describe("a log that was lost here", () => {
     assert.deepEqual([again.log.life, await labels(again.log)], [1, ["c"]]);
   });
 
-  execution("leaves no mark of it to the new one", async (machine) => {
+  execution("does not inherit the old flushed position", async (machine) => {
     const { folder, log } = await machine.open();
     await append(log, "a", large);
-    // Where its segment ends, and that it has one, the journal is told with the very frame of the new life.
+    // The old log's flushed position is journaled in the same frame as the new generation.
     await folder.rebuild(batch0);
     const renewed = folder.log(1);
     assert.ok(renewed);
     await append(renewed, "b");
     await folder.close();
-    // That it had files it would be told by the snapshot, and make none.
+    // Otherwise the snapshot would claim that the new log has files, and none would be created.
     const again = await machine.open();
     assert.deepEqual([again.log.life, again.log.corruption, await labels(again.log)], [1, undefined, ["b"]]);
     await append(again.log, "c", large);
@@ -143,7 +143,7 @@ describe("a log that was lost here", () => {
     assert.deepEqual([last.log.corruption, await labels(last.log)], [undefined, ["b", "c"]]);
   });
 
-  execution("and finds no room for the new one is what it was, and begins it later", async (machine) => {
+  execution("is unchanged if there is no space for the new one, and is rebuilt later", async (machine) => {
     const { folder, disk, log } = await damaged(machine);
     const roomAgain = disk.refuse(calls("write", journal(0)));
     await assert.rejects(folder.rebuild(batch0), /no room/);
@@ -162,7 +162,7 @@ describe("a log that was lost here", () => {
     ["all", allSurvives],
   ] as const) {
     execution(
-      `whole, and let go: its node dies at any call, ${what} of what is not synced stays, and a start finds all of it or none`,
+      `is replaced completely or not at all if the node dies at any call, and ${what} of the unsynced data survives`,
       async (machine, call) => {
         const { folder, log, disk } = await machine.open();
         await append(log, "a", large);
@@ -182,7 +182,7 @@ describe("a log that was lost here", () => {
         const again = await machine.open();
         const found = [again.log.life, await labels(again.log), await names(machine, "groups/1")];
         assert.deepEqual(found, again.log.life === 0 ? [0, ["a", "b"], ["1"]] : [1, [], []]);
-        assert.ok(isDead || again.log.life === 1, "what was done is done");
+        assert.ok(isDead || again.log.life === 1, "a completed rebuild is durable");
         assert.ok(call < deathsMax - 1 || !isDead, "there are more calls");
         assert.deepEqual(await names(machine, "leftover"), []);
       },

@@ -1,4 +1,4 @@
-/** The executions of the journal's ring: what reuse of its files did to an earlier draft, and what starts did. */
+/** Reuse of journal files, and the journal at starts and stops. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import {
@@ -16,8 +16,8 @@ import {
 import { busy, fill, groupLog, oneBorder, watchJournal } from "./support/ring-load.ts";
 import { calls, type Hold } from "./support/scripted-disk.ts";
 
-describe("a journal file is used again", () => {
-  execution("journal-why 2: a vote, a floor and a note outlive the file that they were written to", async (machine) => {
+describe("when a journal file is reused", () => {
+  execution("a vote, a floor and a note outlive the file that they were written to", async (machine) => {
     const { folder, log } = await machine.open();
     const vote = { term: 7, votedFor: { diskId: folder.diskId, life: 0 } };
     const promised = { vote, floor: { term: 6, index: 90 }, note: new Uint8Array([1, 2, 3]) };
@@ -29,7 +29,7 @@ describe("a journal file is used again", () => {
     assert.deepEqual({ vote: again.vote, floor: again.floor, note: again.note }, promised);
   });
 
-  execution("journal-why 2: a group that was made and never flushed outlives it too", async (machine) => {
+  execution("a group that was created and never flushed survives", async (machine) => {
     const { folder, log } = await machine.open();
     await append(log, "a");
     const { acknowledged, done } = busy(machine.logOf(folder, 2), 120);
@@ -41,11 +41,11 @@ describe("a journal file is used again", () => {
   });
 
   execution(
-    "journal-why 2: a file that is torn while it is written anew is no damage",
+    "a torn write to it is not mistaken for corruption",
     async (machine, isFull) => {
       const { folder, disk } = await machine.open();
       for (const group of [3, 4, 5]) machine.logOf(folder, group);
-      // Either it was free for a while, or it is freed because the ring is full.
+      // The file was either free for a while, or is reclaimed because the journal is full.
       const hold = disk.hold(isFull ? calls("write", `${dataFolder}/groups/`) : () => false);
       const { acknowledged, done } = busy(machine.logOf(folder, 2), 120);
       watch(done);
@@ -53,12 +53,12 @@ describe("a journal file is used again", () => {
       disk.behind(
         (call) => calls("write", journal(0))(call) && call.at === 0 && acknowledged.length > 0,
         () => {
-          // Of the new snapshot the first sector arrives, and spoils the frame that stood there.
+          // Only the first sector of the new snapshot survives, and destroys the frame that was there.
           machine.powerCut({ ...nothingSurvives, sector: (path, sector) => path === journal(0) && sector === 0 });
           torn = true;
         },
       );
-      if (isFull) await machine.until("the ring is full", () => folder.metrics.ringWaits > 0);
+      if (isFull) await machine.until("the journal is full", () => folder.metrics.ringWaits > 0);
       hold.release();
       await machine.until("the first file is used again", () => torn);
       const again = await machine.open();
@@ -69,12 +69,12 @@ describe("a journal file is used again", () => {
   );
 
   execution(
-    "journal-why A1: a tail is carried whole, or what is left of it would follow nothing",
+    "all unflushed batches of a log are relocated together, so that they stay in order",
     async (machine, frames) => {
       const { folder, log } = await machine.open();
       const other = machine.logOf(folder, 2);
       await append(log, "a");
-      // The second file has begun: the tail is in both.
+      // The second file has been started, and both hold unflushed batches.
       await busy(other, 16).done;
       await append(log, "b");
       await busy(other, frames).done;
@@ -85,7 +85,7 @@ describe("a journal file is used again", () => {
     { variants: Array.from({ length: 12 }, (_, i) => 15 + 3 * i) },
   );
 
-  execution("journal-why A1: a tail that is flushed when it is to be carried keeps its file", async (machine) => {
+  execution("batches that are being flushed when they are due for relocation keep their file", async (machine) => {
     const { folder, disk, log } = await machine.open();
     await append(log, "s");
     const hold = disk.hold(calls("sync", store()));
@@ -94,7 +94,7 @@ describe("a journal file is used again", () => {
     const other = machine.logOf(folder, 2);
     const filled = watch(fill(other, 100));
     await machine.until(
-      "the ring is full, or went on",
+      "the journal is full, or went on",
       () => folder.metrics.ringWaits > 0 || filled.outcome === "done",
     );
     machine.powerCut(nothingSurvives);
@@ -102,7 +102,7 @@ describe("a journal file is used again", () => {
   });
 
   execution(
-    "journal-why A1: a carried tail comes behind the mark that it follows",
+    "relocated batches come after the flushed position that they follow",
     async (machine) => {
       machine.segmentMaxBytes = 3000;
       const { folder, disk, log } = await machine.open();
@@ -111,11 +111,12 @@ describe("a journal file is used again", () => {
       await append(log, "s");
       await machine.until("all but the newest is flushed", () => flush.held.length > 0);
       const other = machine.logOf(folder, 2);
-      // Up to the frame with which freeing begins. Before it is synced the flush is over, and its mark waits.
+      // Continue to the frame that starts reclamation. The flush ends before that frame is synced, so its flushed
+      // position is pending.
       await fill(other, 18);
       const frame = disk.hold(calls("sync", journal(1)));
       const filled = fill(other, 12);
-      await machine.until("half of the ring is full", () => frame.held.length > 0);
+      await machine.until("half of the journal is full", () => frame.held.length > 0);
       flush.release();
       await machine.pass(20);
       frame.release();
@@ -128,25 +129,22 @@ describe("a journal file is used again", () => {
     { settings: { unflushedMaxBytes: 3000 } },
   );
 
-  execution(
-    "journal-why 19: no frame spans files, and none is written before the one before it is synced",
-    async (machine) => {
-      const { folder, disk } = await machine.open();
-      watchJournal(disk, 64 * kibibyte);
-      await Promise.all([busy(machine.logOf(folder, 2), 60).done, busy(machine.logOf(folder, 3), 60).done]);
-    },
-  );
+  execution("no frame spans files, and none is written before the previous one is synced", async (machine) => {
+    const { folder, disk } = await machine.open();
+    watchJournal(disk, 64 * kibibyte);
+    await Promise.all([busy(machine.logOf(folder, 2), 60).done, busy(machine.logOf(folder, 3), 60).done]);
+  });
 
-  execution("what is still read of a file is waited for", async (machine) => {
+  execution("reads in progress are awaited first", async (machine) => {
     machine.settings = { ...machine.settings, arenaBytes: 0 };
     const { folder, disk, log } = await machine.open();
     await append(log, "a");
     const other = machine.logOf(folder, 2);
     await busy(other, 12).done;
-    // Others may read it: of the tail as it is moved.
+    // Other reads may proceed, such as those for the relocation.
     const hold: Hold = disk.hold((call) => calls("read", journal(0))(call) && hold.held.length === 0);
     const read = labels(log);
-    await machine.until("the tail is read", () => hold.held.length > 0);
+    await machine.until("the unflushed batch is read", () => hold.held.length > 0);
     const { done } = busy(other, 80);
     await machine.pass(400);
     hold.release();
@@ -156,7 +154,7 @@ describe("a journal file is used again", () => {
 });
 
 describe("starts and stops", () => {
-  execution("journal-why 17: what is written after a clean stop is not lost by a crash", async (machine) => {
+  execution("appends after a clean stop and a restart survive a crash", async (machine) => {
     const first = await machine.open();
     await append(first.log, "a", large);
     await first.folder.close();
@@ -170,12 +168,12 @@ describe("starts and stops", () => {
   });
 
   execution(
-    "journal-why 17: a start writes one frame at a time, also while it makes room",
+    "a start writes one frame at a time, even while it reclaims space",
     async (machine) => {
       const { folder, disk } = await machine.open();
       const other = machine.logOf(folder, 2);
       await append(other, "first");
-      // Nothing leaves the ring: it fills up.
+      // Nothing is reclaimed, so the journal fills up.
       disk.hold(calls("write", `${dataFolder}/groups/`));
       const written = [watch(busy(other, 100).done), watch(busy(machine.logOf(folder, 3), 100).done)];
       await machine.until("appends wait", () => folder.metrics.ringWaits > 0);

@@ -1,5 +1,6 @@
 /**
- * What had no room, and what a start or a change was to remove, is not back: whatever of it a power cut leaves.
+ * Writes that were rejected for lack of space, and files that a start or a truncation removed, must not reappear after
+ * a power cut.
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
@@ -29,11 +30,11 @@ import { calls } from "./support/scripted-disk.ts";
 /** The first write of each sector survives, and later changes don't. */
 const firstSurvives: Survival = { sector: () => "first", size: () => "largest", name: (_, isGiven) => isGiven };
 
-describe("what was refused", () => {
+describe("rejected writes", () => {
   for (const survives of [allSurvives, firstSurvives]) {
     const how = survives === allSurvives ? "nothing is lost" : "its rollback is lost";
 
-    execution(`a frame that had no room is not back if ${how}`, async (machine) => {
+    execution(`a frame that found no space does not reappear if ${how}`, async (machine) => {
       const { disk, log } = await machine.open();
       await append(log, "a");
       const allow = disk.refuse((call) => calls("write", journal(0))(call) && call.bytes > 64, "behind");
@@ -43,7 +44,7 @@ describe("what was refused", () => {
       assert.deepEqual(await labels((await machine.open()).log), ["a"]);
     });
 
-    execution(`a flush that had no room is not back if ${how}`, async (machine) => {
+    execution(`a flush that found no space does not reappear if ${how}`, async (machine) => {
       const { disk, log } = await machine.open();
       await append(log, "a", large);
       const allow = disk.refuse(calls("write", store()), "behind");
@@ -53,11 +54,11 @@ describe("what was refused", () => {
       assert.deepEqual(await labels((await machine.open()).log), ["a"]);
     });
 
-    execution(`a segment that had no room is not back if ${how}`, async (machine) => {
+    execution(`a segment that found no space does not reappear if ${how}`, async (machine) => {
       machine.segmentMaxBytes = 3000;
       const { disk, log } = await machine.open();
       await append(log, "a", large);
-      // A checkpoint, and a batch behind it.
+      // A checkpoint, and a batch after it.
       const allow = disk.refuse(calls("write", store(2)), "behind");
       await assert.rejects(append(log, "b", large), NoRoomError);
       allow();
@@ -69,7 +70,7 @@ describe("what was refused", () => {
 
 describe("a volume that is nearly full", () => {
   execution(
-    "takes batches that a leader has accepted into half of its reserve, and operations that free space into all",
+    "lets replicated batches use half of its reserve, and operations that free space all of it",
     async (machine) => {
       const leader = await machine.open();
       await appendAll(leader.log, ["a", "b"]);
@@ -99,25 +100,22 @@ describe("a volume that is nearly full", () => {
 
 describe("too many open files", () => {
   for (const segmentMaxBytes of [3000, 1 << 30]) {
-    const where = segmentMaxBytes === 3000 ? "a segment that begins" : "the segment that grows";
-    execution(
-      `where ${where} can't be opened refuse what goes there, and nothing else, until there are fewer`,
-      async (machine) => {
-        machine.segmentMaxBytes = segmentMaxBytes;
-        const first = await machine.open();
-        await append(first.log, "a", large);
-        await first.folder.close();
-        const { folder, disk, log } = await machine.open();
-        const allow = disk.refuse(calls("open", `${dataFolder}/groups/`));
-        await assert.rejects(append(log, "b", large), NoRoomError);
-        const small = watch(append(machine.logOf(folder, 2), "s"));
-        await machine.until("another log goes on", () => small.outcome === "done");
-        allow();
-        await append(log, "c", large);
-        assert.deepEqual(await labels(log), ["a", "c"]);
-        await folder.close();
-      },
-    );
+    const where = segmentMaxBytes === 3000 ? "a segment that begins" : "a new segment";
+    execution(`reject only the appends that need ${where}, until files can be opened again`, async (machine) => {
+      machine.segmentMaxBytes = segmentMaxBytes;
+      const first = await machine.open();
+      await append(first.log, "a", large);
+      await first.folder.close();
+      const { folder, disk, log } = await machine.open();
+      const allow = disk.refuse(calls("open", `${dataFolder}/groups/`));
+      await assert.rejects(append(log, "b", large), NoRoomError);
+      const small = watch(append(machine.logOf(folder, 2), "s"));
+      await machine.until("another log goes on", () => small.outcome === "done");
+      allow();
+      await append(log, "c", large);
+      assert.deepEqual(await labels(log), ["a", "c"]);
+      await folder.close();
+    });
   }
 
   for (const [when, survives] of [
@@ -145,7 +143,7 @@ describe("too many open files", () => {
     );
   }
 
-  execution("let what had no room wait until it is cut off again", async (machine) => {
+  execution("delay the rejection of a write until it has been rolled back", async (machine) => {
     machine.segmentMaxBytes = 3000;
     const { folder, disk, log } = await machine.open();
     await append(log, "a", large);
@@ -156,7 +154,7 @@ describe("too many open files", () => {
     assert.equal(refused.outcome, "waits");
     makeRoom();
     allow();
-    await machine.until("it is cut off", () => refused.outcome instanceof NoRoomError);
+    await machine.until("it is rolled back", () => refused.outcome instanceof NoRoomError);
     await append(log, "c", large);
     machine.powerCut(allSurvives);
     assert.deepEqual(await labels((await machine.open()).log), ["a", "c"]);
@@ -164,7 +162,7 @@ describe("too many open files", () => {
   });
 });
 
-describe("a cut to the end of a segment", () => {
+describe("a truncation to the end of a segment", () => {
   execution("is finished by the next start if the disk rejected it, also after a clean stop", async (machine) => {
     machine.segmentMaxBytes = 3000;
     const { folder, disk, log } = await machine.open();
@@ -180,7 +178,7 @@ describe("a cut to the end of a segment", () => {
     assert.deepEqual(await labels((await machine.open()).log), ["a", "B"]);
   });
 
-  execution("removes the next one for good", async (machine) => {
+  execution("removes the next segment durably", async (machine) => {
     machine.segmentMaxBytes = 3000;
     const { log } = await machine.open();
     await appendAll(log, ["a", "b", "c"], large);
@@ -191,7 +189,7 @@ describe("a cut to the end of a segment", () => {
     assert.equal(again.log.durableEnd.index, 2);
   });
 
-  execution("lets nothing be appended before it is durable", async (machine) => {
+  execution("blocks appends until it is durable", async (machine) => {
     const { log } = await machine.open();
     await appendAll(log, ["a", "b", "c"]);
     const [, appended] = await Promise.all([log.truncateSuffix(2), append(log, "B")]);
@@ -200,12 +198,12 @@ describe("a cut to the end of a segment", () => {
     assert.deepEqual(await labels((await machine.open()).log), ["a", "B"]);
   });
 
-  execution("is open until its files are cut, whichever file of the ring its record is in", async (machine) => {
+  execution("stays pending until its files are truncated, whichever journal file holds its record", async (machine) => {
     const { folder, disk, log } = await machine.open();
     await appendAll(log, ["a", "b", "c"], large);
     const hold = disk.hold(calls("truncate", store()));
     watch(log.truncateSuffix(2));
-    await machine.until("its files are to be cut", () => hold.held.length > 0);
+    await machine.until("its files are to be truncated", () => hold.held.length > 0);
     const other = machine.logOf(folder, 2);
     const isUsedAgain = () => disk.calls.filter((call) => calls("write", journal(0))(call) && call.at === 0).length > 1;
     for (let term = 1; !isUsedAgain() || term < 90; term++) await other.save({ vote: { term } });
@@ -215,7 +213,7 @@ describe("a cut to the end of a segment", () => {
 });
 
 describe("a first start", () => {
-  /** It dies in the moment in which the folder becomes one. */
+  /** The process dies at the moment when the data folder becomes valid. */
   async function firstStart(machine: Parameters<Parameters<typeof execution>[1]>[0], die: () => void): Promise<void> {
     const { disk, life } = machine.begin();
     watch(life);
@@ -224,10 +222,10 @@ describe("a first start", () => {
       die();
       isOver = true;
     });
-    await machine.until("the folder is one", () => isOver);
+    await machine.until("the folder is valid", () => isOver);
   }
 
-  execution("that the power ends leaves a whole folder, or none", async (machine) => {
+  execution("leaves a complete folder or none after a power cut", async (machine) => {
     await firstStart(machine, () =>
       machine.powerCut({ ...nothingSurvives, name: (path) => path === `${dataFolder}/id` }),
     );
@@ -237,7 +235,7 @@ describe("a first start", () => {
     assert.deepEqual(await labels((await machine.open()).log), ["a"]);
   });
 
-  execution("that is killed leaves a folder that the next one can rely on", async (machine) => {
+  execution("leaves a folder that the next start can rely on after a kill", async (machine) => {
     await firstStart(machine, () => machine.kill());
     const { log } = await machine.open();
     await append(log, "a");

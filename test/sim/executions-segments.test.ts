@@ -1,4 +1,4 @@
-/** The executions of segments: what is torn in them, what is damage, and where they begin and end. */
+/** Segments: torn writes, corruption, and segment boundaries. */
 
 import assert from "node:assert/strict";
 import { describe } from "node:test";
@@ -26,15 +26,15 @@ import { flip, stillClock, storedBytes } from "./support/planted.ts";
 import { calls } from "./support/scripted-disk.ts";
 import { holdFlush, sizeOf } from "./support/segment-file.ts";
 
-/** Bytes of an append that is a flush of its own. */
+/** Size of an append that gets a flush of its own. */
 const almostLargest = 8 * mebibyte - 1000;
 
-/** Of what was not synced all survives but a sector of a file. */
+/** All unsynced data survives, except one sector of a file. */
 function allBut(path: string, lost: number): Survival {
   return { ...allSurvives, sector: (of, sector) => of !== path || sector !== lost };
 }
 
-describe("torn writes and damage", () => {
+describe("torn writes and corruption", () => {
   /** Three batches in one write: the first begins at `position`. */
   async function tornRound(machine: Machine): Promise<{ position: number }> {
     const life = await machine.open();
@@ -46,7 +46,7 @@ describe("torn writes and damage", () => {
     return { position };
   }
 
-  execution("journal-why 9: a round that is torn in the middle is no damage", async (machine) => {
+  execution("a write that is torn in the middle is not corruption", async (machine) => {
     const { position } = await tornRound(machine);
     machine.powerCut(allBut(store(), Math.ceil(position / sectorBytes)));
     const again = await machine.open();
@@ -54,20 +54,23 @@ describe("torn writes and damage", () => {
     assert.deepEqual(await labels(again.log), ["z"]);
   });
 
-  execution("journal-why 9: what recovery cut off is not back when the same is written again", async (machine) => {
-    const { position } = await tornRound(machine);
-    machine.powerCut(allBut(store(), Math.ceil(position / sectorBytes)));
-    machine.settings = { ...machine.settings, unflushedMaxBytes: 1 };
-    const again = await machine.open();
-    stillClock(again);
-    // Byte by byte what it was, as a follower fetches it: so the batches that were behind it would fit.
-    await append(again.log, "x", 3000);
-    await machine.until("it is in the segment", () => again.folder.metrics.unflushedBytes === 0);
-    machine.powerCut(nothingSurvives);
-    assert.deepEqual(await labels((await machine.open()).log), ["z", "x"]);
-  });
+  execution(
+    "batches that recovery truncated do not reappear when the same bytes are written again",
+    async (machine) => {
+      const { position } = await tornRound(machine);
+      machine.powerCut(allBut(store(), Math.ceil(position / sectorBytes)));
+      machine.settings = { ...machine.settings, unflushedMaxBytes: 1 };
+      const again = await machine.open();
+      stillClock(again);
+      // The bytes are identical, as when a follower fetches them again. So the batches that followed them would fit.
+      await append(again.log, "x", 3000);
+      await machine.until("it is in the segment", () => again.folder.metrics.unflushedBytes === 0);
+      machine.powerCut(nothingSurvives);
+      assert.deepEqual(await labels((await machine.open()).log), ["z", "x"]);
+    },
+  );
 
-  execution("journal-why 9: a whole batch more than two flushes beyond a bad one is damage", async (machine) => {
+  execution("a valid batch more than two flushes after a bad one means corruption", async (machine) => {
     const { log } = await machine.open();
     const positions: number[] = [];
     for (const label of ["a", "b", "c", "d", "e"]) {
@@ -84,7 +87,7 @@ describe("torn writes and damage", () => {
     );
   });
 
-  execution("a bad batch in a segment that another one follows is damage", async (machine) => {
+  execution("a bad batch in a sealed segment means corruption", async (machine) => {
     machine.segmentMaxBytes = 8000;
     const life = await machine.open();
     stillClock(life);
@@ -101,7 +104,7 @@ describe("torn writes and damage", () => {
     assert.deepEqual(await machine.stores(), stores);
   });
 
-  execution("journal-why 9: a log that ends below its mark is damage", async (machine) => {
+  execution("a log that ends below its flushed position is corrupt", async (machine) => {
     const { log, folder } = await machine.open();
     await append(log, "a", large);
     await append(machine.logOf(folder, 2), "its mark goes along");
@@ -114,7 +117,7 @@ describe("torn writes and damage", () => {
     assert.match((await machine.open()).log.corruption ?? "", /has 3000 bytes, and \d+ were synced$/);
   });
 
-  execution("journal-why 20: acknowledged bytes in a sector that is written again stay", async (machine) => {
+  execution("acknowledged bytes survive when their sector is rewritten", async (machine) => {
     const life = await machine.open();
     await append(life.log, "z", large);
     const shared = Math.floor(sizeOf(machine, store()) / sectorBytes);
@@ -124,62 +127,59 @@ describe("torn writes and damage", () => {
     assert.deepEqual(await labels((await machine.open()).log), ["z"]);
   });
 
-  execution(
-    "journal-why 23: bytes of a data folder that a stream holds are never taken for its batches",
-    async (machine) => {
-      // Batches of another replica of the group, which has a longer log.
-      const theirs = await machine.open();
-      await appendAll(theirs.log, ["p", "q", "r", "s", "t", "u"]);
-      const whole = await readAll(theirs.log);
-      await theirs.folder.close();
-      await machine.disk.attach().remove(dataFolder);
+  execution("a payload that contains stored batches is never mistaken for batches of the log", async (machine) => {
+    // Batches of another replica of the group, which has a longer log.
+    const theirs = await machine.open();
+    await appendAll(theirs.log, ["p", "q", "r", "s", "t", "u"]);
+    const whole = await readAll(theirs.log);
+    await theirs.folder.close();
+    await machine.disk.attach().remove(dataFolder);
 
-      const life = await machine.open();
-      await append(life.log, "z", large);
-      const position = sizeOf(machine, store());
-      watch(append(life.log, "a", almostLargest));
-      await holdFlush(machine, life);
-      const payload = new Uint8Array(almostLargest);
-      for (const [i, batch] of whole.entries()) payload.set(storedBytes(batch), 7 * mebibyte + 600 * i);
-      watch(life.log.append({ kind: 0, payload, recordCount: 1 }));
-      await machine.until("both are written", () => sizeOf(machine, store()) > 15 * mebibyte);
-      machine.powerCut(allBut(store(), Math.ceil(position / sectorBytes)));
-      const again = await machine.open();
-      assert.equal(again.log.corruption, undefined);
-      assert.deepEqual(await labels(again.log), ["z"]);
-    },
-  );
+    const life = await machine.open();
+    await append(life.log, "z", large);
+    const position = sizeOf(machine, store());
+    watch(append(life.log, "a", almostLargest));
+    await holdFlush(machine, life);
+    const payload = new Uint8Array(almostLargest);
+    for (const [i, batch] of whole.entries()) payload.set(storedBytes(batch), 7 * mebibyte + 600 * i);
+    watch(life.log.append({ kind: 0, payload, recordCount: 1 }));
+    await machine.until("both are written", () => sizeOf(machine, store()) > 15 * mebibyte);
+    machine.powerCut(allBut(store(), Math.ceil(position / sectorBytes)));
+    const again = await machine.open();
+    assert.equal(again.log.corruption, undefined);
+    assert.deepEqual(await labels(again.log), ["z"]);
+  });
 });
 
 describe("sealing", () => {
-  execution(
-    "journal-why 10: nothing is written to the next segment before the one before is sealed",
-    async (machine) => {
-      machine.segmentMaxBytes = 8000;
-      const life = await machine.open();
-      const { disk, log } = life;
-      await append(log, "a", large);
-      const appended = [watch(append(log, "b", large))];
-      const hold = await holdFlush(machine, life);
-      appended.push(watch(append(log, "c", large)));
-      await machine.pass(50);
-      assert.deepEqual(await machine.stores(), [store().split("/").at(-1)]);
-      hold.release();
-      await machine.until("all are there", () => appended.every(({ outcome }) => outcome === "done"));
-      const ofFirst = disk.calls.filter(({ path }) => path === store()).map(({ name }) => name);
-      const sealed = ofFirst.slice(ofFirst.indexOf("truncate"));
-      assert.deepEqual(sealed.slice(0, 2), ["truncate", "sync"]);
-      const [truncated, begun] = [calls("truncate", store()), calls("write", store(3))].map((match) =>
-        disk.calls.findIndex(match),
-      );
-      const synced = disk.calls.findIndex((call, i) => i > (truncated ?? 0) && calls("sync", store())(call));
-      assert.ok(synced > 0 && synced < (begun ?? 0), "it is synced when it is cut to size, before the next is written");
-      machine.powerCut(nothingSurvives);
-      assert.deepEqual(await labels((await machine.open()).log), ["a", "b", "c"]);
-    },
-  );
+  execution("nothing is written to the next segment before the previous one is sealed", async (machine) => {
+    machine.segmentMaxBytes = 8000;
+    const life = await machine.open();
+    const { disk, log } = life;
+    await append(log, "a", large);
+    const appended = [watch(append(log, "b", large))];
+    const hold = await holdFlush(machine, life);
+    appended.push(watch(append(log, "c", large)));
+    await machine.pass(50);
+    assert.deepEqual(await machine.stores(), [store().split("/").at(-1)]);
+    hold.release();
+    await machine.until("all are there", () => appended.every(({ outcome }) => outcome === "done"));
+    const ofFirst = disk.calls.filter(({ path }) => path === store()).map(({ name }) => name);
+    const sealed = ofFirst.slice(ofFirst.indexOf("truncate"));
+    assert.deepEqual(sealed.slice(0, 2), ["truncate", "sync"]);
+    const [truncated, begun] = [calls("truncate", store()), calls("write", store(3))].map((match) =>
+      disk.calls.findIndex(match),
+    );
+    const synced = disk.calls.findIndex((call, i) => i > (truncated ?? 0) && calls("sync", store())(call));
+    assert.ok(
+      synced > 0 && synced < (begun ?? 0),
+      "the segment is truncated and synced before the next one is written",
+    );
+    machine.powerCut(nothingSurvives);
+    assert.deepEqual(await labels((await machine.open()).log), ["a", "b", "c"]);
+  });
 
-  execution("journal-why 22: a flush ends where a checkpoint stands", async (machine) => {
+  execution("a flush ends at a checkpoint", async (machine) => {
     machine.segmentMaxBytes = 600;
     const { log } = await machine.open();
     await appendAll(log, ["a", "b", "c", "d", "e", "f"]);
@@ -196,7 +196,7 @@ describe("sealing", () => {
   });
 
   execution(
-    "a segment that comes to its age between two looks at the clock is not sealed under a flush",
+    "a segment that reaches its maximum age between two clock reads is not sealed during a flush",
     async (machine, looks) => {
       const life = await machine.open();
       const { log, clock } = life;
@@ -218,7 +218,7 @@ describe("sealing", () => {
     { variants: Array.from({ length: 20 }, (_, at) => at + 1) },
   );
 
-  execution("journal-why 22: a sealed segment has its batches and not a byte more", async (machine) => {
+  execution("a sealed segment ends exactly with its last batch", async (machine) => {
     machine.segmentMaxBytes = 8000;
     const { log } = await machine.open();
     await appendAll(log, ["a", "b", "c", "d", "e"], large);

@@ -1,6 +1,6 @@
 /**
- * The executions of what has its place in a log and is not durable: it is read, it is taken back, and a follower's stored
- * batches are among it.
+ * Batches that have an index but are not durable yet, including those that a follower stores. They can be read, and may
+ * be rolled back.
  */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
@@ -15,11 +15,11 @@ import {
   appendAll,
   execution,
   journal,
-  type Life,
   labels,
   large,
   type Machine,
   nothingSurvives,
+  type OpenProcess,
   readAll,
   store,
   watch,
@@ -27,7 +27,7 @@ import {
 import { storedBytes } from "./support/planted.ts";
 import { calls } from "./support/scripted-disk.ts";
 
-/** Indexes that a read from `index` on finds, up to the log's end and with each batch as it will be stored. */
+/** The indexes that a read from `index` to the end of the log returns, with each batch as it will be stored. */
 async function readOn(log: GroupLog, index: number, unsynced = true): Promise<number[]> {
   const batches = await log.read({ from: { index }, belowIndex: log.end.index, maxBytes: 1 << 20, unsynced });
   const after = log.durableEnd;
@@ -39,7 +39,9 @@ async function readOn(log: GroupLog, index: number, unsynced = true): Promise<nu
   return batches.map((batch) => batch.index);
 }
 
-/** Makes a leader's log, and gives what verifies its batches from index 1 on; the machine is empty again. */
+/**
+ * Builds a leader's log, and returns a function that verifies its batches from index 1 on. Leaves the machine empty.
+ */
 async function leaderHas(machine: Machine, batches: readonly { label: string; bytes?: number }[]) {
   const { folder, log } = await machine.open();
   for (const { label, bytes } of batches) await append(log, label, bytes);
@@ -55,18 +57,18 @@ async function leaderHas(machine: Machine, batches: readonly { label: string; by
   };
 }
 
-/** A log that has its first batch, and what is told of what was taken back. */
-async function opened(machine: Machine): Promise<Life & { readonly ends: number[] }> {
+/** Opens a log with its first batch, and records its rollbacks. */
+async function opened(machine: Machine): Promise<OpenProcess & { readonly ends: number[] }> {
   const life = await machine.open();
   const { log } = life;
-  await machine.until("it is made", () => log.durableEnd.index > 0);
+  await machine.until("it is created", () => log.durableEnd.index > 0);
   const ends: number[] = [];
   log.onRolledBack(() => ends.push(log.end.index));
   return { ...life, ends };
 }
 
-describe("what has its place and is not durable", () => {
-  execution("is read while its frame is on its way, by who asks for it", async (machine) => {
+describe("an unsynced batch", () => {
+  execution("can be read on request while its frame is being written", async (machine) => {
     const { log, disk } = await opened(machine);
     await append(log, "a");
     const sync = disk.hold(calls("sync", journal(0)));
@@ -99,7 +101,7 @@ describe("what has its place and is not durable", () => {
     assert.deepEqual(await labels(log), ["a", "b", "c", "d"]);
   });
 
-  execution("is read while it is written to its segment", async (machine) => {
+  execution("can be read while it is written to its segment", async (machine) => {
     const { log, disk } = await opened(machine);
     await append(log, "a", large);
     const sync = disk.hold(calls("sync", store(0)));
@@ -112,7 +114,7 @@ describe("what has its place and is not durable", () => {
     assert.deepEqual(await labels(log), ["a", "b", "c"]);
   });
 
-  execution("that became durable while it was looked for is found", async (machine) => {
+  execution("is found if it becomes durable during the read", async (machine) => {
     const { log, disk } = await opened(machine);
     await append(log, "a", large);
     const sync = disk.hold(calls("sync", journal(0)));
@@ -133,7 +135,7 @@ describe("what has its place and is not durable", () => {
   });
 
   execution(
-    "is taken back where it finds no room, and who listens is told",
+    "is rolled back if there is no space, and listeners are notified",
     async (machine, bytes) => {
       const { log, ends, disk } = await opened(machine);
       await append(log, "a", large);
@@ -143,7 +145,7 @@ describe("what has its place and is not durable", () => {
       assert.deepEqual(await readOn(log, 2), [2]);
       const roomAgain = disk.refuse(calls("write", bytes === large ? store(0) : journal(0)));
       hold.release();
-      await machine.until("it is refused", () => b.outcome instanceof NoRoomError);
+      await machine.until("it is rejected", () => b.outcome instanceof NoRoomError);
       assert.deepEqual(ends, [2]);
       assert.deepEqual(log.end, log.durableEnd);
       assert.deepEqual(await readOn(log, 1), [1]);
@@ -155,10 +157,10 @@ describe("what has its place and is not durable", () => {
   );
 });
 
-describe("what a follower is fed with", () => {
+describe("a replicated batch", () => {
   const mixed = [{ label: "a" }, { label: "b", bytes: large }, { label: "c" }, { label: "d" }];
 
-  execution("is at its end at once, and on the disk when it is answered", async (machine) => {
+  execution("extends the log at once, and is durable when it is acknowledged", async (machine) => {
     const verified = await leaderHas(machine, mixed);
     const { log, disk } = await opened(machine);
     const [a, b, c, d] = verified(log.end);
@@ -190,74 +192,77 @@ describe("what a follower is fed with", () => {
     assert.deepEqual(await labels(again.log), ["a", "b", "c", "d"]);
   });
 
-  execution("is kept by a start as far as it is whole, and the rest of it is taken then", async (machine) => {
-    const verified = await leaderHas(machine, mixed);
-    const { log, disk } = await opened(machine);
-    const [a, b, ...rest] = verified(log.end);
-    assert.ok(a && b);
-    await log.appendStored(a);
-    const sync = disk.hold(calls("sync", store(0)));
-    watch(log.appendStored(b));
-    await machine.until("the large one is about to be synced", () => sync.held.length > 0);
-    for (const batch of rest) watch(log.appendStored(batch));
-    machine.powerCut(allSurvives);
-    const again = await machine.open();
-    assert.deepEqual(again.log.durableEnd, b.end);
-    await Promise.all(rest.map((batch) => again.log.appendStored(batch)));
-    assert.deepEqual(await labels(again.log), ["a", "b", "c", "d"]);
-  });
-
-  execution("has the leader's checkpoints and no others, however small its own segments are to be", async (machine) => {
-    const verified = await leaderHas(machine, [
-      { label: "a", bytes: large },
-      { label: "b", bytes: large },
-      { label: "c" },
-    ]);
-    machine.segmentMaxBytes = 3000;
-    const { log } = await opened(machine);
-    for (const batch of verified(log.end)) await log.appendStored(batch);
-    assert.deepEqual((await machine.stores()).length, 1);
-    assert.deepEqual(await labels(log), ["a", "b", "c"]);
-    // Replicated batches count towards the limits of its own appends.
-    await append(log, "d");
-    assert.deepEqual(
-      (await readAll(log)).map(({ kind }) => kind),
-      [
-        BatchKind.checkpoint,
-        BatchKind.records,
-        BatchKind.records,
-        BatchKind.records,
-        BatchKind.checkpoint,
-        BatchKind.records,
-      ],
-    );
-  });
-
   execution(
-    "keeps its places while own appends wait behind it, and when it loses them that is told",
+    "is kept by a start if it is complete, and the remaining batches are accepted afterwards",
     async (machine) => {
-      const verified = await leaderHas(machine, [{ label: "a" }, { label: "b" }, { label: "c" }]);
-      const { log, disk, ends } = await opened(machine);
-      const sync = disk.hold(calls("sync", journal(0)));
-      const [a, b, c] = verified(log.end);
-      assert.ok(a && b && c);
-      watch(log.appendStored(a));
-      await machine.until("it is about to be synced", () => sync.held.length > 0);
-      const waiting = [log.appendStored(b), log.appendStored(c), append(log, "n")].map(watch);
-      assert.deepEqual(log.end, c.end);
-      assert.deepEqual(await readOn(log, 1), [1, 2, 3]);
-      const roomAgain = disk.refuse(calls("write", journal(0)));
-      sync.release();
-      await machine.until("they are refused", () => waiting.every(({ outcome }) => outcome instanceof NoRoomError));
-      assert.deepEqual(ends, [2]);
-      assert.deepEqual(log.end, a.end);
-      roomAgain();
-      await append(log, "o");
-      assert.deepEqual(await labels(log), ["a", "o"]);
+      const verified = await leaderHas(machine, mixed);
+      const { log, disk } = await opened(machine);
+      const [a, b, ...rest] = verified(log.end);
+      assert.ok(a && b);
+      await log.appendStored(a);
+      const sync = disk.hold(calls("sync", store(0)));
+      watch(log.appendStored(b));
+      await machine.until("the large one is about to be synced", () => sync.held.length > 0);
+      for (const batch of rest) watch(log.appendStored(batch));
+      machine.powerCut(allSurvives);
+      const again = await machine.open();
+      assert.deepEqual(again.log.durableEnd, b.end);
+      await Promise.all(rest.map((batch) => again.log.appendStored(batch)));
+      assert.deepEqual(await labels(again.log), ["a", "b", "c", "d"]);
     },
   );
 
-  execution("is refused with all that waits behind it where another comes before it", async (machine) => {
+  execution(
+    "never gets a local checkpoint before it, however small the follower's segment limit is",
+    async (machine) => {
+      const verified = await leaderHas(machine, [
+        { label: "a", bytes: large },
+        { label: "b", bytes: large },
+        { label: "c" },
+      ]);
+      machine.segmentMaxBytes = 3000;
+      const { log } = await opened(machine);
+      for (const batch of verified(log.end)) await log.appendStored(batch);
+      assert.deepEqual((await machine.stores()).length, 1);
+      assert.deepEqual(await labels(log), ["a", "b", "c"]);
+      // Replicated batches count towards the limits of its own appends.
+      await append(log, "d");
+      assert.deepEqual(
+        (await readAll(log)).map(({ kind }) => kind),
+        [
+          BatchKind.checkpoint,
+          BatchKind.records,
+          BatchKind.records,
+          BatchKind.records,
+          BatchKind.checkpoint,
+          BatchKind.records,
+        ],
+      );
+    },
+  );
+
+  execution("keeps its index while local appends wait behind it, and its rollback is reported", async (machine) => {
+    const verified = await leaderHas(machine, [{ label: "a" }, { label: "b" }, { label: "c" }]);
+    const { log, disk, ends } = await opened(machine);
+    const sync = disk.hold(calls("sync", journal(0)));
+    const [a, b, c] = verified(log.end);
+    assert.ok(a && b && c);
+    watch(log.appendStored(a));
+    await machine.until("it is about to be synced", () => sync.held.length > 0);
+    const waiting = [log.appendStored(b), log.appendStored(c), append(log, "n")].map(watch);
+    assert.deepEqual(log.end, c.end);
+    assert.deepEqual(await readOn(log, 1), [1, 2, 3]);
+    const roomAgain = disk.refuse(calls("write", journal(0)));
+    sync.release();
+    await machine.until("they are rejected", () => waiting.every(({ outcome }) => outcome instanceof NoRoomError));
+    assert.deepEqual(ends, [2]);
+    assert.deepEqual(log.end, a.end);
+    roomAgain();
+    await append(log, "o");
+    assert.deepEqual(await labels(log), ["a", "o"]);
+  });
+
+  execution("is rejected with all batches behind it if another one takes its index", async (machine) => {
     machine.segmentMaxBytes = 3000;
     const verified = await leaderHas(machine, [{ label: "a", bytes: large }, { label: "b" }]);
     machine.segmentMaxBytes = 1 << 30;
@@ -267,7 +272,7 @@ describe("what a follower is fed with", () => {
     const sync = disk.hold(calls("sync", store(0)));
     watch(append(log, "x", large));
     await machine.until("it is about to be synced", () => sync.held.length > 0);
-    // Where it comes to stand is not known yet.
+    // The index of the local append is not known yet.
     const own = append(log, "n", large);
     const endsThen: LogPosition[] = [];
     const refused = [a, checkpoint, b].map((batch) =>
@@ -292,7 +297,7 @@ describe("what a follower is fed with", () => {
   });
 
   execution(
-    "is refused with all that waits behind it where it finds no room, and taken when there is some",
+    "is rejected with all batches behind it if there is no space, and accepted once there is",
     async (machine, first) => {
       const verified = await leaderHas(machine, [{ label: "a" }, { label: "b", bytes: first }, { label: "c" }]);
       const { log, disk, ends } = await opened(machine);
@@ -302,11 +307,11 @@ describe("what a follower is fed with", () => {
       const writes = calls("write", first === large ? "/where/data/groups/" : journal(0));
       const roomAgain = disk.refuse(writes);
       const appends = [b, c].map((batch) => watch(log.appendStored(batch)));
-      await machine.until("both are refused", () => appends.every(({ outcome }) => outcome instanceof NoRoomError));
+      await machine.until("both are rejected", () => appends.every(({ outcome }) => outcome instanceof NoRoomError));
       assert.deepEqual(ends, [2]);
       assert.deepEqual(log.end, a.end);
       const [early] = [watch(log.appendStored(c))];
-      await machine.until("what is too early is refused", () => early?.outcome instanceof BatchRejectedError);
+      await machine.until("the early batch is rejected", () => early?.outcome instanceof BatchRejectedError);
       roomAgain();
       await Promise.all([b, c].map((batch) => log.appendStored(batch)));
       assert.deepEqual(await labels(log), ["a", "b", "c"]);

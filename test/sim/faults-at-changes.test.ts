@@ -1,4 +1,4 @@
-/** Faults of cuts, trims and new beginnings that random runs met, each as the few steps that show it. */
+/** Failures of truncations, trims and checkpoint installations that random runs found, each reduced to a few steps. */
 import assert from "node:assert/strict";
 import { describe } from "node:test";
 import { BatchKind, type StoredBatch } from "../../src/base/batch.ts";
@@ -25,11 +25,11 @@ import {
 import { storedBytes } from "./support/planted.ts";
 import { calls } from "./support/scripted-disk.ts";
 
-describe("after a sync that failed", () => {
-  execution("of a folder, nothing is promised by the journal, and nothing is changed", async (machine) => {
+describe("after a failed sync", () => {
+  execution("of a folder, the journal acknowledges nothing and nothing is changed", async (machine) => {
     const { log, folder } = await machine.open();
     await appendAll(log, ["a", "b"]);
-    // The bytes of the flush are in its segment, and the name of that is perhaps on the disk.
+    // The flushed bytes are in the segment, but its name may not be durable.
     machine.disk.script = { syncFails: (path) => path === `${dataFolder}/groups/1/1` };
     await assert.rejects(append(log, "c", large), DiskError);
     await folder.failed;
@@ -45,13 +45,13 @@ describe("after a sync that failed", () => {
 
 describe("a stop", () => {
   execution(
-    "ends after the disk failed under a deletion that waits, though the ring is being freed of that log",
+    "ends if the disk fails under a pending deletion, while that log's journal space is being reclaimed",
     async (machine) => {
       const { log, folder, disk } = await machine.open();
       await append(log, "a");
       const hold = disk.hold(calls("sync", store()));
       const flushed = watch(append(log, "b", large));
-      await machine.until("b is on its way", () => hold.held.length > 0);
+      await machine.until("b is in flight", () => hold.held.length > 0);
       const removed = watch(folder.remove(1));
       const other = machine.logOf(folder, 2);
       for (let term = 1; folder.metrics.ringBytesUsed < 110 * kibibyte; term++) await other.save({ vote: { term } });
@@ -65,12 +65,12 @@ describe("a stop", () => {
     { settings: { relocateMaxBytes: 1 } },
   );
 
-  execution("waits for a cut that came after it, and for what that holds up", async (machine) => {
+  execution("waits for a later truncation, and for the work that it blocks", async (machine) => {
     const { log, folder, disk } = await machine.open();
     await appendAll(log, ["a", "b"], large);
     const hold = disk.hold(calls("write", journal(0)));
     const c = append(log, "c");
-    await machine.until("c is on its way", () => hold.held.length > 0);
+    await machine.until("c is in flight", () => hold.held.length > 0);
     const d = append(log, "d");
     const closed = folder.close();
     await machine.pass(1);
@@ -81,11 +81,11 @@ describe("a stop", () => {
   });
 });
 
-describe("in a frame that had no room", () => {
-  execution("what is appended is refused, and what a replica promised goes with a smaller one", async (machine) => {
+describe("if a frame finds no space", () => {
+  execution("its appends are rejected, and hard state is saved in a smaller frame", async (machine) => {
     const { log } = await machine.open();
     await append(log, "a");
-    // Overwriting takes room too: for one frame of the smallest size there is some.
+    // Overwriting needs space too. There is enough for one frame of the minimum size.
     machine.disk.faults = { syncFails: 0, writeBackFails: 0, copyOnWrite: true };
     machine.fill(4096);
     const appended = Array.from({ length: 12 }, () => append(log, "b", 190));
@@ -99,12 +99,12 @@ describe("in a frame that had no room", () => {
     assert.deepEqual(await labels(again), ["a"]);
   });
 
-  execution("a new beginning leaves nothing open, and nothing changed", async (machine) => {
+  execution("a checkpoint installation leaves nothing open and nothing changed", async (machine) => {
     const { log, folder } = await machine.open();
     await append(log, "a");
     const [checkpoint] = await readAll(log);
     assert.ok(checkpoint);
-    // For two folders and a name, and not for what is in the file.
+    // Enough space for two folders and a name, but not for the file's content.
     machine.fill(8193);
     await assert.rejects(log.install(storedBytes(checkpoint)), NoRoomError);
     assert.deepEqual(await labels(log), ["a"]);
@@ -114,8 +114,8 @@ describe("in a frame that had no room", () => {
   });
 });
 
-describe("what was removed and is back after a power cut", () => {
-  execution("goes at the next start, though the stop before was clean", async (machine) => {
+describe("a removed file that reappears after a power cut", () => {
+  execution("is removed by the next start, even after a clean stop", async (machine) => {
     const batches = await segmentsOfSome(machine);
     const { log, folder } = await machine.open();
     const [, second, third] = batches.filter(isCheckpoint);
@@ -138,8 +138,8 @@ describe("what was removed and is back after a power cut", () => {
   });
 });
 
-describe("a journal file that is lost", () => {
-  execution("is missed, though it was just made and holds the newest frames", async (machine) => {
+describe("a lost journal file", () => {
+  execution("is detected, even if it was just created and holds the newest frames", async (machine) => {
     const { log, folder } = await machine.open();
     for (let i = 0; !namesIn(machine, "journal").includes("1"); i++) await append(log, `${i}`);
     await append(log, "in the second file");
@@ -149,28 +149,28 @@ describe("a journal file that is lost", () => {
   });
 });
 
-describe("of a log with damage", () => {
-  execution("a read of one batch in a file that is gone says so, and not that there is none", async (machine) => {
+describe("in a corrupt log", () => {
+  execution("a read of a batch in a missing file reports corruption instead of returning nothing", async (machine) => {
     const batches = await segmentsOfSome(machine);
     const [, second = 0, third = 0] = batches.filter(isCheckpoint).map(({ index }) => index);
     assert.ok(second > 0 && third > second, "there are three segments");
     await lose(machine, store(second));
     const { log } = await machine.open();
-    await assert.rejects(log.read({ from: { index: third - 1 }, belowIndex: third, maxBytes: 1 }), isDamaged);
+    await assert.rejects(log.read({ from: { index: third - 1 }, belowIndex: third, maxBytes: 1 }), isCorrupt);
   });
 
   execution(
-    "a start that redoes a cut into a file that is gone calls the log damaged, and no other",
+    "a start that repeats a truncation into a missing file reports only that log as corrupt",
     async (machine) => {
       machine.settings = { ...machine.settings, unflushedMaxBytes: 1 };
       const { log, folder, disk } = await machine.open();
       await appendAll(log, ["a", "b", "c"]);
       await append(machine.logOf(folder, 2), "other");
       await machine.pass(50);
-      // The record of the cut is durable, the files are not cut yet.
+      // The truncation's record is durable, but the files are not truncated yet.
       const hold = disk.hold(calls("truncate", store()));
       const cut = watch(log.truncateSuffix(2));
-      await machine.until("the file is about to be cut", () => hold.held.length > 0);
+      await machine.until("the file is about to be truncated", () => hold.held.length > 0);
       machine.kill();
       assert.equal(cut.outcome, "waits");
       await lose(machine, store());
@@ -180,10 +180,10 @@ describe("of a log with damage", () => {
     },
   );
 
-  execution("what only the journal has is not trimmed to: that would be a flush", async (machine) => {
+  execution("the prefix is not truncated up to an unflushed checkpoint, which would need a flush", async (machine) => {
     machine.segmentMaxBytes = 400;
     const { log, folder } = await machine.open();
-    // One in a segment, and some segments' worth in the tail.
+    // One batch in a segment, and several segments' worth of unflushed batches.
     await append(log, "a", large);
     await appendAll(log, ["b", "c", "d", "e"]);
     const checkpoint = (await readAll(log)).findLast(isCheckpoint);
@@ -192,16 +192,16 @@ describe("of a log with damage", () => {
     await lose(machine, store());
     const again = await machine.open();
     again.log.setCommit(again.log.durableEnd.index);
-    await assert.rejects(again.log.truncatePrefix(checkpoint.index), isDamaged);
+    await assert.rejects(again.log.truncatePrefix(checkpoint.index), isCorrupt);
     await append(machine.logOf(again.folder, 2), "other");
   });
 
-  execution("a new beginning takes its place: that is whole, and takes appends", async (machine) => {
+  execution("a checkpoint installation gives an intact log that accepts appends", async (machine) => {
     const checkpoint = (await segmentsOfSome(machine)).findLast(isCheckpoint);
     assert.ok(checkpoint);
     await lose(machine, store());
     const { log } = await machine.open();
-    await assert.rejects(append(log, "x"), isDamaged);
+    await assert.rejects(append(log, "x"), isCorrupt);
     await log.install(storedBytes(checkpoint));
     await append(log, "y");
     assert.deepEqual(await labels(log), ["y"]);
@@ -212,11 +212,11 @@ function isCheckpoint({ kind }: { kind: BatchKind }): boolean {
   return kind === BatchKind.checkpoint;
 }
 
-function isDamaged(error: unknown): boolean {
+function isCorrupt(error: unknown): boolean {
   return error instanceof TailraceError && error.reason === "damaged";
 }
 
-/** A log with three segments or more of some batches, stopped well; gives what is in it. */
+/** Creates a cleanly stopped log with at least three segments. Returns its batches. */
 async function segmentsOfSome(machine: Machine): Promise<StoredBatch[]> {
   machine.segmentMaxBytes = 900;
   machine.settings = { ...machine.settings, unflushedMaxBytes: 1 };
@@ -234,7 +234,7 @@ function namesIn(machine: Machine, path: string): string[] {
   return [...folder.names.keys()].sort();
 }
 
-/** A file is gone. */
+/** Removes a file. */
 async function lose(machine: Machine, path: string): Promise<void> {
   const process = machine.disk.attach();
   await process.remove(path);

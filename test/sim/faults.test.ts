@@ -1,6 +1,6 @@
 /**
- * Faults that random runs met seldom, each as the few steps that show it. A power cut takes what was not synced or leaves
- * it, so each is tried with many seeds.
+ * Rare failures that random runs found, each reduced to a few steps. A power cut keeps or loses unsynced data at
+ * random, so each test runs with many seeds.
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
@@ -11,14 +11,14 @@ import { passTime } from "../../src/sim/timeline.ts";
 import { kibibyte, Machine, readAll, roomy } from "./support/machine.ts";
 
 const seeds = 30;
-/** A ring of two files, and tails that do not stay in it. */
+/** A journal of two files, from which batches are flushed soon. */
 const settings = { journalFiles: 2, unflushedMaxBytes: 1, flushedPositionDelayMs: 100 };
 
 function append(log: GroupLog, bytes = 500): Promise<unknown> {
   return log.append({ kind: BatchKind.records, payload: new Uint8Array(bytes), recordCount: 1 });
 }
 
-/** How many batches of records a log has; reading checks each, and that none is missing. */
+/** Counts the record batches of a log. Reading verifies each batch, and that none is missing. */
 async function records(log: GroupLog): Promise<number> {
   return (await readAll(log)).filter(({ kind }) => kind === BatchKind.records).length;
 }
@@ -37,14 +37,14 @@ function story(name: string, steps: (machine: Machine) => Promise<void>, times =
 }
 
 describe("after a power cut", () => {
-  story("a folder that was just made is there, with what was acknowledged", async (machine) => {
+  story("a newly created folder survives with its acknowledged batches", async (machine) => {
     const { log } = await machine.open();
     await append(log);
     machine.powerCut();
     assert.equal(await records((await machine.open()).log), 1);
   });
 
-  story("a folder whose first start was killed at its end is there, with what was acknowledged", async (machine) => {
+  story("a folder whose first start was killed at its end survives with its acknowledged batches", async (machine) => {
     const opening = machine.open();
     opening.catch(() => {});
     while (!machine.disk.find("/where/data/id")) await machine.pass(0.01);
@@ -55,7 +55,7 @@ describe("after a power cut", () => {
     assert.equal(await records((await machine.open()).log), 1);
   });
 
-  story("a segment that was begun and torn, and removed at the next start, is not back", async (machine) => {
+  story("a torn new segment that the next start removed does not reappear", async (machine) => {
     const { folder, log } = await machine.open();
     await append(log);
     await append(log);
@@ -72,7 +72,7 @@ describe("after a power cut", () => {
     const killed = await machine.open();
     await append(killed.log);
     machine.kill();
-    // It goes, and nothing else happens in that folder until the stop.
+    // The start removes it, and nothing else touches that folder until the stop.
     await (await machine.open()).folder.close();
     machine.powerCut();
     const again = await machine.open();
@@ -85,7 +85,7 @@ describe("after a power cut", () => {
 });
 
 describe("after a failed sync", () => {
-  story("a stop is not a clean one: the next start looks at the segments", async (machine) => {
+  story("a stop does not count as clean, so the next start scans the segments", async (machine) => {
     const { log, folder } = await machine.open();
     await append(log);
     let acknowledged = 1;
@@ -111,12 +111,12 @@ describe("after a failed sync", () => {
   });
 });
 
-describe("what had no room", () => {
-  story("is not back after a power cut, and the log goes on when there is room (C017)", async (machine) => {
+describe("a write that found no space", () => {
+  story("does not reappear after a power cut, and the log continues once there is space (C017)", async (machine) => {
     const { log } = await machine.open();
     let acknowledged = 0;
     for (let round = 0; round < 3; round++) {
-      // As many as a segment holds: what comes next begins another.
+      // Exactly fill a segment, so that the next append starts another.
       for (let i = 0; i < 5; i++, acknowledged++) await append(log);
       await machine.pass(20);
       const before = await machine.stores();
@@ -141,7 +141,7 @@ describe("what had no room", () => {
   });
 
   story(
-    "is not back though its first batches were written whole",
+    "does not reappear even if its first batches were written completely",
     async (machine) => {
       machine.segmentMaxBytes = 1 << 30;
       const { log } = await machine.open();
@@ -149,7 +149,7 @@ describe("what had no room", () => {
       await append(log);
       await machine.pass(200);
       machine.fill();
-      // One round: what is left of a block takes some of it.
+      // One group commit, part of which fits into the rest of a block.
       const refused = await Promise.allSettled(Array.from({ length: 40 }, () => append(log, 4)));
       assert.ok(refused.every(({ status }) => status === "rejected"));
       machine.powerCut();
@@ -159,7 +159,7 @@ describe("what had no room", () => {
     20 * seeds,
   );
 
-  story("in the journal is not back after a kill, where overwriting takes room too", async (machine) => {
+  story("does not reappear in the journal after a kill, if overwriting needs space too", async (machine) => {
     const { log, folder } = await machine.open();
     await append(log);
     await machine.pass(200);

@@ -1,6 +1,6 @@
 /**
- * A follower's log is the leader's: after any run of two replicas that are killed, lose power, have no room and change roles,
- * they end with one digest, the same batches, and the same bytes in each segment that both have sealed.
+ * A follower's log equals the leader's. Two replicas are killed, lose power, run out of space and swap roles. In the
+ * end they must have the same digest, the same batches, and the same bytes in each segment that both have sealed.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -47,7 +47,7 @@ async function run(seed: number, timeline: Timeline): Promise<void> {
       await random.pick([leader, follower]).restart(withPower);
     } else if (what < 0.93) {
       [leader, follower] = [follower, leader];
-      leader.mustBegin = true;
+      leader.mustBeginTerm = true;
       count("roles changed");
     } else await new Promise<void>((resolve) => timeline.after(random.skewed(0, 30), resolve));
     if (fills > 0 && random.chance(fills)) {
@@ -58,7 +58,7 @@ async function run(seed: number, timeline: Timeline): Promise<void> {
   await endAsOne(leader, follower, newTerm);
 }
 
-/** With no more trouble the follower comes to have all, and each of them all that it has on its disk. */
+/** Without further faults, the follower catches up, and both replicas make all their batches durable. */
 async function endAsOne(leader: Side, follower: Side, newTerm: () => number): Promise<void> {
   for (const side of [leader, follower]) {
     side.disk.faults = { syncFails: 0, writeBackFails: 0, copyOnWrite: false };
@@ -93,7 +93,7 @@ async function endAsOne(leader: Side, follower: Side, newTerm: () => number): Pr
 
 const [from, seeds] = [1, 200];
 
-test(`a follower's log is the leader's, in the random runs ${from} to ${from + seeds - 1}`, {
+test(`a follower's log equals the leader's, for seeds ${from} to ${from + seeds - 1}`, {
   timeout: 120_000,
 }, async () => {
   for (let seed = from; seed < from + seeds; seed++) {

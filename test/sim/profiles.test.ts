@@ -1,4 +1,4 @@
-/** Runs that are steered: a profile changes what they are like, and only where it is asked for. */
+/** A profile changes the runs that request it, and no others. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { planOf } from "../../src/sim/log-plan.ts";
@@ -12,29 +12,33 @@ import { profileNamed } from "../../src/sim/simulation.ts";
 const options = { timeout: 120_000 };
 
 describe("a run without a profile", () => {
-  // Seeds that failed once are kept by their numbers: what they draw must stay what it was.
+  // Seeds that once failed are kept by number, so their random draws must not change.
   const words = [
     "0c+:0-5/1c:0-5/2k43:0-6/3p21:0-4/4c:0-4/5c:0-6",
     "0k11s:0-3/1k2:0-2/2k109:0-13",
     "0k23s:0-1/1c:0-1/2k58s:0-6/3k9s:0-5/4p31+:0-8/5k10s:0-13",
   ];
   for (const [i, word] of words.entries()) {
-    test(`has the lives that seed ${i + 1} always had`, () => assert.equal(wordOf(i + 1), word));
+    test(`has the processes that seed ${i + 1} always had`, () => assert.equal(wordOf(i + 1), word));
   }
 });
 
 describe("a profile", () => {
   for (const profile of profileNames) {
-    test(`${profile}: the same seed gives the same run, and another one than without it`, options, async () => {
-      for (let seed = 1; seed <= 5; seed++) {
-        const [first, second] = [await traced(seed, profile), await traced(seed, profile)];
-        assert.deepEqual(first, second);
-        assert.notEqual(wordOf(seed, profile), wordOf(seed));
-      }
-    });
+    test(
+      `${profile}: the same seed gives the same run, which differs from the run without a profile`,
+      options,
+      async () => {
+        for (let seed = 1; seed <= 5; seed++) {
+          const [first, second] = [await traced(seed, profile), await traced(seed, profile)];
+          assert.deepEqual(first, second);
+          assert.notEqual(wordOf(seed, profile), wordOf(seed));
+        }
+      },
+    );
   }
 
-  test("that there is none of is refused by its name", () => {
+  test("is rejected by name if it does not exist", () => {
     assert.throws(() => profileNamed(logSimulation, "calm"), {
       name: "RangeError",
       message: /log simulator has no profile "calm".* cuts, ring/,
@@ -42,15 +46,15 @@ describe("a profile", () => {
   });
 });
 
-describe("a steered run that failed once, and the log was right", () => {
+describe("a steered run that once failed because of a bug in the simulator", () => {
   const runs = [
     {
-      name: "a log whose removal was refused is read by one reader only, which knows of its cuts",
+      name: "a log whose removal was rejected has only one reader, which knows of its truncations",
       seed: 606,
       word: "2p14:/3p:35-36,41,43-45,48-51,53,56,58,70",
     },
     {
-      name: "where the last life fails for want of room, what it had under way may be left",
+      name: "if the last process fails for lack of space, its unfinished work may remain",
       seed: 519,
       word: "0p:13-14/1k:0-2",
     },

@@ -1,4 +1,4 @@
-/** The first half of the random runs: two files, so that two of them run at once. */
+/** The first half of the random runs. They are split into two files so that they run in parallel. */
 import { describe } from "node:test";
 import { logRuns } from "./support/log-runs.ts";
 

@@ -1,4 +1,4 @@
-/** The runs in which mutants of replication must fail: without a mutant they pass. */
+/** The runs in which mutants of replication must fail. Without a mutant they must pass. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { failureOf } from "./mutants/simulations.ts";
@@ -6,10 +6,13 @@ import { allRuns } from "./steered-runs/runs.ts";
 
 const seeds = 5;
 
-/** Executions of the stream layer, which no script of the core can show: by their numbers there. */
+/**
+ * Executions of the stream layer, which no script of the core can show. The numbers continue those of
+ * `src/raft/testdata/why/`.
+ */
 const executions: Readonly<Record<string, string>> = {
   "uncommitted duplicate": "9. a retry is answered when its first copy is committed",
-  "refused by an old leader": "13. a refusal that shows state is a read",
+  "rejected by an old leader": "13. a rejection that reports state is a read",
 };
 
 describe("nothing fails in a steered run", () => {

@@ -1,33 +1,33 @@
 /**
- * Gossip's messages and effects as words, for the scripts beside. A process is written `ID:INCARNATION`; `ID.2:INCARNATION`
- * is the second process of that id, and `@ADDRESS` follows where it is not the id itself.
+ * The text notation of gossip messages and effects in scripts. A process is written `ID:INCARNATION`, and
+ * `ID.2:INCARNATION` is the second process with that id. `@ADDRESS` follows if the address differs from the id.
  * @module
  */
 import type { Digest, Effect, Entry, MemberInfo, Message, Rumor, Sender } from "../types.ts";
 
-/** Whom a script speaks of. */
-interface Who {
+/** A process named in a script. */
+interface ScriptProcess {
   readonly info: MemberInfo;
   readonly incarnation: number;
 }
 
-/** The instance of an id's process, as scripts count them. */
-export function instanceOf(id: string, life: string): string {
-  return `${id}.${life}`;
+/** The instance of the nth process with an id. */
+export function instanceOf(id: string, nth: string): string {
+  return `${id}.${nth}`;
 }
 
-/** Reads `ID[.LIFE]:INCARNATION[@ADDRESS]`. */
-function readWho(text: string): Who {
-  const [, id = "", life = "1", incarnation, address = id] = /^(\w+)(?:\.(\d+))?:(-?\d+)(?:@(\S+))?$/.exec(text) ?? [];
-  if (incarnation === undefined) throw new RangeError(`"${text}" is no process`);
+/** Parses `ID[.NTH]:INCARNATION[@ADDRESS]`. */
+function readProcess(text: string): ScriptProcess {
+  const [, id = "", nth = "1", incarnation, address = id] = /^(\w+)(?:\.(\d+))?:(-?\d+)(?:@(\S+))?$/.exec(text) ?? [];
+  if (incarnation === undefined) throw new RangeError(`"${text}" is not a process`);
   const tags = { apiAddress: `${address}-api`, region: "r", role: "voter", version: "1" };
-  const info = { id, instance: instanceOf(id, life), peerAddress: address, ...tags };
+  const info = { id, instance: instanceOf(id, nth), peerAddress: address, ...tags };
   return { info, incarnation: Number(incarnation) };
 }
 
-/** Reads a message: what comes before `|`, and behind it rumors or entries with `,` between. */
+/** Parses a message: its header, then `|`, then comma-separated rumors or entries. */
 export function readMessage(from: string, text: string, ownDigest: Digest): Message {
-  const { info, incarnation } = readWho(from);
+  const { info, incarnation } = readProcess(from);
   const [head = "", tail = ""] = text.split("|").map((part) => part.trim());
   const [kind, ...words] = head.split(" ");
   const parts = tail === "" ? [] : tail.split(",").map((part) => part.trim());
@@ -39,7 +39,7 @@ export function readMessage(from: string, text: string, ownDigest: Digest): Mess
     case "ping":
       return { kind, sender, sequence, target: value("to") ?? "", rumors: parts.map(readRumor) };
     case "pingRequest": {
-      const target = readWho(`${value("to")}:0`).info;
+      const target = readProcess(`${value("to")}:0`).info;
       return { kind, sender, sequence, target: target.id, address: target.peerAddress, rumors: parts.map(readRumor) };
     }
     case "ack":
@@ -64,11 +64,11 @@ export function readMessage(from: string, text: string, ownDigest: Digest): Mess
     case "syncRest":
       return { kind, sender, entries: parts.map(readEntry) };
     default:
-      throw new RangeError(`"${text}" is no message`);
+      throw new RangeError(`"${text}" is not a message`);
   }
 }
 
-/** Writes an effect. */
+/** Formats an effect. */
 export function effectText(effect: Effect): string {
   switch (effect.kind) {
     case "send":
@@ -119,7 +119,7 @@ function messageText(message: Message): string {
   }
 }
 
-/** Writes who it is: as `readWho()` reads it, without the incarnation. */
+/** Formats a process in the notation of scripts, without the incarnation. */
 export function infoText({ id, instance, peerAddress }: MemberInfo): string {
   return `${processText({ id, instance })}@${peerAddress}`;
 }
@@ -151,7 +151,7 @@ function tailText(parts: readonly string[]): string {
 
 function readRumor(text: string): Rumor {
   const [kind, process = "", , by = ""] = text.split(" ");
-  const { info, incarnation } = readWho(process);
+  const { info, incarnation } = readProcess(process);
   const claim = { id: info.id, instance: info.instance, incarnation };
   switch (kind) {
     case "alive":
@@ -162,13 +162,13 @@ function readRumor(text: string): Rumor {
     case "left":
       return { kind, ...claim };
     default:
-      throw new RangeError(`"${text}" is no rumor`);
+      throw new RangeError(`"${text}" is not a rumor`);
   }
 }
 
 function readEntry(text: string): Entry {
   const [is, process = "", , age = "0"] = text.split(" ");
-  const { info, incarnation } = readWho(process);
+  const { info, incarnation } = readProcess(process);
   switch (is) {
     case "alive":
     case "suspect":
@@ -176,6 +176,6 @@ function readEntry(text: string): Entry {
     case "left":
       return { info, incarnation, is, ageMs: Number(age) };
     default:
-      throw new RangeError(`"${text}" is no entry`);
+      throw new RangeError(`"${text}" is not an entry`);
   }
 }

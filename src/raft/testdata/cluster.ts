@@ -97,7 +97,7 @@ export class Cluster implements World {
       if (!parcel) return;
       this.deliver(parcel);
     }
-    throw new Error("messages never end");
+    throw new Error("the exchange of messages never ends");
   }
 
   /** Lets time pass. @param flowing Whether messages arrive meanwhile. */

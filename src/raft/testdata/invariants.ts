@@ -49,7 +49,7 @@ export class Invariants {
   /** Checks a message when it is sent. */
   sent(message: object, node: string, promised: number): void {
     const { term } = { term: 0, ...message };
-    assert.ok(term <= promised, `${node} speaks of term ${term}, and its disk knows ${promised}`);
+    assert.ok(term <= promised, `${node} sends term ${term}, but its disk has only ${promised}`);
   }
 
   /** Checks all running replicas of a group. @param durable Returns the digest that a replica has durably at an index. */

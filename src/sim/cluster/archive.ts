@@ -13,7 +13,7 @@ export class Archive {
   /** By group: all committed batches below this index are known. */
   readonly #readTo = new Map<number, number>();
 
-  /** Reads the committed batches of a log up to an index, without those that are known. */
+  /** Reads the committed batches of a log up to an index, skipping those already archived. */
   async readCommitted(log: GroupLog, to: number): Promise<void> {
     const known = this.#readTo.get(log.group) ?? 0;
     const from = Math.max(known, log.base.index);
@@ -22,7 +22,7 @@ export class Archive {
     if (from <= (this.#readTo.get(log.group) ?? 0)) this.#readTo.set(log.group, Math.max(end, known));
   }
 
-  /** Reads all durable batches of a log, without those that are known. */
+  /** Reads all durable batches of a log, skipping those already archived. */
   async readAll(log: GroupLog): Promise<void> {
     const from = Math.max(this.#readTo.get(log.group) ?? 0, log.base.index);
     await this.#read(log, from, log.durableEnd.index);

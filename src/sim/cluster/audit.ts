@@ -40,9 +40,9 @@ export async function audit(world: World, nodes: readonly SimNode[]): Promise<vo
       const g = node.process.driver.core.group(group);
       const log = folder.log(group);
       if (!g) continue;
-      must(log !== undefined, `invariant 13: ${node.id} has group ${group}, and its disk does not`);
+      must(log !== undefined, `invariant 13: ${node.id} has group ${group} open, but it is not on its disk`);
       // A corrupt replica can't keep its promises.
-      if (world.spoiled.get(group) === node.id || log.corruption !== undefined) continue;
+      if (world.corrupted.get(group) === node.id || log.corruption !== undefined) continue;
       const digests: (string | undefined)[] = [];
       for await (const header of log.headers(log.base.index)) digests[header.index] = hexOf(header.digest);
       const { index: end } = log.durableEnd;
@@ -54,14 +54,14 @@ export async function audit(world: World, nodes: readonly SimNode[]): Promise<vo
       held.set(`${group}/${g.self}`, { end, digests });
     }
   }
-  must(timeline.nowMs === atMs, "time passed while the disks were looked at");
+  must(timeline.nowMs === atMs, "virtual time passed during the audit");
   for (const group of groups.keys()) checkMajority(world, nodes, group, held);
   count(world, "the durable state was audited");
 }
 
 /** Acknowledged batches must be durable on a majority. */
 function checkMajority(
-  { invariants, spoiled }: World,
+  { invariants, corrupted }: World,
   nodes: readonly SimNode[],
   group: number,
   held: ReadonlyMap<ReplicaId, Held>,
@@ -73,7 +73,8 @@ function checkMajority(
   // The state of stopped voters is unknown, so all voters must run.
   const voters = leader?.log.voters ?? [];
   const seen = voters.filter((voter) => held.has(`${group}/${voter}`));
-  if (!leader || end === 0 || seen.length < voters.length || spoiled.size > 0 || invariants.hasForgotten(group)) return;
+  if (!leader || end === 0 || seen.length < voters.length || corrupted.size > 0 || invariants.hasForgotten(group))
+    return;
   const digest = invariants.committedAt(group, end - 1);
   const holding = voters.filter((voter) => {
     const has = held.get(`${group}/${voter}`);
@@ -81,7 +82,7 @@ function checkMajority(
   });
   must(
     2 * holding.length > voters.length,
-    `invariant 6: ${end} batches of group ${group} were acknowledged, and only the disks of ${holding.map(nodeOf).join()} hold them`,
+    `invariant 6: ${end} batches of group ${group} were acknowledged, but only the disks of ${holding.map(nodeOf).join()} hold them`,
   );
 }
 

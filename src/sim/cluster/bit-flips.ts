@@ -1,7 +1,8 @@
 /**
- * Disks that flip bits in sealed segments, where corruption can't be mistaken for an interrupted write. It happens to one replica
- * of a group at a time, and only while all others hold the committed batches: the replica repairs itself with their bytes, or is
- * rebuilt. Batches that all others have dropped can't be repaired, so their bits stay as they are. Each flip is found at once.
+ * Flips bits in sealed segments, where corruption can't be mistaken for an interrupted write. Only one replica of a
+ * group is affected at a time, and only while the others hold the committed batches, so that it can repair itself from
+ * them or be rebuilt. Batches that other replicas have trimmed couldn't be repaired, and are spared. Each flip is
+ * detected at once.
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -9,7 +10,7 @@ import { parseSegmentName } from "../../log/format.ts";
 import type { FileNode } from "../file-node.ts";
 import type { SimRandom } from "../random.ts";
 import type { SimNode } from "./node.ts";
-import { othersAreWhole } from "./old-disks.ts";
+import { othersHaveMajority } from "./old-disks.ts";
 import { count, type World } from "./world.ts";
 
 /** A segment that gets no more writes. */
@@ -22,11 +23,11 @@ interface Sealed {
 
 /** Flips a bit in a sealed segment, if there is one whose batches all other replicas have. */
 export function flipBit(world: World, nodes: readonly SimNode[], random: SimRandom): void {
-  if (world.spoiled.size > 0) return;
+  if (world.corrupted.size > 0) return;
   const files = nodes.flatMap((node) => {
     const isCutOff = nodes.some(({ id }) => world.network.isCut(id, node.id) || world.network.isCut(node.id, id));
     const groups = [...world.groups.keys()].filter(
-      (group) => !isCutOff && holdsAll(world, node, group) && othersAreWhole(world, nodes, node, group),
+      (group) => !isCutOff && holdsAll(world, node, group) && othersHaveMajority(world, nodes, node, group),
     );
     return node.process ? groups.flatMap((group) => sealedOf(node, group, dropped(nodes, group))) : [];
   });
@@ -36,27 +37,27 @@ export function flipBit(world: World, nodes: readonly SimNode[], random: SimRand
   const at = random.between(0, file.size - 1);
   const bytes = new Uint8Array(1);
   file.read(bytes, at);
-  file.spoil(at, Uint8Array.of((bytes[0] ?? 0) ^ (1 << random.between(0, 7))));
-  world.spoiled.set(group, node.id);
+  file.corrupt(at, Uint8Array.of((bytes[0] ?? 0) ^ (1 << random.between(0, 7))));
+  world.corrupted.set(group, node.id);
   count(world, "a bit was flipped");
   world.trace?.(`--- a bit of ${node.id} ${path} is flipped at ${at}`);
-  look(node, group);
+  verify(node, group);
 }
 
-/** Reads the corrupt bytes, so that the replicas find them. */
-export function lookAtSpoiled({ spoiled }: World, nodes: readonly SimNode[]): void {
-  for (const [group, node] of spoiled) {
+/** Makes the corrupted replicas verify their logs, so that they find the corruption. */
+export function verifyCorrupted({ corrupted }: World, nodes: readonly SimNode[]): void {
+  for (const [group, node] of corrupted) {
     const found = nodes.find(({ id }) => id === node);
-    if (found) look(found, group);
+    if (found) verify(found, group);
   }
 }
 
 /** Whether an error reports corruption of a log. */
-export function isDamage(error: unknown): boolean {
+export function isCorruption(error: unknown): boolean {
   return error instanceof TailraceError && error.reason === "damaged";
 }
 
-function look({ process }: SimNode, group: number): void {
+function verify({ process }: SimNode, group: number): void {
   if (process?.driver.core.group(group))
     process.driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
 }

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { Chain } from "./chain.ts";
 
 describe("Chain", () => {
-  test("who leads a term has to hold what was committed in lower terms, not what was in its own and in higher ones", () => {
+  test("a leader must have the batches committed in lower terms, but not those of its own or higher terms", () => {
     const chain = new Chain(1);
     const digests = ["a", "b", "c", "d"];
     for (const [index, digest] of digests.entries())

@@ -35,7 +35,7 @@ export class Chain {
     if (!linked || linked.before === undefined) this.#links.set(digest, link);
   }
 
-  /** Forgets batches of later terms than `term`. Only a process that has ended had them. */
+  /** Forgets batches with a term above `term`. They existed only in a process that has ended. */
   forget(digests: readonly (string | undefined)[], term: number): void {
     for (const digest of digests) {
       const link = digest === undefined ? undefined : this.#links.get(digest);
@@ -55,7 +55,7 @@ export class Chain {
     this.#endsByTerm.set(term, Math.max(this.#endsByTerm.get(term) ?? 0, commit));
     if (commit <= committed.length) {
       const known = committed[commit - 1];
-      must(known === undefined || known === last, `invariant 3: ${name} committed another batch ${commit - 1}`);
+      must(known === undefined || known === last, `invariant 3: ${name} committed a different batch at ${commit - 1}`);
       committed[commit - 1] = last;
       return;
     }
@@ -63,7 +63,7 @@ export class Chain {
     for (let index = commit - 1; index >= 0 && digest !== undefined; index--) {
       const known = committed[index];
       if (known !== undefined) {
-        must(known === digest, `invariant 3: ${name} committed ${commit - 1}, behind another batch ${index}`);
+        must(known === digest, `invariant 3: ${name} committed ${commit - 1} on top of a different batch at ${index}`);
         break;
       }
       committed[index] = digest;

@@ -8,10 +8,10 @@ import { SimRandom } from "../random.ts";
 import type { SimNode } from "./node.ts";
 import { count, type GroupRecord, type World } from "./world.ts";
 
-/** Most groups of one run. */
+/** Maximum number of groups in a run. */
 const groupsMax = 5;
 
-/** Timeout of one try to close a group, and the pause before the next one. Virtual milliseconds. */
+/** Timeout of one attempt to close a group, and the pause before the next, in virtual milliseconds. */
 const closeTryMs = 2000;
 const closeGapMs = 100;
 

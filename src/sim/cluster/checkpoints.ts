@@ -23,7 +23,7 @@ export async function checkCheckpoints(log: GroupLog): Promise<number> {
     for (const batch of batches) {
       const { index, term, producer, kind, baseOffset: startOffset, recordCount } = batch;
       const name = `batch ${index} of group ${log.group}`;
-      must(batch.appendTimeMicros >= appendTimeMicros, `${name} is older than the one before it`);
+      must(batch.appendTimeMicros >= appendTimeMicros, `${name} has an earlier time than its predecessor`);
       const votersHere = votersIn(batch)?.join();
       if (kind === BatchKind.checkpoint) {
         const said = decodeStoredCheckpoint(batch);
@@ -31,10 +31,10 @@ export async function checkCheckpoints(log: GroupLog): Promise<number> {
         else {
           const rebuilt = producers.snapshot(appendTimeMicros);
           producers.checkpointed(index, appendTimeMicros);
-          must(textOf(said.producers) === textOf(rebuilt), `invariant 10: ${name} says other producers`);
-          must(votersHere === voters, `invariant 10: ${name} says other voters: ${votersHere}, not ${voters}`);
+          must(textOf(said.producers) === textOf(rebuilt), `invariant 10: ${name} has the wrong producers`);
+          must(votersHere === voters, `invariant 10: ${name} has the wrong voters: ${votersHere}, not ${voters}`);
           const from = Math.max(log.base.index, said.termStarts[0]?.index ?? index);
-          must(startsOf(said.termStarts, from) === startsOf(starts, from), `invariant 10: ${name} says other terms`);
+          must(startsOf(said.termStarts, from) === startsOf(starts, from), `invariant 10: ${name} has the wrong terms`);
           checked += 1;
         }
       }

@@ -15,7 +15,7 @@ import type { AppendAnswer, AppendRequest, ReadAnswer } from "./stream.ts";
 import { count, type World } from "./world.ts";
 
 /** Timeout of one request, in virtual milliseconds. */
-const patienceMs = 3000;
+const requestTimeoutMs = 3000;
 
 /** The histories of all clients. */
 export class Histories {
@@ -37,7 +37,7 @@ export class Histories {
   }
 }
 
-/** The outcome of one try. */
+/** The outcome of one attempt. */
 type Try<T> =
   | { readonly kind: "answer"; readonly answer: T }
   | { readonly kind: "not there"; readonly leader: NodeId | null }
@@ -121,7 +121,7 @@ export class SimClient {
       }
       if (this.#world.groups.get(group)?.isDeleting) return;
       if (outcome.kind === "refused")
-        throw new Error(`producer ${this.#client} was refused its batch ${producer.sequence}`);
+        throw new Error(`batch ${producer.sequence} of producer ${this.#client} was rejected`);
       // Some producers give up: a new epoch excludes the appends that may still be in flight.
       if (isOver()) return;
       if (this.#random.chance(0.1)) {
@@ -214,7 +214,7 @@ export class SimClient {
 
   async #trim(group: number): Promise<void> {
     // The others keep the batches that a corrupt replica needs for its repair.
-    if (this.#world.spoiled.has(group)) return;
+    if (this.#world.corrupted.has(group)) return;
     await this.#try(group, 2, (node) => node.process?.streams.get(group)?.trim(), "trim");
   }
 
@@ -242,7 +242,7 @@ export class SimClient {
     const known = this.#nodes.find(({ id }) => id === leader);
     if (known) return known;
     const node = this.#nodes[this.#random.between(0, this.#nodes.length - 1)];
-    if (!node) throw new Error("a cluster has nodes");
+    if (!node) throw new Error("the cluster has no nodes");
     return node;
   }
 
@@ -261,7 +261,7 @@ export class SimClient {
         );
       });
     });
-    const late = this.#sleep(patienceMs).then((): Try<T> => ({ kind: "unknown" }));
+    const late = this.#sleep(requestTimeoutMs).then((): Try<T> => ({ kind: "unknown" }));
     const answered = await Promise.race([asked, late]);
     await this.#sleep(this.#random.fraction() * 2);
     // The answer of a killed process never arrives, so the outcome is unknown.

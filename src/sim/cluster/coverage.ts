@@ -1,25 +1,24 @@
 /**
- * Events that a large set of runs must meet: role changes, messages, faults, answers to clients, and findings of starts. If one is
- * missing, the runs don't test what they should.
+ * Events that a large set of runs must cover: role changes, messages, faults, answers to clients, and results of
+ * recovery. If one is missing, the runs don't test what they should.
  * @module
  */
 import type { RaftEvent } from "../../raft/effects.ts";
 import { messageNames } from "./network.ts";
 import { faultKinds } from "./plan.ts";
 
-/** Events that random runs need not meet, each with the script of `src/raft/testdata` that covers it, and the reason. */
+/** Events that random runs need not cover, each with the script in `src/raft/testdata` that does, and the reason. */
 const leftToScripts: Partial<Readonly<Record<RaftEvent, string>>> = {
   "rejected a vote: below the floor":
-    "rules/floor: who began anew is seldom asked by one that is behind it before it has caught up",
+    "rules/floor: a replica seldom gets such a vote request between installing a checkpoint and catching up",
   "stepped down: cannot write":
-    "rules/cannot-write: a disk is full for a leader's frame, and not for its start, once in 5,000 runs",
-  "left corruption to a trim": "src/replica/raft-driver.test.ts: others would have to trim in the moment of the damage",
-  "stopped: the leader lost data":
-    "why/10-leads-on-in-its-term: only a broken disk or core leads there, and the run would fail",
-  "stopped: two valid logs conflict": "rules/corruption-both-valid: only a broken core leads there",
-  "stopped: two leaders of a term": "a core that keeps its votes never has them, and the run would fail",
-  "stopped: asked to truncate committed batches":
-    "a core that keeps its promises never wants it, and the run would fail",
+    "rules/cannot-write: only one run in 5,000 has a disk with space for a start, but not for a leader's frame",
+  "left corruption to a trim":
+    "src/replica/raft-driver.test.ts: the others would have to trim just as the corruption occurs",
+  "stopped: the leader lost data": "why/10-leads-on-in-its-term: needs a broken disk or core, and the run would fail",
+  "stopped: two valid logs conflict": "rules/corruption-both-valid: needs a broken core",
+  "stopped: two leaders of a term": "impossible while votes are durable, and the run would fail",
+  "stopped: asked to truncate committed batches": "impossible in a correct core, and the run would fail",
 };
 
 /** All events of the core. The compiler reports a missing one. */
@@ -72,19 +71,19 @@ const events: Readonly<Record<RaftEvent, true>> = {
   "stopped: the group was closed": true,
 };
 
-/** Messages that random runs need not meet, and why. */
+/** Messages that random runs need not cover, and why. */
 const messagesLeft: readonly string[] = [
   // They need a batch that is corrupted in transit or on the leader. Here, corrupt replicas find their own corruption first.
   ...["message: bad batch", "message: disagree"],
 ];
 
-/** Events so rare that a few thousand runs meet only some of them. Each test names the ones that it expects. */
+/** Events so rare that a few thousand runs cover only some of them. Each test names the ones that it expects. */
 export const seldom = {
   ...{ leader: "stepped down: corrupt log", voter: "a voter came back with another disk" },
   gone: "message: gone",
 } as const;
 
-/** Events so rare that a few hundred runs may not meet them. */
+/** Events so rare that a few hundred runs may miss them. */
 export const rare: readonly string[] = [
   ...["rejected a vote: addressed to another replica", "rejected a vote: the term is old"],
   ...["client: append closed", "client: append duplicate", "retention found a deleted stream"],
@@ -111,7 +110,7 @@ export const mustHappen: readonly string[] = [
     `client: ${read} read not there`,
   ]),
   ...["client: linearizable read unknown", "client: atLeast read unknown"],
-  // Findings of starts.
+  // Results of recovery.
   ...["start: created", "start: clean", "start: recovered", "start: unflushed batches in the journal"],
   "start: bytes above a flushed position kept",
 ];

@@ -1,6 +1,6 @@
 /**
- * Runs the planned faults of processes, links and disks, and ends each after a while.
- * Elsewhere: changes of voters and groups (`changes.ts`), old copies of disks (`old-disks.ts`).
+ * Injects the planned faults of processes, links and disks, and ends each after a while. See `changes.ts` for changes
+ * of voters and groups, and `old-disks.ts` for restored disks.
  * @module
  */
 import { SimRandom } from "../random.ts";
@@ -77,7 +77,7 @@ export class Faults {
       case "pause": {
         const { clock } = node;
         clock?.pause();
-        this.#later(forMs, () => clock?.goOn());
+        this.#later(forMs, () => clock?.resume());
         return;
       }
       case "clock jump":
@@ -203,7 +203,7 @@ export class Faults {
 
   #pick(random: SimRandom, but?: SimNode): SimNode {
     const [first, ...rest] = this.#nodes.filter((node) => node !== but);
-    if (!first) throw new Error("a cluster has nodes");
+    if (!first) throw new Error("the cluster has no nodes");
     return random.pick([first, ...rest]);
   }
 }

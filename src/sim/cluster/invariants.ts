@@ -1,7 +1,7 @@
 /**
- * The invariants of a cluster (raft.md, "Invariants"), checked after each step of each node.
- * Elsewhere: chains of batches (`chain.ts`), promises (`promise-watch.ts`), sessions (`session-watch.ts`), durable state (`audit.ts`),
- * checkpoints (`checkpoints.ts`), answers to clients (`history/`).
+ * The invariants of a cluster, checked after each step of each node. Related checks: `chain.ts` (chains of batches),
+ * `promise-watch.ts` (terms, votes and acknowledgements), `session-watch.ts` (sessions), `audit.ts` (durable state),
+ * `checkpoints.ts`, and `history/` (answers to clients).
  * @module
  */
 
@@ -25,7 +25,7 @@ import { checkPreVotes } from "./pre-votes.ts";
 import { keptOf, PromiseWatch } from "./promise-watch.ts";
 import { SessionWatch } from "./session-watch.ts";
 
-/** The knowledge about one group on all nodes. */
+/** Everything observed about one group, across all nodes. */
 class GroupFacts {
   readonly chain: Chain;
   readonly promises = new PromiseWatch();
@@ -66,10 +66,10 @@ interface Watched {
   fetches: { sinceMs: number; count: number };
 }
 
-/** Most replicas of a group in one run: each new disk of a node adds one. */
+/** Maximum number of replicas of a group in one run. Each new disk of a node adds one. */
 const replicasMax = 32;
 
-/** Most fetches of one group in a second. A follower must pause after a rejected or unanswered fetch. */
+/** Maximum number of fetches per group and second. A follower must pause after a rejected or unanswered fetch. */
 const fetchesMax = 40;
 
 /** Returns a group of the process that takes the step. */
@@ -131,7 +131,7 @@ export class Invariants {
       if (digest === undefined) continue;
       chain.link({ index, term: g.log.termAt(index) ?? -1, before: digests[index - 1] }, digest);
     }
-    must(commit >= kept, `invariant 4: ${name} had committed ${kept}, and after a start ${commit}`);
+    must(commit >= kept, `invariant 4: ${name} had commit index ${kept}, but ${commit} after a restart`);
     chain.committedTo(name, { term: g.term, commit }, digests);
     promises.found(name, g.self, keptOf(g, digests));
   }
@@ -172,7 +172,7 @@ export class Invariants {
     const facts = this.#factsOf(group);
     must(
       facts.chain.committedAt(index) === hexOf(digest),
-      `invariant 6: batch ${index} of group ${group} was acknowledged, and is not committed`,
+      `invariant 6: batch ${index} of group ${group} was acknowledged, but is not committed`,
     );
     facts.acknowledgedEnd = Math.max(facts.acknowledgedEnd, index + 1);
   }
@@ -206,10 +206,10 @@ export class Invariants {
   #effect(node: NodeId, effect: Effect, groupOf: GroupOf): void {
     switch (effect.kind) {
       case "toLeader":
-        for (const message of effect.messages) this.#told(node, message, groupOf);
+        for (const message of effect.messages) this.#sentToLeader(node, message, groupOf);
         return;
       case "toFollower":
-        for (const message of effect.messages) this.#said(message, groupOf);
+        for (const message of effect.messages) this.#sentToFollower(message, groupOf);
         return;
       case "call":
         for (const call of effect.calls) this.#called(call, groupOf);
@@ -249,14 +249,14 @@ export class Invariants {
         const { index } = effect;
         must(
           index >= watched.commit,
-          `invariant 15: ${node} truncates group ${g.group} to ${index}, committed to ${watched.commit}`,
+          `invariant 15: ${node} truncates group ${g.group} to ${index}, below its commit index ${watched.commit}`,
         );
         // The replica never had batches that the disk rejected.
         const held = watched.digests.slice(0, watched.durable);
         const cut = held.findIndex(
           (digest, at) => at >= index && digest !== undefined && digest === chain.committedAt(at),
         );
-        must(cut < 0, `invariant 15: ${node} truncates group ${g.group} to ${index}, and batch ${cut} is committed`);
+        must(cut < 0, `invariant 15: ${node} truncates group ${g.group} to ${index}, but batch ${cut} is committed`);
         watched.digests.length = Math.min(watched.digests.length, index);
         promises.cut(g.self, index, watched.digests[index - 1]);
         return;
@@ -266,7 +266,7 @@ export class Invariants {
         watched.reads.delete(effect.read);
         must(
           effect.index >= acknowledged,
-          `invariant 8: ${node} answers a read of group ${g.group} from ${effect.index}, and ${acknowledged} were acknowledged before`,
+          `invariant 8: ${node} answers a read of group ${g.group} from ${effect.index}, but ${acknowledged} were acknowledged before`,
         );
         return;
       }
@@ -283,7 +283,7 @@ export class Invariants {
   }
 
   /** Checks a message to a leader. */
-  #told(node: NodeId, message: FollowerMessage, groupOf: GroupOf): void {
+  #sentToLeader(node: NodeId, message: FollowerMessage, groupOf: GroupOf): void {
     const g = message.kind === "echo" ? undefined : groupOf(message.group);
     if (!g || message.kind === "echo") return;
     const { promises } = this.#factsOf(g.group);
@@ -296,10 +296,10 @@ export class Invariants {
     const nowMs = this.#timeline.nowMs;
     if (nowMs > watched.fetches.sinceMs + 1000) watched.fetches = { sinceMs: nowMs, count: 0 };
     watched.fetches.count += 1;
-    must(watched.fetches.count <= fetchesMax, `invariant 11: ${node} fetches group ${g.group} over and over`);
+    must(watched.fetches.count <= fetchesMax, `invariant 11: ${node} fetches group ${g.group} too often`);
   }
 
-  #said(message: LeaderMessage, groupOf: GroupOf): void {
+  #sentToFollower(message: LeaderMessage, groupOf: GroupOf): void {
     const g = "group" in message ? groupOf(message.group) : undefined;
     if (g && "term" in message) this.#factsOf(g.group).promises.term(g.self, message.term);
   }
@@ -308,7 +308,7 @@ export class Invariants {
     const g = groupOf(call.group);
     if (!g) return;
     const { promises } = this.#factsOf(call.group);
-    must(call.from === g.self, `invariant 14: ${g.self} speaks as ${call.from}`);
+    must(call.from === g.self, `invariant 14: ${g.self} sends calls as ${call.from}`);
     promises.term(g.self, call.term);
     // A candidate's own vote counts as promised when it requests other votes. Before that, a power cut may undo it unnoticed.
     if (call.kind === "vote" && !call.pre) promises.vote(g.self, call.group, call.term, g.self);
@@ -325,7 +325,7 @@ export class Invariants {
     const committedEnd = chain.committedEndBefore(term);
     must(
       g.log.end >= committedEnd,
-      `invariant 3: ${g.self} leads term ${term} of group ${g.group}, ends at ${g.log.end}, and ${committedEnd} are committed`,
+      `invariant 3: ${g.self} leads term ${term} of group ${g.group} with ${g.log.end} of ${committedEnd} committed batches`,
     );
     const last = committedEnd - 1;
     const isThere = last < g.log.base.index || digests[last] === undefined || digests[last] === chain.committedAt(last);
@@ -351,7 +351,7 @@ export class Invariants {
     must(g.term >= watched.term, `invariant 4: the term of ${name} goes from ${watched.term} to ${g.term}`);
     must(commit >= watched.commit, `invariant 4: the commit index of ${name} goes from ${watched.commit} to ${commit}`);
     must(base.index >= watched.base, `invariant 4: the base of ${name} goes from ${watched.base} to ${base.index}`);
-    must(base.index < commit, `invariant 10: ${name} begins with batch ${base.index}, and ${commit} are committed`);
+    must(base.index < commit, `invariant 10: ${name} starts at batch ${base.index}, but the commit index is ${commit}`);
     watched.durable = durable;
     if (commit > watched.commit) {
       if (g.role.kind === "leader") this.#checkHeld(name, g, watched.digests);
@@ -372,10 +372,7 @@ export class Invariants {
       must(!nodes.has(node), `invariant 16: ${name} has two fetches of ${node}`);
       nodes.add(node);
       const most = creditBytes + messageMaxBytes;
-      must(
-        inFlight.length <= 1 || inFlightBytes <= most,
-        `invariant 11: ${name} has ${inFlightBytes} bytes on their way`,
-      );
+      must(inFlight.length <= 1 || inFlightBytes <= most, `invariant 11: ${name} has ${inFlightBytes} bytes in flight`);
     }
     if (role.kind !== "leader") return;
     must(role.reads.length <= readsMax, `invariant 11: ${role.reads.length} reads wait at ${name}`);
@@ -383,8 +380,8 @@ export class Invariants {
   }
 
   /**
-   * Committed batches are on the disks of a majority of the voters that the leader counts, not counting those that came back as
-   * an old copy.
+   * Checks that committed batches are on the disks of a majority of the leader's voters. Disks that were restored from
+   * an old copy don't count.
    */
   #checkHeld(name: string, { group, term, log }: Group, digests: readonly (string | undefined)[]): void {
     const { forgot, promises } = this.#factsOf(group);

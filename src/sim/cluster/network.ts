@@ -33,14 +33,14 @@ export interface NetworkPlan {
 /** One direction of a session, or one of its two lanes. Messages arrive in order. */
 class Lane {
   lastMs = 0;
-  readonly onTheWay: { readonly arrive: () => void; readonly after: number }[] = [];
+  readonly inFlight: { readonly arrive: () => void; readonly after: number }[] = [];
   arrived = 0;
   /** Messages that wait on a failed link. */
   held = 0;
 
   /** Number of messages sent so far. */
   get sent(): number {
-    return this.arrived + this.onTheWay.length;
+    return this.arrived + this.inFlight.length;
   }
 }
 
@@ -184,7 +184,7 @@ export class SimNetwork {
     this.trace?.(`${follower.node} opens session ${hello.number} to ${to}`);
     const fail = (afterMs: number, refused: boolean) => {
       this.#timeline.after(afterMs, () =>
-        this.#tell(follower, () => follower.driver.sessionClosed(to, hello.number, refused)),
+        this.#deliver(follower, () => follower.driver.sessionClosed(to, hello.number, refused)),
       );
     };
     this.#timeline.after(this.#delay(), () => {
@@ -196,7 +196,7 @@ export class SimNetwork {
       const session: Session = { hello, follower, leader, ...lanes, isOver: false, isLate: false };
       this.#sessions = this.#sessions.filter(({ isOver }) => !isOver);
       this.#sessions.push(session);
-      this.#tell(leader, () => leader.driver.accepted(hello));
+      this.#deliver(leader, () => leader.driver.accepted(hello));
       this.#send(session, session.down, () => follower.driver.sessionOpened(to, hello.number));
     });
   }
@@ -241,30 +241,30 @@ export class SimNetwork {
         }
         const peer = this.peers.get(to);
         if (!peer || this.isCut(from.node, to)) return;
-        this.#tell(peer, () => peer.driver.called(from.node, calls));
+        this.#deliver(peer, () => peer.driver.called(from.node, calls));
       };
       this.#timeline.after(this.#delay(), arrive);
     }
   }
 
-  /** Requests a session. Without an answer, the request fails after a timeout. */
+  /** Requests a range of stored batches. Without an answer, the request fails after a timeout. */
   #range(
     asker: Peer,
     to: NodeId,
     { group, from, maxBytes }: { group: number; from: number; maxBytes: number },
   ): Promise<StoredRange> {
     return new Promise((resolve, reject) => {
-      const fail = (error: unknown) => this.#tell(asker, () => reject(error));
+      const fail = (error: unknown) => this.#deliver(asker, () => reject(error));
       this.#timeline.after(openTimeoutMs, () => fail(new Error(`${to} does not answer`)));
       this.#timeline.after(this.#delay(), () => {
         const peer = this.peers.get(to);
         if (!peer || this.isCut(asker.node, to)) return;
         const answer = (range: StoredRange) => {
           this.#timeline.after(this.#delay(), () => {
-            if (!this.isCut(to, asker.node)) this.#tell(asker, () => resolve(range));
+            if (!this.isCut(to, asker.node)) this.#deliver(asker, () => resolve(range));
           });
         };
-        this.#tell(peer, () => void peer.driver.range(group, from, maxBytes).then(answer, fail));
+        this.#deliver(peer, () => void peer.driver.range(group, from, maxBytes).then(answer, fail));
       });
     });
   }
@@ -290,12 +290,13 @@ export class SimNetwork {
     const { follower, leader, hello } = session;
     this.trace?.(`the session of ${follower.node} at ${leader.node} is over`);
     if (by !== "follower") {
-      const tell = () => this.#tell(follower, () => follower.driver.sessionClosed(leader.node, hello.number, false));
-      this.#timeline.after(this.#noticeMs(leader.node, follower.node), tell);
+      const notify = () =>
+        this.#deliver(follower, () => follower.driver.sessionClosed(leader.node, hello.number, false));
+      this.#timeline.after(this.#noticeMs(leader.node, follower.node), notify);
     }
     if (by !== "leader") {
       this.#timeline.after(this.#noticeMs(follower.node, leader.node), () =>
-        this.#tell(leader, () => leader.driver.ended(hello)),
+        this.#deliver(leader, () => leader.driver.ended(hello)),
       );
     }
   }
@@ -307,7 +308,7 @@ export class SimNetwork {
 
   #send(session: Session, lane: Lane, arrive: () => void): void {
     // Small messages have a lane of their own, and may overtake batches.
-    lane.onTheWay.push({ arrive, after: lane === session.data ? session.down.sent : 0 });
+    lane.inFlight.push({ arrive, after: lane === session.data ? session.down.sent : 0 });
     this.#plan(session, lane);
   }
 
@@ -323,17 +324,17 @@ export class SimNetwork {
   }
 
   #arrive(session: Session, lane: Lane): void {
-    const [next] = lane.onTheWay;
+    const [next] = lane.inFlight;
     if ((session.isOver && !session.isLate) || !next) return;
     const [from, to] = lane === session.up ? [session.follower, session.leader] : [session.leader, session.follower];
     if (this.isCut(from.node, to.node) || (lane === session.data && session.down.arrived < next.after)) {
       lane.held += 1;
       return;
     }
-    lane.onTheWay.shift();
+    lane.inFlight.shift();
     lane.arrived += 1;
     if (session.isOver) this.#count("message of an ended session");
-    this.#tell(to, next.arrive);
+    this.#deliver(to, next.arrive);
     if (lane === session.down) this.#release(session, session.data);
   }
 
@@ -343,7 +344,7 @@ export class SimNetwork {
     for (let i = 0; i < held; i++) this.#plan(session, lane);
   }
 
-  #tell(peer: Peer, what: () => void): void {
+  #deliver(peer: Peer, what: () => void): void {
     if (peer.isAlive) peer.run(what);
   }
 

@@ -9,13 +9,13 @@ import { type NodeId, nodeOf, replicaId } from "../../raft/types.ts";
 import { hexOf, replicaOf } from "../../replica/core-batch.ts";
 import { emptyState } from "../../replica/types.ts";
 import { encodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
-import { isDamage } from "./bit-flips.ts";
+import { isCorruption } from "./bit-flips.ts";
 import type { Process } from "./node.ts";
 import { SimStream, settingsOf } from "./stream.ts";
 import { count, type GroupRecord, type World } from "./world.ts";
 
 /** Pause before an operation is repeated for which the disk was full, in milliseconds. */
-const roomGapMs = 100;
+const spaceRetryMs = 100;
 
 /** The groups on one disk. */
 export class NodeGroups {
@@ -43,14 +43,14 @@ export class NodeGroups {
     const made = this.#newGroup(record);
     if (!folder.log(group)) {
       if (this.#made.has(group)) throw new Error(`${this.#node} has lost group ${group}`);
-      await this.#whenThereIsRoom(process, () => folder.create(made).made);
+      await this.#retryWhileFull(process, () => folder.create(made).made);
       this.#made.add(group);
     }
     try {
       await this.#openLog(process, group);
     } catch (error) {
-      if (!isDamage(error)) throw error;
-      await this.#renew(process, made);
+      if (!isCorruption(error)) throw error;
+      await this.#rebuild(process, made);
       await this.#openLog(process, group);
     }
     // A group that is still being opened doesn't count as deleted.
@@ -82,12 +82,12 @@ export class NodeGroups {
     }
     driver.closeGroup(group, "it was moved away");
     streams.delete(group);
-    await this.#whenThereIsRoom(process, async () => {
+    await this.#retryWhileFull(process, async () => {
       await folder.rebuild(this.#newGroup(record), "it was moved away");
     });
     count(this.#world, "a replica was removed");
     this.#world.trace?.(`${this.#node} removes group ${group}`);
-    if (this.#world.spoiled.get(group) === this.#node) this.#world.spoiled.delete(group);
+    if (this.#world.corrupted.get(group) === this.#node) this.#world.corrupted.delete(group);
     return true;
   }
 
@@ -103,13 +103,13 @@ export class NodeGroups {
     return { group, checkpointState, startOffset: 0, appendTimeMicros, note: encodeVoters(stored) };
   }
 
-  async #renew(process: Process, made: NewGroup): Promise<void> {
-    await this.#whenThereIsRoom(process, async () => {
+  async #rebuild(process: Process, made: NewGroup): Promise<void> {
+    await this.#retryWhileFull(process, async () => {
       await process.folder.rebuild(made);
     });
     count(this.#world, "a corrupt replica was rebuilt");
     this.#world.trace?.(`${this.#node} group ${made.group} is rebuilt`);
-    this.#world.spoiled.delete(made.group);
+    this.#world.corrupted.delete(made.group);
   }
 
   async #openLog(process: Process, group: number): Promise<void> {
@@ -141,14 +141,14 @@ export class NodeGroups {
     driver.closeGroup(group);
     streams.delete(group);
     if (log) {
-      await this.#whenThereIsRoom(process, () => folder.remove(group));
+      await this.#retryWhileFull(process, () => folder.remove(group));
       count(this.#world, "removed a group");
     }
     this.#knows(process, group);
   }
 
   /** Repeats work while the disk is full. */
-  async #whenThereIsRoom({ clock }: Process, work: () => Promise<void>): Promise<void> {
+  async #retryWhileFull({ clock }: Process, work: () => Promise<void>): Promise<void> {
     for (;;) {
       try {
         await work();
@@ -157,11 +157,11 @@ export class NodeGroups {
         if (!(error instanceof NoRoomError)) throw error;
         count(this.#world, "a group waited for space");
       }
-      await new Promise<void>((resolve) => clock.after(roomGapMs, resolve));
+      await new Promise<void>((resolve) => clock.after(spaceRetryMs, resolve));
     }
   }
 
-  /** The node has learned of a group. Of the groups below the first unknown one, those that are not here were deleted. */
+  /** Records that the node has learned of a group. A missing group below the first unknown one counts as deleted. */
   #knows({ known, driver }: Process, group: number): void {
     known.add(group);
     let below = 1;
@@ -172,10 +172,10 @@ export class NodeGroups {
   /** Archives committed batches for the checks at the end. */
   #keepCommitted(process: Process, log: GroupLog): void {
     let seen = log.base.index;
-    let isLooking = false;
-    const look = async () => {
-      if (isLooking) return;
-      isLooking = true;
+    let isArchiving = false;
+    const archive = async () => {
+      if (isArchiving) return;
+      isArchiving = true;
       try {
         while (seen < log.commit.index && process.isAlive) {
           const upTo = log.commit.index;
@@ -186,11 +186,11 @@ export class NodeGroups {
         // If the log was truncated or replaced during the read, the next commit repeats it.
         if (process.isAlive) this.#world.trace?.(`${this.#node}: ${error}`);
       } finally {
-        isLooking = false;
+        isArchiving = false;
       }
     };
-    log.onCommit(() => void look());
-    void look();
+    log.onCommit(() => void archive());
+    void archive();
   }
 
   /** Before files are dropped, the committed batches in them are archived. Both the driver and retention drop files. */

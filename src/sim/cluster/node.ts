@@ -28,7 +28,10 @@ export const folderPath = "/data";
 /** Size of each node's disk. */
 export const volumeBytes = 64 << 20;
 
-/** Most tries to remove a replica that was moved away, the longest pause between two, and the longest time until it returns. */
+/**
+ * For a replica that was moved away: maximum attempts to remove it, maximum pause between them, and maximum time until
+ * it returns.
+ */
 const leaveTriesMax = 30;
 const leaveGapMs = 400;
 const awayMaxMs = 3000;
@@ -56,7 +59,7 @@ export interface Process extends Peer {
   readonly diskId: string;
   /** Groups that it has learned of. */
   readonly known: Set<number>;
-  /** Resolves when the previous events of groups are handled. */
+  /** Resolves when all earlier creations and deletions of groups are handled. */
   learning: Promise<void>;
 }
 
@@ -141,7 +144,7 @@ export class SimNode {
 
   /** Kills the process. Unsynced writes may be lost. */
   powerCut(): void {
-    this.#world.trace?.(`--- the power of ${this.id} goes`);
+    this.#world.trace?.(`--- ${this.id} loses power`);
     this.#kill();
     this.#disk.powerCut();
   }
@@ -173,7 +176,7 @@ export class SimNode {
 
   /** Restores an old copy of the disk. `counted`: the acknowledgements that leaders had counted for this node. */
   putBack({ disk, made }: NodeImage, counted: readonly Counted[]): void {
-    this.#world.trace?.(`--- an old copy of the disk of ${this.id} is put back`);
+    this.#world.trace?.(`--- an old copy of the disk of ${this.id} is restored`);
     this.#kill();
     this.#disk.putBack(disk);
     this.#groups = new NodeGroups(this.#world, this.id, made);
@@ -243,7 +246,7 @@ export class SimNode {
     const { timeline, tally, plan } = this.#world;
     const disk = new SimDisk({ timeline, random: this.#random.fork(), totalBytes: volumeBytes, tally });
     disk.faults = { syncFails: plan.syncFails, writeBackFails: 0, copyOnWrite: false };
-    this.#world.spoilDisk?.(disk);
+    this.#world.breakDisk?.(disk);
     return disk;
   }
 
@@ -270,7 +273,7 @@ export class SimNode {
           for (const effect of effects) {
             if (effect.kind === "event") {
               count(this.#world, effect.event);
-              if (effect.event === "repaired") this.#world.spoiled.delete(effect.group);
+              if (effect.event === "repaired") this.#world.corrupted.delete(effect.group);
               this.#world.trace?.(`${this.id} group ${effect.group} term ${effect.term}: ${effect.event}`);
             }
           }
@@ -313,7 +316,7 @@ export class SimNode {
     return process;
   }
 
-  /** Leads replicas on whose logs name no leader that is still there. */
+  /** Periodically sends hints to replicas whose logs name no leader that still exists. */
   #hint(process: Process, hints: Hints): void {
     const { driver, clock, known } = process;
     clock.after(hintIntervalMs, () => {

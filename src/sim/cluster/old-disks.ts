@@ -26,27 +26,27 @@ interface Promised {
 export function mayWipe(world: World, nodes: readonly SimNode[], node: SimNode): boolean {
   return [...world.groups.keys()].every((group) => {
     const leader = leadingAt(nodes, group);
-    return leader && nodeOf(leader.self) !== node.id && othersAreWhole(world, nodes, node, group);
+    return leader && nodeOf(leader.self) !== node.id && othersHaveMajority(world, nodes, node, group);
   });
 }
 
 /** Whether a majority of a group's voters has all committed batches without this node. */
-export function othersAreWhole(
-  { invariants, spoiled }: World,
+export function othersHaveMajority(
+  { invariants, corrupted }: World,
   nodes: readonly SimNode[],
   node: SimNode,
   group: number,
 ): boolean {
   const leader = leadingAt(nodes, group);
-  // The leader may be about to remove a voter that is needed then. It can't know yet that the node is gone.
+  // The leader may be about to remove a voter that would then be needed. It can't know yet that this node is gone.
   if (leader?.role.kind !== "leader" || leader.role.change !== undefined) return false;
   const { log } = leader;
   if (!log.votersAreCommitted) return false;
-  // A replica that is behind may have a change of voters that was never committed. It would need exactly the voters that this names.
+  // A lagging replica may hold a change of voters that was never committed, and would depend on exactly those voters.
   if (nodes.some(({ id }) => groupAt(nodes, id, group)?.log.votersAreCommitted === false)) return false;
   const whole = log.voters.filter((voter) => {
     const g = groupAt(nodes, nodeOf(voter), group);
-    const isWhole = nodeOf(voter) !== node.id && g?.self === voter && spoiled.get(group) !== nodeOf(voter);
+    const isWhole = nodeOf(voter) !== node.id && g?.self === voter && corrupted.get(group) !== nodeOf(voter);
     return isWhole && g.log.durable >= invariants.committedEnd(group);
   });
   return 2 * whole.length > log.voters.length;

@@ -64,7 +64,7 @@ export interface ClusterPlan {
   readonly thinkMaxMs: number;
   /** Longest delay until a node learns of a created or deleted group. */
   readonly learnLateMs: number;
-  /** How often a client asks a random node instead of the leader that it knows, which may lead only a minority. */
+  /** Probability that a client asks a random node instead of its known leader, and so may reach a deposed leader. */
   readonly strayAsks: number;
   readonly syncFails: number;
   /** Retention of the streams. Undefined: only clients trim. */

@@ -70,7 +70,7 @@ export class ProcessClock implements Clock {
     this.#isPaused = true;
   }
 
-  goOn(): void {
+  resume(): void {
     this.#isPaused = false;
     for (const work of this.#waiting.splice(0)) this.run(work);
   }

@@ -8,7 +8,7 @@ import { type NodeId, nodeOf, type ReplicaId } from "../../raft/types.ts";
 import { must } from "../must.ts";
 
 /** The promises of one replica. */
-interface Said {
+interface Promises {
   /** The highest term in its messages. */
   term: number;
   /** The candidate that got its vote, by term. */
@@ -20,12 +20,12 @@ interface Said {
 }
 
 export class PromiseWatch {
-  readonly #said = new Map<ReplicaId, Said>();
+  readonly #promises = new Map<ReplicaId, Promises>();
 
   /** The replica sent a message of this term. */
   term(replica: ReplicaId, term: number): void {
-    const said = this.#of(replica);
-    said.term = Math.max(said.term, term);
+    const promised = this.#of(replica);
+    promised.term = Math.max(promised.term, term);
   }
 
   /** The replica granted its vote. */
@@ -43,17 +43,17 @@ export class PromiseWatch {
 
   /** The durable end that the replica last reported, lowered by later truncations. */
   durableEnd(replica: ReplicaId): number {
-    return this.#said.get(replica)?.durable?.end ?? 0;
+    return this.#promises.get(replica)?.durable?.end ?? 0;
   }
 
   /** The replica showed this high watermark to clients. It may never decrease, not even after a restart. */
   shown(replica: ReplicaId, highWatermark: number): void {
-    const said = this.#of(replica);
+    const promised = this.#of(replica);
     must(
-      highWatermark >= said.highWatermark,
-      `invariant 4: ${replica} shows a high watermark of ${highWatermark}, after ${said.highWatermark}`,
+      highWatermark >= promised.highWatermark,
+      `invariant 4: the high watermark of ${replica} falls from ${promised.highWatermark} to ${highWatermark}`,
     );
-    said.highWatermark = highWatermark;
+    promised.highWatermark = highWatermark;
   }
 
   /** The replica truncated its log to `end`. */
@@ -63,40 +63,43 @@ export class PromiseWatch {
     if (durable && durable.end === end) durable.digest = digest;
   }
 
-  /** A checkpoint replaced the replica's log. Its floor announces that the earlier batches no longer count. */
+  /**
+   * A checkpoint replaced the replica's log. Its earlier acknowledgements no longer count; the floor protects them
+   * instead.
+   */
   restarted(replica: ReplicaId): void {
     this.#of(replica).durable = undefined;
   }
 
   /** An old copy of a node's disk was restored, so the node has forgotten later promises. */
   forget(node: NodeId): void {
-    for (const replica of [...this.#said.keys()]) if (nodeOf(replica) === node) this.#said.delete(replica);
+    for (const replica of [...this.#promises.keys()]) if (nodeOf(replica) === node) this.#promises.delete(replica);
   }
 
   /** Compares the state that a start found with the promises. */
   found(name: string, replica: ReplicaId, on: Kept): void {
-    const said = this.#said.get(replica);
-    if (!said) return;
+    const promised = this.#promises.get(replica);
+    if (!promised) return;
     const { term, votedFor, end, digestAt } = on;
-    must(said.term <= term, `invariant 5: ${name} was in term ${said.term}, and after a start is in ${term}`);
-    const vote = said.votes.get(term);
+    must(promised.term <= term, `invariant 5: ${name} was in term ${promised.term}, but is in ${term} after a restart`);
+    const vote = promised.votes.get(term);
     // The journal has the disk and the generation of the candidate, but not its node.
     const isKept = vote === undefined || (votedFor !== null && endOf(votedFor) === endOf(vote));
-    must(isKept, `invariant 5: ${name} gave its vote of term ${term} to ${vote}, and after a start to ${votedFor}`);
-    if (!said.durable) return;
-    const { end: durable, digest } = said.durable;
-    must(durable <= end, `invariant 13: ${name} told that it had all below ${durable}, and after a start has ${end}`);
+    must(isKept, `invariant 5: ${name} voted for ${vote} in term ${term}, but has ${votedFor} after a restart`);
+    if (!promised.durable) return;
+    const { end: durable, digest } = promised.durable;
+    must(durable <= end, `invariant 13: ${name} acknowledged up to ${durable}, but ends at ${end} after a restart`);
     const found = digestAt(durable - 1);
     const isSame = digest === undefined || found === undefined || found === digest;
-    must(isSame, `invariant 13: ${name} has another batch ${durable - 1}`);
+    must(isSame, `invariant 13: ${name} has a different batch at ${durable - 1}`);
   }
 
-  #of(replica: ReplicaId): Said {
-    const known = this.#said.get(replica);
+  #of(replica: ReplicaId): Promises {
+    const known = this.#promises.get(replica);
     if (known) return known;
-    const said: Said = { term: 0, votes: new Map(), durable: undefined, highWatermark: 0 };
-    this.#said.set(replica, said);
-    return said;
+    const promised: Promises = { term: 0, votes: new Map(), durable: undefined, highWatermark: 0 };
+    this.#promises.set(replica, promised);
+    return promised;
   }
 }
 

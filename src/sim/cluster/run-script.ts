@@ -33,10 +33,10 @@ export function scriptText({ busyMs, clients, groups, faults }: RunScript): stri
   return `b${busyMs}c${clients}g${groups}f${rangesOf(faults)}`;
 }
 
-/** Parses the text of `scriptText`. @throws {RangeError} The text is invalid. */
+/** Parses the output of `scriptText`. @throws {RangeError} if the text is invalid. */
 export function readScript(text: string): RunScript {
   const found = /^b(\d+)c(\d+)g(\d+)f((?:\d+(?:-\d+)?(?:,\d+(?:-\d+)?)*)?)$/.exec(text);
-  if (!found) throw new RangeError(`"${text}" is no word of a run, such as b2400c2g1f0-3,7`);
+  if (!found) throw new RangeError(`"${text}" is not a valid run script. Example: b2400c2g1f0-3,7`);
   const [, busyMs, clients, groups, faults = ""] = found;
   return { busyMs: Number(busyMs), clients: Number(clients), groups: Number(groups), faults: numbersIn(faults) };
 }

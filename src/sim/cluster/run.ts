@@ -15,7 +15,7 @@ import type { SimulationOptions, SimulationReport } from "../simulation.ts";
 import { passTime, Timeline } from "../timeline.ts";
 import { Archive } from "./archive.ts";
 import { audit } from "./audit.ts";
-import { lookAtSpoiled } from "./bit-flips.ts";
+import { verifyCorrupted } from "./bit-flips.ts";
 import { Changes } from "./changes.ts";
 import { checkCheckpoints } from "./checkpoints.ts";
 import { Histories, SimClient } from "./clients.ts";
@@ -23,7 +23,7 @@ import { Faults } from "./faults.ts";
 import { Invariants } from "./invariants.ts";
 import { SimNetwork } from "./network.ts";
 import { SimNode } from "./node.ts";
-import { othersAreWhole } from "./old-disks.ts";
+import { othersHaveMajority } from "./old-disks.ts";
 import { type ClusterPlan, planOf } from "./plan.ts";
 import type { ClusterProfile } from "./profiles.ts";
 import { type RunScript, scripted, scriptOf } from "./run-script.ts";
@@ -32,7 +32,7 @@ import { count, type World } from "./world.ts";
 /** Longest wait, after all faults have ended, until the cluster can spare a node. Virtual milliseconds. */
 const spareMaxMs = 5000;
 
-/** Most comparisons of a group's logs. Another one is needed if a replica is removed meanwhile. */
+/** Maximum number of comparisons of a group's logs. A comparison is repeated if a replica is removed during it. */
 const comparisonsMax = 10;
 
 /** Access to the running cluster for `ClusterRunOptions.direct`. */
@@ -50,7 +50,7 @@ export interface ClusterRunOptions extends SimulationOptions<RunScript, ClusterP
   /** Steers the cluster through an execution that is too rare in random runs. Called when the groups exist, and awaited. */
   readonly direct?: ((stage: Stage) => Promise<void>) | undefined;
   /** Makes a node's disk break promises that real disks keep. */
-  readonly spoilDisk?: (disk: SimDisk) => void;
+  readonly breakDisk?: (disk: SimDisk) => void;
 }
 
 /** The result of a run. */
@@ -66,15 +66,15 @@ export async function runCluster(seed: number, options: ClusterRunOptions = {}):
   const plan = scripted(whole, script);
   const timeline = new Timeline();
   const tally: Tally = new Map();
-  const { trace, spoilDisk } = options;
-  const told = trace && ((line: string) => trace(`${timeline.nowMs.toFixed(2).padStart(10)} ${line}`));
+  const { trace, breakDisk } = options;
+  const timedTrace = trace && ((line: string) => trace(`${timeline.nowMs.toFixed(2).padStart(10)} ${line}`));
   let fail: (error: unknown) => void = () => {};
   const failed = new Promise<never>((_, reject) => {
     fail = reject;
   });
   failed.catch(() => {});
   const counted = (what: string) => count({ tally }, what);
-  const links = { timeline, random: SimRandom.of(seed, 3), plan: plan.network, trace: told, count: counted };
+  const links = { timeline, random: SimRandom.of(seed, 3), plan: plan.network, trace: timedTrace, count: counted };
   const world: World = {
     ...{
       seed,
@@ -86,13 +86,13 @@ export async function runCluster(seed: number, options: ClusterRunOptions = {}):
     },
     ...{
       groups: new Map(),
-      spoiled: new Map(),
+      corrupted: new Map(),
       retains: true,
       tally,
-      trace: told,
+      trace: timedTrace,
       fail,
       archive: new Archive(),
-      spoilDisk,
+      breakDisk,
     },
   };
   const cluster = new Cluster(world, options.direct);
@@ -104,7 +104,7 @@ export async function runCluster(seed: number, options: ClusterRunOptions = {}):
     await passTime(timeline, Promise.race([cluster.run(), failed]));
   } catch (error) {
     failure = error instanceof Error ? error : new Error(String(error));
-    told?.(`failed: ${failure.message}`);
+    timedTrace?.(`failed: ${failure.message}`);
   } finally {
     process.off("uncaughtException", fail);
     process.off("unhandledRejection", fail);
@@ -151,9 +151,9 @@ class Cluster {
     const running = clients.map((client) => client.run(isOver));
     for (const client of running) client.catch((error: unknown) => this.#world.fail(error));
     await this.#until(isOver, plan.busyMs + 1000, "time does not pass");
-    this.#world.trace?.("--- all heals");
+    this.#world.trace?.("--- all faults end");
     faults.healAll();
-    lookAtSpoiled(this.#world, this.#nodes);
+    verifyCorrupted(this.#world, this.#nodes);
     const away = await this.#leaveOneAway();
     await this.#healed(clients.length);
     away?.start();
@@ -185,7 +185,7 @@ class Cluster {
     if (!node || random.chance(0.5)) return undefined;
     const isSpare = () =>
       [...groups.values()].every(
-        ({ group, isDeleting }) => isDeleting || othersAreWhole(this.#world, this.#nodes, node, group),
+        ({ group, isDeleting }) => isDeleting || othersHaveMajority(this.#world, this.#nodes, node, group),
       );
     const untilMs = timeline.nowMs + spareMaxMs;
     while (!isSpare()) {
@@ -206,7 +206,7 @@ class Cluster {
       const isDone = await client.appendUntil(group, () => timeline.nowMs >= untilMs);
       must(
         isDone,
-        `invariant 12: group ${group} takes no append within ${plan.progressMs} ms after all healed\n${this.#stateOf(group)}`,
+        `invariant 12: group ${group} accepts no append within ${plan.progressMs} ms after all faults ended\n${this.#stateOf(group)}`,
       );
     }
   }
@@ -228,17 +228,17 @@ class Cluster {
         await this.#until(
           isGone,
           plan.progressMs,
-          () => `group ${group} is deleted, and not gone\n${this.#stateOf(group)}`,
+          () => `group ${group} was deleted, but still exists on a node\n${this.#stateOf(group)}`,
         );
         continue;
       }
       let comparisons = 1;
       while (!(await this.#compare(group))) {
-        count(this.#world, "a replica was given up during the final comparison");
+        count(this.#world, "a replica was removed during the final comparison");
         comparisons += 1;
         must(
           comparisons <= comparisonsMax,
-          `invariant 12: replicas of group ${group} are given up again and again\n${this.#stateOf(group)}`,
+          `invariant 12: replicas of group ${group} keep being removed\n${this.#stateOf(group)}`,
         );
       }
     }
@@ -273,10 +273,7 @@ class Cluster {
     for (const [i, log] of logs.entries()) {
       try {
         const bad = await log.selfCheck();
-        must(
-          !bad,
-          `batch ${bad?.index} of group ${group} is not what it was on ${this.#nodes[i]?.id}, and nobody said so`,
-        );
+        must(!bad, `batch ${bad?.index} of group ${group} is corrupt on ${this.#nodes[i]?.id}, and was never reported`);
         await this.#world.archive.readAll(log);
         // One log is enough, because all have the same bytes.
         if (i === 0 && (await checkCheckpoints(log)) > 0) count(this.#world, "a later checkpoint was verified");
@@ -297,7 +294,7 @@ class Cluster {
       for (let index = 0; index < invariants.committedEnd(group); index++) {
         const digest = invariants.committedAt(group, index);
         const batch = digest === undefined ? undefined : archive.find(group, digest);
-        must(batch !== undefined, `batch ${index} of group ${group} was committed, and nobody read it`);
+        must(batch !== undefined, `batch ${index} of group ${group} was committed, but never archived`);
         batches.push(batch);
       }
       finalLogs.set(String(group), batches);
@@ -310,7 +307,7 @@ class Cluster {
     return this.#nodes
       .map(({ id, process }) => {
         const g = process?.driver.core.group(group);
-        if (!g) return `${id} is not there`;
+        if (!g) return `${id} has no open replica`;
         const { end, durable, commit, base, voters } = g.log;
         return `${id} ${g.role.kind} term ${g.term} end ${end} durable ${durable} commit ${commit} base ${base.index} voters ${voters.map(nodeOf).join()}`;
       })

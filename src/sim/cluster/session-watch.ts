@@ -26,7 +26,7 @@ export class SessionWatch {
         const known = this.#counted.get(hello.from);
         const ended = effects.flatMap((effect) => (effect.kind === "endSession" ? [effect.hello] : []));
         if (known && !isLater(hello, known)) {
-          must(ended.includes(hello), `invariant 16: ${this.#node} takes a session of ${hello.from} that is older`);
+          must(ended.includes(hello), `invariant 16: ${this.#node} accepts an outdated session of ${hello.from}`);
           return;
         }
         if (known) must(ended.includes(known), `invariant 16: ${this.#node} counts two sessions of ${hello.from}`);
@@ -39,10 +39,7 @@ export class SessionWatch {
       case "fromFollower": {
         if (this.#counted.get(input.hello.from) === input.hello) return;
         const changed = effects.find(({ kind }) => kind === "commit" || kind === "answerRead" || kind === "read");
-        must(
-          !changed,
-          `invariant 16: ${this.#node} counts what comes on a session of ${input.hello.from} that is over`,
-        );
+        must(!changed, `invariant 16: ${this.#node} acts on a message from an ended session of ${input.hello.from}`);
         return;
       }
       default:

@@ -151,8 +151,8 @@ export class SimStream implements RetainedStream {
 
   /** Replicas keep the batches that a corrupt one needs for its repair. */
   isRetentionDue(nowMicros: number): boolean {
-    const { retains, spoiled } = this.#world;
-    return retains && !spoiled.has(this.#replica.group) && this.#stream.isRetentionDue(nowMicros);
+    const { retains, corrupted } = this.#world;
+    return retains && !corrupted.has(this.#replica.group) && this.#stream.isRetentionDue(nowMicros);
   }
 
   recount(): void {
@@ -238,13 +238,13 @@ const noLogs: Replicas = {
   },
   holds: () => true,
   create: () => {
-    throw new Error("groups are made by the node");
+    throw new Error("groups are created by the node");
   },
   close: () => Promise.reject(new Error("groups are closed by the run")),
   known: () => {},
   remove: () => Promise.reject(new Error("groups are removed by the node")),
   leave: () => Promise.reject(new Error("replicas are removed by the node")),
-  continueAlone: () => Promise.reject(new Error("no run gives up replicas")),
+  continueAlone: () => Promise.reject(new Error("runs never continue as a standalone node")),
 };
 
 function contextOfOne(segmentStarted: () => void): StreamContext {

@@ -31,7 +31,7 @@ export interface World {
   readonly hash: Hash;
   readonly groups: Map<number, GroupRecord>;
   /** Groups with a corrupted replica, each with its node, until the repair. */
-  readonly spoiled: Map<number, NodeId>;
+  readonly corrupted: Map<number, NodeId>;
   /** Committed batches, read before files were dropped. */
   readonly archive: Archive;
   /** Whether retention may begin to drop records. Off once the replicas are compared. */
@@ -40,7 +40,7 @@ export interface World {
   readonly trace: ((line: string) => void) | undefined;
   /** Fails the run. */
   readonly fail: (error: unknown) => void;
-  readonly spoilDisk: ((disk: SimDisk) => void) | undefined;
+  readonly breakDisk: ((disk: SimDisk) => void) | undefined;
 }
 
 /** Counts an event. */

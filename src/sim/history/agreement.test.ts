@@ -59,7 +59,7 @@ describe("the two checkers", () => {
         const isRight = violations(story).length === 0;
         const isExplained = linearizable(story.history);
         found[isRight ? "right" : isExplained ? "wrongByLogOnly" : "wrong"] += 1;
-        assert.ok(isExplained || !isRight, "no order explains what is right by the log");
+        assert.ok(isExplained || !isRight, "the checker accepts a history that no order explains");
       }),
       { seed, numRuns: 2000 },
     );

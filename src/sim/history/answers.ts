@@ -1,5 +1,5 @@
 /**
- * Finds the states of the log in which an operation may have got its answer.
+ * Finds the states of the log in which an operation could have received its answer.
  * - A written batch changes the state at its index to the next one.
  * - All other operations only report a state. Each answer is possible in a range of consecutive states, or in none.
  * - Answers contain committed data only. A local read may lag, but proves that its batches are committed.
@@ -42,7 +42,7 @@ export function effectOf(log: FinalLog, operation: Operation, authors: Authors, 
       return operation.outcome.kind === "ok" ? readShows(log, operation, operation.outcome, report) : undefined;
     case "append": {
       const { outcome } = operation;
-      if (outcome.kind === "refused") return refusalShows(log, operation, outcome.shown, report);
+      if (outcome.kind === "refused") return rejectionShows(log, operation, outcome.shown, report);
       if (outcome.kind !== "duplicate") return written;
       const shown = duplicateShows(log, operation, outcome.first, report);
       return written ?? shown;
@@ -59,7 +59,7 @@ function readShows(
   const { from, consistency } = read;
   const states = log.ending(highWatermark);
   if (!states) {
-    report("invariant 7", `${nameOf(read)} says that ${highWatermark} is the high watermark, and no batch ends there`);
+    report("invariant 7", `${nameOf(read)} reports high watermark ${highWatermark}, but no batch ends there`);
     return undefined;
   }
   const expected = log.records(from, highWatermark);
@@ -67,18 +67,15 @@ function readShows(
     const batch = expected[i];
     if (batch && isSeenAs(batch, seen)) continue;
     const has = batch ? `the log has ${described(batch)}` : `the log has no more below ${highWatermark}`;
-    report("invariant 7", `${nameOf(read)} gives ${described(seen)}, where ${has}`);
+    report("invariant 7", `${nameOf(read)} returns ${described(seen)}, but ${has}`);
     return undefined;
   }
   const missing = expected[batches.length];
   if (missing && (!isLimited || batches.length === 0)) {
-    report("invariant 7", `${nameOf(read)} leaves out ${described(missing)}, below the high watermark that it says`);
+    report("invariant 7", `${nameOf(read)} omits ${described(missing)}, which is below its high watermark`);
   }
   if (consistency.kind === "atLeast" && highWatermark < consistency.offset) {
-    report(
-      "invariant 7",
-      `${nameOf(read)} is answered by a replica that knows no more than what is below ${highWatermark}`,
-    );
+    report("invariant 7", `${nameOf(read)} was answered by a replica whose high watermark is only ${highWatermark}`);
   }
   const to = consistency.kind === "linearizable" ? states.to : log.states.to;
   return { kind: "shown", states: { from: states.from, to }, says: `ends at offset ${highWatermark}` };
@@ -108,30 +105,30 @@ function duplicateShows(
   const states = producer && log.knowing(producer);
   const batch = states && log.batches[states.from - 1];
   if (!batch) {
-    report("invariant 9", `${nameOf(append)} was told that it was there before, and it is not in the log`);
+    report("invariant 9", `${nameOf(append)} was reported as a duplicate, but is not in the log`);
     return undefined;
   }
   if (first && (first.index !== batch.index || first.baseOffset !== batch.baseOffset)) {
     const told = `index ${first.index} and offset ${first.baseOffset}`;
-    report("invariant 9", `${nameOf(append)} was told that the first has ${told}, and that is ${described(batch)}`);
+    report("invariant 9", `${nameOf(append)} was told that the original has ${told}, but it is ${described(batch)}`);
     return undefined;
   }
-  return { kind: "shown", states, says: `was told that batch ${batch.index} is the first` };
+  return { kind: "shown", states, says: `was reported as a duplicate of batch ${batch.index}` };
 }
 
 /** Conditions are checked in the order producer, fence, expected offset. So a rejection proves that the earlier ones held. */
-function refusalShows(log: FinalLog, append: AppendOperation, shown: Shown, report: Report): Effect | undefined {
+function rejectionShows(log: FinalLog, append: AppendOperation, shown: Shown, report: Report): Effect | undefined {
   const { producer, fence = "", expectedOffset } = append;
   const says = `was told that ${wordsOf(shown)}`;
   const isTaken = producer ? log.taking(producer) : log.states;
   const refused = (states: States | undefined, inForce?: string): Effect | undefined => {
     const isSomeFenced = states && (inForce === undefined || log.firstFenced(states, inForce) !== undefined);
     if (isSomeFenced) return { kind: "shown", states, says, ...(inForce !== undefined && { fence: inForce }) };
-    report("invariant 8", `${nameOf(append)} ${says}, which was never so`);
+    report("invariant 8", `${nameOf(append)} ${says}, which was never true`);
     return undefined;
   };
   const pointless = (why: string): undefined => {
-    report("condition", `${nameOf(append)} ${says}, and ${why}`);
+    report("condition", `${nameOf(append)} ${says}, but ${why}`);
   };
   switch (shown.kind) {
     case "producer": {
@@ -139,14 +136,15 @@ function refusalShows(log: FinalLog, append: AppendOperation, shown: Shown, repo
       if (!producer) return pointless("it has no producer");
       const isStale = epoch > producer.epoch && sequence > 0;
       const isGap = epoch === producer.epoch && sequence < producer.sequence;
-      if (!isStale && !isGap) return pointless("that is no reason to refuse it");
+      if (!isStale && !isGap) return pointless("that is no reason to reject it");
       return refused(log.taking({ id: producer.id, epoch, sequence }));
     }
     case "fence":
-      return shown.token === fence ? pointless("that is the one that it names") : refused(isTaken, shown.token);
+      return shown.token === fence ? pointless("it carries that very token") : refused(isTaken, shown.token);
     case "offset": {
       const { nextOffset } = shown;
-      if (expectedOffset === undefined || expectedOffset === nextOffset) return pointless("it asks for no other");
+      if (expectedOffset === undefined || expectedOffset === nextOffset)
+        return pointless("that does not violate its condition");
       return refused(inBoth(log.ending(nextOffset), isTaken), fence);
     }
   }

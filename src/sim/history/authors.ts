@@ -31,13 +31,13 @@ export function findAuthors(log: FinalLog, operations: readonly Operation[], rep
     const { value } = batch;
     if (value === undefined) {
       if (batch.count > 0 || batch.producer)
-        report("fate", `${log.nameOf(batch)} is in the log, and nobody appended it`);
+        report("outcome", `${log.nameOf(batch)} is in the log, but no client appended it`);
       continue;
     }
     const earlier = placeOf.get(value);
     placeOf.set(value, batch);
     if (earlier) {
-      report(batch.producer ? "invariant 9" : "fate", `${log.nameOf(batch)} was in the log before, ${at(earlier)}`);
+      report(batch.producer ? "invariant 9" : "outcome", `${log.nameOf(batch)} duplicates the batch ${at(earlier)}`);
       continue;
     }
     const author = authorOf(log, batch, writes.get(value) ?? [], report);
@@ -58,7 +58,10 @@ function writesByValue(operations: readonly Operation[]): Map<string, Write[]> {
     const tries = writes.get(operation.value);
     const first = tries?.[0];
     if (tries && first) {
-      assert(isTryOf(operation, first), `${nameOf(operation)} has the value of ${nameOf(first)}, and is no try of it`);
+      assert(
+        isTryOf(operation, first),
+        `${nameOf(operation)} has the value of ${nameOf(first)}, but is not a retry of it`,
+      );
       tries.push(operation);
     } else writes.set(operation.value, [operation]);
   }
@@ -74,10 +77,10 @@ function isTryOf(write: Write, first: Write): boolean {
 
 function checkShape(log: FinalLog, report: Report): void {
   for (const [place, batch] of log.batches.entries()) {
-    if (batch.index !== place) report("log", `${log.nameOf(batch)} has place ${place} in the log`);
+    if (batch.index !== place) report("log", `${log.nameOf(batch)} is at position ${place} of the log`);
     const end = log.endIn(place);
     if (batch.baseOffset !== end) {
-      report("log", `${log.nameOf(batch)} begins at offset ${batch.baseOffset}, and what is before it ends at ${end}`);
+      report("log", `${log.nameOf(batch)} starts at offset ${batch.baseOffset}, but the previous batch ends at ${end}`);
     }
   }
 }
@@ -101,15 +104,15 @@ function checkProducers(log: FinalLog, report: Report): void {
 function authorOf(log: FinalLog, batch: LogBatch, tries: readonly Write[], report: Report): Write | undefined {
   const acknowledged = tries.filter(({ outcome }) => outcome.kind === "ok");
   const [one, other] = acknowledged;
-  if (one && other) report("invariant 9", `both ${nameOf(one)} and ${nameOf(other)} were told to be the first`);
+  if (one && other) report("invariant 9", `both ${nameOf(one)} and ${nameOf(other)} were acknowledged as the original`);
   if (one) return acknowledged.find((write) => isAcknowledgedAt(write, batch));
   const possible = tries
     .filter(({ outcome }) => outcome.kind === "unknown" || outcome.kind === "duplicate")
     .sort((a, b) => a.invoked.order - b.invoked.order);
   if (possible[0]) return possible[0];
   const [last] = tries.slice(-1);
-  const why = last ? `${nameOf(last)} was told that nothing was written` : "nobody appended it";
-  report("fate", `${log.nameOf(batch)} is in the log, and ${why}`);
+  const why = last ? `${nameOf(last)} was told that nothing was written` : "no client appended it";
+  report("outcome", `${log.nameOf(batch)} is in the log, but ${why}`);
   return undefined;
 }
 
@@ -120,14 +123,15 @@ function isAcknowledgedAt({ outcome }: Write, batch: LogBatch): boolean {
 /** Checks that a batch matches its append, and that the conditions of the append hold at its index. */
 function checkConditions(log: FinalLog, place: number, batch: LogBatch, author: Write, report: Report): void {
   const name = () => `${nameOf(author)} is ${at(batch)}`;
-  if (!isBatchOf(batch, author)) report("invariant 6", `${name()}, and that is another batch than was asked for`);
+  if (!isBatchOf(batch, author)) report("invariant 6", `${name()}, but that batch differs from the request`);
   if (author.kind === "fence") return;
   const { expectedOffset, fence = "" } = author;
   if (expectedOffset !== undefined && expectedOffset !== batch.baseOffset) {
-    report("condition", `${name()}, at offset ${batch.baseOffset}, and was to be taken at ${expectedOffset} only`);
+    report("condition", `${name()}, at offset ${batch.baseOffset}, but its expected offset was ${expectedOffset}`);
   }
   const inForce = log.fenceIn(place);
-  if (fence !== inForce) report("condition", `${name()}, where fence "${inForce}" is in force, and names "${fence}"`);
+  if (fence !== inForce)
+    report("condition", `${name()}, where fence "${inForce}" is in force, but its token is "${fence}"`);
 }
 
 function isBatchOf(batch: LogBatch, write: Write): boolean {
@@ -150,9 +154,9 @@ function checkAcknowledged(
   const name = () => `${nameOf(write)} was acknowledged ${told}`;
   const batch = place === undefined ? undefined : log.batches[place];
   if (!batch) {
-    // Another call got the same answer, which is reported.
+    // Another call got the same answer. That has been reported already.
     if (found && isAcknowledgedAt(write, found)) return;
-    report("invariant 6", `${name()}, and is ${found ? at(found) : "not in the log"}`);
+    report("invariant 6", `${name()}, but is ${found ? at(found) : "not in the log"}`);
     return;
   }
   const nextOffset = batch.baseOffset + batch.count;
@@ -162,7 +166,7 @@ function checkAcknowledged(
   if (isAsTold) return;
   const has = `offsets ${batch.baseOffset} to ${nextOffset} and digest ${batch.digest}`;
   const says = "index" in outcome ? `${outcome.baseOffset} to ${outcome.nextOffset} and ${outcome.digest}` : told;
-  report("invariant 6", `${name()}, where it has ${has}, and was told ${says}`);
+  report("invariant 6", `${name()}, where it has ${has}, but the client was told ${says}`);
 }
 
 function at({ index }: LogBatch): string {

@@ -13,7 +13,7 @@ function sentences(history: readonly Operation[], log: readonly LogBatch[]): str
 
 describe("checkHistory()", () => {
   for (const { name, log, history, finds } of cases) {
-    test(`${name}: ${finds.length === 0 ? "nothing is wrong" : finds.join(", ")}`, () => {
+    test(`${name}: ${finds.length === 0 ? "no violation" : finds.join(", ")}`, () => {
       const violations = checkHistory(history, new Map([["s", log]]));
       assert.deepEqual(
         violations.map(({ rule }) => rule),
@@ -41,7 +41,7 @@ describe("checkHistory()", () => {
     const found = checkHistory(history, new Map([["made up", logOf("b")]]));
     assert.deepEqual(
       found.map(({ rule }) => rule),
-      ["fate", "invariant 6"],
+      ["outcome", "invariant 6"],
     );
   });
 
@@ -61,15 +61,15 @@ describe("the message of a violation", () => {
   const [ab, a] = [logOf("a", "b"), append("a", [1, 2], at(logOf("a"), 0))];
   const cases = [
     {
-      name: "of a read that misses an append",
+      name: "for a read that misses an append",
       history: [a, append("b", [3, 4], at(ab, 1)), read([5, 6], sees(ab, 1))],
       log: ab,
       sentence:
-        "invariant 8: linearizable read from 0 of stream s by client 3 (t=500..600) ends at offset 1; " +
-        'append "b" to stream s by client 1 (t=300..400) is at index 1, offsets 1 to 2, and was over before that began',
+        "invariant 8: linearizable read from 0 of stream s by client 3 (t=500..600) ends at offset 1; but " +
+        'append "b" to stream s by client 1 (t=300..400) is at index 1, offsets 1 to 2, and had returned before it began',
     },
     {
-      name: "that names who showed it first, and nobody who came after",
+      name: "names the first operation that showed the state, and no later one",
       history: [
         a,
         append("b", [3, 4], at(ab, 1)),
@@ -78,39 +78,39 @@ describe("the message of a violation", () => {
       ],
       log: ab,
       sentence:
-        "invariant 8: linearizable read from 0 of stream s by client 3 (t=700..800) ends at offset 1; " +
-        'append "b" to stream s by client 1 (t=300..400) is at index 1, offsets 1 to 2, and was over before that began',
+        "invariant 8: linearizable read from 0 of stream s by client 3 (t=700..800) ends at offset 1; but " +
+        'append "b" to stream s by client 1 (t=300..400) is at index 1, offsets 1 to 2, and had returned before it began',
     },
     {
-      name: "of an append that was lost",
+      name: "for a lost append",
       history: [a, append("b", [3, 4], at(ab, 1), { producer: stamp("p", 2, 0) })],
       log: logOf("a"),
       sentence:
         'invariant 6: append "b" of producer p (2/0) to stream s by client 1 (t=300..400) was acknowledged at index 1, ' +
-        "and is not in the log",
+        "but is not in the log",
     },
     {
-      name: "of an append that goes on for ever",
+      name: "for an append that never returns",
       history: [a, { ...append("b", [3, 4], unknown, { expectedOffset: 3 }), outcome: { kind: "unknown" } as const }],
       log: ab,
       sentence:
-        'condition: append "b" to stream s by client 1 (t=300..) is at index 1, at offset 1, and was to be taken at 3 only',
+        'condition: append "b" to stream s by client 1 (t=300..) is at index 1, at offset 1, but its expected offset was 3',
     },
     {
-      name: "of a refusal that came true too late",
+      name: "for a rejection that became true only later",
       history: [a, append("b", [3, 4], refused({ kind: "fence", token: "x" })), fence("x", [5, 6], set(1))],
       log: logOf("a", { value: "fence x", count: 0, fence: "x" }),
       sentence:
-        'real time: fence "x" of stream s by client 2 (t=500..600) is at index 1, offsets 1 to 1; append "b" to stream s ' +
-        'by client 1 (t=300..400) was told that fence "x" is in force, and was over before that began',
+        'real time: fence "x" of stream s by client 2 (t=500..600) is at index 1, offsets 1 to 1; but append "b" to stream s ' +
+        'by client 1 (t=300..400) was told that fence "x" is in force, and had returned before it began',
     },
     {
-      name: "of a local read of something else",
+      name: "for a local read of a different batch",
       history: [a, read([3, 4], sees(logOf("b"), 1), { consistency: { kind: "local" } })],
       log: logOf("a"),
       sentence:
-        'invariant 7: local read from 0 of stream s by client 3 (t=300..400) gives batch 0 "b" (offsets 0 to 1, digest /b), ' +
-        'where the log has batch 0 "a" (offsets 0 to 1, digest /a)',
+        'invariant 7: local read from 0 of stream s by client 3 (t=300..400) returns batch 0 "b" (offsets 0 to 1, digest /b), ' +
+        'but the log has batch 0 "a" (offsets 0 to 1, digest /a)',
     },
   ];
   for (const { name, history, log, sentence } of cases) {
@@ -119,7 +119,8 @@ describe("the message of a violation", () => {
 });
 
 test("the time of a check doesn't grow with the square of the number of operations", () => {
-  // 64 times as many: halfway between 64 and 4,096, so that a busy machine makes no difference.
+  // The history is 64 times as long. 512 is the geometric mean of linear (64) and quadratic (4,096), which tolerates a
+  // busy machine.
   const ratio = leastMs(8_000) / leastMs(125);
   assert.ok(ratio < 512, `${ratio} times`);
 });

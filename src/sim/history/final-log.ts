@@ -59,7 +59,7 @@ export class FinalLog {
     return statesBetween(from, this.#firstEnd((end) => end > offset) - 1);
   }
 
-  /** The states in which this is the next batch that would be accepted from the producer. */
+  /** The states in which this would be the producer's next accepted batch. */
   taking({ id, epoch, sequence }: Stamp): States | undefined {
     const produced = this.#produced.get(id) ?? [];
     if (sequence === 0) {
@@ -134,7 +134,7 @@ function statesBetween(from: number, to: number): States | undefined {
   return from <= to ? { from, to } : undefined;
 }
 
-/** The first of `length` indexes that passes, or `length`. All indexes behind it must pass, too. */
+/** Binary search: returns the first index that passes, or `length`. All later indexes must pass, too. */
 function firstIndex(length: number, passes: (index: number) => boolean): number {
   let [low, high] = [0, length];
   while (low < high) {

@@ -1,11 +1,11 @@
 /**
- * The recorded history of a run, as a linearizability checker needs it: the operations of all clients with their answers, and the final
- * log.
- * - An operation is one call of a client, even if nodes forwarded it several times. If any try had an unknown outcome, the operation is
- *   recorded with an unknown outcome, too.
- * - Each batch has a unique value. The tries of a producer's batch share one, and are equal in everything else.
+ * The recorded history of a run, as a linearizability checker needs it: the operations of all clients with their
+ * answers, and the final log. `check.ts` checks it against the sequential log of `model.ts`.
+ * - An operation is one call of a client, even if nodes forwarded it several times. If any attempt had an unknown
+ *   outcome, so has the operation.
+ * - Each batch has a unique value. Retries of a producer's batch share that value, and are equal in all other fields
+ *   too.
  * - Indexes and offsets count from 0, ends are exclusive, times are virtual milliseconds.
- * Elsewhere: the check (`check.ts`), the sequential log that it compares with (`model.ts`).
  * @module
  */
 
@@ -23,7 +23,7 @@ export interface Stamp {
   readonly sequence: number;
 }
 
-/** Whether both identify the same batch, or neither any. */
+/** Whether both identify the same batch, or both are undefined. */
 export function isSameStamp(one: Stamp | undefined, other: Stamp | undefined): boolean {
   return one?.id === other?.id && one?.epoch === other?.epoch && one?.sequence === other?.sequence;
 }
@@ -98,7 +98,7 @@ interface Unknown {
 /** Sets the fence token. After an empty one, only appends without a token are accepted. */
 export interface FenceOperation extends Call {
   readonly kind: "fence";
-  /** Position of its control batch. */
+  /** Identifies its control batch. */
   readonly value: string;
   readonly token: string;
   readonly outcome: { readonly kind: "ok"; readonly returned: Moment; readonly nextOffset: number } | Failed | Unknown;

@@ -9,7 +9,7 @@ import { assert } from "../../base/assert.ts";
 import { isSameStamp, type LogBatch, type Operation } from "./history.ts";
 import { endOf, type State, step } from "./model.ts";
 
-/** Most operations. More would take too long, and don't fit into the bits of a number. */
+/** Maximum number of operations. More would take too long, and wouldn't fit into the bit set. */
 const operationsMax = 24;
 
 /** An event that takes effect once. */
@@ -29,10 +29,10 @@ interface Item {
 export function linearizable(operations: readonly Operation[], finalLog?: readonly LogBatch[]): boolean {
   const items = itemsOf(operations, finalLog ?? []);
   const tried = new Set<string>();
-  return canGoOn(0, []);
+  return canContinue(0, []);
 
-  function canGoOn(done: number, state: State): boolean {
-    if (finalLog && !isBeginning(state, finalLog)) return false;
+  function canContinue(done: number, state: State): boolean {
+    if (finalLog && !isPrefix(state, finalLog)) return false;
     const key = `${done} ${JSON.stringify(state)}`;
     if (tried.has(key)) return false;
     tried.add(key);
@@ -42,7 +42,7 @@ export function linearizable(operations: readonly Operation[], finalLog?: readon
     return left.some((item) => {
       if (item.invoked > firstReturn) return false;
       const next = item.step(state);
-      return next !== undefined && canGoOn(done | item.bit, next);
+      return next !== undefined && canContinue(done | item.bit, next);
     });
   }
 }
@@ -61,7 +61,7 @@ function itemsOf(operations: readonly Operation[], finalLog: readonly LogBatch[]
       step: (state: State) => (state.length === index ? withControl(state, fence) : undefined),
     })),
   ];
-  assert(steps.length <= operationsMax, `${steps.length} operations are too many to try all their orders`);
+  assert(steps.length <= operationsMax, `${steps.length} operations are too many to try every order`);
   return steps.map((item, i) => ({ ...item, bit: 2 ** i }));
 }
 
@@ -76,7 +76,7 @@ function withControl(state: State, fence: string | undefined): State {
 }
 
 /** Whether a state is a prefix of the final log. Otherwise it can't become that, because the log only grows. */
-function isBeginning(state: State, finalLog: readonly LogBatch[]): boolean {
+function isPrefix(state: State, finalLog: readonly LogBatch[]): boolean {
   return state.every((batch, i) => {
     const last = finalLog[i];
     const isSamePlace = batch.index === last?.index && batch.baseOffset === last.baseOffset;

@@ -1,7 +1,8 @@
 /**
- * Checks the order of the log against real time: an operation that ended before another one began must take effect before it. The check
- * goes through all calls and returns in order of time, and lets each operation take effect in the earliest possible state. A later state
- * would only restrict the operations behind it. So a valid order exists if and only if every operation finds a state.
+ * Checks the order of the log against real time: an operation that ended before another one began must take effect
+ * before it. The check goes through all calls and returns in time order, and lets each operation take effect in the
+ * earliest possible state. A later state would only restrict later operations. So a valid order exists if and only if
+ * every operation finds a state.
  * @module
  */
 import { assert, present } from "../../base/assert.ts";
@@ -55,7 +56,7 @@ function inOrder(effective: readonly Effective[]): Event[] {
   }
   events.sort((a, b) => a.order - b.order);
   for (const [i, { order }] of events.entries()) {
-    assert(order !== events[i + 1]?.order, `two moments of a run have the same place in its order, ${order}`);
+    assert(order !== events[i + 1]?.order, `two events of a run have the same order, ${order}`);
   }
   return events;
 }
@@ -72,11 +73,11 @@ function firstState(log: FinalLog, effect: Effect, least: number): number | unde
 function reportLate(log: FinalLog, late: Effective, over: Effective, report: Report): void {
   const rule =
     late.effect.kind === "written" ? "real time" : over.effect.kind === "written" ? "invariant 8" : "invariant 7";
-  report(rule, `${saying(log, late)}; ${saying(log, over)}, and was over before that began`);
+  report(rule, `${saying(log, late)}; but ${saying(log, over)}, and had returned before it began`);
 }
 
 function saying(log: FinalLog, { operation, effect }: Effective): string {
   if (effect.kind === "shown") return `${nameOf(operation)} ${effect.says}`;
-  const { index, baseOffset, count } = present(log.batches[effect.place], "what was written is in the log");
+  const { index, baseOffset, count } = present(log.batches[effect.place], "a written batch is in the log");
   return `${nameOf(operation)} is at index ${index}, offsets ${baseOffset} to ${baseOffset + count}`;
 }

@@ -17,10 +17,10 @@ export type Rule =
   /** A batch follows all operations that ended before its append began. */
   | "real time"
   /** Failed appends were not written, and each batch of the log has an append. */
-  | "fate"
+  | "outcome"
   /** An append is accepted if its conditions hold, and rejected otherwise. */
   | "condition"
-  /** The final log is consistent in itself. */
+  /** The final log is internally consistent. */
   | "log";
 
 export interface Violation {

@@ -158,7 +158,7 @@ export const cluster: Mutants = {
       broken: "a rebuilt replica has the name of the lost one",
       rule: "new-replica-generation",
       instead: "this.#life = old.life;",
-      fails: "test/sim/executions-renew.test.ts > begins a new life, with what its replica promised",
+      fails: "test/sim/executions-renew.test.ts > starts a new generation, and keeps its replica's hard state",
       runs: { seeds: 20, profile: "voters", says: /invariant (5|13): / },
     },
     {
@@ -353,7 +353,7 @@ export const cluster: Mutants = {
       runs: { seeds: 10, profile: "elections", says: /invariant 12: / },
     },
     {
-      broken: "the batches on their way to a node have no common limit",
+      broken: "the batches in flight to a node have no common limit",
       rule: "limit-session-bytes",
       instead: "return true;",
       fails: "src/raft/scripts.test.ts > flow-control",
@@ -457,7 +457,7 @@ export const cluster: Mutants = {
       runs: { seeds: 30, profile: "broken sessions", says: /invariant 8: / },
     },
     {
-      broken: "an echo counts for groups that the node does not fetch",
+      broken: "a heartbeat response counts for groups that the node does not fetch",
       rule: "echo-needs-fetch",
       instead: "",
       also: [
@@ -470,7 +470,7 @@ export const cluster: Mutants = {
       runs: { seeds: 30, profile: "broken sessions", says: /invariant 8: / },
     },
     {
-      broken: "a read counts echoes of earlier beats",
+      broken: "a read counts responses to earlier heartbeats",
       rule: "read-needs-later-beat",
       instead: "role.reads.push({ read, index: undefined, heartbeat: 0 });",
       fails: "src/raft/scripts.test.ts > C061-paused-leader",
@@ -487,7 +487,7 @@ export const cluster: Mutants = {
       broken: "an append is rejected because of state that may be old",
       rule: "rejection-is-a-read",
       instead: "",
-      runs: { seeds: 10, profile: "refused by an old leader", says: /invariant 8: / },
+      runs: { seeds: 10, profile: "rejected by an old leader", says: /invariant 8: / },
     },
     {
       broken: "a retry is answered before its first copy is committed",
@@ -502,7 +502,7 @@ export const cluster: Mutants = {
       instead: "",
       fails:
         "src/stream/stream-appends.test.ts > duplicates are recognized after a restart, with receipts since the last checkpoint",
-      runs: { seeds: 10, profile: "elections", says: /invariant 9: |was refused its batch/ },
+      runs: { seeds: 10, profile: "elections", says: /invariant 9: |of producer \d+ was rejected/ },
     },
     {
       broken: "a log is trimmed to a checkpoint that is not committed",

@@ -3,7 +3,7 @@ import type { Mutants } from "./runner.ts";
 /** The rules of the log, each broken. */
 export const log: Mutants = {
   simulator: "log",
-  calm: "test/sim/executions-calm.test.ts > without trouble every rule could be broken",
+  calm: "test/sim/executions-calm.test.ts > without faults, no rule is needed",
   mutants: [
     // The journal's index.
     {
@@ -16,7 +16,7 @@ export const log: Mutants = {
       broken: "an index counts although the journal has continued",
       rule: "index-matches-journal",
       instead: "",
-      fails: "test/sim/executions-index.test.ts > an index that another version has left doesn't count",
+      fails: "test/sim/executions-index.test.ts > an index left behind by another version is ignored",
       runs: { seeds: 1000 },
     },
     {
@@ -48,31 +48,28 @@ export const log: Mutants = {
       broken: "a truncation is repeated at the next start although it was done",
       rule: "truncate-once",
       instead: "",
-      fails:
-        "test/sim/executions-cuts.test.ts > journal-why 1: a redone truncation destroys nothing that came after it",
+      fails: "test/sim/executions-cuts.test.ts > destroys no later batches when recovery repeats it",
       runs: { seeds: 1000, profile: "cuts" },
     },
     {
       broken: "a flush writes to files that have yet to be truncated",
       rule: "truncate-before-flush",
       instead: "",
-      fails:
-        "test/sim/executions-cuts.test.ts > journal-why 1: nothing is written to segments before cut done is synced",
+      fails: "test/sim/executions-cuts.test.ts > blocks writes to segments until its completion is synced",
       runs: { seeds: 1000, profile: "full" },
     },
     {
       broken: "a start does not finish a truncation that a crash interrupted",
       rule: "finish-truncation",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > journal-why 6: a cut that was synced is redone",
+      fails: "test/sim/executions-cuts.test.ts > is repeated if its record was synced, and the truncated batches stay",
       runs: { seeds: 1000, profile: "cuts" },
     },
     {
       broken: "a start acts on the journal's last frame before that is on the disk",
       rule: "rewrite-last-frame",
       instead: "",
-      fails:
-        "test/sim/executions-cuts.test.ts > journal-why 3: a cut that recovery acts on is on the disk before its files are cut",
+      fails: "test/sim/executions-cuts.test.ts > is made durable by recovery before the files are truncated",
       runs: { seeds: 1000 },
     },
     {
@@ -87,7 +84,7 @@ export const log: Mutants = {
             "const rest = new Uint8Array(sizeBytes - read.position);\nawait file.read(rest, read.position);\nif (rest.some((byte) => byte !== 0)) await file.write([rest.fill(0)], read.position);",
         },
       ],
-      fails: "test/sim/executions-cuts.test.ts > journal-why 3: a cut is redone by shortening",
+      fails: "test/sim/executions-cuts.test.ts > is repeated by shortening the file, which the page cache can't hide",
       runs: { seeds: 1000, profile: "cuts" },
     },
     {
@@ -95,8 +92,7 @@ export const log: Mutants = {
       rule: "record-recovered-position",
       instead: "",
       also: [{ rule: "record-truncation-done", instead: "" }],
-      fails:
-        "test/sim/executions-cuts.test.ts > journal-why 6: what is appended after a redone cut outlives the next recovery",
+      fails: "test/sim/executions-cuts.test.ts > keeps appends made after its repetition through the next recovery",
       runs: { seeds: 1000 },
     },
     {
@@ -104,53 +100,51 @@ export const log: Mutants = {
       rule: "change-idle-log",
       instead: "",
       also: [{ rule: "no-flush-during-change", instead: "" }],
-      fails:
-        "test/sim/executions-cuts.test.ts > journal-why 6: a flush that is on its way when a cut comes counts for nothing beyond it",
+      fails: "test/sim/executions-cuts.test.ts > voids the part of a flush in flight that lies beyond it",
       runs: { seeds: 1000 },
     },
     {
       broken: "a checkpoint that was prepared for the end of the log is written at another end",
       rule: "drop-prepared-checkpoint",
       instead: "",
-      fails:
-        "test/sim/executions-cuts.test.ts > a checkpoint that waits when a cut comes is not for the place that the log ends at then",
+      fails: "test/sim/executions-cuts.test.ts > discards a pending checkpoint that was prepared for the old end",
       runs: { seeds: 1000 },
     },
     {
       broken: "a truncation leaves the segments beyond it",
       rule: "remove-truncated-segments",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > removes the next one for good",
+      fails: "test/sim/executions-room.test.ts > removes the next segment durably",
     },
     {
       broken: "files that a read opened just before a truncation removed them stay open for writes",
       rule: "close-truncated-segments",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > loses nothing that is appended later, though a read opens one of them",
+      fails: "test/sim/executions-cuts.test.ts > loses no later append, even if a read opens one of the segments just",
     },
     {
       broken: "segments that a truncation removed may come back after a power cut",
       rule: "sync-truncated-folder",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > removes the next one for good",
+      fails: "test/sim/executions-room.test.ts > removes the next segment durably",
     },
     {
       broken: "a truncated segment may be long again after a power cut",
       rule: "sync-truncated-segment",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > journal-why 1: when a cut is done its files are cut on the disk",
+      fails: "test/sim/executions-cuts.test.ts > is durable in the files once it completes",
     },
     {
       broken: "batches are journaled while the log is truncated",
       rule: "no-appends-during-change",
       instead: "if (this.flusher.holdsJournal || this.#queued.isEmpty) return true;",
-      fails: "test/sim/executions-room.test.ts > lets nothing be appended before it is durable",
+      fails: "test/sim/executions-room.test.ts > blocks appends until it is durable",
     },
     {
       broken: "a snapshot does not name truncations that are under way",
       rule: "snapshot-has-open-truncation",
       instead: "openTruncation: undefined,",
-      fails: "test/sim/executions-room.test.ts > is open until its files are cut",
+      fails: "test/sim/executions-room.test.ts > stays pending until its files are truncated, whichever journal file",
     },
 
     // The journal.
@@ -158,63 +152,60 @@ export const log: Mutants = {
       broken: "a journal file begins without a snapshot",
       rule: "file-begins-with-snapshot",
       instead: "const frame = this.#finish(new FrameBuilder(new Uint8Array(frameHeader.border)), FrameKind.frame);",
-      fails: "test/sim/executions-ring.test.ts > journal-why 2: a vote",
+      fails: "test/sim/executions-ring.test.ts > a vote, a floor and a note outlive the file that they were written to",
       runs: { seeds: 1000 },
     },
     {
       broken: "a snapshot lacks groups that were never flushed",
       rule: "snapshot-has-unflushed-groups",
       instead: "if (!isFlushed(state)) continue;",
-      fails:
-        "test/sim/executions-ring.test.ts > journal-why 2: a group that was made and never flushed outlives it too",
+      fails: "test/sim/executions-ring.test.ts > a group that was created and never flushed survives",
       runs: { seeds: 1000 },
     },
     {
       broken: "a journal file is used again before the journal says that it is free",
       rule: "record-freed-file-before-reuse",
       instead: "this.#ring.release(this.#freed);",
-      fails:
-        "test/sim/executions-ring.test.ts > journal-why 2: a file that is torn while it is written anew is no damage",
+      fails: "test/sim/executions-ring.test.ts > a torn write to it is not mistaken for corruption",
       runs: { seeds: 1000, profile: "ring" },
     },
     {
       broken: "a journal file is overwritten while it is read",
       rule: "wait-for-readers",
       instead: "",
-      fails: "test/sim/executions-ring.test.ts > what is still read of a file is waited for",
+      fails: "test/sim/executions-ring.test.ts > reads in progress are awaited first",
     },
     {
       broken: "batches are acknowledged before the journal is synced",
       rule: "acknowledge-after-journal-sync",
       instead: "file.file.sync().catch(() => {});",
-      fails: "test/sim/executions-frames.test.ts > journal-why 8: nothing is acknowledged, and no frame written",
+      fails: "test/sim/executions-frames.test.ts > no batch is acknowledged, and no further frame written, before",
       runs: { seeds: 1000 },
     },
     {
       broken: "the checksum of frames has a key that everybody knows",
       rule: "secret-crc-key",
       instead: "return { nodeId, diskId: random.bytes(16), crcKey: 0 };",
-      fails: "test/sim/executions-frames.test.ts > journal-why 5: no payload passes for a frame",
+      fails: "test/sim/executions-frames.test.ts > a payload can't pass for a frame",
     },
     {
       broken: "a corrupt frame in the middle of the journal passes for its end",
       rule: "find-corrupt-frames",
       instead: "continue;",
-      fails: "test/sim/executions-frames.test.ts > journal-why 24: a synced frame that is bad is refused in words",
+      fails: "test/sim/executions-frames.test.ts > a corrupt synced frame fails the start with an explanation",
       runs: { seeds: 1000 },
     },
     {
       broken: "a start does not miss a lost journal file",
       rule: "find-missing-journal-files",
       instead: "return [];",
-      fails: "test/sim/executions-frames.test.ts > journal-why 24: a missing file of the ring is refused",
+      fails: "test/sim/executions-frames.test.ts > a missing journal file fails the start",
     },
     {
       broken: "a start does not miss lost frames",
       rule: "find-missing-frames",
       instead: "",
-      fails:
-        "test/sim/executions-frames.test.ts > journal-why 24: a file of the ring of which nothing is left is refused",
+      fails: "test/sim/executions-frames.test.ts > a journal file that has lost all its content fails the start",
     },
     {
       broken: "a start takes the remains of an older start's frame for a whole one",
@@ -226,58 +217,57 @@ export const log: Mutants = {
       broken: "a start accepts the journal of another disk",
       rule: "frames-name-their-disk",
       instead: "",
-      fails: "test/sim/executions-frames.test.ts > journal-why 26: a journal with another disk's id is refused",
+      fails: "test/sim/executions-frames.test.ts > a journal with another disk's id fails the start",
     },
     {
       broken: "after a clean stop a start writes no frame of its own",
       rule: "start-with-a-frame",
       before: 'if (kind !== "clean")',
-      fails:
-        "test/sim/executions-ring.test.ts > journal-why 17: what is written after a clean stop is not lost by a crash",
+      fails: "test/sim/executions-ring.test.ts > appends after a clean stop and a restart survive a crash",
       runs: { seeds: 1000 },
     },
     {
       broken: "others write to the journal before a start has written its first frame",
       rule: "start-writes-alone",
       instead: "",
-      fails: "test/sim/executions-ring.test.ts > journal-why 17: a start writes one frame at a time",
+      fails: "test/sim/executions-ring.test.ts > a start writes one frame at a time, even while it reclaims space",
     },
     {
       broken: "a new journal file is used before its name is synced",
       rule: "sync-journal-file-name",
       instead: "",
-      fails: "test/sim/executions-ring.test.ts > journal-why 2: a vote",
+      fails: "test/sim/executions-ring.test.ts > a vote, a floor and a note outlive the file that they were written to",
       runs: { seeds: 1000 },
     },
     {
       broken: "a frame may be larger than the rest of its file",
       rule: "frame-fits-file",
       instead: "const bytes = this.#context.settings.journalFileBytes + 4096 - this.#head;",
-      fails: "test/sim/executions-ring.test.ts > journal-why 19: no frame spans files",
+      fails: "test/sim/executions-ring.test.ts > no frame spans files, and none is written before the previous one",
     },
     {
       broken: "the journal's reserved space is not allocated before it is needed",
       rule: "reserve-journal-space",
       instead: "await this.#fill(this.#current, end);",
-      fails: "test/sim/executions-costs.test.ts > journal-why 12: a start finds room on a full disk, again and again",
+      fails: "test/sim/executions-costs.test.ts > repeated starts succeed on a full disk",
     },
     {
       broken: "each log gets a frame of its own",
       rule: "share-frames",
       before: "if (contributors.length > 0) break;",
-      fails: "test/sim/executions-costs.test.ts > journal-why 14: appends to 25 streams are one write and one sync",
+      fails: "test/sim/executions-costs.test.ts > appends to 25 streams are one write and one sync",
     },
     {
       broken: "a frame that did not fit on the disk is not rolled back",
       rule: "roll-back-rejected-frame",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a frame that had no room is not back if nothing is lost",
+      fails: "test/sim/executions-room.test.ts > a frame that found no space does not reappear if nothing is lost",
     },
     {
       broken: "a frame that was rolled back may be there again after a power cut",
       rule: "sync-rolled-back-frame",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a frame that had no room is not back if its rollback is lost",
+      fails: "test/sim/executions-room.test.ts > a frame that found no space does not reappear if its rollback is lost",
     },
 
     // Journal reclamation.
@@ -285,41 +275,40 @@ export const log: Mutants = {
       broken: "of the unflushed batches of a log only those in the oldest journal file are relocated",
       rule: "relocate-whole-tail",
       before: "if (this.#journal.slotOf(entry.ringPosition) !== this.#slot) break;",
-      fails: "test/sim/executions-ring.test.ts > journal-why A1: a tail is carried whole",
+      fails:
+        "test/sim/executions-ring.test.ts > all unflushed batches of a log are relocated together, so that they stay",
       runs: { seeds: 1000 },
     },
     {
       broken: "a journal file is freed while it has unflushed batches",
       rule: "free-files-without-tails",
       instead: "if (journal.oldestSlot !== reclamation.slot) return;",
-      fails:
-        "test/sim/executions-ring.test.ts > journal-why A1: a tail that is flushed when it is to be carried keeps its file",
+      fails: "test/sim/executions-ring.test.ts > batches that are being flushed when they are due for relocation keep",
     },
     {
       broken: "relocated batches come before the flushed position that they follow",
       rule: "relocate-tail-after-position",
       instead: "",
-      fails: "test/sim/executions-ring.test.ts > journal-why A1: a carried tail comes behind the mark that it follows",
+      fails: "test/sim/executions-ring.test.ts > relocated batches come after the flushed position that they follow",
     },
     {
       broken: "recovery drops relocated batches if their first copies are gone",
       rule: "relocated-tail-begins-anew",
       instead: "",
-      fails:
-        "test/sim/executions-ring.test.ts > journal-why 2: a group that was made and never flushed outlives it too",
+      fails: "test/sim/executions-ring.test.ts > a group that was created and never flushed survives",
       runs: { seeds: 1000 },
     },
     {
       broken: "small logs are flushed before large ones",
       rule: "flush-largest-tails",
       instead: "const all = this.#pinning(slot).reverse();",
-      fails: "test/sim/executions-costs.test.ts > journal-why 11: the largest tails are flushed first",
+      fails: "test/sim/executions-costs.test.ts > reclamation flushes the largest logs first, and relocates small ones",
     },
     {
       broken: "small logs are flushed instead of relocated",
       rule: "relocate-small-tails",
       instead: "break;",
-      fails: "test/sim/executions-costs.test.ts > journal-why 11: the largest tails are flushed first",
+      fails: "test/sim/executions-costs.test.ts > reclamation flushes the largest logs first, and relocates small ones",
     },
 
     // Flushes and segments.
@@ -328,147 +317,139 @@ export const log: Mutants = {
       rule: "acknowledge-after-flush-sync",
       instead:
         "const other = await this.#context.disk.open(path, { create: false });\nawait other?.sync();\nawait other?.close();",
-      fails:
-        "test/sim/executions-flushes.test.ts > journal-why 4: a write whose write-back failed is told of by the sync",
+      fails: "test/sim/executions-flushes.test.ts > a sync reports a failed write-back",
       runs: { seeds: 1000, profile: "kept" },
     },
     {
       broken: "flushed batches are acknowledged before the sync",
       rule: "acknowledge-after-flush-sync",
       instead: "file?.sync().catch(() => {});",
-      fails:
-        "test/sim/executions-flushes.test.ts > journal-why 6: nothing is acknowledged before what it follows is on the disk",
+      fails: "test/sim/executions-flushes.test.ts > a batch is not acknowledged before its predecessors are durable",
       runs: { seeds: 1000 },
     },
     {
       broken: "a small batch is journaled before a large one that it follows is durable",
       rule: "small-batches-wait",
       instead: "return this.#isStopped;",
-      fails:
-        "test/sim/executions-flushes.test.ts > journal-why 6: nothing is acknowledged before what it follows is on the disk",
+      fails: "test/sim/executions-flushes.test.ts > a batch is not acknowledged before its predecessors are durable",
       runs: { seeds: 1000 },
     },
     {
       broken: "a flush counts although an earlier one failed",
       rule: "flush-needs-earlier-ones",
       instead: "return true;",
-      fails: "test/sim/executions-flushes.test.ts > a flush behind one that failed counts for nothing",
+      fails: "test/sim/executions-flushes.test.ts > a flush after a failed one does not count",
       runs: { seeds: 1000, profile: "kept" },
     },
     {
       broken: "two flushes sync a file at the same time",
       rule: "one-sync-at-a-time",
       instead: "",
-      fails:
-        "test/sim/executions-flushes.test.ts > of two syncs of one file the second begins when the first has returned",
+      fails: "test/sim/executions-flushes.test.ts > a second sync of a file starts only after the first has returned",
       runs: { seeds: 1000 },
     },
     {
       broken: "batches in a new segment are acknowledged before its name is synced",
       rule: "sync-new-segment-name",
       instead: "",
-      fails:
-        "test/sim/executions-flushes.test.ts > a segment is there after a power cut as soon as something in it is acknowledged",
+      fails: "test/sim/executions-flushes.test.ts > a segment survives a power cut once one of its batches",
       runs: { seeds: 1000 },
     },
     {
       broken: "the flushed position advances before the flush is synced",
       rule: "flushed-position-after-sync",
       before: "this.#log.flushed = taken.flushed;\nthis.#context.flushedPositionMoved(this.#log.group);",
-      fails: "test/sim/executions-flushes.test.ts > journal-why 18: a mark tells of what is synced in segments",
+      fails: "test/sim/executions-flushes.test.ts > the flushed position covers only synced segment bytes",
       runs: { seeds: 1000 },
     },
     {
       broken: "the flushed position advances early, and another log's record takes it along",
       rule: "flushed-position-after-sync",
       before: "this.#log.flushed = taken.flushed;\nthis.#context.flushedPositionMoved(this.#log.group);",
-      fails: "test/sim/executions-flushes.test.ts > journal-why 25: a flush's mark tells of its own log only",
+      fails: "test/sim/executions-flushes.test.ts > a flushed position applies only to its own log",
     },
     {
       broken: "a journaled batch comes before the flushed position that it follows",
       rule: "batch-after-position",
       instead: "",
-      fails:
-        "test/sim/executions-flushes.test.ts > journal-why 18: what is journaled comes behind the mark that it follows",
+      fails: "test/sim/executions-flushes.test.ts > a journaled batch comes after the flushed position that it follows",
       runs: { seeds: 1000 },
     },
     {
       broken: "a truncation is journaled before the flushed position that it follows",
       rule: "record-after-position",
       instead: "isInFrame = record.fits(frame);",
-      fails: "test/sim/executions-cuts.test.ts > journal-why 18: a mark that waits when a cut comes does not lead",
+      fails: "test/sim/executions-cuts.test.ts > is not overridden by a pending flushed position",
       runs: { seeds: 1000 },
     },
     {
       broken: "a segment is sealed while earlier flushes write to it",
       rule: "seal-after-syncs",
       instead: "const mustWait = false;",
-      fails:
-        "test/sim/executions-segments.test.ts > journal-why 10: nothing is written to the next segment before the one before is sealed",
+      fails: "test/sim/executions-segments.test.ts > nothing is written to the next segment before the previous one",
       runs: { seeds: 1000 },
     },
     {
       broken: "a sealed segment is not synced",
       rule: "sync-sealed-segment",
       instead: "",
-      fails:
-        "test/sim/executions-segments.test.ts > journal-why 10: nothing is written to the next segment before the one before is sealed",
+      fails: "test/sim/executions-segments.test.ts > nothing is written to the next segment before the previous one",
     },
     {
       broken: "a flush writes a checkpoint into the middle of a segment",
       rule: "flush-ends-before-checkpoint",
       instead: "const stopIndex = unflushed.endIndex;",
-      fails: "test/sim/executions-segments.test.ts > journal-why 22: a flush ends where a checkpoint stands",
+      fails: "test/sim/executions-segments.test.ts > a flush ends at a checkpoint",
       runs: { seeds: 1000 },
     },
     {
       broken: "a sealed segment keeps bytes behind its last batch",
       rule: "sealed-segment-size",
       instead: "await existing(file, sealed.path).truncate(sealed.sizeBytes + 512);",
-      fails:
-        "test/sim/executions-segments.test.ts > journal-why 22: a sealed segment has its batches and not a byte more",
+      fails: "test/sim/executions-segments.test.ts > a sealed segment ends exactly with its last batch",
     },
     {
       broken: "sixteen flushes sync at the same time",
       rule: "flushes-at-once",
       instead: "flushSlots: new Slots(16),",
-      fails: "test/sim/executions-costs.test.ts > journal-why 11: at most two flushes are synced at once",
+      fails: "test/sim/executions-costs.test.ts > at most two flushes sync at once, however many are waiting",
     },
     {
       broken: "a journaled batch takes 20 bytes of memory",
       rule: "tail-memory",
       instead: "const fields = 5;",
-      fails: "test/sim/executions-costs.test.ts > journal-why 15: a batch of a tail takes 16 bytes of memory",
+      fails: "test/sim/executions-costs.test.ts > an unflushed batch takes 16 bytes of memory",
     },
     {
       broken: "creating a stream makes its folder at once",
       rule: "folder-comes-with-flush",
       before: "void this.#options.disk.makeFolder(log.segments.folder);",
-      fails: "test/sim/executions-costs.test.ts > journal-why 16: making a stream costs one sync, of the journal",
+      fails: "test/sim/executions-costs.test.ts > creating a stream costs one sync, of the journal",
     },
     {
       broken: "a flush that did not fit on the disk is not rolled back",
       rule: "roll-back-rejected-flush",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a flush that had no room is not back if nothing is lost",
+      fails: "test/sim/executions-room.test.ts > a flush that found no space does not reappear if nothing is lost",
     },
     {
       broken: "a flush that was rolled back may be there again after a power cut",
       rule: "sync-rolled-back-flush",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a flush that had no room is not back if its rollback is lost",
+      fails: "test/sim/executions-room.test.ts > a flush that found no space does not reappear if its rollback is lost",
     },
     {
       broken: "a new segment that did not fit on the disk stays",
       rule: "remove-rejected-segment",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a segment that had no room is not back if nothing is lost",
+      fails: "test/sim/executions-room.test.ts > a segment that found no space does not reappear if nothing is lost",
     },
     {
       broken: "a new segment that did not fit on the disk may be there again after a power cut",
       rule: "sync-removed-segment",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a segment that had no room is not back if its rollback is lost",
+      fails:
+        "test/sim/executions-room.test.ts > a segment that found no space does not reappear if its rollback is lost",
     },
 
     // Recovery of segments.
@@ -476,144 +457,140 @@ export const log: Mutants = {
       broken: "recovery relies on batches that may be in the page cache only",
       rule: "rewrite-recovered-batches",
       instead: "",
-      fails: "test/sim/executions-flushes.test.ts > journal-why 3: what recovery keeps above a mark it writes again",
+      fails:
+        "test/sim/executions-flushes.test.ts > recovery rewrites the bytes that it keeps above the flushed position",
       runs: { seeds: 1000, profile: "kept" },
     },
     {
       broken: "recovery relies on a segment's name that may be in the page cache only",
       rule: "sync-recovered-names",
       instead: "",
-      fails: "test/sim/executions-flushes.test.ts > journal-why 3: a segment's name that recovery relies on is synced",
+      fails: "test/sim/executions-flushes.test.ts > recovery syncs the name of a segment that it relies on",
       runs: { seeds: 1000 },
     },
     {
       broken: "a torn flush is taken for corruption",
       rule: "torn-flushes-limit",
       instead: "const tornMaxBytes = 0;",
-      fails: "test/sim/executions-segments.test.ts > journal-why 9: a round that is torn in the middle is no damage",
+      fails: "test/sim/executions-segments.test.ts > a write that is torn in the middle is not corruption",
     },
     {
       broken: "two torn flushes are taken for corruption",
       rule: "torn-flushes-limit",
       instead: "const tornMaxBytes = batchMaxBytes;",
       fails:
-        "test/sim/executions-segments.test.ts > journal-why 23: bytes of a data folder that a stream holds are never taken for its batches",
+        "test/sim/executions-segments.test.ts > a payload that contains stored batches is never mistaken for batches",
     },
     {
       broken: "corruption in the middle of a log passes for its end",
       rule: "find-corrupt-batches",
       instead: "",
       fails:
-        "test/sim/executions-segments.test.ts > journal-why 9: a whole batch more than two flushes beyond a bad one is damage",
+        "test/sim/executions-segments.test.ts > a valid batch more than two flushes after a bad one means corruption",
     },
     {
       broken: "corruption in a sealed segment passes for the end of the log",
       rule: "sealed-segments-are-whole",
       instead: "return undefined;",
-      fails: "test/sim/executions-segments.test.ts > a bad batch in a segment that another one follows is damage",
+      fails: "test/sim/executions-segments.test.ts > a bad batch in a sealed segment means corruption",
     },
     {
       broken: "a start removes the files of a corrupt log that was never recorded as flushed",
       rule: "keep-corrupt-logs",
       instead: "return log !== undefined && isFlushed(log.state);",
       fails:
-        "test/sim/executions-corruption.test.ts > a log that is corrupt beyond its flushed position stays so after a kill",
+        "test/sim/executions-corruption.test.ts > a log that is corrupt beyond its flushed position stays corrupt after a kill",
     },
     {
       broken: "after a clean stop a corrupt log passes for a shorter one",
       rule: "corruption-is-no-clean-stop",
       instead: "const isClean = true;",
       fails:
-        "test/sim/executions-corruption.test.ts > a log that is corrupt beyond its flushed position stays so after a clean stop",
+        "test/sim/executions-corruption.test.ts > a log that is corrupt beyond its flushed position stays corrupt after a clean stop",
     },
     {
       broken: "a log may end below its flushed position",
       rule: "find-lost-batches",
       instead: "return undefined;",
-      fails: "test/sim/executions-segments.test.ts > journal-why 9: a log that ends below its mark is damage",
+      fails: "test/sim/executions-segments.test.ts > a log that ends below its flushed position is corrupt",
     },
     {
       broken: "recovery leaves bytes behind the end of a log",
       rule: "shorten-recovered-segment",
       instead: "",
       fails:
-        "test/sim/executions-segments.test.ts > journal-why 9: what recovery cut off is not back when the same is written again",
+        "test/sim/executions-segments.test.ts > batches that recovery truncated do not reappear when the same bytes",
     },
     {
       broken: "after recovery the journal does not say where the flushed batches end",
       rule: "record-recovered-position",
       instead: "",
-      fails:
-        "test/sim/executions-flushes.test.ts > journal-why 18: what is journaled after a start follows what recovery kept",
+      fails: "test/sim/executions-flushes.test.ts > batches journaled after a start follow those that recovery kept",
       runs: { seeds: 1000 },
     },
     {
       broken: "batches that recovery found in segments stay in memory",
       rule: "recovered-batches-leave-tail",
       instead: "",
-      fails: "test/sim/executions-segments.test.ts > journal-why 9: a round that is torn in the middle is no damage",
+      fails: "test/sim/executions-segments.test.ts > a write that is torn in the middle is not corruption",
       runs: { seeds: 1000 },
     },
     {
       broken: "files below the start of a log stay",
       rule: "remove-leftovers",
       instead: "",
-      fails: "test/sim/executions-changes.test.ts > journal-why 21: its files may go in any order",
+      fails: "test/sim/executions-changes.test.ts > may lose its files in any order",
       runs: { seeds: 1000 },
     },
     {
       broken: "recovery accepts a batch that does not continue the digest chain",
       rule: "recovered-batches-chain",
       instead: "",
-      fails:
-        "test/sim/executions-strays.test.ts > journal-why 9: above the mark a batch in a segment counts by its digest, not by its index",
+      fails: "test/sim/executions-strays.test.ts > above the flushed position, a batch in a segment is accepted",
     },
     {
       broken: "recovery prefers a batch in a segment to the journaled one",
       rule: "journal-outranks-segments",
       instead: "return true;",
-      fails:
-        "test/sim/executions-strays.test.ts > journal-why 9: what is journaled outranks what a segment has above the mark",
+      fails: "test/sim/executions-strays.test.ts > a journaled batch wins over one in a segment above the flushed",
     },
     {
       broken: "recovery accepts a checkpoint in the middle of a segment",
       rule: "segments-begin-with-checkpoint",
       instead: "",
-      fails:
-        "test/sim/executions-strays.test.ts > journal-why 22: a checkpoint behind other batches of a segment is none of it",
+      fails: "test/sim/executions-strays.test.ts > a checkpoint in the middle of a segment is not accepted",
     },
     {
       broken: "a start reads all of the last segment",
       rule: "read-from-flushed-position",
       before: "await file.read(new Uint8Array(sizeBytes), 0);",
-      fails: "test/sim/executions-costs.test.ts > journal-why 13: a start reads of each log what is beyond its mark",
+      fails: "test/sim/executions-costs.test.ts > a start reads only the journal, and each log beyond its flushed",
     },
     {
       broken: "a start reads segments after a clean stop, too",
       rule: "clean-stop-saves-reading",
       instead: "const isKnown = !(hasFolder || state.hasFiles || hasSegments);",
-      fails:
-        "test/sim/executions-costs.test.ts > journal-why 13: after a clean stop a log's file is asked for its size and its first header",
+      fails: "test/sim/executions-costs.test.ts > after a clean stop, a start reads only the size and the first header",
     },
     {
       broken: "a segment that recovery removed comes back after a power cut",
       rule: "sync-removed-leftovers",
       instead: "",
       also: [{ rule: "remove-leftovers-after-clean-stop", instead: "return 0;" }],
-      fails: "test/sim/faults.test.ts > a segment that was begun and torn, and removed at the next start, is not back",
+      fails: "test/sim/faults.test.ts > a torn new segment that the next start removed does not reappear",
     },
     {
       broken: "recovery accepts a journaled batch of another history",
       rule: "journaled-batches-chain",
       instead: "const isNext = batch.index === index;",
-      fails: "test/sim/executions-strays.test.ts > journal-why 6: a journaled batch of another history is dropped",
+      fails:
+        "test/sim/executions-strays.test.ts > a journaled batch of another history is dropped, though its index fits",
     },
     {
       broken: "the journal does not say which batches recovery dropped",
       rule: "record-dropped-batches",
       instead: "",
-      fails:
-        "test/sim/executions-strays.test.ts > journal-why 6: a journaled batch behind one that is missing is dropped, and said to be",
+      fails: "test/sim/executions-strays.test.ts > a journaled batch after a gap is dropped and reported",
     },
 
     // Logs that are replaced, trimmed or deleted.
@@ -621,61 +598,60 @@ export const log: Mutants = {
       broken: "the journal names a new log before its file is synced",
       rule: "sync-new-log-file",
       instead: "",
-      fails: "test/sim/executions-changes.test.ts > journal-why 7: it is there when its record is",
+      fails: "test/sim/executions-changes.test.ts > exists once its journal record is durable",
     },
     {
       broken: "the journal names a new log before its name is synced",
       rule: "sync-new-log-name",
       instead: "",
-      fails: "test/sim/executions-changes.test.ts > journal-why 7: it is there when its record is",
+      fails: "test/sim/executions-changes.test.ts > exists once its journal record is durable",
       runs: { seeds: 1000 },
     },
     {
       broken: "the files of a replaced log stay",
       rule: "remove-replaced-logs",
       instead: "",
-      fails: "test/sim/executions-changes.test.ts > journal-why 7: without its record the old one goes on",
+      fails: "test/sim/executions-changes.test.ts > leaves the old log in force if its record is lost, and its files",
       runs: { seeds: 1000 },
     },
     {
       broken: "recovery adds batches of the old log to its successor",
       rule: "new-log-has-no-tail",
       instead: "",
-      fails: "test/sim/executions-changes.test.ts > journal-why 7: what the ring has of the old one counts no more",
+      fails: "test/sim/executions-changes.test.ts > ignores the old log's batches in the journal",
       runs: { seeds: 1000 },
     },
     {
       broken: "files are removed before the journal has the new start of the log",
       rule: "record-base-before-removal",
       before: "await segments.dropBefore(checkpointIndex);",
-      fails: "test/sim/executions-changes.test.ts > journal-why 21: its record is synced before files go",
+      fails: "test/sim/executions-changes.test.ts > syncs its record before it removes files",
     },
     {
       broken: "files are moved before the journal has the deletion",
       rule: "record-deletion-before-removal",
       before: "await removeGroup(this.#options.disk, this.#options.path, group);",
-      fails: "test/sim/executions-changes.test.ts > journal-why 7: its record is synced before its files are touched",
+      fails: "test/sim/executions-changes.test.ts > syncs its record before it touches its files",
       runs: { seeds: 1000 },
     },
     {
       broken: "recovery brings a deleted group back",
       rule: "forget-deleted-groups",
       before: "if (record.kind === RecordKind.gone) return;",
-      fails: "test/sim/executions-changes.test.ts > journal-why 7: with its record it is gone, whatever is left of it",
+      fails: "test/sim/executions-changes.test.ts > is gone once its record is durable, whatever files remain",
       runs: { seeds: 1000 },
     },
     {
       broken: "a snapshot names a group whose deletion is durable",
       rule: "drop-group-at-once",
       instead: "void removeGroup(this.#options.disk, this.#options.path, log.group).then(() => this.#drop(log));",
-      fails:
-        "test/sim/executions-changes.test.ts > journal-why 7: a snapshot that comes behind its record does not name it again",
+      fails: "test/sim/executions-changes.test.ts > is not listed by a snapshot that follows its record",
     },
     {
       broken: "a rebuilt log has the number of the lost one",
       rule: "new-log-number",
       instead: "this.#logNumber = old.logNumber;",
-      fails: "test/sim/executions-renew.test.ts > begins a new life, with what its replica promised",
+      fails: "test/sim/executions-renew.test.ts > starts a new generation, and keeps its replica's hard state",
       runs: { seeds: 1000 },
     },
     {
@@ -683,7 +659,7 @@ export const log: Mutants = {
       rule: "write-records-once",
       before: "for (const contributor of ready) this.#unsettled.add(contributor);",
       fails:
-        "test/sim/executions-records.test.ts > is not written again after a later one, if the full journal rejects an append",
+        "test/sim/executions-records.test.ts > is not written again after a later one, if the full journal rejects",
     },
     {
       broken: "a record counts as written when its frame has its log's flushed position",
@@ -695,21 +671,19 @@ export const log: Mutants = {
       broken: "a clean stop hides an unfinished truncation",
       rule: "clean-stop-saves-reading",
       instead: "const isKnown = clean || !(hasFolder || state.hasFiles || hasSegments);",
-      fails:
-        "test/sim/executions-room.test.ts > is finished by the next start if the disk rejected it, also after a clean stop",
+      fails: "test/sim/executions-room.test.ts > is finished by the next start if the disk rejected it, also after",
     },
     {
       broken: "a truncation leaves batches of the old leader in the queue",
       rule: "truncate-queued-batches",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > also ends what waits behind a large write",
+      fails: "test/sim/executions-cuts.test.ts > also ends the appends that wait behind a large write",
     },
     {
       broken: "followers reject what their leader has accepted when their disks fill up together",
       rule: "followers-use-reserve",
       instead: "const reserveUsable = batch.freesSpace ? 1 : 0;",
-      fails:
-        "test/sim/executions-room.test.ts > takes batches that a leader has accepted into half of its reserve, and operations that free space into all",
+      fails: "test/sim/executions-room.test.ts > lets replicated batches use half of its reserve, and operations",
     },
     {
       broken: "a rebuilt log has the number of an interrupted installation",
@@ -722,7 +696,7 @@ export const log: Mutants = {
       broken: "a rebuilt log inherits the flushed position of the lost one",
       rule: "forget-lost-position",
       instead: "this.flushedPositions.drop(log.group);",
-      fails: "test/sim/executions-renew.test.ts > leaves no mark of it to the new one",
+      fails: "test/sim/executions-renew.test.ts > does not inherit the old flushed position",
     },
 
     // New data folders, and stops.
@@ -730,44 +704,44 @@ export const log: Mutants = {
       broken: "a folder is valid before the names in it are synced",
       rule: "sync-id-name",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > that the power ends leaves a whole folder, or none",
+      fails: "test/sim/executions-room.test.ts > leaves a complete folder or none after a power cut",
     },
     {
       broken: "a folder is valid before its journal is synced",
       rule: "sync-first-journal-file",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > that the power ends leaves a whole folder, or none",
+      fails: "test/sim/executions-room.test.ts > leaves a complete folder or none after a power cut",
     },
     {
       broken: "a folder is valid before its id file is synced",
       rule: "sync-id-file",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > that the power ends leaves a whole folder, or none",
+      fails: "test/sim/executions-room.test.ts > leaves a complete folder or none after a power cut",
     },
     {
       broken: "a folder is valid before the journal's name is synced",
       rule: "sync-first-journal-name",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > that the power ends leaves a whole folder, or none",
+      fails: "test/sim/executions-room.test.ts > leaves a complete folder or none after a power cut",
     },
     {
       broken: "a folder is valid before its own name is synced",
       rule: "sync-names-above",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > that the power ends leaves a whole folder, or none",
+      fails: "test/sim/executions-room.test.ts > leaves a complete folder or none after a power cut",
     },
     {
       broken: "a start relies on names that may be in the page cache only",
       rule: "sync-found-names",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > that is killed leaves a folder that the next one can rely on",
+      fails: "test/sim/executions-room.test.ts > leaves a folder that the next start can rely on after a kill",
     },
     {
       broken: "a stop after a failure counts as clean",
       rule: "failure-is-no-clean-stop",
       instead: "await this.#journal.close({ isClean });",
       also: [{ rule: "failure-ends-journal", instead: "" }],
-      fails: "test/sim/faults.test.ts > a stop is not a clean one: the next start looks at the segments",
+      fails: "test/sim/faults.test.ts > a stop does not count as clean, so the next start scans the segments",
     },
 
     // Logs that follow a leader, and repair.
@@ -775,41 +749,39 @@ export const log: Mutants = {
       broken: "a batch from the leader is stored behind another one than it follows",
       rule: "stored-batch-fits-end",
       instead: "return undefined;",
-      fails:
-        "test/sim/executions-unsynced.test.ts > is refused with all that waits behind it where another comes before it",
+      fails: "test/sim/executions-unsynced.test.ts > is rejected with all batches behind it if another one takes",
       runs: { seeds: 1000 },
     },
     {
       broken: "a follower puts its own checkpoints between the leader's batches",
       rule: "leader-places-checkpoints",
       instead: "if (!first || first.batch.kind === BatchKind.checkpoint) return;",
-      fails: "test/sim/executions-unsynced.test.ts > has the leader's checkpoints and no others",
+      fails: "test/sim/executions-unsynced.test.ts > never gets a local checkpoint before it, however small",
       runs: { seeds: 1000 },
     },
     {
       broken: "of the stored batches that wait only the first is rejected",
       rule: "reject-later-stored-batches",
       instead: "this.#reject([this.#queued.takeFirst(next)], rejection);",
-      fails:
-        "test/sim/executions-unsynced.test.ts > is refused with all that waits behind it where another comes before it",
+      fails: "test/sim/executions-unsynced.test.ts > is rejected with all batches behind it if another one takes",
     },
     {
       broken: "a read misses a batch that became durable meanwhile",
       rule: "read-again-after-sync",
       instead: "",
-      fails: "test/sim/executions-unsynced.test.ts > that became durable while it was looked for is found",
+      fails: "test/sim/executions-unsynced.test.ts > is found if it becomes durable during the read",
     },
     {
       broken: "a leader is not told that batches which it sent were rolled back",
       rule: "report-rolled-back-batches",
       instead: "",
-      fails: "test/sim/executions-unsynced.test.ts > is taken back where it finds no room, and who listens is told",
+      fails: "test/sim/executions-unsynced.test.ts > is rolled back if there is no space, and listeners are notified",
     },
     {
       broken: "repair accepts bytes that the next batch does not continue",
       rule: "repair-fits-chain",
       instead: "const isProven = true;",
-      fails: "test/sim/executions-mending.test.ts > is not mended with anything else",
+      fails: "test/sim/executions-mending.test.ts > rejects a repair with any other bytes",
     },
   ],
 };

@@ -1,5 +1,5 @@
 /**
- * Directs a run of the cluster: waits for a moment, and lets something happen in it.
+ * Directs a cluster run step by step: waits for a condition, then injects an event.
  * @module
  */
 
@@ -10,13 +10,12 @@ import { SimClient } from "../../../src/sim/cluster/clients.ts";
 import type { SimNode } from "../../../src/sim/cluster/node.ts";
 import type { Stage } from "../../../src/sim/cluster/run.ts";
 
-/** The group that directed runs are about: the first one. */
+/** Directed runs use the first group. */
 const group = 1;
 
-/** How often it looks whether a moment has come: less than the fastest message takes. */
-const lookMs = 0.05;
+/** Interval at which conditions are polled. It is shorter than the delay of the fastest message. */
+const pollIntervalMs = 0.05;
 
-/** Directs. */
 export class Director {
   readonly #stage: Stage;
   #clients = 100;
@@ -29,7 +28,6 @@ export class Director {
     return this.#stage.world.network;
   }
 
-  /** Waits. */
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => {
       this.#stage.world.timeline.after(ms, resolve);
@@ -40,7 +38,7 @@ export class Director {
   async until(holds: () => boolean, withinMs = 2000): Promise<boolean> {
     const { timeline } = this.#stage.world;
     const untilMs = timeline.nowMs + withinMs;
-    while (!holds() && timeline.nowMs < untilMs) await this.sleep(lookMs);
+    while (!holds() && timeline.nowMs < untilMs) await this.sleep(pollIntervalMs);
     return holds();
   }
 
@@ -49,16 +47,16 @@ export class Director {
     return node.process?.driver.core.group(group);
   }
 
-  /** Waits for a leader among these that has committed in its term; the others come in the order of their names. */
+  /** Waits for a leader among these nodes. Returns it first, followed by the others. */
   async leader(among: readonly SimNode[] = this.#stage.nodes, withinMs = 4000): Promise<[SimNode, ...SimNode[]]> {
     const leads = (node: SimNode) => this.core(node)?.role.kind === "leader";
     await this.until(() => among.some(leads), withinMs);
     const leader = among.find(leads);
-    if (!leader) throw new Error("nobody leads: the execution can't go on");
+    if (!leader) throw new Error("no leader was elected, so the execution can't continue");
     return [leader, ...among.filter((node) => node !== leader)];
   }
 
-  /** Waits until a leader has committed so many batches. */
+  /** Waits until a leader has committed this many batches. */
   async committed(node: SimNode, count: number): Promise<void> {
     const end = (this.core(node)?.log.commit ?? 0) + count;
     await this.until(() => (this.core(node)?.log.commit ?? 0) >= end);
@@ -74,7 +72,7 @@ export class Director {
     }
   }
 
-  /** Heals them. */
+  /** Restores the links between two sides. */
   join(some: readonly SimNode[], others: readonly SimNode[]): void {
     for (const one of some) {
       for (const other of others) {
@@ -84,17 +82,17 @@ export class Director {
     }
   }
 
-  /** What an operator, or the node itself, asks of a group. */
+  /** Passes an input to the group, as an operator or the node itself would. */
   ask(node: SimNode, input: GroupInput): void {
     node.process?.driver.feed({ kind: "group", group, input });
   }
 
-  /** Asks a leader for other voters. */
+  /** Asks a leader to change the voters. */
   change(node: SimNode, voters: readonly SimNode[]): void {
     this.ask(node, { kind: "change", voters: voters.map((one) => this.replicaOn(one)), force: false });
   }
 
-  /** Asks a leader to hand over. */
+  /** Asks a leader to transfer leadership. */
   transfer(node: SimNode, to: SimNode): void {
     this.ask(node, { kind: "transfer", to: this.replicaOn(to) });
   }
@@ -104,14 +102,14 @@ export class Director {
     return this.core(node)?.self ?? replicaId(node.id, "00", 0);
   }
 
-  /** Clients that know these nodes only do this and that, for a while. */
+  /** Runs a random workload for a while, with clients that know only these nodes. */
   async clientsOf(nodes: readonly SimNode[], count: number, forMs: number): Promise<void> {
     const { timeline } = this.#stage.world;
     const untilMs = timeline.nowMs + forMs;
     await Promise.all(Array.from({ length: count }, () => this.#client(nodes).run(() => timeline.nowMs >= untilMs)));
   }
 
-  /** Appends batches by these nodes, one after the other, until all are acknowledged or the time is over. */
+  /** Appends batches through these nodes, one at a time, until all are acknowledged or the time is up. */
   async append(nodes: readonly SimNode[], count: number, withinMs = 2000): Promise<void> {
     const { timeline } = this.#stage.world;
     const untilMs = timeline.nowMs + withinMs;
@@ -119,20 +117,20 @@ export class Director {
     for (let i = 0; i < count; i++) await client.appendUntil(group, () => timeline.nowMs >= untilMs);
   }
 
-  /** The next batch of a producer, asked for until its fate is known or the time is over. */
+  /** Retries a producer's next batch until its outcome is known or the time is up. */
   async produce(nodes: readonly SimNode[], withinMs: number): Promise<void> {
     const { timeline } = this.#stage.world;
     const untilMs = timeline.nowMs + withinMs;
     await this.#client(nodes).produce(group, () => timeline.nowMs >= untilMs);
   }
 
-  /** Asks a leader to drop what is before its newest segment; what a rule forbids does not come to an end. */
+  /** Asks a leader to trim its log. Waits only briefly, because a trim that a rule forbids never completes. */
   async trim(node: SimNode): Promise<void> {
     const trimmed = node.process?.streams.get(group)?.trim();
     await Promise.race([trimmed?.catch(() => {}), this.sleep(300)]);
   }
 
-  /** Appends at an offset, by one node. */
+  /** Appends at an expected offset, through one node. */
   async appendAt(node: SimNode, expectedOffset: number): Promise<void> {
     await this.#client([node]).appendAt(group, expectedOffset);
   }

@@ -1,6 +1,6 @@
 /**
- * Executions that random runs meet too seldom. A mutant of the rule that each one is about must fail in it
- * (`cluster-rules.test.ts`); the source as it is must pass (`steered-runs.test.ts`).
+ * Executions that are too rare in random runs. Each concerns one rule: the mutant of that rule must fail in it
+ * (`cluster-rules.test.ts`), and the unchanged source must pass (`steered-runs.test.ts`).
  * @module
  */
 import { upstreamOf } from "../../../src/raft/group.ts";
@@ -8,7 +8,7 @@ import type { Stage } from "../../../src/sim/cluster/run.ts";
 import { SimRandom } from "../../../src/sim/random.ts";
 import { Director } from "./director.ts";
 
-/** A voter's disk is replaced while another one is behind: the two must not be a majority without the leader. */
+/** A voter's disk is replaced while another voter is behind. The two must not form a majority without the leader. */
 export async function wipedVoter(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
@@ -22,11 +22,11 @@ export async function wipedVoter(stage: Stage): Promise<void> {
   await director.sleep(1000);
 }
 
-/** A removed voter continues with one of the remaining ones: the two are no majority. */
+/** A removed voter stays in touch with one of the remaining voters. The two must not form a majority. */
 export async function removedVoter(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c, d] = await director.leader();
-  if (!b || !c || !d) throw new Error("it takes four nodes");
+  if (!b || !c || !d) throw new Error("this run needs four nodes");
   await director.committed(a, 2);
   director.change(a, [a, b, c]);
   await director.until(() => [a, b, c, d].every((node) => director.core(node)?.log.committedVoters.length === 3));
@@ -34,12 +34,12 @@ export async function removedVoter(stage: Stage): Promise<void> {
   await director.sleep(1200);
 }
 
-/** The only voter makes another replica a voter while its node removes it, and does not hear of that. */
+/** The sole voter adds a replica as a voter while that replica's node, unaware of the change, removes it. */
 export async function leavingReplica(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b] = await director.leader();
   const record = stage.world.groups.get(1);
-  if (!b || !record) throw new Error("it takes two nodes, and a group");
+  if (!b || !record) throw new Error("this run needs two nodes and a group");
   director.ask(a, { kind: "leaderNeeded" });
   await director.until(() => director.core(b)?.log.commit === 2);
   const replica = director.replicaOn(b);
@@ -56,12 +56,12 @@ export async function leavingReplica(stage: Stage): Promise<void> {
   await director.sleep(500);
 }
 
-/** Two voters are added by a leader that the old ones do not hear: the new ones and it are no majority of the old. */
+/** A leader that is cut off from the old voters adds two new ones. Together they are not a majority of the old set. */
 export async function twoChanges(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
   const [d, e] = stage.nodes.slice(3);
-  if (!d || !e) throw new Error("it takes five nodes");
+  if (!d || !e) throw new Error("this run needs five nodes");
   await director.until(() => director.core(a)?.pendingFetches.size === 4);
   director.part([a, d, e], [b, c]);
   director.change(a, [a, b, c, d]);
@@ -71,8 +71,9 @@ export async function twoChanges(stage: Stage): Promise<void> {
 }
 
 /**
- * Of four voters the leader adds a fifth, and only the fifth hears of it. Another leader removes it before anything of its
- * own term is committed: its three and the five have majorities without a common voter (Ongaro's correction, 2015).
+ * The leader of four voters adds a fifth, and only the fifth learns of it. The next leader removes the old leader
+ * before it has committed a batch of its own term. The set of three and the set of five then have disjoint majorities
+ * (Ongaro's correction, 2015).
  */
 export async function changeBeforeCommit(stage: Stage): Promise<void> {
   const director = new Director(stage);
@@ -80,14 +81,14 @@ export async function changeBeforeCommit(stage: Stage): Promise<void> {
   const four = nodes.slice(0, 4);
   const e = nodes[4];
   const [a, ...others] = await director.leader(four);
-  if (!e) throw new Error("it takes five nodes");
+  if (!e) throw new Error("this run needs five nodes");
   director.ask(a, { kind: "leaderNeeded" });
   await director.until(() => nodes.every((node) => director.core(node)?.log.commit === 2));
   director.part([a, e], others);
   director.change(a, [...four, e]);
   await director.until(() => director.core(e)?.log.voters.length === 5, 200);
   const [b, c, d] = await director.leader(others);
-  if (!c || !d) throw new Error("it takes five nodes");
+  if (!c || !d) throw new Error("this run needs five nodes");
   await director.until(() => director.core(b)?.pendingFetches.size === 2);
   director.part([d], [b, c]);
   director.change(b, others);
@@ -97,8 +98,8 @@ export async function changeBeforeCommit(stage: Stage): Promise<void> {
 }
 
 /**
- * A batch of an old term is on a majority, and a later term's is not: whoever has the last batch of a term between wins
- * (Raft, figure 8).
+ * A batch of an old term is on a majority, but no batch of the current term is. A replica whose last batch is from a
+ * term in between can still win (Raft paper, figure 8).
  */
 export async function olderTerms(stage: Stage): Promise<void> {
   const director = new Director(stage);
@@ -108,7 +109,7 @@ export async function olderTerms(stage: Stage): Promise<void> {
   await director.until(() => (director.core(a)?.log.durable ?? 0) > (director.core(a)?.log.commit ?? 0));
   a.kill();
   const [second, third] = await director.leader([b, c]);
-  if (!third) throw new Error("it takes three nodes");
+  if (!third) throw new Error("this run needs three nodes");
   director.part([second], [third]);
   director.ask(second, { kind: "leaderNeeded" });
   await director.until(() => director.core(second)?.log.last.term === director.core(second)?.term);
@@ -126,7 +127,10 @@ export async function olderTerms(stage: Stage): Promise<void> {
   a.start();
 }
 
-/** A leader has no room for one group's batch, and leads the other on: its beats must not hold the first. */
+/**
+ * A node has no space for one group's batch, but still leads another group. Its heartbeats must not prevent an election
+ * in the first.
+ */
 export async function leaderWithoutRoom(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a] = await three(director);
@@ -135,7 +139,10 @@ export async function leaderWithoutRoom(stage: Stage): Promise<void> {
   await director.sleep(300);
 }
 
-/** Two handings-over of a term, and the voter between them forgets whom it voted for while its vote is on its way to the disk. */
+/**
+ * Two candidates campaign in one term after leadership transfers, and the voter between them forgets a vote that isn't
+ * durable yet.
+ */
 export async function twoCandidates(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const { network } = director;
@@ -166,7 +173,7 @@ export async function twoCandidates(stage: Stage): Promise<void> {
   await director.sleep(300);
 }
 
-/** A sole voter takes a new term, and loses power before that is on its disk: it may take the same term again. */
+/** A sole voter starts a new term, and loses power before the term is durable. It may use the same term again. */
 export async function unsavedTerm(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a] = await director.leader();
@@ -220,7 +227,10 @@ export async function acknowledgedAndStarting(
   return { leader, follower };
 }
 
-/** The leader hands over, and what the next one calls does not reach it: only the sessions can tell it. */
+/**
+ * The leader transfers leadership, but the calls of its successor don't reach it. It can learn of the new term only
+ * through sessions.
+ */
 export async function staleLeader(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const { network } = director;
@@ -231,7 +241,7 @@ export async function staleLeader(stage: Stage): Promise<void> {
   await readBoth(director, [a, b]);
 }
 
-/** As the stale leader, and the sessions break at that moment: what they registered is over with them. */
+/** Like `staleLeader`, but the sessions break at that moment, and their fetches must end with them. */
 export async function brokenSessions(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const { network } = director;
@@ -253,8 +263,8 @@ export async function cutOffLeader(stage: Stage): Promise<void> {
   await readBoth(director, [a, next]);
 }
 
-/** The leader is cut off, does not know it yet, and is asked to append where the stream ended. */
-export async function refusedByOldLeader(stage: Stage): Promise<void> {
+/** The leader is cut off, does not know it yet, and would reject a conditional append with a stale next offset. */
+export async function rejectedByOldLeader(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
   await director.append([a], 2);
@@ -264,7 +274,7 @@ export async function refusedByOldLeader(stage: Stage): Promise<void> {
   await director.appendAt(a, 0);
 }
 
-/** A new leader has what the old one acknowledged, and does not know yet that it is committed. */
+/** A new leader has the batches that the old one acknowledged, but doesn't know yet that they are committed. */
 export async function newLeader(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
@@ -280,7 +290,7 @@ export async function newLeader(stage: Stage): Promise<void> {
   a.start();
 }
 
-/** A leader loses what its disk had not synced and the others have, and is back before they have found another. */
+/** A leader loses unsynced batches that its followers have, and restarts before they have elected another. */
 export async function restartedLeader(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const { network } = director;
@@ -305,8 +315,8 @@ export async function restartedLeader(stage: Stage): Promise<void> {
 }
 
 /**
- * A producer's batch reaches one follower, which leads next and is asked again: what it has is not committed, and is lost
- * with it (raft-why 9).
+ * A producer's batch reaches one follower, which becomes the leader and gets the retry. Its copy is not committed, and
+ * is lost with it.
  */
 export async function uncommittedDuplicate(stage: Stage): Promise<void> {
   const director = new Director(stage);
@@ -318,7 +328,7 @@ export async function uncommittedDuplicate(stage: Stage): Promise<void> {
   const produced = director.produce([a, b], 6000);
   await director.until(() => (director.core(b)?.log.end ?? 0) > end);
   a.powerCut();
-  // As long as a client waits for an answer.
+  // The timeout of a client's request.
   await director.sleep(3000);
   director.join([b], [c]);
   await director.until(() => director.core(b)?.role.kind === "leader");
@@ -335,7 +345,7 @@ export async function uncommittedDuplicate(stage: Stage): Promise<void> {
   await produced;
 }
 
-/** A leader that nobody hears begins new segments, and is asked to drop what is before the last one. */
+/** A leader that is cut off starts new segments, and is asked to trim those before the last one. */
 export async function uncommittedBase(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
@@ -347,7 +357,7 @@ export async function uncommittedBase(stage: Stage): Promise<void> {
   await Promise.all(appended);
 }
 
-/** A follower comes back with a batch of a term that the leader's log lacks, and lacks the one that it has instead. */
+/** A follower returns with a batch of a term that the leader's log lacks, and lacks the leader's term at that index. */
 export async function lackingTerm(stage: Stage): Promise<void> {
   const director = new Director(stage);
   const [a, b, c] = await three(director);
@@ -370,7 +380,7 @@ export async function lackingTerm(stage: Stage): Promise<void> {
   await director.sleep(300);
 }
 
-/** One of two is elected, writes the first batch of its term, which nobody else gets, and dies. */
+/** One of two nodes is elected, writes the first batch of its term without replicating it, and dies. */
 async function aloneWithItsTerm(director: Director, two: readonly Node[]): Promise<Node> {
   const [leader, ...others] = await director.leader(two);
   director.part([leader], others);
@@ -390,7 +400,7 @@ async function readBoth(director: Director, nodes: readonly Parameters<Director[
 
 async function three(director: Director): Promise<[Node, Node, Node]> {
   const [a, b, c] = await director.leader();
-  if (!b || !c) throw new Error("it takes three nodes");
+  if (!b || !c) throw new Error("this run needs three nodes");
   return [a, b, c];
 }
 

@@ -1,6 +1,6 @@
 /**
- * How runs of the cluster are steered: some towards what random runs meet seldom, some by a director that lets an execution
- * happen step by step. All are short: elections are ten times as quick as in a real cluster, so that many fit.
+ * Steered cluster runs. Some make rare faults frequent, and others have a director that plays an execution step by
+ * step. Elections are ten times as fast as in a real cluster, so that many fit into a short run.
  * @module
  */
 import { type ClusterPlan, type Fault, type FaultKind, planOf } from "../../../src/sim/cluster/plan.ts";
@@ -15,7 +15,7 @@ import {
   leavingReplica,
   newLeader,
   olderTerms,
-  refusedByOldLeader,
+  rejectedByOldLeader,
   removedVoter,
   restartedLeader,
   staleLeader,
@@ -30,7 +30,7 @@ import {
 
 /** A way to run a seed. */
 export interface SteeredRun {
-  /** What it is good for. */
+  /** The purpose of the run. */
   readonly why: string;
   readonly plan: (seed: number) => ClusterPlan;
   readonly direct?: ClusterRunOptions["direct"];
@@ -38,14 +38,14 @@ export interface SteeredRun {
 
 const quickRaft = { electionMinMs: 150, electionMaxMs: 300, earlyElectionMinMs: 5, earlyElectionMaxMs: 30, rankMs: 20 };
 
-/** How often faults come, and which: one named twice comes twice as often. */
+/** The frequency and kinds of faults. A kind that is listed twice is twice as frequent. */
 interface Steering
   extends Partial<Pick<ClusterPlan, "nodes" | "voters" | "clients" | "groups" | "segmentBytes" | "network">> {
   readonly busyMs?: number;
   readonly faultEveryMs?: number;
   readonly faults: readonly FaultKind[];
   readonly creditBytes?: number;
-  /** A full disk is tried again at each heartbeat: too often, if those are quick. */
+  /** A full disk is retried at each heartbeat, which is too often if heartbeats are fast. */
   readonly heartbeatMs?: number;
   readonly thinkMaxMs?: number;
 }
@@ -76,7 +76,7 @@ function steered(seed: number, options: Steering): ClusterPlan {
   };
 }
 
-/** Nothing happens but what is directed. */
+/** A plan without faults, other than those of the director. */
 function quiet(seed: number, options: Partial<Steering> = {}): ClusterPlan {
   return steered(seed, { busyMs: 2500, faults: [], ...options });
 }
@@ -93,16 +93,16 @@ function faultsOf(random: SimRandom, busyMs: number, everyMs: number, kinds: rea
 
 const runs = {
   elections: {
-    why: "leaders fall and links are cut all the time: terms rise fast, and logs part",
+    why: "leaders die and links fail constantly, so terms rise fast and logs diverge",
     plan: (seed) =>
       steered(seed, { faults: ["kill", "power cut", "cut off", "cut a link", "cut one way", "transfer"] }),
   },
   "four voters": {
-    why: "a majority of four is three: one too many is counted where three voters would not show it",
+    why: "a majority of four is three, which reveals miscounts that three voters would hide",
     plan: (seed) => steered(seed, { nodes: 4, voters: 4, faults: ["kill", "cut off", "cut a link", "power cut"] }),
   },
   voters: {
-    why: "voters change all the time, from an even set, and links are cut meanwhile",
+    why: "voters change constantly, starting from an even set, while links fail",
     plan: (seed) =>
       steered(seed, {
         ...{ nodes: 4, voters: 2, faultEveryMs: 60 },
@@ -110,31 +110,31 @@ const runs = {
       }),
   },
   observers: {
-    why: "one that does not vote fetches from whom it finds, while leaders change",
+    why: "an observer fetches from any replica that it finds, while leaders change",
     plan: (seed) => steered(seed, { nodes: 4, voters: 3, faults: ["kill", "cut off", "cut a link", "transfer"] }),
   },
   "full disks": {
-    why: "a leader that has no room leads no more, and leads other groups on",
+    why: "a leader without disk space steps down, but keeps leading other groups",
     plan: (seed) =>
       steered(seed, { groups: 3, heartbeatMs: 50, faults: ["full disk", "full disk", "slow disk", "cut a link"] }),
   },
   trims: {
-    why: "segments are small, and files go all the time",
+    why: "segments are small, and files are trimmed constantly",
     plan: (seed) => steered(seed, { segmentBytes: 600, faults: ["kill", "cut off", "transfer"] }),
   },
-  "wiped voter": { why: "raft-why 1", plan: quiet, direct: wipedVoter },
+  "wiped voter": { why: "why/01-forgetful-voter", plan: quiet, direct: wipedVoter },
   "removed voter": {
-    why: "an observer is nobody's voter",
+    why: "an observer counts toward no majority",
     plan: (seed) => quiet(seed, { nodes: 4 }),
     direct: removedVoter,
   },
   "leaving replica": {
-    why: "one that is to be a voter is removed by its node",
+    why: "a node removes a replica that is about to become a voter",
     plan: (seed) => quiet(seed, { nodes: 2, voters: 1 }),
     direct: leavingReplica,
   },
   "two changes": {
-    why: "two sets that are not neighbours",
+    why: "two sets of voters that differ by more than one",
     plan: (seed) => quiet(seed, { nodes: 5, voters: 3 }),
     direct: twoChanges,
   },
@@ -144,54 +144,60 @@ const runs = {
     direct: changeBeforeCommit,
   },
   "older terms": { why: "Raft, figure 8", plan: (seed) => quiet(seed, { creditBytes: 1 }), direct: olderTerms },
-  "two candidates": { why: "one vote a term", plan: quiet, direct: twoCandidates },
+  "two candidates": { why: "one vote per term", plan: quiet, direct: twoCandidates },
   "unsaved term": {
-    why: "what a process had only in memory is no promise",
+    why: "state that was only in memory is no promise",
     plan: (seed) => quiet(seed, { voters: 1 }),
     direct: unsavedTerm,
   },
   "starting voter": {
-    why: "what a voter acknowledged counts while it starts",
+    why: "a voter's acknowledgements count while it restarts",
     plan: (seed) => quiet(seed, { clients: 4 }),
     direct: startingVoter,
   },
-  "stale leader": { why: "raft-why 2", plan: quiet, direct: staleLeader },
-  "broken sessions": { why: "raft-why 11", plan: (seed) => quiet(seed, { groups: 2 }), direct: brokenSessions },
+  "stale leader": { why: "why/02-unfetch-own-candidacy", plan: quiet, direct: staleLeader },
+  "broken sessions": {
+    why: "why/11-session-is-one-object",
+    plan: (seed) => quiet(seed, { groups: 2 }),
+    direct: brokenSessions,
+  },
   "cut-off leader": { why: "two lead at once for a while, in two terms", plan: quiet, direct: cutOffLeader },
   "a leader without room": {
-    why: "raft-why 17",
+    why: "why/17-heartbeats-of-a-node",
     plan: (seed) => quiet(seed, { groups: 2, busyMs: 1500 }),
     direct: leaderWithoutRoom,
   },
-  "refused by an old leader": {
-    why: "raft-why 13",
+  "rejected by an old leader": {
+    why: "a rejection that reports state is a read",
     plan: (seed) => quiet(seed, { clients: 0 }),
-    direct: refusedByOldLeader,
+    direct: rejectedByOldLeader,
   },
-  "new leader": { why: "raft-why 30", plan: quiet, direct: newLeader },
-  "restarted leader": { why: "raft-why 10", plan: quiet, direct: restartedLeader },
+  "new leader": { why: "why/30-watermark-of-a-new-leader", plan: quiet, direct: newLeader },
+  "restarted leader": { why: "why/10-leads-on-in-its-term", plan: quiet, direct: restartedLeader },
   "uncommitted duplicate": {
-    why: "raft-why 9",
+    why: "a retry is answered only when its first copy is committed",
     plan: (seed) => quiet(seed, { clients: 0, busyMs: 7000 }),
     direct: uncommittedDuplicate,
   },
   "uncommitted base": {
-    why: "raft-why 5",
+    why: "why/05-base-is-committed",
     plan: (seed) => quiet(seed, { clients: 0, segmentBytes: 600 }),
     direct: uncommittedBase,
   },
-  "lacking term": { why: "raft-why 18", plan: (seed) => quiet(seed, { clients: 0 }), direct: lackingTerm },
+  "lacking term": {
+    why: "why/18-terms-that-one-lacks",
+    plan: (seed) => quiet(seed, { clients: 0 }),
+    direct: lackingTerm,
+  },
 } as const satisfies Record<string, SteeredRun>;
 
-/** Which run. */
 export type RunName = keyof typeof runs;
 
-/** All of them. */
 export const allRuns: Readonly<Record<string, SteeredRun>> = runs;
 
-/** @throws {RangeError} There is none of this name. */
+/** @throws {RangeError} if there is no run with this name. */
 export function runNamed(name: string): SteeredRun {
   const run = allRuns[name];
-  if (!run) throw new RangeError(`"${name}" is no run of the cluster: ${Object.keys(runs).join(", ")}`);
+  if (!run) throw new RangeError(`There is no steered run "${name}". Choose from: ${Object.keys(runs).join(", ")}.`);
   return run;
 }

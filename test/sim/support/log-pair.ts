@@ -1,6 +1,6 @@
 /**
- * Two replicas of one log, each on a disk of its own: one leads, the other is fed with what it has, synced or not. Either may
- * be killed, lose power, find no room or fail, and they change roles.
+ * Two replicas of one log, each on its own disk. One leads, and the other replicates its batches, synced or not. Either
+ * may be killed, lose power, run out of space or fail, and they swap roles.
  * @module
  */
 
@@ -25,16 +25,16 @@ const roomy = 1 << 30;
 const folderPath = "/data";
 const settings = {
   ...{ journalUnitBytes: 1 << 16, journalFileBytes: 1 << 16, journalFiles: 3, freeSpaceReserve: 0 },
-  // Tails go to their segments soon, so that many are sealed.
+  // Batches are flushed soon, so that many segments are sealed.
   unflushedMaxBytes: 1000,
 };
 
-/** One of the two. */
+/** One of the two replicas. */
 export class Side {
   readonly name: string;
   readonly disk: SimDisk;
   /** Its next append must begin a term, because it was restarted or its batches were rolled back. */
-  mustBegin = true;
+  mustBeginTerm = true;
   hasFailed = false;
   readonly #segmentMaxBytes: number;
   readonly #random: SimRandom;
@@ -55,7 +55,7 @@ export class Side {
     return log;
   }
 
-  /** Starts, until it runs. */
+  /** Starts a process, and retries until it runs. */
   async open(): Promise<void> {
     for (;;) {
       const process = this.disk.attach();
@@ -79,7 +79,7 @@ export class Side {
   #begin(folder: DataFolder, process: ReturnType<SimDisk["attach"]>): void {
     this.#folder = folder;
     this.hasFailed = false;
-    this.mustBegin = true;
+    this.mustBeginTerm = true;
     void folder.failed.then(() => {
       if (this.#process === process) this.hasFailed = true;
     });
@@ -89,7 +89,7 @@ export class Side {
       (index) => new Uint8Array(index % 50),
     );
     this.log.onRolledBack(() => {
-      this.mustBegin = true;
+      this.mustBeginTerm = true;
     });
   }
 
@@ -99,28 +99,28 @@ export class Side {
     await this.open();
   }
 
-  /** The volume fills up, or has room again. */
+  /** Fills the volume except for `leaveBytes`. Undefined frees it again. */
   fill(leaveBytes: number | undefined): void {
     const { totalBytes, freeBytes } = this.disk.space;
     this.disk.totalBytes = leaveBytes === undefined ? roomy : totalBytes - freeBytes + leaveBytes;
   }
 
-  /** Appends some, in a term of its own. Resolves when they are on their way. */
+  /** Appends batches, after starting a new term if necessary. Resolves when they are in flight. */
   async append(sizes: readonly number[], newTerm: () => number): Promise<void> {
-    if (this.mustBegin) {
+    if (this.mustBeginTerm) {
       const begins = { term: newTerm(), votedFor: { diskId: new Uint8Array(16).fill(1), life: 0 } };
       const change = { kind: BatchKind.leaderChange, payload: new Uint8Array(4), recordCount: 0, begins };
-      this.mustBegin = false;
-      if (!(await this.settled(this.log.append(change)))) this.mustBegin = true;
+      this.mustBeginTerm = false;
+      if (!(await this.settled(this.log.append(change)))) this.mustBeginTerm = true;
     }
-    if (this.mustBegin || this.hasFailed) return;
+    if (this.mustBeginTerm || this.hasFailed) return;
     for (const bytes of sizes) {
       const payload = new Uint8Array(bytes).fill(this.#random.between(0, 255));
       void this.settled(this.log.append({ kind: BatchKind.records, payload, recordCount: 2 }));
     }
   }
 
-  /** Whether something was done; false: it was refused, as may be. */
+  /** Returns true if the work succeeded, and false if it failed with an expected error. */
   async settled(work: Promise<unknown>): Promise<boolean> {
     const process = this.#process;
     try {
@@ -129,9 +129,9 @@ export class Side {
     } catch (error) {
       // Errors in a killed process don't count.
       if (this.#process !== process || !process.isAlive) return false;
-      const isRefusal =
+      const isRejection =
         error instanceof NoRoomError || error instanceof TailraceError || error instanceof BatchRejectedError;
-      assert.ok(isRefusal || error instanceof DiskError, `${this.name}: ${error}`);
+      assert.ok(isRejection || error instanceof DiskError, `${this.name}: ${error}`);
       return false;
     }
   }
@@ -156,7 +156,10 @@ export class Side {
 /** The result of following. */
 type Followed = "fed" | "cut" | "nothing";
 
-/** As a follower does once: compares its end with the leader's log, is cut where that is another, or fed with what follows. */
+/**
+ * One step of a follower: compares its end with the leader's log, then truncates if they diverge, or else appends the
+ * next batches.
+ */
 export async function follow(
   follower: Side,
   leader: Side,
@@ -165,7 +168,7 @@ export async function follow(
   try {
     return await followOnce(follower, leader, how);
   } catch (error) {
-    // Nothing is read of a folder that has failed.
+    // A folder that has failed can't be read.
     if (!(error instanceof DiskError) || !(follower.hasFailed || leader.hasFailed)) throw error;
     return "nothing";
   }
@@ -185,14 +188,14 @@ async function followOnce(
   const batches = await log.read(request);
   const bytes = Buffer.concat(batches.flatMap(({ header, payload }: StoredBatch) => [header, payload]));
   const run = verifyStored(bytes, { after: end, group, hash: systemHash });
-  assert.equal(run.rejected, undefined, "what follows the leader's batch follows the same batch elsewhere");
+  assert.equal(run.rejected, undefined, "the leader's batches follow the same batch on the follower");
   // The follower may have rolled back batches meanwhile. Then these come too early.
   const appends = run.batches.map((batch) => follower.settled(follower.log.appendStored(batch)));
   if (how.waits) await Promise.all(appends);
   return batches.length > 0 ? "fed" : "nothing";
 }
 
-/** Cuts off what the leader has not. */
+/** Truncates the batches that the leader doesn't have. */
 async function cutToCommon(follower: Side, leader: Side): Promise<Followed> {
   let index = Math.min(follower.log.end.index, leader.log.end.index);
   for (; index > 1; index--) {

@@ -1,6 +1,6 @@
 /**
- * A machine with one data folder on a simulated disk: processes that have it open one after the other, kills and power
- * cuts between them.
+ * A machine with one data folder on a simulated disk. Processes open the folder one after the other, with kills and
+ * power cuts in between.
  * @module
  */
 
@@ -20,14 +20,13 @@ import { ScriptedDisk } from "./scripted-disk.ts";
 
 export const kibibyte = 1 << 10;
 export const mebibyte = 1 << 20;
-/** Room of a volume that never fills up. */
+/** Size of a volume that never fills up. */
 export const roomy = 1 << 30;
-/** Where the data folder is. */
 export const dataFolder = "/where/data";
-/** An append of so many bytes goes to its segment at once, with the settings below. */
+/** With the settings below, an append of this size goes directly to its segment. */
 export const large = 5000;
 
-/** Three journal files, tails that stay in them, and marks that wait for ever. */
+/** Three journal files. Unflushed batches stay in them, and no timer writes flushed positions. */
 const ringSettings: LogOptions = {
   journalUnitBytes: 64 * kibibyte,
   journalFileBytes: 64 * kibibyte,
@@ -38,13 +37,13 @@ const ringSettings: LogOptions = {
 
 /** The unsynced data that reached the disk. */
 export type Survival = NonNullable<DiskScript["survives"]>;
-/** Nothing that was not synced is on the disk. */
+/** No unsynced data survives. */
 export const nothingSurvives: Survival = { sector: () => false, size: () => false, name: () => false };
-/** All that was written is on the disk, synced or not. */
+/** All written data survives, synced or not. */
 export const allSurvives: Survival = { sector: () => true, size: () => true, name: () => true };
 
 /** One process that has the folder open. */
-export interface Life {
+export interface OpenProcess {
   readonly folder: DataFolder;
   readonly disk: ScriptedDisk;
   readonly clock: SimClock;
@@ -52,7 +51,6 @@ export interface Life {
   readonly log: GroupLog;
 }
 
-/** The machine. */
 export class Machine {
   readonly timeline = new Timeline();
   readonly disk: SimDisk;
@@ -67,13 +65,13 @@ export class Machine {
     this.#process = this.disk.attach();
   }
 
-  /** A process starts. Its folder gets group 1 if it has it not. */
-  async open(): Promise<Life> {
+  /** Starts a process, and creates group 1 if it is missing. */
+  async open(): Promise<OpenProcess> {
     return await this.begin().life;
   }
 
-  /** The same, for a test that looks at the start's calls. */
-  begin(): { disk: ScriptedDisk; life: Promise<Life> } {
+  /** Like `open()`, for a test that inspects the disk calls of the start. */
+  begin(): { disk: ScriptedDisk; life: Promise<OpenProcess> } {
     const process = this.disk.attach();
     this.#process = process;
     const clock = new SimClock(this.timeline, () => process.isAlive);
@@ -81,7 +79,7 @@ export class Machine {
     return { disk, life: this.#open(disk, clock) };
   }
 
-  async #open(disk: ScriptedDisk, clock: SimClock): Promise<Life> {
+  async #open(disk: ScriptedDisk, clock: SimClock): Promise<OpenProcess> {
     const { settings } = this;
     const folder = await openDataFolder({
       ...{ path: dataFolder, disk, clock, hash: systemHash, random: new SimRandom(1), settings },
@@ -89,7 +87,7 @@ export class Machine {
     return { folder, disk, clock, log: this.logOf(folder, 1) };
   }
 
-  /** The log of a group, which is made if it is not there. */
+  /** Returns the log of a group, and creates it if it is missing. */
   logOf(folder: DataFolder, group: number): GroupLog {
     const batch0 = { checkpointState: new Uint8Array(9), startOffset: 0, appendTimeMicros: 1, note: new Uint8Array(0) };
     const log = folder.log(group) ?? folder.create({ group, ...batch0 }).log;
@@ -106,7 +104,7 @@ export class Machine {
     return this.#process.openFiles;
   }
 
-  /** The power goes. `survives`: what of all that was not synced is on the disk; otherwise that is drawn. */
+  /** Cuts the power. `survives` decides which unsynced data survives. By default that is random. */
   powerCut(survives?: Survival): void {
     const { script } = this.disk;
     this.disk.script = survives ? { survives } : {};
@@ -118,50 +116,50 @@ export class Machine {
     return new Promise((resolve) => this.timeline.after(ms, resolve));
   }
 
-  /** Lets time pass until something holds; at most a second of it. */
+  /** Advances time until a condition holds, for at most one second. */
   async until(what: string, holds: () => boolean): Promise<void> {
     for (const endMs = this.timeline.nowMs + 1000; !holds(); await this.pass(0.02)) {
-      assert.ok(this.timeline.nowMs < endMs, `it never came to this: ${what}`);
+      assert.ok(this.timeline.nowMs < endMs, `timed out waiting until ${what}`);
     }
   }
 
-  /** Writes that make files longer find so much room, all together. */
+  /** Fills the volume, leaving this many bytes free. */
   fill(leaveBytes = 0): void {
     const { totalBytes, freeBytes } = this.disk.space;
     this.disk.totalBytes = totalBytes - freeBytes + leaveBytes;
   }
 
-  /** Names of the stores of group 1. */
+  /** Names of the segments of group 1. */
   async stores(): Promise<string[]> {
     const names = (await this.#process.list(`${dataFolder}/groups/1/1`)) ?? [];
     return names.filter((name) => name.endsWith(".log")).sort();
   }
 }
 
-/** What an append is, as tests write it. */
+/** A batch of records that starts with its label. */
 function batchOf(label: string, bytes: number) {
   const payload = new Uint8Array(bytes).fill(label.charCodeAt(0));
   payload.set(new TextEncoder().encode(`${label}.`));
   return { kind: BatchKind.records, payload, recordCount: 1 };
 }
 
-/** Appends a batch that is told by its label. */
+/** Appends a batch that is identified by its label. */
 export function append(log: GroupLog, label: string, bytes = 200): Promise<AppendedBatch> {
   return log.append(batchOf(label, bytes));
 }
 
-/** Appends some, one after the other. */
+/** Appends batches one after the other. */
 export async function appendAll(log: GroupLog, labels: readonly string[], bytes = 200): Promise<void> {
   for (const label of labels) await append(log, label, bytes);
 }
 
-/** Labels of all batches of a log that were appended, read from its base to its end with every check. */
+/** The labels of all record batches of a log, read and verified from its base to its end. */
 export async function labels(log: GroupLog): Promise<string[]> {
   const batches = await readAll(log);
   return batches.filter(({ kind }) => kind === BatchKind.records).map(labelOf);
 }
 
-/** All batches of a log; none is missing. */
+/** Reads all batches of a log, and checks that none is missing. */
 export async function readAll(log: GroupLog): Promise<StoredBatch[]> {
   const { index } = log.durableEnd;
   const batches = await log.read({ from: { index: log.base.index }, belowIndex: index, maxBytes: 1 << 30 });
@@ -188,7 +186,7 @@ export function watch(promise: Promise<unknown>): { readonly outcome: "waits" | 
   return watched;
 }
 
-/** One execution: its steps on a machine of its own, for each of `variants` another. */
+/** Defines a test that runs its steps on a new machine, once for each variant. */
 export function execution<V = undefined>(
   name: string,
   steps: (machine: Machine, variant: V) => Promise<void>,

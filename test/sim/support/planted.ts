@@ -1,5 +1,5 @@
 /**
- * What only a broken disk, another replica or a developer's mistake leaves in a data folder.
+ * Plants data that only a broken disk, another replica or a bug would leave in a data folder.
  * @module
  */
 import assert from "node:assert/strict";
@@ -9,9 +9,9 @@ import { readId } from "../../../src/log/folder-id.ts";
 import { FrameKind, frameHeader, RecordKind } from "../../../src/log/format.ts";
 import { FrameReader } from "../../../src/log/frame-reader.ts";
 import { FrameBuilder } from "../../../src/log/frame-writer.ts";
-import { dataFolder, journal, type Life, type Machine, store } from "./machine.ts";
+import { dataFolder, journal, type Machine, type OpenProcess, store } from "./machine.ts";
 
-/** Spoils a bit of a file, on the disk. A second time mends it. */
+/** Flips a bit of a file on the disk. A second call restores it. */
 export async function flip(machine: Machine, path: string, at: number): Promise<void> {
   const process = machine.disk.attach();
   const file = await process.open(path, { create: false });
@@ -23,7 +23,7 @@ export async function flip(machine: Machine, path: string, at: number): Promise<
   process.kill();
 }
 
-/** A frame behind the newest one, with a batch that somebody journaled. */
+/** Appends a forged frame with this batch to the journal. */
 export async function plantBatch(machine: Machine, group: number, batch: StoredBatch): Promise<void> {
   const process = machine.disk.attach();
   const idFile = await process.open(`${dataFolder}/id`, { create: false });
@@ -48,7 +48,7 @@ export async function plantBatch(machine: Machine, group: number, batch: StoredB
   process.kill();
 }
 
-/** A whole batch behind what the first segment of group 1 has. */
+/** Appends an intact batch to the first segment of group 1. */
 export async function plantInSegment(machine: Machine, batch: StoredBatch | undefined): Promise<void> {
   const process = machine.disk.attach();
   const file = await process.open(store(), { create: false });
@@ -58,7 +58,7 @@ export async function plantInSegment(machine: Machine, batch: StoredBatch | unde
   process.kill();
 }
 
-/** A batch as it is stored. */
+/** The stored bytes of a batch. */
 export function storedBytes({ header, payload }: StoredBatch): Uint8Array {
   const bytes = new Uint8Array(header.length + payload.length);
   bytes.set(header);
@@ -66,7 +66,7 @@ export function storedBytes({ header, payload }: StoredBatch): Uint8Array {
   return bytes;
 }
 
-/** From now on all batches have the time of the one before: so the same appends make the same bytes. */
-export function stillClock({ clock }: Life): void {
+/** Makes all further batches reuse the previous timestamp, so that equal appends produce equal bytes. */
+export function stillClock({ clock }: OpenProcess): void {
   clock.wallOffsetMicros = -1e15;
 }

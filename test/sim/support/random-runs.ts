@@ -5,33 +5,32 @@ import type { Tally } from "../../../src/sim/disk.ts";
 import type { Simulation } from "../../../src/sim/simulation.ts";
 import { freshSeed, isLong } from "../../support/long.ts";
 
-/** Which runs. */
 export interface RandomRuns<Profile extends string> {
-  /** In `npm test`: the first seed, and how many. */
+  /** The first seed and the number of seeds in `npm test`. */
   readonly from: number;
   readonly seeds: number;
   readonly profile?: Profile;
   /** Events that must occur, or the runs show nothing. */
-  readonly mustMeet: readonly string[];
-  /** `npm run test:long` runs so many times as many seeds, and new ones. */
+  readonly mustCover: readonly string[];
+  /** `npm run test:long` runs this many times as many seeds, starting from a new one. */
   readonly longFactor: number;
 }
 
-/** A test of so many runs, which must all pass. Their events are added to `counts`. */
+/** Defines a test of random runs, which must all pass. Their events are added to `counts`. */
 export function randomRuns<Script, Profile extends string>(
   simulation: Simulation<Script, Profile>,
-  { profile, mustMeet, longFactor, ...short }: RandomRuns<Profile>,
+  { profile, mustCover, longFactor, ...short }: RandomRuns<Profile>,
   counts: Tally = new Map(),
 ): void {
   const { from, seeds } = isLong ? { from: freshSeed(), seeds: longFactor * short.seeds } : short;
   const steered = profile === undefined ? "" : ` of the profile ${profile}`;
-  test(`keeps what it promises, in the random runs ${from} to ${from + seeds - 1}${steered}`, {
+  test(`keeps its invariants for seeds ${from} to ${from + seeds - 1}${steered}`, {
     timeout: 1_800_000,
   }, async () => {
-    const report = await runCampaign(simulation, { from, seeds, profile, mustMeet });
+    const report = await runCampaign(simulation, { from, seeds, profile, mustCover });
     for (const [event, count] of report.counts) counts.set(event, (counts.get(event) ?? 0) + count);
     console.log(`${seeds} runs${steered} from seed ${from} on in ${report.seconds.toFixed(1)} s`);
-    for (const what of mustMeet) console.log(`${String(report.counts.get(what) ?? 0).padStart(9)}  ${what}`);
+    for (const what of mustCover) console.log(`${String(report.counts.get(what) ?? 0).padStart(9)}  ${what}`);
     assert.deepEqual(report.failed, []);
     assert.deepEqual(report.missing, [], "these never happened");
   });

@@ -1,5 +1,5 @@
 /**
- * What fills the ring of a journal, and what is looked for in its files.
+ * Helpers that fill the journal and inspect its files.
  * @module
  */
 import assert from "node:assert/strict";
@@ -9,10 +9,12 @@ import { FileNode } from "../../../src/sim/file-node.ts";
 import { append, dataFolder, type Machine } from "./machine.ts";
 import type { DiskCall, ScriptedDisk } from "./scripted-disk.ts";
 
-/** Bytes of an append whose frame takes 4 KiB and no more. */
+/** Size of an append whose frame takes exactly 4 KiB. */
 export const oneBorder = 3000;
 
-/** Appends to a group until so many frames were written; gives the labels, as far as they are acknowledged yet. */
+/**
+ * Appends to a group until this many frames are written. `acknowledged` collects the labels as they are acknowledged.
+ */
 export function busy(log: GroupLog, frames: number): { acknowledged: string[]; done: Promise<void> } {
   const acknowledged: string[] = [];
   const appendOn = async () => {
@@ -24,13 +26,13 @@ export function busy(log: GroupLog, frames: number): { acknowledged: string[]; d
   return { acknowledged, done: appendOn() };
 }
 
-/** Writes so many frames that belong to no tail. */
+/** Writes this many frames without any batches. */
 export async function fill(log: GroupLog, frames: number): Promise<void> {
   const { term } = log.vote;
   for (let i = 1; i <= frames; i++) await log.save({ vote: { term: term + i } });
 }
 
-/** The log of a group that must be there. */
+/** The log of a group that must exist. */
 export function groupLog(folder: DataFolder, group: number): GroupLog {
   const log = folder.log(group);
   assert.ok(log, `group ${group} is gone`);
@@ -46,13 +48,13 @@ export function bytesOf(machine: Machine, path: string, at: number, length: numb
   return bytes;
 }
 
-/** Fails when the journal is written while a write or sync of it is on its way, or over what is acknowledged. */
+/** Fails if the journal is written during another of its writes or syncs, or if acknowledged data is overwritten. */
 export function watchJournal(disk: ScriptedDisk, fileBytes: number): void {
   const ends = new Map<string, number>();
   const isJournal = ({ path }: DiskCall) => path.startsWith(`${dataFolder}/journal/`);
   disk.hold((call) => {
     if (!isJournal(call) || call.name !== "write" || call.bytes === fileBytes) return false;
-    const others = disk.underWay.filter((other) => other !== call && isJournal(other) && other.name !== "read");
+    const others = disk.inProgress.filter((other) => other !== call && isJournal(other) && other.name !== "read");
     assert.deepEqual(others, [], `a frame is written to ${call.path} before the one before it is synced`);
     assert.equal(call.at % frameHeader.border, 0);
     assert.ok(call.at + call.bytes <= fileBytes, "a frame spans files");

@@ -1,5 +1,6 @@
 /**
- * A process's disk that a test steps through: it sees each call, and may hold it, refuse it, or act right behind it.
+ * A disk wrapper for tests that step through a process's calls. A test sees each call, and can hold it, fail it, or act
+ * right after it.
  * @module
  */
 import { NoRoomError } from "../../../src/base/disk-errors.ts";
@@ -25,17 +26,16 @@ export interface DiskCall {
   state: "waiting" | "held" | "under way" | "done" | "failed";
 }
 
-/** Which calls. */
+/** Selects calls. */
 export type Match = (call: DiskCall) => boolean;
 
-/** Calls that wait before they take effect, until they are let go. */
+/** Calls that wait before they take effect, until they are released. */
 export interface Hold {
-  /** Those that it caught. */
+  /** The calls caught so far. */
   readonly held: readonly DiskCall[];
   release(): void;
 }
 
-/** The disk, around another. */
 export class ScriptedDisk implements Disk {
   /** All calls so far, in order. */
   readonly calls: DiskCall[] = [];
@@ -48,37 +48,37 @@ export class ScriptedDisk implements Disk {
     this.#inner = inner;
   }
 
-  /** Lets calls wait from now on. */
+  /** Holds matching calls from now on. */
   hold(match: Match): Hold {
-    let letGo = () => {};
+    let release = () => {};
     const released = new Promise<void>((resolve) => {
-      letGo = resolve;
+      release = resolve;
     });
     const held: DiskCall[] = [];
     const hold: Hold = {
       held,
       release: () => {
         this.#holds.delete(hold);
-        letGo();
+        release();
       },
     };
     this.#holds.set(hold, { match, held, released });
     return hold;
   }
 
-  /** For such calls there is no room, until the returned function is called. "behind": they have done all the same. */
+  /** Fails matching calls with ENOSPC until the returned function is called. With "behind", they take effect first. */
   refuse(match: Match, when: "before" | "behind" = "before"): () => void {
     this.#refused.set(match, when);
     return () => this.#refused.delete(match);
   }
 
-  /** Acts once, when such a call has taken effect and has not returned. */
+  /** Acts once, after a matching call has taken effect and before it returns. */
   behind(match: Match, act: () => void): void {
     this.#behind.set(match, act);
   }
 
-  /** Calls that were made and are not over. */
-  get underWay(): DiskCall[] {
+  /** Calls in progress. */
+  get inProgress(): DiskCall[] {
     return this.calls.filter(({ state }) => state !== "done" && state !== "failed");
   }
 
@@ -168,7 +168,7 @@ export class ScriptedDisk implements Disk {
   }
 }
 
-/** Calls of this name, of one file or, with a path that ends in "/", of all below a folder. */
+/** Matches calls with this name on one file or, if the path ends in "/", on anything below a folder. */
 export function calls(name: DiskCall["name"], path: string): Match {
   return (call) => call.name === name && (path.endsWith("/") ? call.path.startsWith(path) : call.path === path);
 }

@@ -1,10 +1,10 @@
 /**
- * Segments as they are on their way to the disk.
+ * Helpers that observe segments while they are written.
  * @module
  */
 import assert from "node:assert/strict";
 import { FileNode } from "../../../src/sim/file-node.ts";
-import { type Life, type Machine, store } from "./machine.ts";
+import { type Machine, type OpenProcess, store } from "./machine.ts";
 import { calls } from "./scripted-disk.ts";
 
 /** Size of a file as processes see it. */
@@ -14,8 +14,8 @@ export function sizeOf(machine: Machine, path: string): number {
   return file.size;
 }
 
-/** Holds the syncs of the first store, and waits until one is called. */
-export async function holdFlush(machine: Machine, { disk }: Life) {
+/** Holds the syncs of the first segment, and waits until one is called. */
+export async function holdFlush(machine: Machine, { disk }: OpenProcess) {
   const hold = disk.hold(calls("sync", store()));
   await machine.until("a flush is written", () => hold.held.length > 0);
   return hold;

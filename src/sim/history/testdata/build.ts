@@ -1,6 +1,6 @@
 /**
- * Short words to write histories and logs with. Moments are small numbers: the place in the order, and hundreds of
- * milliseconds.
+ * Helpers for writing histories and logs. A moment is a small number: its position in the order, and its time in units
+ * of 100 ms.
  * @module
  */
 import { present } from "../../../base/assert.ts";
@@ -100,15 +100,15 @@ export function duplicateOf(log: readonly LogBatch[], index: number) {
   return (returned: Moment) => ({ kind: "duplicate", returned, first: { index, baseOffset } }) as const;
 }
 
-/** A duplicate of a batch whose place is forgotten. */
+/** A duplicate whose original position is no longer known. */
 export const oldDuplicate = (returned: Moment) => ({ kind: "duplicate", returned }) as const;
 
-/** Refused, because of what is shown. */
+/** A rejection that reports this state. */
 export function refused(shown: Shown) {
   return (returned: Moment) => ({ kind: "refused", returned, shown }) as const;
 }
 
-/** All of this log from offset `from` on up to the high watermark. */
+/** A read of this log from offset `from` up to the high watermark. */
 export function sees(log: readonly LogBatch[], highWatermark: number, from = 0) {
   const batches = log
     .filter(({ baseOffset, count }) => count > 0 && baseOffset < highWatermark && baseOffset + count > from)

@@ -12,7 +12,7 @@ export interface Case {
   readonly history: readonly Operation[];
   /** Rules that are broken, in the order in which that is found. */
   readonly finds: readonly Rule[];
-  /** Nothing but a digest is wrong: the sequential log has none. */
+  /** Only a digest is wrong, which the sequential log can't detect. */
   readonly onlyDigest?: true;
   /** The history is invalid, but only the final log shows that. */
   readonly isExplainedWithoutLog?: true;

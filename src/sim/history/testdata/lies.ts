@@ -1,15 +1,15 @@
 /**
- * Small lies: each makes another history, or another log, out of one that was right. Some of what comes out is still right.
+ * Small mutations ("lies") of a valid history or its log. Some of the results are still valid.
  * @module
  */
 import type { AppendOperation, AppendOutcome, LogBatch, Moment, Operation, ReadOperation, Shown } from "../history.ts";
 import { failed, moment, seen, sees, unknown } from "./build.ts";
 import type { Story } from "./random-history.ts";
 
-/** A lie about one thing of a story; both numbers are small, and from 0 on. */
+/** Mutates one detail of a story. Both numbers are small and non-negative. */
 type Lie = (story: Story, which: number, how: number) => Story;
 
-/** All of them, by what they say. */
+/** All mutations by name. */
 export const lies: Readonly<Record<string, Lie>> = {
   "two batches changed places": aboutLog((log, place) => [
     ...log.slice(0, place),
@@ -121,7 +121,7 @@ function aboutAppends(lie: (append: AppendOperation, log: readonly LogBatch[], h
   };
 }
 
-/** When it returned; one that did not does now. */
+/** The return time of an operation. Makes one up if it never returned. */
 function returnOf({ invoked, outcome }: Operation): Moment {
   return outcome.returned ?? moment(invoked.order + 0.3);
 }
@@ -137,7 +137,7 @@ function withReturn(operation: Operation, returned: Moment): Operation {
   }
 }
 
-/** One thing of a batch is not as it was. */
+/** Changes one field of a batch. */
 function changedBatch(batch: LogBatch, how: number): LogBatch {
   const { producer, fence, ...rest } = batch;
   switch (how % 5) {

@@ -1,5 +1,5 @@
 /**
- * Producers, and fences.
+ * Cases with producers and fences.
  * @module
  */
 import { append, at, control, duplicateOf, fence, logOf, oldDuplicate, refused, set, stamp, unknown } from "./build.ts";
@@ -11,10 +11,10 @@ const [p0, p1, p2] = [stamp("p", 0, 0), stamp("p", 0, 1), stamp("p", 0, 2)];
 const produced = logOf({ value: "a", producer: p0 }, { value: "b", producer: p1 });
 const fenced = logOf("a", { value: "fence x", count: 0, fence: "x" }, "b");
 
-/** Batches that their producers count. */
+/** Batches with producer sequences. */
 export const producerCases: readonly Case[] = [
   {
-    name: "a producer counts its batches",
+    name: "a producer numbers its batches consecutively",
     log: produced,
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0 }),
@@ -23,7 +23,7 @@ export const producerCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a producer's batch is taken with a gap before it",
+    name: "a producer's batch is accepted with a gap before it",
     log: logOf({ value: "a", producer: p0 }, { value: "b", producer: p2 }),
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0 }),
@@ -32,7 +32,7 @@ export const producerCases: readonly Case[] = [
     finds: ["invariant 9"],
   },
   {
-    name: "a producer begins with another batch than its first",
+    name: "a producer starts with a sequence other than 0",
     log: logOf({ value: "b", producer: p1 }),
     history: [append("b", [1, 2], at(ab, 0), { producer: p1 })].map((operation) => ({
       ...operation,
@@ -60,7 +60,7 @@ export const producerCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a retry is told where the first is",
+    name: "a retry gets the position of the original",
     log: produced.slice(0, 1),
     history: [
       append("a", [1, 2], unknown, { producer: p0 }),
@@ -69,7 +69,7 @@ export const producerCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a retry is told that the first was there, and no more",
+    name: "a retry is reported as a duplicate without a position",
     log: produced.slice(0, 1),
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0 }),
@@ -78,7 +78,7 @@ export const producerCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a retry is told of a place where the first is not",
+    name: "a retry gets a wrong position of the original",
     log: produced,
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0 }),
@@ -88,7 +88,7 @@ export const producerCases: readonly Case[] = [
     finds: ["invariant 9"],
   },
   {
-    name: "a retry is told that it is a duplicate of what was never committed",
+    name: "a retry is reported as a duplicate of a batch that was never committed",
     log: [],
     history: [
       append("a", [1, 2], unknown, { producer: p0 }),
@@ -98,7 +98,7 @@ export const producerCases: readonly Case[] = [
     isExplainedWithoutLog: true,
   },
   {
-    name: "an append that nodes sent on twice is told that its own first try was there",
+    name: "an append that was forwarded twice is reported as a duplicate of itself",
     log: produced.slice(0, 1),
     history: [append("a", [1, 2], duplicateOf(produced, 0), { producer: p0 })],
     finds: [],
@@ -117,7 +117,7 @@ export const producerCases: readonly Case[] = [
     isExplainedWithoutLog: true,
   },
   {
-    name: "both tries of a batch are told to be the first",
+    name: "both attempts of a batch are acknowledged as the original",
     log: produced.slice(0, 1),
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0 }),
@@ -126,7 +126,7 @@ export const producerCases: readonly Case[] = [
     finds: ["invariant 9"],
   },
   {
-    name: "a batch that comes too early is refused with the one that is due",
+    name: "an early batch is rejected with the expected sequence",
     log: produced.slice(0, 1),
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0 }),
@@ -135,7 +135,7 @@ export const producerCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a batch that comes too early is refused with one that was taken before",
+    name: "an early batch is rejected with a sequence that was already used",
     log: produced,
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0 }),
@@ -145,13 +145,13 @@ export const producerCases: readonly Case[] = [
     finds: ["invariant 8"],
   },
   {
-    name: "a producer that is not known is to begin at 0",
+    name: "an unknown producer must start at 0",
     log: [],
     history: [append("b", [1, 2], refused({ kind: "producer", epoch: 0, sequence: 0 }), { producer: p1 })],
     finds: [],
   },
   {
-    name: "an older epoch is refused with the newer one",
+    name: "an older epoch is rejected with the newer one",
     log: logOf({ value: "a", producer: stamp("p", 1, 0) }),
     history: [
       append("a", [1, 2], at(ab, 0), { producer: stamp("p", 1, 0) }),
@@ -160,7 +160,7 @@ export const producerCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a retry is called a duplicate where a newer epoch is known",
+    name: "a retry is reported as a duplicate where a newer epoch is known",
     log: logOf({ value: "a", producer: p0 }, { value: "b", producer: stamp("p", 1, 0) }),
     history: [
       append("a", [1, 2], at(ab, 0), { producer: p0 }),
@@ -170,13 +170,13 @@ export const producerCases: readonly Case[] = [
     finds: ["invariant 8"],
   },
   {
-    name: "a batch that is due is refused",
+    name: "the expected batch is rejected",
     log: [],
     history: [append("a", [1, 2], refused({ kind: "producer", epoch: 0, sequence: 0 }), { producer: p0 })],
     finds: ["condition"],
   },
   {
-    name: "a batch that is there is refused for its offset, and not called a duplicate",
+    name: "a stored batch is rejected for its offset instead of being reported as a duplicate",
     log: produced,
     history: [
       append("a", [1, 2], at(produced, 0), { producer: p0, expectedOffset: 0 }),
@@ -196,19 +196,19 @@ export const fenceCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "an append without the fence is taken behind it",
+    name: "an append without the token is accepted after the fence",
     log: fenced,
     history: [a, fence("x", [3, 4], set(1)), append("b", [5, 6], at(fenced, 2))],
     finds: ["condition"],
   },
   {
-    name: "an append without the fence is refused behind it, and taken before it",
+    name: "an append without the token is rejected after the fence, and accepted before it",
     log: fenced.slice(0, 2),
     history: [a, fence("x", [3, 4], set(1)), append("b", [5, 6], refused({ kind: "fence", token: "x" }))],
     finds: [],
   },
   {
-    name: "an append without the fence is put before it after it was set",
+    name: "an append without the token is ordered before a fence that was already set",
     log: logOf("a", "b", { value: "fence x", count: 0, fence: "x" }),
     history: [a, fence("x", [3, 4], set(2)), append("b", [5, 6], at(ab, 1))],
     finds: ["real time"],
@@ -227,13 +227,13 @@ export const fenceCases: readonly Case[] = [
     finds: ["invariant 6"],
   },
   {
-    name: "an append is refused for a fence that is set later",
+    name: "an append is rejected for a fence that is set later",
     log: fenced.slice(0, 2),
     history: [a, append("b", [3, 4], refused({ kind: "fence", token: "x" })), fence("x", [5, 6], set(1))],
     finds: ["real time"],
   },
   {
-    name: "an append is refused for a fence that was taken away before",
+    name: "an append is rejected for a fence that was already removed",
     log: logOf({ value: "fence x", count: 0, fence: "x" }, { value: "fence ", count: 0, fence: "" }),
     history: [
       fence("x", [1, 2], set(0)),
@@ -243,13 +243,13 @@ export const fenceCases: readonly Case[] = [
     finds: ["invariant 8"],
   },
   {
-    name: "an append is refused for a fence that nobody set",
+    name: "an append is rejected for a fence that nobody set",
     log: [],
     history: [append("b", [1, 2], refused({ kind: "fence", token: "x" }))],
     finds: ["invariant 8"],
   },
   {
-    name: "an append is refused for the fence that it names",
+    name: "an append is rejected for the fence that it names",
     log: fenced.slice(0, 2),
     history: [
       a,
@@ -259,7 +259,7 @@ export const fenceCases: readonly Case[] = [
     finds: ["condition"],
   },
   {
-    name: "a retry of what is there is refused for a fence that came later, and not called a duplicate",
+    name: "a retry of a stored batch is rejected for a later fence instead of being reported as a duplicate",
     log: logOf({ value: "a", producer: p0 }, { value: "fence x", count: 0, fence: "x" }),
     history: [
       append("a", [1, 2], unknown, { producer: p0 }),
@@ -269,7 +269,7 @@ export const fenceCases: readonly Case[] = [
     finds: ["invariant 8"],
   },
   {
-    name: "the fence is judged before the offset",
+    name: "the fence is checked before the offset",
     log: fenced.slice(0, 2),
     history: [
       a,

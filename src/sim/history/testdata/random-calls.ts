@@ -1,12 +1,12 @@
 /**
- * What clients call in random histories: mostly what may succeed, and often enough what may not.
+ * The calls of clients in random histories. Most can succeed, and enough of them can't.
  * @module
  */
 import fc from "fast-check";
 import type { AppendOperation, Consistency, FenceOperation, Moment, ReadOperation, Stamp } from "../history.ts";
 import { endOf, type State } from "../model.ts";
 
-/** Small numbers that decide what is asked for, and which of several right answers is given. */
+/** Small numbers that choose the request, and one of its valid answers. */
 export interface Choice {
   readonly condition: number;
   readonly producer: number;
@@ -47,7 +47,7 @@ export function appendCall(state: State, caller: Caller, choice: Choice): Append
   };
 }
 
-/** A token is set, or taken away. */
+/** Sets or removes a fence token. */
 export function fenceCall(caller: Caller, choice: Choice): FenceOperation {
   const token = ["x", "y", ""][choice.fence % 3] ?? "";
   return { kind: "fence", ...calledBy(caller), value: `fence ${caller.call}`, token };

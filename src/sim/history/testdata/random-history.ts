@@ -1,7 +1,7 @@
 /**
- * Random histories that are right: clients call and are answered at random moments, and each call takes effect in
- * between, at the sequential log. Some clients give up; what they called takes effect later, or never.
- * All digests are the same: the sequential log has none.
+ * Generates valid random histories. Clients call and get answers at random moments, and each call takes effect on the
+ * sequential log in between. Some clients give up; their calls take effect later, or never.
+ * All digests are equal, because the sequential log has none.
  * @module
  */
 import fc from "fast-check";
@@ -10,7 +10,7 @@ import { endOf, judge, recordsOf, type State, written } from "../model.ts";
 import { failed, moment, seen, unknown } from "./build.ts";
 import { appendCall, type Choice, choices, fenceCall, readCall } from "./random-calls.ts";
 
-/** What happened on stream `s`, and the log in the end. */
+/** The history of stream `s`, and its final log. */
 export interface Story {
   readonly history: readonly Operation[];
   readonly log: readonly LogBatch[];
@@ -32,7 +32,7 @@ const kinds: readonly (readonly [Kind, number])[] = [
   ["control", 1],
 ];
 
-/** Most calls of a story: all orders of them are tried. */
+/** Maximum number of calls in a story. It is small because all their orders are tried. */
 const callsMax = 12;
 
 const digest = "-";
@@ -46,7 +46,7 @@ const happenings = fc.record({
 /** Stories of one stream. `controls`: with control batches that no client asked for. */
 export function stories({ controls }: { controls: boolean }): fc.Arbitrary<Story> {
   return fc.array(happenings, { minLength: 15, maxLength: 80, size: "max" }).map((all) => {
-    const teller = new Teller();
+    const teller = new StoryBuilder();
     for (const { kind, client, choice } of all) {
       if (controls || kind !== "control") teller.tell(kind, client, choice);
     }
@@ -54,7 +54,7 @@ export function stories({ controls }: { controls: boolean }): fc.Arbitrary<Story
   });
 }
 
-/** A call that is not over. */
+/** A call in progress. */
 interface Pending {
   readonly called: Operation;
   readonly choice: Choice;
@@ -64,14 +64,14 @@ interface Pending {
 
 type Answer = (returned: Moment) => Operation;
 
-class Teller {
+class StoryBuilder {
   #state: State = [];
   #order = 0;
   #calls = 0;
   readonly #pending = new Map<number, Pending>();
   readonly #gone: Pending[] = [];
   readonly #history: Operation[] = [];
-  /** The first try of each producer's batch: the others ask for the same. */
+  /** The first attempt of each producer's batch. Retries repeat its request. */
   readonly #firstTries = new Map<string, AppendOperation>();
 
   tell(kind: Kind, client: number, choice: Choice): void {
@@ -177,7 +177,7 @@ class Teller {
   }
 }
 
-/** All there is, or what there was at some time if the read may lag; perhaps a part of it. */
+/** Answers with the current state, or an earlier one if the read may lag. The answer may be limited in size. */
 function readAnswer(state: State, called: ReadOperation, { answer, size }: Choice): Answer {
   const { consistency, from } = called;
   const shown = consistency.kind === "linearizable" ? state : state.slice(0, answer % (state.length + 1));

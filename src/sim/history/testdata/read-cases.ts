@@ -1,5 +1,5 @@
 /**
- * What reads show.
+ * Cases with reads.
  * @module
  */
 import { append, at, failed, logOf, read, sees, unknown } from "./build.ts";
@@ -11,7 +11,7 @@ const local = { consistency: { kind: "local" } } as const;
 
 /** Reads of each consistency. */
 export const readCases: readonly Case[] = [
-  { name: "a read gives all that was acknowledged", log: ab, history: [a, b, read([5, 6], sees(ab, 2))], finds: [] },
+  { name: "a read returns all that was acknowledged", log: ab, history: [a, b, read([5, 6], sees(ab, 2))], finds: [] },
   {
     name: "a read misses what was acknowledged before it began",
     log: ab,
@@ -19,25 +19,25 @@ export const readCases: readonly Case[] = [
     finds: ["invariant 8"],
   },
   {
-    name: "a read misses what was acknowledged while it went on",
+    name: "a read misses a batch that was acknowledged during the read",
     log: ab,
     history: [a, append("b", [3, 5], at(ab, 1)), read([4, 6], sees(ab, 1))],
     finds: [],
   },
   {
-    name: "a read gives what is not acknowledged yet",
+    name: "a read returns what is not acknowledged yet",
     log: ab,
     history: [a, append("b", [3, 6], at(ab, 1)), read([4, 5], sees(ab, 2))],
     finds: [],
   },
   {
-    name: "a read gives what is appended after it ended",
+    name: "a read returns what is appended after it ended",
     log: ab,
     history: [a, read([3, 4], sees(ab, 2)), append("b", [5, 6], at(ab, 1))],
     finds: ["real time"],
   },
   {
-    name: "a read gives less than one before it",
+    name: "a read returns less than one before it",
     log: ab,
     history: [a, append("b", [3, 8], at(ab, 1)), read([4, 5], sees(ab, 2)), read([6, 7], sees(ab, 1))],
     finds: ["invariant 7"],
@@ -49,20 +49,20 @@ export const readCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a read gives a batch that is not in the log",
+    name: "a read returns a batch that is not in the log",
     log: logOf("a"),
     history: [a, append("b", [3, 4], unknown), read([5, 6], sees(ab, 2))],
     finds: ["invariant 7"],
     isExplainedWithoutLog: true,
   },
   {
-    name: "a read gives another batch than the log has",
+    name: "a read returns another batch than the log has",
     log: ab,
     history: [a, b, read([5, 6], sees(logOf("a", "c"), 2))],
     finds: ["invariant 7"],
   },
   {
-    name: "a read gives a batch with another digest",
+    name: "a read returns a batch with another digest",
     log: ab,
     history: [
       a,
@@ -80,31 +80,31 @@ export const readCases: readonly Case[] = [
     onlyDigest: true,
   },
   {
-    name: "a read leaves out a batch in the middle",
+    name: "a read omits a batch in the middle",
     log: ab,
     history: [a, b, read([5, 6], sees(ab.slice(1), 2))],
     finds: ["invariant 7"],
   },
   {
-    name: "a read leaves out the last batch",
+    name: "a read omits the last batch",
     log: ab,
     history: [a, b, read([5, 6], (returned) => ({ ...sees(ab, 1)(returned), highWatermark: 2 }))],
     finds: ["invariant 7"],
   },
   {
-    name: "a read stops at a limit of size",
+    name: "a read stops at its size limit",
     log: ab,
     history: [a, b, read([5, 6], (returned) => ({ ...sees(ab, 1)(returned), highWatermark: 2, isLimited: true }))],
     finds: [],
   },
   {
-    name: "a read gives nothing, for a limit of size",
+    name: "a read returns nothing because of its size limit",
     log: ab,
     history: [a, b, read([5, 6], (returned) => ({ ...sees([], 2)(returned), isLimited: true }))],
     finds: ["invariant 7"],
   },
   {
-    name: "a read gives a batch at the high watermark",
+    name: "a read returns a batch at the high watermark",
     log: ab,
     history: [a, b, read([5, 6], (returned) => ({ ...sees(ab, 2)(returned), highWatermark: 1 }))],
     finds: ["invariant 7"],
@@ -116,7 +116,7 @@ export const readCases: readonly Case[] = [
     finds: ["invariant 7"],
   },
   {
-    name: "a read from within a batch gives that batch",
+    name: "a read from within a batch returns that batch",
     log: logOf({ value: "a", count: 3 }, "b"),
     history: [
       append("a", [1, 2], unknown, { count: 3 }),
@@ -126,13 +126,13 @@ export const readCases: readonly Case[] = [
     finds: [],
   },
   {
-    name: "a read from the end gives nothing, and says where that is",
+    name: "a read from the end returns nothing, and reports the end",
     log: ab,
     history: [a, b, read([5, 6], sees([], 2), { from: 2 })],
     finds: [],
   },
   {
-    name: "a read beyond the end is told of an end that was passed before",
+    name: "a read beyond the end reports a stale end",
     log: ab,
     history: [a, b, read([5, 6], sees([], 1), { from: 3 })],
     finds: ["invariant 8"],
@@ -140,26 +140,26 @@ export const readCases: readonly Case[] = [
   { name: "a read that failed shows nothing", log: ab, history: [a, b, read([5, 6], failed)], finds: [] },
   { name: "a local read lags", log: ab, history: [a, b, read([5, 6], sees(ab, 1), local)], finds: [] },
   {
-    name: "a local read gives a batch that is not in the log",
+    name: "a local read returns a batch that is not in the log",
     log: logOf("a"),
     history: [a, append("b", [3, 4], unknown), read([5, 6], sees(ab, 2), local)],
     finds: ["invariant 7"],
     isExplainedWithoutLog: true,
   },
   {
-    name: "a local read gives what is appended after it ended",
+    name: "a local read returns what is appended after it ended",
     log: ab,
     history: [a, read([3, 4], sees(ab, 2), local), append("b", [5, 6], at(ab, 1))],
     finds: ["real time"],
   },
   {
-    name: "a local read gives less than a local read before it",
+    name: "a local read returns less than a local read before it",
     log: ab,
     history: [a, b, read([5, 6], sees(ab, 2), local), read([7, 8], sees(ab, 1), local)],
     finds: [],
   },
   {
-    name: "a linearizable read gives less than a local read before it",
+    name: "a linearizable read returns less than a local read before it",
     log: ab,
     history: [a, append("b", [3, 8], at(ab, 1)), read([4, 5], sees(ab, 2), local), read([6, 7], sees(ab, 1))],
     finds: ["invariant 7"],
@@ -178,23 +178,23 @@ export const readCases: readonly Case[] = [
   },
 ];
 
-/** Reads of batches of unknown fate, in other orders than the log has. */
+/** Reads of batches with an unknown outcome, in a different order than the log's. */
 export const orderCases: readonly Case[] = [
   {
-    name: "the log has two batches of unknown fate the other way round than a read proves nothing of",
+    name: "two batches of unknown outcome may be in either order if no read saw them",
     log: logOf("b", "a"),
     history: [append("a", [1, 3], unknown), append("b", [2, 4], unknown), read([5, 6], sees(logOf("b", "a"), 2))],
     finds: [],
   },
   {
-    name: "a read saw a batch of unknown fate before another one that the log has first",
+    name: "a read saw a batch of unknown outcome before another one that the log has first",
     log: logOf("b", "a"),
     history: [append("a", [1, 3], unknown), append("b", [2, 4], unknown), read([5, 6], sees(ab, 1))],
     finds: ["invariant 7"],
     isExplainedWithoutLog: true,
   },
   {
-    name: "the log lost a batch of unknown fate that a read saw",
+    name: "the log lost a batch of unknown outcome that a read saw",
     log: [],
     history: [append("a", [1, 2], unknown), read([3, 4], sees(ab, 1))],
     finds: ["invariant 7"],

@@ -13,8 +13,8 @@ import type { Effect, NodeId } from "./types.ts";
 export function setSeeds(g: Gossip, out: Effect[], addresses: readonly string[]): void {
   const { seedsMax } = g.settings;
   g.seeds = addresses.slice(0, seedsMax);
-  const [refused] = addresses.slice(seedsMax);
-  if (refused !== undefined) reportLimit(g, out, { limit: "seedsMax", value: seedsMax, what: refused });
+  const [firstDropped] = addresses.slice(seedsMax);
+  if (firstDropped !== undefined) reportLimit(g, out, { limit: "seedsMax", value: seedsMax, what: firstDropped });
 }
 
 /** Contacts a random seed while no other member is known. */

@@ -108,7 +108,7 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
   const drawn = random.pick<FaultKind>(["none", "none", "none", "sync", "sync", "room", "room", "corruption"]);
   const faultKind = given ?? drawn;
   const room = faultKind === "room";
-  // A full ring keeps a sixteenth of a file free for starts and stops, which take 4 KiB each.
+  // A full journal keeps a sixteenth of a file free for starts and stops, which take 4 KiB each.
   const journalUnitBytes = (room ? 512 : 64) * kibibyte;
   const journalFileBytes = random.pick(room ? [1, 1, 1, 2] : [1, 1, 1, 1, 1, 1, 2, 4]) * journalUnitBytes;
   const journalFiles = random.between(2, 4);
@@ -130,7 +130,7 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
       appendQueueMaxBytes: random.pick([journalFileBytes / 2, 6 * journalFileBytes, 64 * mebibyte, 64 * mebibyte]),
       freeSpaceReserve: random.pick([0, 0, 0.01]),
     },
-    // Either the ring takes a sixteenth of the volume, or the volume is so small that it fills up.
+    // Either the journal takes a sixteenth of the volume, or the volume is so small that it fills up.
     volumeBytes: room ? Math.floor(ringBytes * (random.chance(0.7) ? 16 : 1 + 4 * random.fraction())) : 1024 * mebibyte,
     rolling: {
       maxBytes: random.pick([600, 3 * kibibyte, 10 * kibibyte, 100 * kibibyte, 64 * mebibyte]),
@@ -144,7 +144,7 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
     fills: room ? random.pick([0, 0.01, 0.03]) : 0,
     payloadMaxBytes: random.pick([300, 2 * kibibyte, Math.floor(journalFileBytes / (room ? 68 : 17))]),
     large: random.pick([0, 0.03, 0.2, 0.6]),
-    // Usually several of them fit into one flush. Rarely one is as large as the ring.
+    // Usually several of them fit into one flush. Rarely one is as large as the journal.
     largeMaxBytes: Math.floor(journalFileBytes / random.pick([1, 4, 8, 8, 8, 8, 8, 8]) / (room ? 4 : 1)),
     pauseMaxMs: random.pick([0, 5, 150]),
     changes: random.pick([0, 0.1, 0.3]),

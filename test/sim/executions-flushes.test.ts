@@ -140,7 +140,7 @@ describe("syncs of segments", () => {
   });
 });
 
-describe("marks", () => {
+describe("flushed positions", () => {
   execution(
     "the flushed position covers only synced segment bytes",
     async (machine) => {

@@ -20,7 +20,7 @@ export const lies: Readonly<Record<string, Lie>> = {
   "a batch was written twice": aboutLog((log, place, how) =>
     log.toSpliced(how % (log.length + 1), 0, ...log.slice(place, place + 1)),
   ),
-  "a batch was written otherwise": aboutLog((log, place, how) =>
+  "a batch was written differently": aboutLog((log, place, how) =>
     log.map((batch, i) => (i === place ? changedBatch(batch, how) : batch)),
   ),
   "a call came at another time": aboutOperation((operation, which, how) => {
@@ -31,13 +31,13 @@ export const lies: Readonly<Record<string, Lie>> = {
   "a return came at another time": aboutOperation((operation, which, how) =>
     withReturn(operation, moment(Math.floor(operation.invoked.order) + how + 0.8 + which / 100)),
   ),
-  "an operation was over at another time": aboutOperation((operation, which, how) => ({
+  "an operation ended at another time": aboutOperation((operation, which, how) => ({
     ...withReturn(operation, moment(how + 0.9 + which / 1000)),
     invoked: moment(how + 0.6 + which / 1000),
   })),
   "an answer was lost": aboutOperation((operation) => ({ ...operation, outcome: unknown(returnOf(operation)) })),
   "an operation failed": aboutOperation((operation) => ({ ...operation, outcome: failed(returnOf(operation)) })),
-  "a number was another": aboutOperation((operation, _which, how) => withNumbers(operation, how)),
+  "a number was changed": aboutOperation((operation, _which, how) => withNumbers(operation, how)),
   "a read saw another state of the log": aboutReads((read, log, how) => {
     const last = log[how % Math.max(log.length, 1)];
     const highWatermark = last ? last.baseOffset + last.count : 0;
@@ -48,7 +48,7 @@ export const lies: Readonly<Record<string, Lie>> = {
     if (outcome.kind !== "ok") return read;
     return { ...read, outcome: { ...outcome, batches: outcome.batches.toSpliced(how % 3, 1) } };
   }),
-  "a read saw a batch otherwise": aboutReads((read, log, how) => {
+  "a read saw a different batch": aboutReads((read, log, how) => {
     const { outcome } = read;
     const other = log[how % Math.max(log.length, 1)];
     if (outcome.kind !== "ok" || !other) return read;
@@ -72,7 +72,7 @@ export const lies: Readonly<Record<string, Lie>> = {
     const first = batch && how % 3 > 0 ? { first: { index: batch.index, baseOffset: batch.baseOffset } } : {};
     return { ...append, outcome: { kind: "duplicate", returned: returnOf(append), ...first } };
   }),
-  "an append was refused": aboutAppends((append, _log, how) => ({
+  "an append was rejected": aboutAppends((append, _log, how) => ({
     ...append,
     outcome: { kind: "refused", returned: returnOf(append), shown: shownBy(how) },
   })),

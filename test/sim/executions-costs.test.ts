@@ -37,7 +37,7 @@ async function fillRing(log: GroupLog, isWanted: () => boolean): Promise<void> {
   for (let term = log.vote.term + 1; isWanted(); term++) await log.save({ vote: { term } });
 }
 
-describe("freeing", () => {
+describe("journal reclamation", () => {
   const settings = { journalFileBytes: 256 * kibibyte };
 
   /**
@@ -88,7 +88,7 @@ describe("freeing", () => {
   );
 });
 
-describe("room", () => {
+describe("disk space", () => {
   execution(
     "repeated starts succeed on a full disk",
     async (machine) => {

@@ -1,8 +1,7 @@
 /**
  * The invariants of a cluster (see docs/replication.md), checked after each step of each node.
- * Related checks: `chain.ts` (chains of batches),
- * `promise-watch.ts` (terms, votes and acknowledgements), `session-watch.ts` (sessions), `audit.ts` (durable state),
- * `checkpoints.ts`, and `history/` (answers to clients).
+ * Related checks: `chain.ts` (chains of batches), `promise-watch.ts` (terms, votes and acknowledgements),
+ * `session-watch.ts` (sessions), `audit.ts` (durable state), `checkpoints.ts`, and `history/` (answers to clients).
  * @module
  */
 

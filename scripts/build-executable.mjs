@@ -1,5 +1,6 @@
 /**
- * `npm run build:executable -- [PLATFORM… | all]`: writes build/tailrace for this machine, or build/tailrace-PLATFORM for each platform.
+ * `npm run build:executable -- [PLATFORM… | all]`: writes build/tailrace for this machine, or build/tailrace-PLATFORM
+ * for each platform.
  */
 import { buildExecutable, platforms } from "./executable.mjs";
 

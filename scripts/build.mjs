@@ -1,6 +1,6 @@
 /**
- * `npm run build`: compiles the sources to dist/, which the published package runs on Node. npm runs it as `prepare` after an
- * install in a checkout, before it packs, and when another project depends on the repository.
+ * `npm run build`: compiles the sources to dist/, which the published package runs on Node. npm runs it as `prepare`
+ * after an install in a checkout, before it packs, and when another project depends on the repository.
  */
 import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";

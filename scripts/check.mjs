@@ -1,21 +1,21 @@
 /**
- * `npm run check`: the static checks and the unit tests. Stops at the first that fails, and prints why. At the end it says whether
- * uncommitted changes need `npm run test:long`.
+ * `npm run check`: the static checks and the unit tests. Stops at the first that fails, and prints why. At the end it
+ * says whether uncommitted changes need `npm run test:long`.
  */
 import { staticChecks } from "./checks.mjs";
 import { report, run, testTimeout } from "./run.mjs";
 
-/** Folders whose faults may show only in thousands of random runs. */
+/** Folders whose bugs may show only in thousands of random runs. */
 const riskyFolders = ["src/log", "src/raft", "src/gossip"];
 
-const steps = [...staticChecks, { name: "layers and unit tests", wrong: unitTests }];
+const steps = [...staticChecks, { name: "layers and unit tests", findProblems: unitTests }];
 
-for (const { name, wrong } of steps) {
+for (const { name, findProblems } of steps) {
   const begin = performance.now();
-  const said = await wrong();
-  report(said === "", name, "", (performance.now() - begin) / 1000);
-  if (said !== "") {
-    console.error(said.trimEnd());
+  const problems = await findProblems();
+  report(problems === "", name, "", (performance.now() - begin) / 1000);
+  if (problems !== "") {
+    console.error(problems.trimEnd());
     process.exit(1);
   }
 }

@@ -8,13 +8,13 @@ import { root, run } from "./run.mjs";
 
 const generatedFolder = join("src", "wire", "gen");
 
-/** `wrong` resolves with a description of what is wrong, or with an empty text. */
+/** `findProblems` resolves with a description of the problems, or with an empty string. */
 export const staticChecks = [
-  { name: "types", wrong: () => tool("tsc", ["-p", "."]) },
-  { name: "lint and format", wrong: () => tool("biome", ["check", "--error-on-warnings", "."]) },
-  { name: "buf lint", wrong: () => tool("buf", ["lint"]) },
-  { name: "generated code", wrong: generatedIsStale },
-  { name: "mutants", wrong: () => tool("bun", ["test/sim/mutants/check.ts"]) },
+  { name: "types", findProblems: () => tool("tsc", ["-p", "."]) },
+  { name: "lint and format", findProblems: () => tool("biome", ["check", "--error-on-warnings", "."]) },
+  { name: "buf lint", findProblems: () => tool("buf", ["lint"]) },
+  { name: "generated code", findProblems: generatedIsStale },
+  { name: "mutants", findProblems: () => tool("bun", ["test/sim/mutants/check.ts"]) },
 ];
 
 async function tool(command, args) {
@@ -26,12 +26,12 @@ async function tool(command, args) {
 async function generatedIsStale() {
   const folder = await mkdtemp(join(tmpdir(), "tailrace-generated-"));
   try {
-    const wrong = await Promise.all([
+    const problems = await Promise.all([
       tool("buf", ["generate", "--output", folder]),
       tool("node", [join("scripts", "reference.mjs"), folder]),
       tool("bun", [join("scripts", "settings-page.ts"), folder]),
     ]);
-    if (wrong.join("") !== "") return wrong.join("\n");
+    if (problems.join("") !== "") return problems.join("\n");
     const [fresh, committed] = await Promise.all([generatedBelow(folder), generatedBelow(root)]);
     const names = [...new Set([...fresh.keys(), ...committed.keys()])].sort();
     const stale = names.filter((name) => fresh.get(name) !== committed.get(name));

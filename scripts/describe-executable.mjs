@@ -1,6 +1,7 @@
 /**
- * `node scripts/describe-executable.mjs`: prints what the executable contains, as an SBOM in the format CycloneDX.
- * It lists the packages that the bundler reads, and Bun. `npm sbom` would miss Bun, and list packages that are never imported.
+ * `node scripts/describe-executable.mjs`: prints what the executable contains, as an SBOM in the format CycloneDX. It
+ * lists the packages that the bundler reads, and Bun. `npm sbom` would miss Bun, and list packages that are never
+ * imported.
  */
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,14 +1,14 @@
 /**
- * `node scripts/descriptors.mjs FOLDER` makes pages with the client smaller. Generated code has the descriptors of messages in base64, and
- * parses them with the schema of descriptors, which takes 5 KB. As literals they need no schema, and gzip finds repeated words. Rewrites the
- * generated files in the folder, `.js` or `.ts`.
+ * `node scripts/descriptors.mjs FOLDER` shrinks the client's browser bundle. Generated code has the descriptors of
+ * messages in base64, and parses them with the schema of descriptors, which takes 5 KB. As literals they need no
+ * schema, and gzip finds repeated words. Rewrites the generated files in the folder, `.js` or `.ts`.
  */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { extname, join, sep } from "node:path";
 import { fromBinary } from "@bufbuild/protobuf";
 import { FileDescriptorProtoSchema, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
 
-/** Lists that must be there even if they are empty. */
+/** Lists that must be present even if they are empty. */
 const lists = new Set(["messageType", "nestedType", "enumType", "field", "oneofDecl", "service", "extension"]);
 
 const optionalLabel = 1;

@@ -17,7 +17,7 @@ export const platforms = [
 ];
 
 /**
- * @param platform One of `platforms`, for which Bun downloads its runtime. Absent: this machine's.
+ * @param platform One of `platforms`, for which Bun downloads its runtime. Defaults to this machine's platform.
  * @throws {Error} with the output of the build.
  */
 export async function buildExecutable(file, platform) {
@@ -25,7 +25,7 @@ export async function buildExecutable(file, platform) {
     ...["build", "src/cli/executable.ts", "--compile", "--outfile", file],
     // Parsing the sources would take two thirds of the CPU time of a start.
     ...["--bytecode", "--format=esm", "--sourcemap"],
-    // Settings, and code to run, must not come from the current folder.
+    // Don't load settings or code from the current folder.
     ...["--no-compile-autoload-dotenv", "--no-compile-autoload-bunfig"],
     ...(platform === undefined ? [] : [`--target=bun-${platform}`]),
   ]);

@@ -1,6 +1,6 @@
 /**
- * A plugin of `buf generate` that writes the comments of the API's .proto files, for reflection. protoc-gen-es leaves them out of
- * its descriptors.
+ * A plugin of `buf generate` that writes the comments of the API's .proto files, for reflection. protoc-gen-es leaves
+ * them out of its descriptors.
  */
 import { buffer } from "node:stream/consumers";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";

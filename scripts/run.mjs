@@ -8,12 +8,12 @@ import { fileURLToPath } from "node:url";
 /** The checkout's folder. */
 export const root = fileURLToPath(new URL("..", import.meta.url));
 
-/** For `bun test`: the limit of tests that set none. A test that takes longer hangs, even on a slow machine. */
+/** The default timeout for `bun test`. A test that takes longer is hanging, even on a slow machine. */
 export const testTimeout = "--timeout=60000";
 
 const path = [join(root, "node_modules", ".bin"), process.env.PATH].join(delimiter);
 
-/** Groups of processes that run now. Ctrl-C doesn't reach them: they are ended here. */
+/** The running process groups. Ctrl-C doesn't reach them, so the signal handlers below kill them. */
 const groups = new Set();
 for (const [signal, status] of [
   ["SIGINT", 130],

@@ -1,10 +1,12 @@
 /**
- * How `npm test` and `npm run test:long` treat the test files. An entry is a file, or the beginning of several files' paths.
+ * How `npm test` and `npm run test:long` treat the test files. An entry is a file, or a path prefix.
  * A file that no list names belongs to `npm test`, runs beside other files, and runs again if it fails.
  * @module
  */
 
-/** Files of `npm run test:long` alone. `test/cluster/faults.test.ts` tries one fault of each kind in `npm test`. */
+/**
+ * Files that only `npm run test:long` runs. In `npm test`, `test/cluster/faults.test.ts` tries one fault of each kind.
+ */
 export const long = [
   ...names("test/cluster/", [
     ...["cuts", "damage", "damaged-journal", "damaged-meta", "disks", "even-voters", "fly", "health", "hosts", "judge"],
@@ -44,7 +46,10 @@ export const long = [
   "test/real-input.test.ts",
 ];
 
-/** Files of both. In `npm run test:long` they test more, or draw other random inputs: see test/support/long.ts. */
+/**
+ * Files that both suites run. In `npm run test:long` they test more, or draw other random inputs: see
+ * test/support/long.ts.
+ */
 export const longer = [
   "src/",
   ...names("test/sim/", ["cluster-1", "cluster-2", "cluster-rules", "gossip-rules", "rules", "runs-1", "runs-2"]),
@@ -59,7 +64,10 @@ export const longer = [
   "test/offline/repair.test.ts",
 ];
 
-/** Files that load the machine, or in which nodes wait for each other. Two of them run at a time; in `npm run test:long`, one. */
+/**
+ * Files that load the machine, or in which nodes wait for each other. Two of them run at a time; in `npm run
+ * test:long`, one.
+ */
 export const heavy = [
   "test/cluster/",
   ...names("test/client/", ["cluster", "leader-changes"]),
@@ -75,7 +83,10 @@ export const heavy = [
 /** Files that never run beside heavy ones. Chromium ends its requests when another test adds or removes a host. */
 export const apart = ["test/browser/"];
 
-/** Files that start no processes. If one fails, it has found a fault, even if another random input doesn't show it again. */
+/**
+ * Files that start no processes, and are never rerun: a failure is a bug, even if another random input doesn't
+ * reproduce it.
+ */
 export const inProcess = ["src/", "test/sim/"];
 
 function names(folder, files) {

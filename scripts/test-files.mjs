@@ -1,5 +1,5 @@
 /**
- * Runs test files, each in a process of its own: no file sees what another one left behind, and a crash costs one file.
+ * Runs test files, each in its own process, so that files share no state and a crash affects only one file.
  * @module
  */
 import { mkdtemp, readFile, rm } from "node:fs/promises";
@@ -12,9 +12,9 @@ const fileTimeoutMs = 15 * 60_000;
 const longFileTimeoutMs = 90 * 60_000;
 
 /**
- * Runs the files, several at a time: most of them wait half of their time. Half of the lanes take the heavy files, once those
- * that must be apart from them are done. A file that fails and is repeatable runs once more after all others, by itself. If it passes
- * then, its result has `unstable`: the output of the first try.
+ * Runs several files at a time, because most of them spend half their time waiting. Half of the lanes run the heavy
+ * files, after the `apart` files have finished. A repeatable file that fails runs again at the end, on its own. If it
+ * then passes, `unstable` in its result has the output of the first run.
  */
 export async function runTestFiles(files, { isHeavy, isApart, isRepeatable, isLong }) {
   const reports = await mkdtemp(join(tmpdir(), "tailrace-test-"));
@@ -23,7 +23,7 @@ export async function runTestFiles(files, { isHeavy, isApart, isRepeatable, isLo
   const runNext = async (queue) => {
     for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
       const result = await runFile(file, reports, timeoutMs);
-      tell(result);
+      printResult(result);
       results.push(result);
     }
   };
@@ -37,7 +37,7 @@ export async function runTestFiles(files, { isHeavy, isApart, isRepeatable, isLo
   for (const first of results.filter((result) => result.failed > 0 && isRepeatable(result.name))) {
     console.log(`${first.name} failed: running it again by itself`);
     const second = await runFile(first.name, reports, timeoutMs);
-    tell(second);
+    printResult(second);
     results[results.indexOf(first)] = second.failed > 0 ? second : { ...second, unstable: first.output };
   }
   await rm(reports, { recursive: true });
@@ -75,7 +75,7 @@ function skipsIn(output) {
   return names.map((name) => `${name}: ${why}`);
 }
 
-function tell({ name, passed, failed, output, seconds }) {
+function printResult({ name, passed, failed, output, seconds }) {
   const counts = failed > 0 ? `${passed} passed, ${failed} failed` : `${passed} passed`;
   report(failed === 0, name, counts, seconds);
   if (failed > 0) console.log(output.replace(/^/gm, "    ").trimEnd());

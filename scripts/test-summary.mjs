@@ -1,9 +1,9 @@
 /**
- * What a run of tests says at its end.
+ * The summary at the end of a test run.
  * @module
  */
 
-/** For each file that failed, the summary repeats so many lines, and so many characters of each. */
+/** Limits for the output of a failed file that the summary repeats: lines, and characters per line. */
 const repeatedLinesMax = 12;
 const repeatedLineMax = 300;
 

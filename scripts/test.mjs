@@ -50,9 +50,9 @@ function isIn(list) {
 
 async function runStaticChecks() {
   const results = [];
-  for (const { name, wrong } of staticChecks) {
+  for (const { name, findProblems } of staticChecks) {
     const begin = performance.now();
-    const output = await wrong();
+    const output = await findProblems();
     const failed = output === "" ? 0 : 1;
     report(failed === 0, name, "", (performance.now() - begin) / 1000);
     if (failed > 0) console.log(output.trimEnd());

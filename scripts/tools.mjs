@@ -18,7 +18,7 @@ const packages = {
   "mkfs.ext4": "e2fsprogs", // makes small volumes
   "update-ca-certificates": "ca-certificates", // the authorities of the image
   zsh: "zsh", // runs its completion script
-  fish: "fish", // the same
+  fish: "fish", // runs its completion script
   curl: "curl", // runs the examples of docs/ingest.md
   promtool: "prometheus", // evaluates the rules and the dashboard of deploy/observability/
 };
@@ -36,7 +36,7 @@ const condaPackages = {
   actionlint: "actionlint", // checks .github/workflows/
 };
 
-/** Installs the tools that are missing: Debian's as root, and the others with micromamba, if that is there. */
+/** Installs the tools that are missing: Debian's as root, and the others with micromamba, if it is installed. */
 export function installTools() {
   installFromDebian();
   installFromConda();
@@ -61,7 +61,7 @@ function installFromDebian() {
   if (process.platform !== "linux" || missing.length === 0 || process.getuid() !== 0 || !has("apt-get")) return;
   const names = missing.map((command) => wanted[command]);
   console.log(`Installing tools for some tests: ${names.join(", ")}`);
-  // Packages must not start the services that they have.
+  // Packages must not start their services.
   const env = { ...process.env, DEBIAN_FRONTEND: "noninteractive", SYSTEMD_OFFLINE: "1" };
   for (const args of [
     ["update", "-qq"],

@@ -1,6 +1,6 @@
 /**
- * `tailrace completion`: the scripts for shells. They know no commands or flags: they give the line to `tailrace __complete`
- * (`completion.ts`), so they stay right after an upgrade.
+ * `tailrace completion`: the completion scripts for shells. They contain no commands or flags, but pass the line to
+ * `tailrace __complete` (`completion.ts`), so they keep working after an upgrade.
  * @module
  */
 import { Argument, type Command } from "commander";
@@ -8,7 +8,7 @@ import { exitCodeHelp } from "./options.ts";
 import { standardOutput } from "./output.ts";
 
 const scripts = {
-  // The shell's own words are split at : and =, which URLs have.
+  // Pass the whole line: bash splits COMP_WORDS at ":" and "=", which occur in URLs.
   bash: `_tailrace() {
   local kind word rest
   COMPREPLY=()
@@ -51,14 +51,13 @@ complete -c tailrace -f -a '(__tailrace_complete)'
 `,
 };
 
-/** Adds `completion`. */
 export function addCompletion(program: Command): void {
   program
     .command("completion")
-    .summary("print the script that completes commands, flags and streams in a shell")
+    .summary("print a completion script for bash, zsh or fish")
     .description(
-      "Prints the script with which a shell completes commands, flags, their values and the names of streams. The names come " +
-        "from the node that the line or TAILRACE_SERVER names, with the credentials that the line or the variables give.",
+      "Prints a script that lets a shell complete commands, flags, flag values and stream names. Stream names are " +
+        "fetched with the server and credentials given on the command line or in the environment.",
     )
     .addArgument(new Argument("<shell>", "the shell").choices(Object.keys(scripts)))
     .addHelpText(

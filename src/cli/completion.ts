@@ -1,8 +1,9 @@
 /**
- * `tailrace __complete BEFORE LINE`, which the scripts of `tailrace completion` call with the line up to the cursor, and the whole line
- * if the shell tells it.
- * It prints `files` if the shell is to complete a path. Otherwise it prints `words`, then a line for each candidate, with a tab before its
- * description. After `--flag=`, candidates are the value alone.
+ * `tailrace __complete BEFORE LINE`, called by the scripts of `tailrace completion`. BEFORE is the line up to the
+ * cursor, and LINE is the whole line if the shell provides it.
+ *
+ * Prints `files` if the shell should complete a path. Otherwise prints `words`, then one line for each candidate, with
+ * a tab before its description. After `--flag=`, a candidate is only the value.
  * @module
  */
 import { homedir } from "node:os";
@@ -11,9 +12,9 @@ import { addCredentialFlags } from "./credential-flags.ts";
 import { onOneLine } from "./one-line.ts";
 import { serverOption } from "./options.ts";
 
-/** The shell waits no longer for the names of streams. */
+/** Timeout for fetching stream names, during which the shell is blocked. */
 const streamsMaxMs = 1_000;
-/** What a value is, by its placeholder in the help, or else by its flag. */
+/** The kind of a value is recognized by its placeholder in the help, or by its flag. */
 const streamValues = /^(stream|streams|--prefix|--streams)$/;
 const pathValues = /^(file|folder|path|place|what)$/;
 
@@ -21,10 +22,10 @@ const pathValues = /^(file|folder|path|place|what)$/;
 export async function complete(program: Command, [before = "", line = before]: readonly string[]): Promise<string> {
   const words = wordsOf(before).slice(1);
   const typed = words.pop() ?? "";
-  const { command, awaited, position, takesFlags } = parse(program, words);
+  const { command, pendingOption, position, takesFlags } = parse(program, words);
   const help = command.createHelp();
   const [, flag = "", value = ""] = (takesFlags && /^(--[^=]+)=(.*)$/s.exec(typed)) || [];
-  if (awaited !== undefined) return await valuesOf(awaited, typed, command, line);
+  if (pendingOption !== undefined) return await valuesOf(pendingOption, typed, command, line);
   if (flag !== "") return await valuesOf(optionOf(command, flag), value, command, line);
   if (takesFlags && typed.startsWith("-")) {
     return listed(
@@ -47,20 +48,23 @@ export async function complete(program: Command, [before = "", line = before]: r
   );
 }
 
-/** The words of a line as the shell would pass them, without running anything. The last one may be empty, or lack its closing quote. */
+/**
+ * Splits a line into words as a shell would, without running anything. The last word may be empty or lack its closing
+ * quote.
+ */
 function wordsOf(line: string): string[] {
   const expanded = (text: string) =>
     text.replace(/\\(.)|\$(\w+)|\$\{(\w+)\}/gs, (_, char, name, braced) => char ?? process.env[name ?? braced] ?? "");
   const words = [""];
-  let isBegun = false;
+  let isInWord = false;
   for (const [part, single, double] of line.matchAll(/\s+|\\\n|'([^']*)'?|"((?:\\.|[^"\\])*)"?|(?:\\.|[^\s'"\\])+/g)) {
     const isGap = /^(\s|\\\n)/.test(part);
-    if (isGap && isBegun) words.push("");
-    const bare = isBegun ? part : part.replace(/^~(?=\/)/, homedir());
+    if (isGap && isInWord) words.push("");
+    const bare = isInWord ? part : part.replace(/^~(?=\/)/, homedir());
     if (!isGap) words.push(words.pop() + (single ?? expanded(double ?? bare)));
-    isBegun = !isGap;
+    isInWord = !isGap;
   }
-  // Some shells keep the variables before the command in the line.
+  // Some shells include the variable assignments that precede the command.
   while (words.length > 1 && /^\w+=/.test(words[0] ?? "")) {
     const [, name = "", value] = /^(\w+)=(.*)$/s.exec(words.shift() ?? "") ?? [];
     if (name.startsWith("TAILRACE_")) process.env[name] = value;
@@ -71,8 +75,8 @@ function wordsOf(line: string): string[] {
 interface ParsedWords {
   command: Command;
   /** The flag whose value comes next. */
-  awaited: Option | undefined;
-  /** Number of the next argument. */
+  pendingOption: Option | undefined;
+  /** Index of the next positional argument. */
   position: number;
   /** False after `--`. */
   takesFlags: boolean;
@@ -83,22 +87,22 @@ interface ParsedWords {
 function parse(program: Command, words: readonly string[]): ParsedWords {
   const parsed: ParsedWords = {
     command: program,
-    awaited: undefined,
+    pendingOption: undefined,
     position: 0,
     takesFlags: true,
     values: new Map(),
   };
   for (const word of words) {
     const child = parsed.command.commands.find((each) => each.name() === word);
-    if (parsed.awaited !== undefined) {
-      parsed.values.set(parsed.awaited.long ?? "", word);
-      parsed.awaited = undefined;
+    if (parsed.pendingOption !== undefined) {
+      parsed.values.set(parsed.pendingOption.long ?? "", word);
+      parsed.pendingOption = undefined;
     } else if (parsed.takesFlags && word === "--") parsed.takesFlags = false;
     else if (parsed.takesFlags && /^-./.test(word)) {
       const [, flag = word, value] = /^(--[^=]+)=(.*)$/s.exec(word) ?? [];
       const option = optionOf(parsed.command, flag);
       if (value !== undefined) parsed.values.set(flag, value);
-      else if (option?.required) parsed.awaited = option;
+      else if (option?.required) parsed.pendingOption = option;
     } else if (child !== undefined) parsed.command = child;
     else parsed.position++;
   }
@@ -110,15 +114,16 @@ function optionOf({ options }: Command, flag: string): Option | undefined {
 }
 
 async function valuesOf(
-  taker: Option | Argument | undefined,
+  parameter: Option | Argument | undefined,
   typed: string,
   command: Command,
   line: string,
 ): Promise<string> {
-  if (taker === undefined) return listed([], typed);
-  const names = "flags" in taker ? [/[<[]([\w-]+)/.exec(taker.flags)?.[1] ?? "", taker.long ?? ""] : [taker.name()];
+  if (parameter === undefined) return listed([], typed);
+  const names =
+    "flags" in parameter ? [/[<[]([\w-]+)/.exec(parameter.flags)?.[1] ?? "", parameter.long ?? ""] : [parameter.name()];
   if (names.some((name) => pathValues.test(name))) return "files\n";
-  let values = taker.argChoices ?? (names[0] === "position" ? ["earliest", "latest"] : []);
+  let values = parameter.argChoices ?? (names[0] === "position" ? ["earliest", "latest"] : []);
   if (names.some((name) => streamValues.test(name)) && optionOf(command, "--server") !== undefined) {
     let program = command;
     while (program.parent !== null) program = program.parent;
@@ -130,7 +135,7 @@ async function valuesOf(
   );
 }
 
-/** Asks the node as the command would. @param given The values of the line's flags. */
+/** Connects to the node as the command itself would. @param given The values of the flags on the line. */
 async function streamNames(given: ReadonlyMap<string, string>, prefix: string): Promise<string[]> {
   const { withClient } = await import("./connection.ts");
   const caller = new Command()
@@ -154,7 +159,7 @@ async function streamNames(given: ReadonlyMap<string, string>, prefix: string): 
   const flags = [...given].filter(([flag]) => optionOf(caller, flag) !== undefined).map((pair) => pair.join("="));
   const late = new Promise<undefined>((resolve) => setTimeout(() => resolve(undefined), streamsMaxMs));
   const isComplete = (await Promise.race([caller.parseAsync(flags, { from: "user" }), late])) !== undefined;
-  // The shell inserts what it gets, so only valid names pass, whatever the server sends.
+  // The shell inserts candidates as they are, so don't trust the server: pass only valid names.
   return isComplete ? [...names].filter((name) => /^[\w./-]+$/.test(name)) : [];
 }
 

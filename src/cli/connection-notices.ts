@@ -2,14 +2,14 @@ import type { RequestError } from "../client/index.ts";
 import { sentences } from "./failure.ts";
 import { notice } from "./notice.ts";
 
-/** A node that restarts fails in several ways within this time: the first one is enough. */
+/** A restarting node causes several different errors within this time. Only the first is shown. */
 const restartMaxMs = 5_000;
-/** A command that a limit slows down for so long says so. */
+/** A command reports throttling once it has lasted this long. */
 const throttledMaxMs = 5_000;
-/** Most reasons that are shown for one lost connection. */
+/** Maximum number of reasons shown for one outage. */
 const reasonsMax = 10;
 
-/** Tells on stderr why there is no connection, each reason once, and when it is back; and once which limit slows the command down. */
+/** Reports outages, reconnections and throttling on stderr, without repeating a reason. */
 export function connectionNotices(): {
   onDisconnected(why: RequestError): void;
   onReconnected(offset?: number): void;
@@ -35,7 +35,7 @@ export function connectionNotices(): {
       const nowMs = performance.now();
       throttledMs ??= nowMs;
       if (nowMs - throttledMs < throttledMaxMs) return;
-      notice(sentences(why.message, "Going on as fast as the node allows"));
+      notice(sentences(why.message, "Continuing as fast as the node allows"));
       throttledMs = Number.POSITIVE_INFINITY;
     },
   };

@@ -13,14 +13,14 @@ export function addCredentialFlags(command: Command): void {
   file(
     "--ca <file>",
     "TAILRACE_CA",
-    "authority of the node's certificate, such as certs/ca.crt (default: those of the system)",
+    "authority that issued the node's certificate, such as certs/ca.crt (default: the system's authorities)",
   );
   file("--cert <file>", "TAILRACE_CERT", "your client certificate");
-  file("--key <file>", "TAILRACE_KEY", "its private key");
+  file("--key <file>", "TAILRACE_KEY", "private key of --cert");
   file(
     "--token-file <file>",
     "TAILRACE_TOKEN_FILE",
-    "file with your access token or JWT; the variable TAILRACE_TOKEN can have the token itself",
+    "file with your access token or JWT; alternatively, set TAILRACE_TOKEN to the token itself",
   );
   command.hook("preAction", async () => {
     const { ca, cert, key } = command.opts();

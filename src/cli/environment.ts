@@ -2,8 +2,8 @@ import type { Command } from "commander";
 import { nearestName } from "./settings/nearest.ts";
 
 /**
- * Removes what env files and shells leave around the values of `TAILRACE_` variables: spaces, a carriage return, a pair of
- * quotes (docker --env-file keeps them). An empty variable counts as not set, as `${NAME:-}` of a compose file gives one.
+ * Strips spaces, carriage returns and a pair of quotes (docker --env-file keeps them) from the values of `TAILRACE_`
+ * variables. Unsets empty variables, which `${NAME:-}` in a compose file produces.
  */
 export function tidyEnvironment(environment: NodeJS.ProcessEnv): void {
   for (const [name, value = ""] of Object.entries(environment)) {
@@ -15,10 +15,13 @@ export function tidyEnvironment(environment: NodeJS.ProcessEnv): void {
   }
 }
 
-/** Our variables without a flag, and those of the tests. */
+/** Known variables that have no flag, including those of the tests. */
 const withoutFlag = /^TAILRACE_(TOKEN|DEV_PROCESS|TEST_.*)$/;
 
-/** A warning for each `TAILRACE_` variable that no command reads: a misspelled limit would go unnoticed. It never has the value. */
+/**
+ * Warns about each `TAILRACE_` variable that no command reads, so that a misspelled limit is noticed. The warnings
+ * never contain values.
+ */
 export function variableWarnings(program: Command, environment: NodeJS.ProcessEnv): string[] {
   const known = [...new Set(variablesOf(program))];
   return Object.entries(environment)
@@ -27,7 +30,10 @@ export function variableWarnings(program: Command, environment: NodeJS.ProcessEn
     .map(([name]) => `The variable ${name} has no effect. ${hintFor(name, known)}`);
 }
 
-/** Kubernetes sets these for each service whose name begins with `tailrace`. A `TAILRACE_PORT=9000` comes from a person. */
+/**
+ * Kubernetes sets these for each service whose name begins with `tailrace`. In contrast, `TAILRACE_PORT=9000` was set
+ * by a user.
+ */
 function isServiceLink(name: string, value: string): boolean {
   if (/_(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT_\d+_(TCP|UDP|SCTP)(_.*)?)$/.test(name)) return true;
   return name.endsWith("_PORT") && /^(tcp|udp|sctp):\/\//.test(value);

@@ -1,10 +1,11 @@
 /**
- * Where the executable begins (`npm run build:executable`).
+ * Entry point of the executable (`npm run build:executable`).
  * @module
  */
 const [, , ...args] = process.argv;
 
-// Reads and syncs share the threads of the runtime, which reads this variable only when it starts.
+// Reads and syncs share the runtime's thread pool. The runtime reads its size only at startup, so re-execute with the
+// variable set.
 if ((args[0] === "serve" || args[0] === "doctor") && process.env["UV_THREADPOOL_SIZE"] === undefined) {
   const { execve } = process as { execve?: (file: string, args: string[], env: NodeJS.ProcessEnv) => never };
   execve?.(process.execPath, [process.argv0, ...args], { ...process.env, UV_THREADPOOL_SIZE: "16" });

@@ -1,9 +1,9 @@
 /**
- * How a command ends. Light, so that it costs nothing where nothing goes wrong.
+ * Exit codes, and the errors that end a command. Every command loads this module, so it has no imports.
  * @module
  */
 
-/** For scripts. `--help` tells them; they do not change. */
+/** Scripts depend on these, so they never change. `--help` lists them. */
 export const exitCodes = {
   ok: 0,
   failed: 1,
@@ -15,7 +15,7 @@ export const exitCodes = {
   terminated: 143,
 } as const;
 
-/** A command can't go on, and says why in one line: what happened, to what, what to do. */
+/** Ends a command with a one-line message: what failed, why, and what to do. */
 export class CommandError extends Error {
   override readonly name = "CommandError";
   readonly exitCode: number;
@@ -26,7 +26,7 @@ export class CommandError extends Error {
   }
 }
 
-/** The reader of the output has gone (`| head`). That is no error: the command just ends. */
+/** Standard output was closed (`| head`). The command ends successfully, without a message. */
 export class OutputClosedError extends Error {
   override readonly name = "OutputClosedError";
 }

@@ -4,12 +4,15 @@ import { withoutEscapes } from "./one-line.ts";
 
 let standardError: LineOutput | undefined;
 
-/** Writes a line to standard error. The command goes on if nobody reads it. */
+/** Writes a line to standard error. The command continues even if nobody reads it. */
 export function notice(text: string): void {
   writeError(`tailrace: ${text}\n`);
 }
 
-/** Writes whole lines to standard error. Logs may keep them, so they have no secrets. They quote users, so no escape sequences. */
+/**
+ * Writes complete lines to standard error. Removes token secrets, because the lines may be logged, and escapes control
+ * characters, because they may quote user input.
+ */
 export function writeError(lines: string): void {
   standardError ??= new LineOutput(2);
   standardError.write(withoutEscapes(withoutTokenSecrets(lines)));

@@ -1,30 +1,30 @@
 /**
- * Flags that several commands share, and how their values are checked.
+ * Flags that several commands share, and parsers for flag values.
  * @module
  */
 import { InvalidArgumentError, Option } from "commander";
 import { exitCodes } from "./exit.ts";
 import { parseBytes, parseDurationMs } from "./units.ts";
 
-/** Takes a command's exit code, once, at its end. */
+/** Receives the exit code when a command ends. */
 export type Ended = (exitCode: number) => void;
 
 const fenceMaxBytes = 64;
 const lifetimeMaxDays = 36_500;
 
-/** For the foot of each command's help. */
+/** Footer of every command's help. */
 export const exitCodeHelp = `
 Exit codes:
-  ${exitCodes.ok}    success; also if the output was closed early (| head)
-  ${exitCodes.failed}    failed: stderr says why and what to do; verify, repair: data is corrupt
-  ${exitCodes.usage}    the command line is wrong
+  ${exitCodes.ok}    success, or the output was closed early (| head)
+  ${exitCodes.failed}    failure, explained on stderr; for verify and repair, the data is corrupt
+  ${exitCodes.usage}    invalid command line
   ${exitCodes.unreachable}    cannot connect to the node, or lost the connection
   ${exitCodes.notFound}    no such stream, cursor, group or backup
-  ${exitCodes.fateUnknown}    append: lost the connection; it is not known whether some records were appended
-  ${exitCodes.interrupted}  ended by SIGINT (Ctrl-C); ${exitCodes.terminated}: by SIGTERM; serve, dev: 0 after a clean stop
+  ${exitCodes.fateUnknown}    append lost the connection, and it is not known whether some records were appended
+  ${exitCodes.interrupted}  ended by SIGINT (Ctrl-C); serve and dev exit with 0 after a clean stop
+  ${exitCodes.terminated}  ended by SIGTERM, with the same exception
 `;
 
-/** The address of the node. */
 export function serverOption(): Option {
   return new Option("--server <url>", "URL of the node")
     .env("TAILRACE_SERVER")
@@ -41,7 +41,7 @@ function parseServer(text: string): string {
 }
 
 export function parseFolder(text: string): string {
-  // As with --data "$UNSET": the current folder would become the data folder.
+  // Otherwise --data "$UNSET" would make the current folder the data folder.
   if (text === "") throw new InvalidArgumentError("Give the path of a folder.");
   return text;
 }
@@ -51,17 +51,21 @@ export function parseFile(text: string): string {
   return text;
 }
 
-/** A whole number from 1 on. */
+export function parseList(text: string): readonly string[] {
+  return text.split(",").map((name) => name.trim());
+}
+
+/** A positive integer. */
 export function parseCount(text: string): number {
   const count = /^\d+$/.test(text) ? Number(text) : 0;
-  if (count < 1 || !Number.isSafeInteger(count)) throw new InvalidArgumentError("Give a whole number from 1 on.");
+  if (count < 1 || !Number.isSafeInteger(count)) throw new InvalidArgumentError("Give a whole number, 1 or more.");
   return count;
 }
 
-/** An offset, or another whole number from 0 on. */
+/** An offset, or any other non-negative integer. */
 export function parseOffset(text: string): number {
   const offset = /^\d+$/.test(text) ? Number(text) : -1;
-  if (offset < 0 || !Number.isSafeInteger(offset)) throw new InvalidArgumentError("Give a whole number from 0 on.");
+  if (offset < 0 || !Number.isSafeInteger(offset)) throw new InvalidArgumentError("Give a whole number, 0 or more.");
   return offset;
 }
 
@@ -72,7 +76,7 @@ export function parseEpoch(text: string): number {
   return epoch;
 }
 
-/** A fence token: UTF-8. */
+/** A fence token, encoded as UTF-8. */
 export function parseFence(text: string): Uint8Array {
   const token = new TextEncoder().encode(text);
   if (token.length === 0 || token.length > fenceMaxBytes) {
@@ -95,7 +99,7 @@ export function parseSeconds(text: string): number {
   return ms / 1000;
 }
 
-/** Parses a time in milliseconds. @param range The bounds as a user writes them, such as `1s to 7d`. */
+/** Returns a parser that yields milliseconds. @param range The bounds for the error message, such as `1s to 7d`. */
 export function durationBetween(minMs: number, maxMs: number, range: string): (text: string) => number {
   return (text) => {
     const ms = parseDurationMs(text);
@@ -104,9 +108,11 @@ export function durationBetween(minMs: number, maxMs: number, range: string): (t
   };
 }
 
-/** `--expires`. @param byDefault Such as `1h`. */
-export function lifetimeOption(help: string, byDefault: string): Option {
-  return new Option("--expires <time>", help).default(parseLifetime(byDefault), byDefault).argParser(parseLifetime);
+/** `--expires`. @param defaultValue Such as `1h`. */
+export function lifetimeOption(help: string, defaultValue: string): Option {
+  return new Option("--expires <time>", help)
+    .default(parseLifetime(defaultValue), defaultValue)
+    .argParser(parseLifetime);
 }
 
 /** The lifetime of a credential in seconds. It fits into a uint32. */

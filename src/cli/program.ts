@@ -1,5 +1,5 @@
 /**
- * The command line as a whole: which commands there are, and how each ends.
+ * Assembles the commands, runs one, and turns its result into a message and an exit code.
  * @module
  */
 import { Command, CommanderError } from "commander";
@@ -43,7 +43,7 @@ export async function runProgram(args: readonly string[]): Promise<number> {
   const writeOut = (text: string) => {
     help += text;
   };
-  // Read from the words, because a line that can't be parsed fails before its flags are known.
+  // Check the raw arguments, because an invalid command line fails before its flags are parsed.
   const isJson = args.slice(0, args.includes("--") ? args.indexOf("--") : undefined).includes("--json");
   const report = (ending: Ending) => (isJson ? writeError(errorJson(ending)) : notice(ending.message));
   const program = createProgram(ended, writeOut, (message) => report({ message, exitCode: exitCodes.usage }));
@@ -79,8 +79,8 @@ function errorJson({ message, exitCode, reason }: Ending): string {
 }
 
 /**
- * @param writeOut Takes help and version.
- * @param onUsageError Takes what is wrong with the command line.
+ * @param writeOut Receives the output of `--help` and `--version`.
+ * @param onUsageError Receives the message for an invalid command line.
  */
 export function createProgram(
   ended: Ended,
@@ -130,12 +130,12 @@ ${exitCodeHelp}`,
   );
 }
 
-/** Commander's words as one line of ours. */
+/** Reformats an error message of Commander as one line. */
 function usageLine(text: string): string {
   const [line = "", ...more] = text
     .replace(/^error: /, "")
     .trim()
     .split("\n");
   const message = line.replace(/\.$/, "");
-  return `${[message, ...more].join(" ")}. Add --help to see what there is.`;
+  return `${[message, ...more].join(" ")}. Add --help for usage.`;
 }

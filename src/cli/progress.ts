@@ -1,18 +1,18 @@
 import type { LineSource } from "./append/line-source.ts";
 import { formatBytes, formatCount } from "./units.ts";
 
-/** Shows on stderr how far a command is. */
+/** Shows the progress of a command on stderr. */
 export interface Progress {
-  /** Bytes and records that are done. */
+  /** Sets the totals processed so far. */
   update(bytes: number, records: number): void;
   stop(): void;
 }
 
 const silent: Progress = { update: () => {}, stop: () => {} };
-/** The rate is that of so long a time before now. */
+/** The rate is averaged over one to two windows of this length. */
 const rateWindowMs = 2_000;
 
-/** A bar where the size of the input is known, a line of figures where it is not, nothing where no terminal watches. */
+/** Shows a bar if the input size is known, and counters otherwise. Shows nothing unless stderr is a terminal. */
 export async function openProgress(sources: readonly LineSource[], isQuiet: boolean): Promise<Progress> {
   return await openBar(
     sources.reduce((sum, source) => sum + (source.bytes ?? Number.NaN), 0),
@@ -21,13 +21,13 @@ export async function openProgress(sources: readonly LineSource[], isQuiet: bool
 }
 
 export interface BarOptions {
-  /** What the total counts; bytes by default. */
+  /** Unit of the total. Defaults to bytes. */
   readonly unit?: "bytes" | "records";
-  /** Bytes that an earlier run has done. They don't count for the rate. */
+  /** Bytes that an earlier run processed. They don't count toward the rate. */
   readonly doneBytes?: number;
 }
 
-/** The same for a total; NaN: nobody knows it. */
+/** Like `openProgress`, for a given total. NaN means that the total is unknown. */
 export async function openBar(
   total: number,
   isQuiet: boolean,
@@ -48,7 +48,7 @@ export async function openBar(
   };
 }
 
-/** Gives bytes a second over the last seconds. */
+/** Returns a function that computes the recent rate in bytes per second. */
 function rateMeter(startBytes: number): (bytes: number) => number {
   let from = { ms: performance.now(), bytes: startBytes };
   let middle = from;

@@ -1,4 +1,4 @@
-/** The text as one word of a shell. */
+/** Quotes the text for a shell, if necessary. */
 export function shellWord(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

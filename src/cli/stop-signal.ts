@@ -1,22 +1,22 @@
 import { exitCodes } from "./exit.ts";
 
-/** The request to stop by a first SIGINT or SIGTERM. */
+/** A request to stop, made by the first SIGINT or SIGTERM. */
 export interface Stop {
-  /** Aborts at the first one. */
+  /** Aborts on the first signal. */
   readonly signal: AbortSignal;
-  /** Exit code that tells of it; undefined as long as there was none. */
+  /** The exit code for that signal. Undefined until a signal arrives. */
   readonly exitCode: number | undefined;
 }
 
-/** SIGINT and SIGTERM end the process at once, quietly, with the exit codes that `--help` tells. */
+/** Makes SIGINT and SIGTERM end the process immediately and silently, with the documented exit codes. */
 export function exitOnSignals(): void {
   process.once("SIGINT", () => process.exit(exitCodes.interrupted));
   process.once("SIGTERM", () => process.exit(exitCodes.terminated));
 }
 
 /**
- * The kernel drops signals that process 1 of a container doesn't handle. This ends that process like any other, unless the command
- * has its own listener.
+ * The kernel drops signals that process 1 of a container doesn't handle. This restores the default behaviour, unless
+ * the command has its own listener.
  */
 export function exitOnSignalsAsInit(): void {
   if (process.pid !== 1) return;
@@ -28,13 +28,14 @@ export function exitOnSignalsAsInit(): void {
   listen("SIGTERM", exitCodes.terminated);
 }
 
-/** Set by `tailrace dev` for its nodes: its own process id. */
+/** `tailrace dev` passes its process id to its nodes in this variable. */
 export const devProcessVariable = "TAILRACE_DEV_PROCESS";
 const parentPollMs = 250;
 
 /**
- * Sends this process SIGTERM once its parent has ended, if the parent should have ended it: `tailrace dev`, which may be killed, or the
- * shell of `npx tailrace` or of a package's script. npm passes signals to that shell, and the shell passes them to nobody.
+ * Sends SIGTERM to this process when its parent exits without stopping it. This covers two parents: `tailrace dev`,
+ * which may be killed, and the shell of `npx tailrace` or of an npm script, which doesn't forward the signals that it
+ * gets from npm.
  */
 export function endWithParent(): void {
   const { [devProcessVariable]: devProcess, npm_lifecycle_script: script } = process.env;
@@ -48,17 +49,19 @@ export function endWithParent(): void {
   timer.unref();
 }
 
-/** Whether a script of npm runs `tailrace` itself, and doesn't leave it running in the background with "&". */
+/** Whether an npm script runs `tailrace` itself, and doesn't leave it running in the background with "&". */
 function runsInForeground(script = ""): boolean {
   return /(^|[\s'"/])tailrace($|[\s'"])/.test(script) && !/(^|[^&>])&($|[^&>])/.test(script);
 }
 
-/** One Ctrl-C, or one stop of a service, can reach a process twice: directly, and passed on by npm or another parent. */
+/**
+ * One Ctrl-C, or one stop of a service, can reach a process twice: directly, and forwarded by npm or another parent.
+ */
 const sameSignalMs = 1_000;
 
 /**
- * Listens for SIGINT and SIGTERM. The first is for the caller to act on; a second ends the process at once, unless it is the same signal
- * within a second.
+ * Listens for SIGINT and SIGTERM. The caller handles the first signal. A second one ends the process at once, unless it
+ * is the same signal within a second.
  */
 export function stopSignal(): Stop {
   const abort = new AbortController();

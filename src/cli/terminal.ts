@@ -1,9 +1,9 @@
 /**
- * Colours and live views, for standard output where a terminal shows it.
+ * Colours and live views for standard output on a terminal.
  * @module
  */
 
-/** To the upper left; clear the rest of the line; clear the rest of the screen. */
+/** Escape sequences: move to the upper left, clear the rest of the line, clear the rest of the screen. */
 const [home, clearLine, clearRest] = ["\u001b[H", "\u001b[K", "\u001b[J"];
 /** Green, yellow, blue, magenta and cyan. Red would look like an error. */
 const labelColors = [32, 33, 34, 35, 36];
@@ -25,7 +25,7 @@ export function colored(label: string): string {
   return `\u001b[${labelColors[sum % labelColors.length]}m${label}\u001b[0m`;
 }
 
-/** What replaces the screen's content with whole lines, without flicker. */
+/** Adds escape sequences so that the lines replace the screen's content without flicker. */
 export function redrawn(lines: string): string {
   return `${home}${lines.replaceAll("\n", `${clearLine}\n`)}${clearRest}`;
 }

@@ -1,5 +1,5 @@
 /**
- * Numbers as people read and write them.
+ * Formats and parses counts, sizes and durations.
  * @module
  */
 
@@ -13,7 +13,7 @@ export function formatRecords(count: number): string {
   return `${formatCount(count)} ${count === 1 ? "record" : "records"}`;
 }
 
-/** `20.1 MB`; thousands, as disks and networks are sold. */
+/** `20.1 MB`, in decimal units. */
 export function formatBytes(bytes: number): string {
   const units = ["B", "kB", "MB", "GB", "TB"];
   let value = bytes;
@@ -53,7 +53,7 @@ const unitBytes: ReadonlyMap<string, number> = new Map([
   ["tib", 2 ** 40],
 ]);
 
-/** `64MiB`, `1GB`, `1048576` as bytes; undefined when it is nothing of the kind. */
+/** `64MiB`, `1GB`, `1048576` as bytes; undefined if the text is invalid. */
 export function parseBytes(text: string): number | undefined {
   const [, digits, unit = ""] = /^(\d+)\s*([a-z]*)$/i.exec(text) ?? [];
   const scale = unitBytes.get(unit.toLowerCase());
@@ -69,10 +69,10 @@ const unitMilliseconds: ReadonlyMap<string, number> = new Map([
   ["w", 7 * 86400e3],
 ]);
 
-/** `90s`, `10m`, `2h`, `7d` as milliseconds; undefined when it is nothing of the kind. */
+/** `90s`, `10m`, `2h`, `7d` as milliseconds; undefined if the text is invalid. */
 export function parseDurationMs(text: string): number | undefined {
   const [, digits, unit = ""] = /^(\d+)\s*([a-z]+)$/i.exec(text) ?? [];
-  // Other programs take a capital M for months. As a retention of minutes, it would delete records.
+  // Other programs read a capital M as months. Reading it as minutes could make a retention setting delete records.
   const scale = unit === "M" ? undefined : unitMilliseconds.get(unit.toLowerCase());
   return digits === undefined || scale === undefined ? undefined : Number(digits) * scale;
 }

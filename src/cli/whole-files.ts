@@ -1,5 +1,6 @@
 /**
- * Small files that others read at any time: each is replaced whole, and durable when a call returns.
+ * Writes small files that other processes may read at any time. Each file is replaced atomically, and is durable when
+ * the call returns.
  * @module
  */
 import { randomBytes } from "node:crypto";
@@ -11,11 +12,11 @@ import { CommandError } from "./exit.ts";
 export interface WholeFile {
   readonly path: string;
   readonly text: string | Uint8Array;
-  /** Permissions, which the file has from its first moment on. */
+  /** Permissions, set when the file is created. */
   readonly mode: number;
 }
 
-/** Creates files and their folders, and overwrites none. If one can't be written, those before it are removed again. */
+/** Creates files and their folders, and never overwrites a file. If one fails, the files created so far are removed. */
 export async function createFiles(files: readonly WholeFile[]): Promise<void> {
   const created: string[] = [];
   try {
@@ -23,7 +24,7 @@ export async function createFiles(files: readonly WholeFile[]): Promise<void> {
       await fs.mkdir(path.dirname(file.path), { recursive: true }).catch((error) => {
         throw cannot("create the folder", path.dirname(file.path), error);
       });
-      // An empty file claims the name: of two commands that run at once, one fails.
+      // Reserve the name with an empty file, so that one of two concurrent commands fails.
       await writeNew(file.path, "", file.mode);
       created.push(file.path);
       await replaceFiles([file]);
@@ -34,12 +35,12 @@ export async function createFiles(files: readonly WholeFile[]): Promise<void> {
   }
 }
 
-/** Replaces files in their order, after all of them have been written beside the old ones. Missing ones are created. */
+/** Writes all files under temporary names, then renames them in order. Missing files are created. */
 export async function replaceFiles(files: readonly WholeFile[]): Promise<void> {
   const written: { readonly from: string; readonly to: string }[] = [];
   try {
     for (const file of files) {
-      // A link stays, and the file that it leads to is replaced.
+      // Keep a symbolic link, and replace its target.
       const to = await fs.realpath(file.path).catch(() => file.path);
       const from = `${to}.${randomBytes(4).toString("hex")}.tmp`;
       written.push({ from, to });
@@ -77,7 +78,7 @@ async function writeNew(file: string, text: WholeFile["text"], mode: number, own
   }
 }
 
-/** The owner that root must keep, so that a node of another user can still read the file. */
+/** Root must preserve the file's owner, so that a node that runs as another user can still read it. */
 async function ownerOf(file: string): Promise<Owner | undefined> {
   if (process.getuid?.() !== 0) return undefined;
   return fs.stat(file).catch(() => undefined);

@@ -1,6 +1,6 @@
 /**
- * Appends one batch by a unary call, which browsers can make too. Also the position of a producer, and fencing.
- * Elsewhere: many batches without waiting for each answer (`appender.ts`).
+ * Appends one batch with a unary call, which also works in browsers. Also looks up the position of a producer, and
+ * fences streams. For pipelined appends, see `appender.ts`.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -14,14 +14,14 @@ import {
 } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition, positionLimit, toPosition } from "../wire/position.ts";
 import type { TailraceClient } from "./client.ts";
-import { type ProducerPlace, RequestError, toRequestError, withUnknownFate } from "./errors.ts";
+import { type ProducerPlace, RequestError, toRequestError, withUnknownOutcome } from "./errors.ts";
 import { backoffMs, defaultTriesMax, lastTryMs, patientTriesMax, pause, whenAdmitted } from "./retry.ts";
 
 /** A writer whose batches are stored once, even if they are sent again. */
 export interface Producer {
   /** 16 random bytes, not all zero, chosen once. */
   readonly id: Uint8Array;
-  /** A higher epoch fences off lower ones, and begins at sequence 0 (0). */
+  /** A higher epoch fences off lower ones, and starts at sequence 0. Default: 0. */
   readonly epoch?: number | undefined;
 }
 
@@ -29,29 +29,29 @@ export interface AppendOptions {
   readonly stream: string;
   /** A serialized `tailrace.v1.Records`. */
   readonly payload: Uint8Array;
-  /** The producer and the number of this batch. They make it safe to send the batch again. */
+  /** The producer and this batch's sequence number, which make retries safe. */
   readonly producer?: (Producer & { readonly sequence: number }) | undefined;
   /** Append only if this is the stream's next offset. */
   readonly expectedOffset?: number | undefined;
-  /** Append only if this fence token is set. Absent: only if none is set. */
+  /** Append only if the stream has this fence token. Without a token, append only if the stream has none. */
   readonly fence?: Uint8Array | undefined;
   /** Append only if the stream still has this id. */
   readonly streamId?: bigint | undefined;
   /** Reject the batch if another node leads the stream; the error has the leader's address. */
   readonly refuseElsewhere?: boolean | undefined;
-  /** Most tries with a producer (10). Without one a batch is sent again only if a limit rejected it that passes with time. */
+  /** Maximum number of tries with a producer. Default: 10. Without a producer, only a throttled batch is retried. */
   readonly triesMax?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
 const producerIdBytes = 16;
 
-/** Time for the answer to a try with a producer: nodes give up slower requests, too. Then the batch is sent again. */
+/** Timeout of one try with a producer, after which the batch is sent again. Nodes also give up on slower requests. */
 export const tryMaxMs = 60_000;
 
 /**
- * Appends a batch; resolves when it is durable. With a producer the batch is sent again if its outcome is unknown. An answer
- * with `duplicate` is a success: an earlier try had stored the batch.
+ * Appends a batch; resolves when it is durable. With a producer the batch is sent again if its outcome is unknown. An
+ * answer with `duplicate` is a success: an earlier try had stored the batch.
  * @throws {RequestError} `conflict` is set if a condition of the append did not hold.
  */
 export async function appendBatch(client: TailraceClient, options: AppendOptions): Promise<AppendResponse> {
@@ -66,13 +66,13 @@ export async function appendBatch(client: TailraceClient, options: AppendOptions
     ...(streamId === undefined ? {} : { streamId }),
     ...(options.refuseElsewhere ? { routing: Routing.REFUSE } : {}),
   };
-  let mayBeThere = false;
+  let mayBeStored = false;
   const firstTryAtMs = Date.now();
   const send = () => {
-    const stamp = producer && {
-      producer: producerMessage(producer, producer.sequence, mayBeThere ? firstTryAtMs : undefined),
+    const identity = producer && {
+      producer: producerMessage(producer, producer.sequence, mayBeStored ? firstTryAtMs : undefined),
     };
-    return client.log.append({ ...request, ...stamp }, callOptions);
+    return client.log.append({ ...request, ...identity }, callOptions);
   };
   let lastTryAtMs = Number.POSITIVE_INFINITY;
   for (let failedTries = 0; ; ) {
@@ -82,20 +82,20 @@ export async function appendBatch(client: TailraceClient, options: AppendOptions
       const failure = toRequestError(error, signal);
       if (failedTries === 0) lastTryAtMs = Date.now() + lastTryMs;
       const isLast = failedTries + 1 >= triesMax || Date.now() >= lastTryAtMs;
-      if (!failure.isWorthATry || isLast) throw mayBeThere ? withUnknownFate(failure) : failure;
-      mayBeThere ||= !failure.nothingWritten;
+      if (!failure.isWorthATry || isLast) throw mayBeStored ? withUnknownOutcome(failure) : failure;
+      mayBeStored ||= !failure.nothingWritten;
       await pause(Math.max(failure.retryAfterMs, backoffMs(failedTries++)), signal);
     }
   }
 }
 
-/** Names an append, so that it is recognized after a restart of the program. */
+/** Identifies an append, so that it is recognized after the program restarts. */
 export interface Numbering {
   /** Any text that no other writer of the stream uses. */
   readonly producer: string;
   /** Counts the producer's appends from 0, without a gap. */
   readonly sequence: number;
-  /** Ends the wait, with an error. */
+  /** Stops waiting and rejects the call. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -108,13 +108,14 @@ interface NumberedBatch extends Numbering {
 /** Appends a batch that an earlier run of the program may have stored. @throws {RequestError} */
 export async function appendNumbered(client: TailraceClient, batch: NumberedBatch): Promise<AppendResponse> {
   const { stream, payload, sequence, signal } = batch;
-  // Programs whose name is an unset variable would take each other's appends for their own.
+  // Programs that take the name from an unset variable would share a producer, and their appends would be dropped as
+  // duplicates.
   if (typeof batch.producer !== "string" || batch.producer === "") throw new TypeError("producer must be a name");
   const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(batch.producer));
   const producer = { id: new Uint8Array(digest, 0, producerIdBytes), sequence };
   try {
     const answer = await appendBatch(client, { stream, payload, producer, signal, triesMax: patientTriesMax });
-    checkSame(batch, answer);
+    checkDuplicate(batch, answer);
     return answer;
   } catch (error) {
     const { conflict, code, detail } = toRequestError(error);
@@ -123,7 +124,7 @@ export async function appendNumbered(client: TailraceClient, batch: NumberedBatc
     const what = `append ${sequence} of producer "${batch.producer}"`;
     const message = isUnknown
       ? `Cannot tell whether stream "${stream}" has ${what}: it doesn't know the producer, or has forgotten it`
-      : `Cannot make ${what}: the next one of stream "${stream}" is ${conflict.expected.sequence}`;
+      : `Cannot send ${what}: stream "${stream}" expects sequence ${conflict.expected.sequence}`;
     const todo = "Read the stream to see what it has. Then continue there, or with another producer from sequence 0";
     throw new RequestError(
       "refused",
@@ -135,25 +136,30 @@ export async function appendNumbered(client: TailraceClient, batch: NumberedBatc
   }
 }
 
-/** A stream does not compare batches of the same number, but its answer tells how many records the first one had. */
-export function checkSame(
+/**
+ * The stream doesn't compare a duplicate with the original batch, but reports the original's offsets. A different
+ * number of records shows that the batches differ.
+ */
+export function checkDuplicate(
   { records, sequence }: { readonly records: number; readonly sequence: number },
   { duplicate, startOffset, nextOffset }: AppendResponse,
 ): void {
   if (!duplicate || startOffset === undefined || nextOffset === undefined) return;
   const has = nextOffset - startOffset;
   if (has === fromPosition(records)) return;
-  const message = `the stream has a different batch ${sequence} of this producer, with ${has} records instead of ${records}`;
+  const message = `the stream has a different batch ${sequence} of this producer, with ${has} records, not ${records}`;
   const todo =
-    "Two writers may use the same producer id. Read the stream to see what it has, and use an id or epoch for one input only";
-  // Later batches may be on their way.
+    "Two writers may use the same producer id. Read the stream to see what it has, and use an id or epoch for one " +
+    "input only";
+  // The outcome is unknown, because later batches may be in flight.
   const detail = create(ErrorDetailSchema, { todo, fate: Fate.UNKNOWN });
   throw new RequestError("refused", Code.FailedPrecondition, message, detail);
 }
 
 /**
- * The answer, if it acknowledges a batch. One that was cut between two fields, or an empty one of a proxy, still parses.
- * @throws {RequestError} It does not, so the outcome is unknown.
+ * Returns the response if it acknowledges a batch. A response that was truncated between two fields still parses, and
+ * so does an empty response from a proxy.
+ * @throws {RequestError} The response is incomplete, so the outcome is unknown.
  */
 export function acknowledged(answer: AppendResponse): AppendResponse {
   if (answer.duplicate || answer.nextOffset !== undefined) return answer;
@@ -161,13 +167,13 @@ export function acknowledged(answer: AppendResponse): AppendResponse {
 }
 
 /** A sequence that no producer reaches. */
-const beyondAll = positionLimit - 1;
-/** Serialized Records: one record, with nothing in it. */
+const unreachableSequence = positionLimit - 1;
+/** Serialized Records: one empty record. */
 const emptyRecord = Uint8Array.of(0x0a, 0);
 
 /**
- * The epoch and sequence of the batch that the stream expects next from a producer; sequence 0 if it doesn't know the producer.
- * Appends nothing: it sends a batch that must be rejected, and the error has the answer.
+ * The epoch and sequence of the batch that the stream expects next from a producer; sequence 0 if it doesn't know the
+ * producer. Appends nothing: it sends a batch that must be rejected, and takes the position from the error.
  * @throws {RequestError} with the conflict `staleEpoch` if the producer is in a higher epoch.
  */
 export async function producerPlace(
@@ -178,7 +184,7 @@ export async function producerPlace(
   try {
     acknowledged(
       await whenAdmitted(() =>
-        client.log.append({ stream, batch: emptyRecord, producer: producerMessage(producer, beyondAll) }),
+        client.log.append({ stream, batch: emptyRecord, producer: producerMessage(producer, unreachableSequence) }),
       ),
     );
   } catch (error) {
@@ -214,8 +220,8 @@ export async function fenceStream(
 }
 
 /**
- * A producer as requests carry it.
- * @param firstTryAtMs For a batch that an earlier try may have stored.
+ * Builds the `Producer` message of a request.
+ * @param firstTryAtMs Set if an earlier try may have stored the batch.
  */
 export function producerMessage({ id, epoch = 0 }: Producer, sequence: number, firstTryAtMs?: number): ProducerMessage {
   const isRetry = sequence === 0 && firstTryAtMs !== undefined;

@@ -191,7 +191,7 @@ describe("an appender with a producer", () => {
     const appender = new Appender(node.client, { stream: "s", producer });
     await appender.send({ payload: Buffer.from("a and more"), records: 2 });
     await assert.rejects(appender.finish(), {
-      message: "the stream has a different batch 0 of this producer, with 1 records instead of 2",
+      message: "the stream has a different batch 0 of this producer, with 1 records, not 2",
       nothingWritten: false,
     });
     assert.equal(node.calls.length, 1);

@@ -1,12 +1,12 @@
 /**
- * Appends batches to one stream without waiting for each answer.
- * - At most `maxInFlight` batches are unanswered at a time. They are all that it keeps in memory.
- * - Each batch needs an answer of its own. The end of the call proves nothing: a broken connection can look the same.
- * - Without a producer nothing is sent twice that may be stored. The outcome of an unanswered batch is unknown, and the caller decides.
- * - If a limit rejects a batch that passes with time, it waits as long as the node asks, and sends the batch and those behind it
- *   again. The node has stored none of them.
- * - With a producer it connects again and sends all unanswered batches in order, with the same numbers. The stream stores each
- *   of them once.
+ * Appends batches to one stream without waiting for each response.
+ * - At most `maxInFlight` batches are unacknowledged at a time. Only those are kept in memory.
+ * - Each batch needs its own response. The end of the call proves nothing: a broken connection can look the same.
+ * - Without a producer, a batch that may be stored is never sent again. Its outcome is unknown, and the caller decides.
+ * - If the node throttles a batch, the appender waits as long as the node asks, then resends that batch and the later
+ *   ones. The node has stored none of them.
+ * - With a producer, the appender reconnects and resends all unacknowledged batches in order, with the same sequence
+ *   numbers. The stream stores each of them once.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -19,9 +19,9 @@ import {
   Routing,
 } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { fromPosition } from "../wire/position.ts";
-import { acknowledged, checkSame, type Producer, producerMessage, tryMaxMs } from "./append.ts";
+import { acknowledged, checkDuplicate, type Producer, producerMessage, tryMaxMs } from "./append.ts";
 import type { TailraceClient } from "./client.ts";
-import { hasTooManyOpen, RequestError, toRequestError, withUnknownFate } from "./errors.ts";
+import { hasTooManyOpen, RequestError, toRequestError, withUnknownOutcome } from "./errors.ts";
 import { backoffMs, defaultTriesMax, pause, Watchdog } from "./retry.ts";
 
 /** Records to append together, atomically. */
@@ -36,35 +36,38 @@ export interface AppendBatch {
 
 export interface AppenderOptions<B extends AppendBatch> {
   readonly stream: string;
-  /** Most unanswered batches (32). */
+  /** Maximum number of unacknowledged batches. Default: 32. */
   readonly maxInFlight?: number;
-  /** The producer. Its batches are numbered from `sequence` (0). */
+  /** The producer. Its batches are numbered from `sequence`, which defaults to 0. */
   readonly producer?: (Producer & { readonly sequence?: number | undefined }) | undefined;
   /** Append only if this fence token is set. Absent: only if none is set. */
   readonly fence?: Uint8Array | undefined;
   /** Reject the batches if another node leads the stream; the error has the leader's address. */
   readonly refuseElsewhere?: boolean | undefined;
-  /** Most tries between two answers, with a producer (10). */
+  /** With a producer: maximum number of consecutive tries without a response. Default: 10. */
   readonly triesMax?: number | undefined;
-  /** Longest wait for an answer (60,000). Then the connection counts as lost. */
+  /** Time without a response after which the connection counts as lost. Default: 60,000. */
   readonly answerMaxMs?: number | undefined;
   /**
-   * Whether the transport has a newer credential than it last sent. Later batches then go into a new call, when all before
-   * them are answered: a call ends with the credential that it began with.
+   * Whether the transport has a newer credential than it last sent. A call expires with its credential, so later
+   * batches then go into a new call, once all earlier ones are acknowledged.
    */
   readonly hasNewCredential?: (() => boolean) | undefined;
-  /** Whether the transport gets another credential when a node has rejected one. The call is then repeated, once between two answers. */
+  /**
+   * Whether the transport gets a new credential after a node rejects one. The call is then retried, at most once
+   * between two responses.
+   */
   readonly renewsCredential?: (() => boolean) | undefined;
   /**
    * Called for each batch when it is durable, in order.
    * @param wasThere An earlier run had stored the batch, as far as the appender knows.
    */
   readonly onAppended?: (batch: B, appended: AppendResponse, wasThere: boolean) => void;
-  /** The connection is lost. The next try follows after `delayMs`. Called before each try. */
+  /** Called before each attempt to reconnect, which follows after `delayMs`. */
   readonly onDisconnected?: ((why: RequestError, delayMs: number) => void) | undefined;
-  /** A limit that passes with time rejected a batch, which is sent again after `retryAfterMs`. Called each time. */
+  /** Called each time that the node throttles a batch, which is sent again after `retryAfterMs`. */
   readonly onThrottled?: ((why: RequestError) => void) | undefined;
-  /** The connection is back: a batch was answered. */
+  /** Called for the first response after reconnecting. */
   readonly onReconnected?: (() => void) | undefined;
 }
 
@@ -88,33 +91,36 @@ export class AppendError extends Error {
   }
 }
 
-/** A batch without its answer. */
+/** A batch that is not acknowledged yet. */
 interface InFlight<B> {
   readonly batch: B;
   /** Number of the batch in the producer's epoch. */
   readonly sequence: number;
-  /** When the caller gave it. */
+  /** When the caller passed it to `send`. */
   readonly sinceMs: number;
-  /** It was sent on a connection that was lost. */
-  mayBeThere: boolean;
-  /** It was passed to a call, and no limit rejected it there. */
+  /** The batch was sent on a connection that was lost. */
+  mayBeStored: boolean;
+  /** The batch was written to a call, and was not throttled there. */
   isSent: boolean;
 }
 
-/** See the module's description. The call is opened at once, so that a node that is not there is noticed at once. */
+/**
+ * Appends batches to one stream without waiting for each response. Opens its call immediately, so that an unreachable
+ * node is noticed early.
+ */
 export class Appender<B extends AppendBatch = AppendBatch> {
   readonly #client: TailraceClient;
   readonly #options: AppenderOptions<B>;
   readonly #maxInFlight: number;
   readonly #inFlight: InFlight<B>[] = [];
   readonly #abort = new AbortController();
-  /** Where requests go while there is a call; absent while the next one is waited for. */
+  /** The requests of the current call. Undefined between calls. */
   #requests: RequestQueue<AppendStreamRequest> | undefined;
   /** Ends the current call if no answer comes. */
   #watchdog: Watchdog | undefined;
-  /** How many of those in flight were passed to the current call. */
+  /** Number of in-flight batches that were written to the current call. */
   #sent = 0;
-  /** Most of them. Begins small after a limit was reached: what is sent behind a rejected batch is sent in vain. */
+  /** Limit of `#sent`. Restarts at 1 after throttling, because the node discards all batches after a rejected one. */
   #sentMax = Number.POSITIVE_INFINITY;
   /** Wakes the `send` that waits for room. */
   #wake: (() => void) | undefined;
@@ -122,11 +128,11 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   #acknowledged = 0;
   /** Tries since the last answer. */
   #failedTries = 0;
-  /** A batch was new to the stream, so those behind it are: one that is a duplicate was sent twice by a node on the way. */
+  /** Once a batch was new to the stream, all later ones are too. A later duplicate was resent by a forwarding node. */
   #hasAppended = false;
-  /** Known from the first answer on: a new stream of the name is not appended to. */
+  /** Set by the first response, so that a recreated stream with the same name is not appended to. */
   #streamId: bigint | undefined;
-  /** The call's next request is its first, which names the stream. */
+  /** The next request is the first of its call, and must name the stream. */
   #isFirst = true;
   /** A call was repeated with another credential since the last answer. */
   #wasRenewed = false;
@@ -158,7 +164,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   }
 
   /**
-   * Sends a batch, as soon as there is room for it among those in flight. One call at a time.
+   * Sends a batch, as soon as there is room for it among those in flight. Await each call before the next.
    * @throws {AppendError} for this batch or one before it.
    */
   async send(batch: B): Promise<void> {
@@ -168,14 +174,14 @@ export class Appender<B extends AppendBatch = AppendBatch> {
       });
     }
     if (this.#failure) throw this.#failure;
-    this.#inFlight.push({ batch, sequence: this.#sequence++, sinceMs: Date.now(), mayBeThere: false, isSent: false });
+    this.#inFlight.push({ batch, sequence: this.#sequence++, sinceMs: Date.now(), mayBeStored: false, isSent: false });
     if (this.#options.hasNewCredential?.()) this.#endCall();
     this.#sendMore();
   }
 
   /**
-   * Sends no more, and resolves when all that was sent is durable.
-   * @throws {AppendError} if not all of it was acknowledged.
+   * Stops sending, and resolves when all batches are durable.
+   * @throws {AppendError} if a batch was not acknowledged.
    */
   async finish(): Promise<void> {
     this.#isFinished = true;
@@ -190,13 +196,13 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#abort.abort();
   }
 
-  /** Sends nothing more in this call. It ends when all that was sent is answered, and the next one follows. */
+  /** Closes the sending side. The call ends once its batches are acknowledged, and the next call follows. */
   #endCall(): void {
     this.#requests?.close();
     this.#requests = undefined;
   }
 
-  /** One call after the other until all is answered, or one fails for good. */
+  /** Runs calls until all batches are acknowledged or a call fails permanently. */
   async #run(): Promise<void> {
     for (;;) {
       const failure = await this.#runCall();
@@ -206,8 +212,8 @@ export class Appender<B extends AppendBatch = AppendBatch> {
       }
       const isRenewed = this.#isRenewable(failure);
       const isThrottled = failure.isThrottled || (this.#failedTries > 0 && hasTooManyOpen(failure));
-      if (!isRenewed && !isThrottled && !this.#goesOnAfter(failure)) return this.#fail(failure);
-      if (!failure.nothingWritten) for (const inFlight of this.#inFlight) inFlight.mayBeThere ||= inFlight.isSent;
+      if (!isRenewed && !isThrottled && !this.#shouldRetry(failure)) return this.#fail(failure);
+      if (!failure.nothingWritten) for (const inFlight of this.#inFlight) inFlight.mayBeStored ||= inFlight.isSent;
       this.#wasRenewed ||= isRenewed;
       if (isRenewed) continue;
       const delayMs = isThrottled
@@ -233,15 +239,15 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     return producer !== undefined || nothingWritten || this.#inFlight.every(({ isSent }) => !isSent);
   }
 
-  #goesOnAfter(failure: RequestError): boolean {
+  #shouldRetry(failure: RequestError): boolean {
     const { producer, triesMax = defaultTriesMax } = this.#options;
     if (producer === undefined || this.#abort.signal.aborted || this.#failedTries + 1 >= triesMax) return false;
-    // A node that was never there is more likely a wrong address than one that starts again.
-    const wasNeverThere = failure.kind === "unreachable" && this.#failedTries === 0 && this.#streamId === undefined;
-    return failure.isWorthATry && !wasNeverThere;
+    // If the node was never reached, a wrong address is more likely than a restart.
+    const wasNeverReached = failure.kind === "unreachable" && this.#failedTries === 0 && this.#streamId === undefined;
+    return failure.isWorthATry && !wasNeverReached;
   }
 
-  /** Opens a call, sends what is not answered, and takes answers; gives why it ended if not all that it sent is answered. */
+  /** Runs one call. Returns the failure that ended it, or undefined if all its batches were acknowledged. */
   async #runCall(): Promise<RequestError | undefined> {
     const watchdog = new Watchdog(this.#abort.signal, this.#options.answerMaxMs ?? tryMaxMs);
     const { signal } = watchdog;
@@ -252,7 +258,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#sent = 0;
     this.#sendMore();
     try {
-      for await (const { appended } of this.#client.log.appendStream(requests, { signal })) this.#take(appended);
+      for await (const { appended } of this.#client.log.appendStream(requests, { signal })) this.#onResponse(appended);
       const isAnswered = this.#inFlight.every(({ isSent }) => !isSent);
       if (isAnswered && (this.#isFinished || this.#requests !== requests)) return undefined;
       const message = "the node ended the call before it had answered all batches";
@@ -266,7 +272,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     }
   }
 
-  /** Passes on what the call may have by now, and ends its sending side after the last batch. */
+  /** Writes as many batches as the limit allows, and closes the sending side after the last one. */
   #sendMore(): void {
     if (this.#requests === undefined) return;
     const wasWaiting = this.#sent > 0;
@@ -275,7 +281,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     if (!wasWaiting) this.#watch();
   }
 
-  /** The node owes an answer while batches are on their way, and the end of the call after the last one. */
+  /** Arms the watchdog while a response or the end of the call is expected. */
   #watch(): void {
     if (this.#sent > 0 || this.#isFinished || this.#requests === undefined) this.#watchdog?.reset();
     else this.#watchdog?.rest();
@@ -285,7 +291,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#sent++;
     const { batch, sequence } = inFlight;
     inFlight.isSent = true;
-    const firstTryAtMs = inFlight.mayBeThere ? inFlight.sinceMs : undefined;
+    const firstTryAtMs = inFlight.mayBeStored ? inFlight.sinceMs : undefined;
     const { stream, producer, fence, refuseElsewhere } = this.#options;
     const { payload, expectedOffset } = batch;
     requests.push(
@@ -302,12 +308,12 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#isFirst = false;
   }
 
-  #take(appended: AppendResponse | undefined): void {
+  #onResponse(appended: AppendResponse | undefined): void {
     const [first] = this.#inFlight;
     if (this.#sent === 0 || first === undefined || appended === undefined) {
       throw new RequestError("lost", Code.Internal, "the node sent an answer that belongs to no batch");
     }
-    checkSame({ records: first.batch.records, sequence: first.sequence }, acknowledged(appended));
+    checkDuplicate({ records: first.batch.records, sequence: first.sequence }, acknowledged(appended));
     this.#inFlight.shift();
     this.#sent--;
     this.#sentMax++;
@@ -317,7 +323,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#failedTries = 0;
     this.#wasRenewed = false;
     this.#hasAppended ||= !appended.duplicate;
-    const wasThere = appended.duplicate && !first.mayBeThere && !this.#hasAppended;
+    const wasThere = appended.duplicate && !first.mayBeStored && !this.#hasAppended;
     this.#options.onAppended?.(first.batch, appended, wasThere);
     this.#watch();
     this.#sendMore();
@@ -326,8 +332,8 @@ export class Appender<B extends AppendBatch = AppendBatch> {
 
   #fail(failure: RequestError): void {
     const unacknowledged = this.#inFlight.reduce((sum, { batch }) => sum + batch.records, 0);
-    const mayBeThere = this.#inFlight.some((inFlight) => inFlight.mayBeThere);
-    const cause = mayBeThere ? withUnknownFate(failure) : failure;
+    const mayBeStored = this.#inFlight.some((inFlight) => inFlight.mayBeStored);
+    const cause = mayBeStored ? withUnknownOutcome(failure) : failure;
     this.#failure = new AppendError(cause, this.#acknowledged, unacknowledged);
     this.#wakeSender();
   }

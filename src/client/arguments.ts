@@ -1,19 +1,20 @@
 /**
- * Checks of what applications pass. A value that can't be serialized would look like a lost connection, and be tried for a minute.
+ * Validates the arguments of applications. Otherwise a value that can't be serialized would look like a lost
+ * connection, and be retried for a minute.
  * @module
  */
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { fromMicros } from "../wire/timestamp.ts";
 
-/** @throws {RangeError} The argument is no whole number from 0 on. */
+/** @throws {RangeError} The argument is not an integer from 0 to `max`. */
 export function checkWhole(value: number, name: string, max = Number.MAX_SAFE_INTEGER): void {
   if (Number.isInteger(value) && value >= 0 && value <= max) return;
   throw new RangeError(
-    `${name} is ${value}: it must be a whole number from 0 ${max === Number.MAX_SAFE_INTEGER ? "on" : `to ${max}`}`,
+    `${name} is ${value}: it must be a whole number, 0 ${max === Number.MAX_SAFE_INTEGER ? "or more" : `to ${max}`}`,
   );
 }
 
-/** @throws {RangeError} The argument is no valid `Date`. */
+/** @throws {RangeError} The argument is not a valid `Date`. */
 export function timestampOf(time: Date, name: string): Timestamp {
   if (Number.isFinite(time?.getTime?.())) return fromMicros(time.getTime() * 1_000);
   throw new RangeError(`${name} is ${time}: it must be a valid Date`);

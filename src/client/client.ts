@@ -6,7 +6,7 @@ import { ConsumerService } from "../wire/gen/tailrace/v1/consumer_pb.ts";
 import { LogService } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 
-/** The services of a node. The functions beside this one are built on it. */
+/** The services that the low-level functions, such as `appendBatch`, need. */
 export interface TailraceClient {
   readonly log: Client<typeof LogService>;
   readonly streams: Client<typeof StreamService>;
@@ -20,9 +20,9 @@ export interface NodeClient extends TailraceClient {
 }
 
 /**
- * A client of the node that the transport leads to.
- * @param transport Any transport of Connect: in a browser that of `@connectrpc/connect-web`, elsewhere that of
- * `@connectrpc/connect-node`. Appending by stream needs HTTP/2, which browsers do not offer for it.
+ * Creates clients for the services of a node.
+ * @param transport Any Connect transport: from `@connectrpc/connect-web` in a browser, otherwise from
+ * `@connectrpc/connect-node`. `AppendStream` needs bidirectional streaming, which browsers don't offer.
  */
 export function createClient(transport: Transport): NodeClient {
   return {
@@ -36,7 +36,7 @@ export function createClient(transport: Transport): NodeClient {
 
 type Message = Record<string, unknown>;
 
-/** Like Connect's own, which is larger, and keeps a call open whose messages are no longer read. */
+/** Replaces Connect's `createClient`, which is larger and leaves a call open when its messages are no longer read. */
 function serviceClient<Service extends DescService>(service: Service, transport: Transport): Client<Service> {
   const calls = service.methods.map((method) => [
     method.localName,

@@ -1,10 +1,10 @@
 /**
- * Sends each call to the node that serves it best, and to another one if that node fails.
- * - The resolver finds nodes while there are calls. An address that it found is used after the right node has answered there. Until then, and
- *   where none answers, calls go to the addresses that the client was given, and the nodes forward them.
- * - A client reads what it has appended, whichever node answers.
- * - A call is repeated only if it changes nothing, or never reached a node.
- * - No timer runs here, and no connection stays open, while there are no calls: an idle client doesn't keep its process alive.
+ * Routes each call to the best node, and fails over to another node.
+ * - The resolver discovers nodes while there are calls. A discovered address is used once the expected node has
+ *   answered there. Until then, or if none does, calls go to the configured addresses, and those nodes forward them.
+ * - A client reads its own appends, whichever node answers.
+ * - A call is retried only if it changes nothing, or never reached a node.
+ * - An idle client has no timers and no open connections, so it doesn't keep its process alive.
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -19,10 +19,10 @@ import { checkMaxMs, type FoundNode, identityAt, type Resolver } from "./resolve
 import { pause, unref } from "./retry.ts";
 
 export interface ClusterTransportOptions {
-  /** The addresses that the client was given, at least one. */
+  /** The configured addresses, at least one. */
   readonly addresses: readonly string[];
   readonly transportOf: (address: string) => Transport;
-  /** Whether the client may call an address that was found. */
+  /** Whether the client may call a discovered address. */
   readonly mayCall: (address: string) => boolean;
   readonly resolver: Resolver;
   readonly picker: Picker;
@@ -30,26 +30,28 @@ export interface ClusterTransportOptions {
   readonly closed: AbortSignal;
 }
 
-/** Found nodes that are kept. */
+/** Maximum number of discovered nodes. */
 const nodesMax = 100;
-/** Streams whose leader and reader are kept. */
+/** Maximum number of streams whose leader and reader are cached. */
 const streamsMax = 1_000;
-/** The resolver is called again so long after it has ended, or after a call has failed. */
+/** Delays before the resolver is called again: after it has ended, and after a call has failed. */
 const resolveAgainMs = 10_000;
 const resolveSoonMs = 1_000;
-/** Time for the answer of a node that the others no longer count. It is shorter than `checkMaxMs`. */
-const goneMaxMs = 3_000;
-/** An address is tried again after a second, then after twice as long each time, up to this. */
+/** Timeout for checking a node that is no longer listed. Shorter than `checkMaxMs`. */
+const unlistedCheckMaxMs = 3_000;
+/** The delay between checks of an address starts at one second, and doubles up to this limit. */
 const checkAgainMaxMs = 60_000;
-/** The first tail waits so long for the nodes: it stays where it begins. */
+/** A streaming call waits this long for the first discovery, because it stays on the node where it starts. */
 const nodesMaxWaitMs = 500;
-/** Without calls for so long, the resolver and the checks end. */
+/** The resolver and the checks stop after this time without calls. */
 const idleMs = 1_000;
-/** Nodes that name another leader, for one append. Then a node forwards it. */
+/** Maximum redirects for one append. After that, the client lets a node forward it. */
 const redirectsMax = 2;
-/** Followers have an append after this time at the latest, or are out of order. Until then, reads ask the leader what is committed. */
-const ownMaxAgeMs = 5_000;
-/** A leader that can't be reached is asked for again after this time. */
+/**
+ * A healthy follower has an append within this time. Until then, the client's reads of that stream are linearizable.
+ */
+const readOwnAppendsMs = 5_000;
+/** If the known leader is unreachable, the client asks for the leader again after this time. */
 const leaderMaxAgeMs = 5_000;
 
 /** An address, and what is known of the node there. */
@@ -97,8 +99,8 @@ interface KnownStream {
   /** When an append of this client was answered. */
   appendedAtMs?: number;
   reader?: Node;
-  /** `#returns` when the reader was picked. */
-  readerReturns?: number;
+  /** The value of `#recoveries` when the reader was picked. */
+  recoveries?: number;
 }
 
 export class ClusterTransport implements Transport {
@@ -111,18 +113,18 @@ export class ClusterTransport implements Transport {
   /** Ends the resolver and the checks. */
   #background = new AbortController();
   #isResolving = false;
-  /** How often a node was found that answers again, or for the first time: it may be a better reader. */
-  #returns = 0;
+  /** Counts how often a node became reachable. Such a node may be a better reader, so readers are picked again. */
+  #recoveries = 0;
   #resolveAtMs = 0;
-  /** The first nodes were found and checked, or can't be. */
-  readonly #settled: Promise<void>;
-  #settle = () => {};
+  /** Resolves when the first discovery and its checks have finished or failed. */
+  readonly #discovered: Promise<void>;
+  #onDiscovered = () => {};
 
   constructor(options: ClusterTransportOptions) {
     this.#options = options;
     for (const address of options.addresses) this.#add(address, true);
-    this.#settled = new Promise((resolve) => {
-      this.#settle = resolve;
+    this.#discovered = new Promise((resolve) => {
+      this.#onDiscovered = resolve;
     });
     options.closed.addEventListener("abort", () => this.#background.abort());
   }
@@ -153,13 +155,13 @@ export class ClusterTransport implements Transport {
         const response = await node.transport.stream(method, call.signal, timeoutMs, header, messages, contextValues);
         return { ...response, message: watched(response.message, failed, end) };
       } catch (error) {
-        // Over fetch no call for appends can be opened, whatever the node.
+        // Unimplemented is not the node's fault: fetch can't open an `AppendStream` to any node.
         if (toRequestError(error).code !== Code.Unimplemented) failed(error);
         end();
         throw error;
       }
     };
-    await Promise.race([this.#settled, pause(nodesMaxWaitMs, signal)]);
+    await Promise.race([this.#discovered, pause(nodesMaxWaitMs, signal)]);
     const requests = input[Symbol.asyncIterator]();
     const first = await requests.next();
     if (method.methodKind === "server_streaming" && !first.done) {
@@ -167,7 +169,7 @@ export class ClusterTransport implements Transport {
     }
     const call = callOf(method.name, first.value ?? {});
     const known = this.#known(call?.stream ?? "");
-    // Answers come until the call ends.
+    // Appends may be acknowledged until the call ends.
     known.appendedAtMs = Number.POSITIVE_INFINITY;
     const ended = () => {
       known.appendedAtMs = Date.now();
@@ -175,7 +177,7 @@ export class ClusterTransport implements Transport {
     return await open(this.#pick(call, new Set(), true).node, resumed(first, requests), ended);
   };
 
-  /** Sends a call until a node has answered, as often as that is safe. */
+  /** Sends a call, and retries it on other nodes while that is safe. */
   async #send<Message, T>(
     method: string,
     input: Message,
@@ -188,9 +190,9 @@ export class ClusterTransport implements Transport {
     let isWithoutLeader = false;
     const tried = new Set<Node>();
     for (let redirects = 0; ; ) {
-      const { node, isRefusing } = this.#pick(call, tried, redirects < redirectsMax);
+      const { node, isDirect } = this.#pick(call, tried, redirects < redirectsMax);
       let message = input;
-      if (isRefusing) message = withFields(input, { routing: Routing.REFUSE });
+      if (isDirect) message = withFields(input, { routing: Routing.REFUSE });
       if (isAfterAppend) message = withFields(input, { consistency: Consistency.LINEARIZABLE });
       try {
         const answer = await send(node, message);
@@ -201,25 +203,25 @@ export class ClusterTransport implements Transport {
         if (isAfterAppend && failure.detail?.reason === Reason.NOT_READY) {
           tried.add(node);
           // One node may be stopping. If another one isn't ready either, the stream has no leader.
-          if (isWithoutLeader || tried.has(this.#home(tried))) {
+          if (isWithoutLeader || tried.has(this.#anyNode(tried))) {
             isAfterAppend = false;
             tried.clear();
           }
           isWithoutLeader = true;
           continue;
         }
-        if (isRefusing && failure.detail?.reason === Reason.NOT_LEADER) {
+        if (isDirect && failure.detail?.reason === Reason.NOT_LEADER) {
           redirects += 1;
-          this.#leads(call?.stream ?? "", failure.detail.leader?.url ?? "");
+          this.#setLeader(call?.stream ?? "", failure.detail.leader?.url ?? "");
           continue;
         }
         tried.add(node);
         const isRead = call?.kind === "read";
-        // A read that got no answer in time is sent to one other node.
+        // A read that timed out is retried on one other node only.
         const isInTime = failure.code !== Code.DeadlineExceeded || tried.size === 1;
         const isRepeatable = failure.kind === "unreachable" || (isRead ? isInTime : call && failure.nothingWritten);
         const mayBeElsewhere = this.#failed(node, failure) || (isRead && isCopyFailure(failure));
-        if (!mayBeElsewhere || !isRepeatable || signal?.aborted || tried.has(this.#home(tried))) throw error;
+        if (!mayBeElsewhere || !isRepeatable || signal?.aborted || tried.has(this.#anyNode(tried))) throw error;
       }
     }
   }
@@ -230,36 +232,36 @@ export class ClusterTransport implements Transport {
       const known = this.#known(call.stream);
       const leader = nodes.find(({ url }) => url === known.leaderUrl);
       const isRead = call.kind === "read";
-      const { reader, readerReturns } = known;
-      const staysThere = isRead && reader !== undefined && readerReturns === this.#returns && nodes.includes(reader);
-      if (staysThere) return { node: reader, isRefusing: false };
+      const { reader, recoveries } = known;
+      const keepsReader = isRead && reader !== undefined && recoveries === this.#recoveries && nodes.includes(reader);
+      if (keepsReader) return { node: reader, isDirect: false };
       const choice = this.#options.picker({ ...call, leader }, nodes);
       const picked = nodes.find((node) => node === choice);
-      if (isRead && picked) Object.assign(known, { reader: picked, readerReturns: this.#returns });
-      if (picked) return { node: picked, isRefusing: picked === leader && !isRead };
+      if (isRead && picked) Object.assign(known, { reader: picked, recoveries: this.#recoveries });
+      if (picked) return { node: picked, isDirect: picked === leader && !isRead };
       const isLeaderUnknown = Date.now() - (known.leaderAtMs ?? 0) > leaderMaxAgeMs;
-      if (!isRead && isLeaderUnknown && nodes[0]) return { node: nodes[0], isRefusing: true };
+      if (!isRead && isLeaderUnknown && nodes[0]) return { node: nodes[0], isDirect: true };
     }
-    return { node: this.#home(tried), isRefusing: false };
+    return { node: this.#anyNode(tried), isDirect: false };
   }
 
-  /** The node for calls that any node serves: that of the first given address, as long as it answers. */
-  #home(tried: ReadonlySet<Node> = new Set()): Node {
+  /** The node for calls that any node can serve: preferably the first configured address that is up. */
+  #anyNode(tried: ReadonlySet<Node> = new Set()): Node {
     const all = [...this.#nodes.values()];
     const nodes = all.filter((node) => !tried.has(node));
-    const home =
+    const anyNode =
       nodes.find(({ isGiven, isUp }) => isGiven && isUp) ??
       nodes.find(({ isReachable }) => isReachable) ??
       nodes.find(({ isGiven }) => isGiven);
-    return home ?? (all[0] as Node);
+    return anyNode ?? (all[0] as Node);
   }
 
-  /** A call has failed. Returns whether another node may do better. */
+  /** Records a failed call. Returns whether another node may succeed. */
   #failed(node: Node, { kind, code, detail }: RequestError): boolean {
     if (kind === "refused") return detail?.reason === Reason.NOT_READY;
     if (kind === "aborted") return false;
     node.isUp = false;
-    // The connection may be dead without an end, and the transport would use it for the next call.
+    // The connection may be dead without having closed, and the transport would reuse it.
     if (code === Code.DeadlineExceeded) node.transport = this.#options.transportOf(node.url);
     this.#resolveAtMs = Math.min(this.#resolveAtMs, Date.now() + resolveSoonMs);
     return true;
@@ -271,7 +273,7 @@ export class ClusterTransport implements Transport {
     return known;
   }
 
-  #leads(stream: string, leaderUrl: string): void {
+  #setLeader(stream: string, leaderUrl: string): void {
     Object.assign(this.#known(stream), { leaderUrl: trimmed(leaderUrl), leaderAtMs: Date.now() });
   }
 
@@ -282,10 +284,10 @@ export class ClusterTransport implements Transport {
     return node;
   }
 
-  /** A call begins at a node. It ends with the caller's signal, or when the node falls silent. */
+  /** Registers a call at a node. The call aborts with the caller's signal, or when the node stops responding. */
   #enter(node: Node, callerSignal: AbortSignal | undefined): { signal: AbortSignal; leave: () => void } {
     const call = new AbortController();
-    // Calls are many, and a signal for all calls of a node would keep them in memory: so no AbortSignal.any().
+    // Avoid AbortSignal.any(): a long-lived signal for all calls of a node would keep each of them in memory.
     const abort = () => call.abort(callerSignal?.reason);
     callerSignal?.addEventListener("abort", abort);
     if (callerSignal?.aborted) abort();
@@ -303,7 +305,7 @@ export class ClusterTransport implements Transport {
     return { signal: call.signal, leave };
   }
 
-  /** Finds and checks nodes, where that is due. */
+  /** Starts discovery and checks, if they are due. */
   #maintain(): void {
     if (this.#options.closed.aborted) return;
     if (this.#background.signal.aborted) this.#background = new AbortController();
@@ -320,21 +322,21 @@ export class ClusterTransport implements Transport {
         await pause(resolveSoonMs, signal, true);
         continue;
       }
-      const home = this.#home();
+      const anyNode = this.#anyNode();
       this.#resolveAtMs = Date.now() + resolveSoonMs;
       try {
-        for await (const nodes of this.#options.resolver(home.client, signal)) {
+        for await (const nodes of this.#options.resolver(anyNode.client, signal)) {
           this.#resolveAtMs = Date.now() + resolveAgainMs;
-          void this.#take(nodes)
+          void this.#updateNodes(nodes)
             .catch(() => {})
-            .then(this.#settle);
+            .then(this.#onDiscovered);
         }
       } catch (error) {
         const failure = toRequestError(error, signal);
-        if (this.#failed(home, failure)) void this.#check(home);
-        // The node doesn't tell this caller.
+        if (this.#failed(anyNode, failure)) void this.#check(anyNode);
+        // This caller may not list the nodes, so don't retry soon.
         if (failure.kind === "refused") this.#resolveAtMs = Date.now() + resolveAgainMs;
-        this.#settle();
+        this.#onDiscovered();
       }
     }
     this.#isResolving = false;
@@ -342,27 +344,30 @@ export class ClusterTransport implements Transport {
     if (this.#openCalls > 0) this.#maintain();
   }
 
-  async #take(found: readonly FoundNode[]): Promise<void> {
+  async #updateNodes(found: readonly FoundNode[]): Promise<void> {
     const listed = new Map(found.slice(0, nodesMax).map((node) => [trimmed(node.url), node]));
     for (const [url, node] of this.#nodes) {
       const { found } = node;
       if (found !== undefined && !listed.has(url)) {
         node.isUp = false;
         node.checkAtMs = 0;
-        // The node that gave the list may be cut off from this one.
-        void this.#check(node, goneMaxMs).then(() => {
+        // The listing node may just be partitioned from this one, so check before removing it.
+        void this.#check(node, unlistedCheckMaxMs).then(() => {
           if (!node.isUp && !node.isGiven && node.found === found) this.#nodes.delete(url);
         });
       } else node.found = listed.get(url);
     }
     for (const [url, node] of listed) {
       if (!this.#nodes.has(url) && this.#options.mayCall(url)) this.#add(url, false).found = node;
-      for (const stream of node.leads ?? []) this.#leads(stream, url);
+      for (const stream of node.leads ?? []) this.#setLeader(stream, url);
     }
     if (this.#nodes.size > 1) await Promise.all([...this.#nodes.values()].map((node) => this.#check(node)));
   }
 
-  /** Asks a node that isn't known to answer for its identity. If no answer comes in time, its calls end: they would wait for ever. */
+  /**
+   * Checks the identity of a node that is not known to be reachable. After a timeout its calls are aborted, because
+   * they would hang forever.
+   */
   async #check(node: Node, maxMs = checkMaxMs): Promise<void> {
     const beginMs = Date.now();
     if (beginMs < node.checkAtMs || node.isReachable || (node.isUp && node.found === undefined)) return;
@@ -374,7 +379,7 @@ export class ClusterTransport implements Transport {
       node.isUp = identity !== undefined;
       const isRight = node.isUp && identity === (node.found?.identity ?? identity);
       node.latencyMs = isRight ? Date.now() - beginMs : Number.NaN;
-      if (isRight) this.#returns += 1;
+      if (isRight) this.#recoveries += 1;
       node.failedChecks = 0;
       if (!isRight) delayMs = node.isUp ? checkAgainMaxMs : resolveSoonMs;
     } catch (error) {
@@ -394,7 +399,7 @@ export class ClusterTransport implements Transport {
 
 /** Whether followers may not have the client's last append to the stream yet. */
 function isJustAppended({ appendedAtMs = 0 }: KnownStream): boolean {
-  return Date.now() - appendedAtMs < ownMaxAgeMs;
+  return Date.now() - appendedAtMs < readOwnAppendsMs;
 }
 
 /** The call as pickers see it; undefined if any node serves it equally well. */
@@ -405,19 +410,22 @@ function callOf(method: string, input: unknown): Omit<PickedCall, "leader"> | un
   return method === "Tail" ? { kind: "read", stream: streams?.[0]?.stream ?? "" } : undefined;
 }
 
-/** Whether a read says how fresh it must be, or continues an earlier one. */
+/** Whether a read specifies its own freshness, or continues an earlier read. */
 function isFresh(input: unknown): boolean {
   const { consistency, atLeastOffset, endOffset } = input as MessageInitShape<typeof ReadRequestSchema>;
   return Boolean(consistency) || (atLeastOffset ?? endOffset) !== undefined;
 }
 
 function withFields<Message>(input: Message, fields: object): Message {
-  // Without its name, a copy isn't taken for a whole message.
+  // Drop `$typeName`, so that the copy is treated as an initializer and not as a complete message.
   const { $typeName: _, ...others } = input as { $typeName?: string };
   return { ...others, ...fields } as Message;
 }
 
-/** An iterator whose first result was taken. No generator: while that waits for a request, nothing can end it. */
+/**
+ * Puts the first result back in front of an iterator. Not a generator, which can't be closed while it waits for a
+ * request.
+ */
 function resumed<T>(first: IteratorResult<T>, rest: AsyncIterator<T>): AsyncIterable<T> {
   let next: (() => Promise<IteratorResult<T>>) | undefined = async () => first;
   const iterator: AsyncIterator<T> = {

@@ -1,5 +1,5 @@
 /**
- * How values become the bytes of records, and come back.
+ * Codecs, which convert between values and the bytes of records.
  * @module
  */
 import { create, type DescMessage, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
@@ -7,11 +7,11 @@ import { create, type DescMessage, fromBinary, type MessageInitShape, toBinary }
 /** Translates between the values of a stream and the bytes of its records. */
 export interface Codec<In, Out = In> {
   encode(value: In): Uint8Array | Promise<Uint8Array>;
-  /** @throws {Error} The bytes are not such a value. */
+  /** @throws {Error} The bytes are not a valid encoding. */
   decode(bytes: Uint8Array): Out | Promise<Out>;
 }
 
-/** A validator that follows the specification Standard Schema (standardschema.dev), as Zod, Valibot and ArkType do. */
+/** A validator that implements Standard Schema (standardschema.dev), as Zod, Valibot and ArkType do. */
 export interface StandardSchema<In, Out> {
   readonly "~standard": {
     readonly version: 1;
@@ -27,7 +27,7 @@ type Validated<Out> =
 
 type PathPart = PropertyKey | { readonly key: PropertyKey };
 
-/** Bytes as they are. */
+/** Passes bytes through unchanged. */
 export const bytes: Codec<Uint8Array> = {
   encode: (value) => value,
   decode: (value) => value,
@@ -40,7 +40,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 export const text: Codec<string> = {
   encode(value) {
     if (typeof value !== "string")
-      throw new TypeError(`The codec text takes strings, not the type ${typeof value}: use json()`);
+      throw new TypeError(`The text codec takes strings, not type ${typeof value}: use json()`);
     return encoder.encode(value);
   },
   decode: (value) => decoder.decode(value),
@@ -48,7 +48,8 @@ export const text: Codec<string> = {
 
 /**
  * Values as JSON.
- * @param schema Checks values before they are appended and after they are read. Without it, the type is only promised.
+ * @param schema Checks values before they are appended and after they are read. Without a schema, the type is not
+ * checked at run time.
  */
 export function json<Value>(): Codec<Value>;
 export function json<In, Out>(schema: StandardSchema<In, Out>): Codec<In, Out>;
@@ -61,7 +62,7 @@ export function json<In, Out>(schema?: StandardSchema<In, Out>): Codec<In, Out> 
   const parse = (read: Uint8Array) => JSON.parse(text.decode(read) as string);
   if (schema === undefined) return { encode: write, decode: parse };
   return {
-    // Readers validate what JSON has made of the value, so that is checked: a Date is a string there.
+    // Validate the value after a round trip through JSON, as readers will see it: a Date becomes a string.
     encode(value) {
       const written = write(value) as Uint8Array;
       return then(validate(schema, parse(written)), () => written);
@@ -70,7 +71,7 @@ export function json<In, Out>(schema?: StandardSchema<In, Out>): Codec<In, Out> 
   };
 }
 
-/** Messages of protobuf. */
+/** Protobuf messages. */
 export function protobuf<Schema extends DescMessage>(
   schema: Schema,
 ): Codec<MessageInitShape<Schema>, MessageOf<Schema>> {
@@ -94,7 +95,7 @@ function at(path: readonly PathPart[]): string {
   return keys.length === 0 ? "" : `${keys.join(".")}: `;
 }
 
-/** Continues at once if the value is there. */
+/** Calls `next` synchronously unless the value is a promise. */
 function then<A, B>(value: A | Promise<A>, next: (value: A) => B | Promise<B>): B | Promise<B> {
   return value instanceof Promise ? value.then(next) : next(value);
 }

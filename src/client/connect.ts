@@ -18,41 +18,41 @@ import { Token, type TokenSource } from "./token.ts";
 
 type Address = string | URL;
 
-/** Streams whose outbox is kept, beside those with unanswered appends. */
+/** Maximum number of idle outboxes to keep. An outbox with pending appends is never evicted. */
 const outboxesMax = 1_000;
 
 export interface ConnectOptions {
-  /** An access token, a JWT, or a function that returns one. The function is asked again before the token expires. */
+  /** An access token, a JWT, or a function that returns one. The function is called again before the token expires. */
   readonly token?: TokenSource | undefined;
-  /** Sends the requests instead of `fetch`: `http2()` of `tailrace/client/http2`, for more throughput or a client certificate. */
+  /** Replaces `fetch`. Pass `http2()` from `tailrace/client/http2` for more throughput or a client certificate. */
   readonly http?: Http | undefined;
   /**
-   * Makes the calls instead, such as a transport of `@connectrpc/connect-node`. Then `token` and `http` have no effect. A function is
-   * called for each node's address; a transport stays at its own address.
+   * A custom transport, such as one from `@connectrpc/connect-node`. `token` and `http` then have no effect. A function
+   * is called for each node's address; a single transport always uses its own address.
    */
   readonly transport?: Transport | ((address: string) => Transport) | undefined;
-  /** Region of the client: it reads from nodes there if it can. Absent: that of the fastest node. */
+  /** Region of the client. Reads prefer nodes in this region. Default: the region of the fastest node. */
   readonly region?: string | undefined;
-  /** Finds the nodes. Absent: asks the cluster. */
+  /** Discovers the nodes. Default: `clusterNodes`. */
   readonly resolver?: Resolver | undefined;
   /** Chooses the node for each append and read. */
   readonly picker?: Picker | undefined;
 }
 
-/** What `http2()` returns. Its members are internal. They are passed in so that pages don't load them. */
+/** The result of `http2()`. Its members are internal, and are passed in so that browser bundles don't include them. */
 export interface Http {
   readonly postTo: (address: string) => Post;
   readonly pipeline: Pipeline;
 }
 
-/** A record, and where it was read. */
+/** A record with the name of its stream. */
 export interface RecordOfStream<Out> extends StoredRecord<Out> {
   readonly stream: string;
 }
 
 /** A client of a node or cluster. */
 export class Tailrace {
-  /** The services of the node, for everything that has no function of its own here. */
+  /** The services of the node, for RPCs that have no method in this class. */
   readonly services: NodeClient;
   readonly #token: Token | undefined;
   readonly #pipeline: Pipeline | undefined;
@@ -61,7 +61,7 @@ export class Tailrace {
   readonly #committing = new Set<Committer>();
   readonly #outboxes = new RecentValues<Outbox>(outboxesMax, ({ openCalls }) => openCalls > 0);
 
-  /** @throws {TypeError} The connection would show the token to others on the network. */
+  /** @throws {TypeError} The connection would expose the token to others on the network. */
   constructor(address: Address | readonly Address[], options: ConnectOptions = {}) {
     const { http, region, resolver = clusterNodes, picker = nearest(region) } = options;
     const token = options.token === undefined ? undefined : new Token(options.token);
@@ -71,13 +71,13 @@ export class Tailrace {
       options;
     const addresses = [address].flat().map(String);
     const wrong = addresses.find((each) => !isHttp(each));
-    if (wrong !== undefined) throw new TypeError(`"${wrong}" is no address: begin it with http:// or https://`);
+    if (wrong !== undefined) throw new TypeError(`"${wrong}" is not a URL that starts with http:// or https://`);
     const shown = addresses.find((each) => token !== undefined && !isPrivate(each));
     if (shown !== undefined) {
       throw new TypeError(`The token is not sent to ${shown}: without TLS, others on the network can read it`);
     }
     const protocols = addresses.map((each) => new URL(each).protocol);
-    // Browsers ask the user before a page of the internet may call addresses of the user's own network.
+    // Browsers prompt the user before a public page may call addresses in the local network.
     const isPublicPage = isPage() && !addresses.some(isLocal);
     const mayCall = (found: string) =>
       isHttp(found) &&
@@ -102,7 +102,7 @@ export class Tailrace {
   stream(name: string): Stream<Uint8Array>;
   stream<In, Out>(name: string, options: { readonly codec: Codec<In, Out> }): Stream<In, Out>;
   stream(name: string, { codec = bytes }: { readonly codec?: Codec<never, unknown> } = {}): Stream<never, unknown> {
-    if ("~standard" in codec) throw new TypeError("A validator is no codec: pass json(validator)");
+    if ("~standard" in codec) throw new TypeError("A validator is not a codec: pass json(validator)");
     const [client, closed] = [this.services, this.#closed.signal];
     const [appending, committing] = [this.#appending, this.#committing];
     const outbox = () => {
@@ -125,8 +125,8 @@ export class Tailrace {
   }
 
   /**
-   * Records of all streams whose names begin with the prefix, for ever. Streams that are created later are included, and deleted ones end
-   * quietly. Each stream's records come in order and without a gap.
+   * Follows all streams whose names begin with the prefix, indefinitely. Streams that are created later are included,
+   * and deleted ones end silently. Each stream's records arrive in order and without gaps.
    * @throws {RequestError}
    */
   follow(prefix: string, options?: PrefixReadOptions): AsyncGenerator<RecordOfStream<Uint8Array>, void>;
@@ -142,7 +142,7 @@ export class Tailrace {
     checkOpen(closed, `follow "${prefix}"`);
     const signal = options.signal ? AbortSignal.any([options.signal, closed]) : closed;
     const follower = new PrefixFollower(this.services, { ...options, prefix, signal });
-    /** Only of streams with something to commit. */
+    /** Only for streams with something to commit. */
     const committers = new Map<bigint, Committer>();
     const committerOf = (stream: string, streamId: bigint) => {
       const send = (offset: number) => follower.commit({ stream, streamId }, offset);
@@ -169,7 +169,10 @@ export class Tailrace {
     }
   }
 
-  /** Waits for the answers to all appends, ends all reads, and commits their cursors. End workers before, if they append. */
+  /**
+   * Waits for pending appends, ends all reads, and commits their cursors. Stop workers that append before you call
+   * this.
+   */
   async close(): Promise<void> {
     while (this.#appending.size > 0) await Promise.allSettled(this.#appending);
     this.#closed.abort();
@@ -184,7 +187,8 @@ export class Tailrace {
 
 /**
  * Returns a client. It connects at the first request.
- * @param address URL of a node or load balancer, or several. One that answers is enough: the client finds the other nodes.
+ * @param address URL of a node or load balancer, or several. One that answers is enough: the client finds the other
+ * nodes.
  */
 export function connect(address: Address | readonly Address[], options?: ConnectOptions): Tailrace {
   return new Tailrace(address, options);
@@ -200,7 +204,7 @@ function isPrivate(address: string): boolean {
   return protocol === "https:" || isLoopback(hostname);
 }
 
-/** Whether an address is one of this machine or of a private network. Names aren't looked up. */
+/** Whether an address belongs to this machine or a private network. Names are not resolved. */
 function isLocal(address: string): boolean {
   const { hostname } = new URL(address);
   return isLoopback(hostname) || /^(10|169\.254|172\.(1[6-9]|2\d|3[01])|192\.168)\.|^\[f[cde]/.test(hostname);

@@ -20,12 +20,15 @@ export class Cursor {
     this.name = name;
   }
 
-  /** Where to continue: the offset after the last record that is done. Undefined if nothing was committed. */
+  /** The offset after the last processed record. Undefined if nothing was committed. */
   async get(): Promise<number | undefined> {
     return (await this.find())?.offset;
   }
 
-  /** All records below this offset are done. Resolves when that is durable. Changes nothing if the cursor is there already. */
+  /**
+   * Marks all records below this offset as processed, and resolves when that is durable. Does nothing if the cursor has
+   * already reached the offset.
+   */
   async commit(offset: number, options: { readonly streamId?: bigint | undefined } = {}): Promise<void> {
     checkWhole(offset, "offset");
     const position = { stream: this.#stream, cursor: this.name, offset: fromPosition(offset) };
@@ -34,7 +37,7 @@ export class Cursor {
     await whenAnswered(() => this.#client.consumers.commitCursor(request, { timeoutMs: answerMaxMs }));
   }
 
-  /** As `get`, with the stream that the offset belongs to. */
+  /** Like `get`, but also returns the id of the stream that the offset belongs to. */
   async find(signal?: AbortSignal): Promise<{ readonly offset: number; readonly streamId: bigint } | undefined> {
     const request = { stream: this.#stream, cursor: this.name };
     const options = { ...(signal && { signal }), timeoutMs: answerMaxMs };
@@ -44,10 +47,10 @@ export class Cursor {
 }
 
 const answerMaxMs = 30_000;
-/** A reader commits at most so often, and when it ends. */
+/** Minimum interval between the commits of a reader. A reader also commits when it ends. */
 const commitEveryMs = 3_000;
 
-/** Commits how far a reader has come, beside the reading. */
+/** Commits a reader's position in the background. */
 export class Committer {
   readonly #send: (offset: number, streamId: bigint) => Promise<void>;
   readonly #committing: Set<Committer>;
@@ -62,8 +65,8 @@ export class Committer {
 
   /**
    * @param send Commits an offset.
-   * @param committing Has the committer while something is left to commit.
-   * @param onIdle All that is done is committed.
+   * @param committing Contains this committer while it has something to commit.
+   * @param onIdle Called when everything processed is committed.
    */
   constructor(
     send: (offset: number, streamId: bigint) => Promise<void>,
@@ -75,7 +78,7 @@ export class Committer {
     this.#onIdle = onIdle;
   }
 
-  /** All records below this offset are done. @throws {RequestError} An earlier commit was rejected. */
+  /** Marks all records below this offset as processed. @throws {RequestError} An earlier commit was rejected. */
   done(offset: number, streamId: bigint): void {
     if (this.#failure !== undefined) throw this.#failure;
     this.#done = offset;
@@ -83,7 +86,7 @@ export class Committer {
     if (!this.#isCommitting) this.#loop = this.#commit();
   }
 
-  /** Resolves when all that is done is committed. @throws {RequestError} It can't be. */
+  /** Resolves when everything processed is committed. @throws {RequestError} The commit failed. */
   async end(): Promise<void> {
     this.#ended.abort();
     await this.#loop;
@@ -101,7 +104,7 @@ export class Committer {
         await this.#send(offset, this.#streamId);
         this.#committed = offset;
       } catch (error) {
-        // Reading goes on meanwhile, and a later commit includes this one.
+        // Ignore a transient failure: reading continues, and a later commit covers this one.
         if (isLast || !toRequestError(error).isPassing) this.#failure = error;
       }
     }

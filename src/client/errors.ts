@@ -1,5 +1,5 @@
 /**
- * How a failed request is reported: one class, whose `kind` says what the client knows about the request.
+ * The error of a failed request. Its `kind` says what the client knows about the outcome.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -9,11 +9,12 @@ import { toPosition } from "../wire/position.ts";
 import { retryAfterMsOf } from "./retry-after.ts";
 
 /**
- * What the client knows about a request that failed.
- * - `refused`: rejected. `detail` says why; without it a proxy or another server answered, and the outcome is unknown.
+ * The client's knowledge of a failed request.
+ * - `refused`: the request was rejected. `detail` says why. Without `detail`, a proxy or another server answered, and
+ *   the outcome is unknown.
  * - `unreachable`: the request never reached a node, so it had no effect.
- * - `lost`: no complete answer arrived. An append may have been written.
- * - `aborted`: the caller's own signal ended it.
+ * - `lost`: no complete response arrived. An append may have been written.
+ * - `aborted`: the caller's own signal ended the request.
  */
 export type FailureKind = "refused" | "unreachable" | "lost" | "aborted";
 
@@ -28,7 +29,7 @@ export interface ProducerPlace {
 export type Conflict =
   /** Another append came first. */
   | { readonly kind: "offsetTaken"; readonly nextOffset: number }
-  /** Another fence token is set; empty: none is. */
+  /** The stream has a different fence token. An empty `fence` means that it has none. */
   | { readonly kind: "fenced"; readonly fence: Uint8Array }
   /** The producer is in a higher epoch. */
   | { readonly kind: "staleEpoch"; readonly expected: ProducerPlace }
@@ -44,7 +45,7 @@ export class RequestError extends Error {
   readonly code: Code;
   /** The node's own detail. Absent if the error came from a proxy, another server or the connection. */
   readonly detail: ErrorDetail | undefined;
-  /** How long the node or a proxy asks to wait before the next try, milliseconds; 0 if neither does. */
+  /** Milliseconds that the node or a proxy asks the client to wait before retrying, or 0. */
   readonly retryAfterMs: number;
 
   constructor(kind: FailureKind, code: Code, message: string, detail?: ErrorDetail, cause?: unknown) {
@@ -55,17 +56,20 @@ export class RequestError extends Error {
     this.retryAfterMs = detail?.retryAfterMs ?? retryAfterMsOf(cause);
   }
 
-  /** Why a node rejected the request, by its name in docs/errors.md. Undefined without a detail, and for a reason of a later version. */
+  /**
+   * Why the node rejected the request, as named in docs/errors.md. Undefined without a detail, or if the reason is from
+   * a newer version.
+   */
   get reason(): keyof typeof Reason | undefined {
     return (Object.keys(Reason) as (keyof typeof Reason)[]).find((name) => Reason[name] === this.detail?.reason);
   }
 
-  /** What to do, one sentence; empty if there is no hint. */
+  /** A hint of one sentence on what to do. Empty if there is none. */
   get todo(): string {
     if (this.detail !== undefined) return this.detail.todo;
     if (tlsProblem(this) !== undefined) return "Check the certificates, such as the ca of http2(), and the protocol";
-    const isAway = this.kind === "unreachable" && this.code === Code.Unavailable;
-    return isAway ? "Start the node, or check its address" : "";
+    const isDown = this.kind === "unreachable" && this.code === Code.Unavailable;
+    return isDown ? "Start the node, or check its address" : "";
   }
 
   /** The condition of an append that did not hold; absent for all other failures. */
@@ -74,39 +78,46 @@ export class RequestError extends Error {
   }
 
   /**
-   * Whether the append certainly had no effect. Only a node's own detail can say so: an answer without one may come from a
-   * proxy that lost the node's answer. `false` means that the outcome is unknown. Says nothing about other requests.
+   * Whether the append certainly had no effect. Only a node's own detail can say so: an answer without one may come
+   * from a proxy that lost the node's answer. `false` means that the outcome is unknown. Says nothing about other
+   * requests.
    */
   get nothingWritten(): boolean {
     if (this.kind === "unreachable") return true;
     return this.kind === "refused" && this.detail !== undefined && this.detail.fate !== Fate.UNKNOWN;
   }
 
-  /** Whether the same request may succeed later: the connection failed, or the node was not ready. Not if it wants TLS, or has none. */
+  /**
+   * Whether the failure is transient: the connection failed, or the node was not ready. A mismatch in the use of TLS is
+   * not transient.
+   */
   get isPassing(): boolean {
     if (this.kind === "unreachable") return !isLasting(tlsProblem(this));
     if (this.kind === "lost") return true;
-    // A node that may not forward the request would give the same answer again. The detail names the leader.
+    // NOT_LEADER is permanent, because this request forbids forwarding. The detail names the leader.
     return this.code === Code.Unavailable && this.detail?.reason !== Reason.NOT_LEADER;
   }
 
-  /** Whether a limit rejected the request that passes with time: it had no effect, and `retryAfterMs` says when to try again. */
+  /** Whether a temporary limit rejected the request. It had no effect, and `retryAfterMs` says when to retry. */
   get isThrottled(): boolean {
     const { reason, retryAfterMs, limit } = this.detail ?? {};
     if (!this.nothingWritten || reason !== Reason.LIMIT || retryAfterMs === undefined) return false;
     return !openCallLimits.has(limit?.name ?? "");
   }
 
-  /** Whether to send an append with a producer again: it may succeed now, or the answer tells its outcome. */
+  /** Whether to retry an append that has a producer: the retry may succeed, or reveal the outcome of this try. */
   get isWorthATry(): boolean {
     return this.isPassing || (this.detail?.fate === Fate.UNKNOWN && this.code !== Code.FailedPrecondition);
   }
 }
 
-/** Limits that pass only when calls end. These may be the caller's own, which would wait for itself. */
+/** Limits that clear only when calls end. Those may be the caller's own calls, so waiting could deadlock. */
 const openCallLimits = new Set(["client_connections_max", "client_calls_max", "client_tails_max"]);
 
-/** Whether the client has too much open at the node. That includes calls of a lost connection, until the node notices the loss. */
+/**
+ * Whether the client has too many open calls or connections. Those of a lost connection count until the node notices
+ * the loss.
+ */
 export function hasTooManyOpen({ nothingWritten, detail }: RequestError): boolean {
   return nothingWritten && openCallLimits.has(detail?.limit?.name ?? "");
 }
@@ -130,19 +141,19 @@ function conflictOf({ reason, nextOffset, fence, producer }: ErrorDetail): Confl
   }
 }
 
-/** @throws {RequestError} The client was closed before the call. What is under way ends without an error. */
+/** @throws {RequestError} The client was closed before the call. Calls in progress end without an error. */
 export function checkOpen(closed: AbortSignal, call: string): void {
   if (closed.aborted) throw new RequestError("unreachable", Code.Canceled, `Cannot ${call}: the client is closed`);
 }
 
-/** Nothing has arrived for too long. As the reason of a signal it counts against the node, unlike an abort by the caller. */
+/** Nothing has arrived for too long. As an abort reason, it marks the node as failed, unlike an abort by the caller. */
 export class SilenceError extends RequestError {
   constructor(silenceMaxMs: number) {
     super("lost", Code.DeadlineExceeded, `nothing arrived for ${silenceMaxMs / 1_000} s`);
   }
 }
 
-/** Whether the node can't read its copy of the stream. Others may have a good one. */
+/** Whether the node can't read its copy of the stream. Other nodes may have an intact copy. */
 export function isCopyFailure({ kind, code, detail }: RequestError): boolean {
   const reason = detail?.reason;
   return kind === "refused" && (reason === Reason.DAMAGED || (code === Code.Internal && reason === Reason.UNSPECIFIED));
@@ -154,8 +165,8 @@ export class NotConnectedError extends Error {
 }
 
 /**
- * Codes that Connect and the runtimes give to a broken connection, a cut answer or an error page of a proxy. In an error
- * without a node's detail they don't tell whether the request had an effect.
+ * Codes that Connect and the runtimes give to a broken connection, a truncated response or a proxy's error page. In an
+ * error without a node's detail they don't tell whether the request had an effect.
  */
 const brokenCodes: readonly Code[] = [
   Code.Canceled,
@@ -170,8 +181,8 @@ const brokenCodes: readonly Code[] = [
 ];
 
 /**
- * Any error of a call as a RequestError.
- * @param signal The caller's own signal, to tell an abort from a loss.
+ * Converts any error of a call to a `RequestError`.
+ * @param signal The caller's own signal, to distinguish an abort from a lost connection.
  */
 export function toRequestError(error: unknown, signal?: AbortSignal): RequestError {
   if (error instanceof RequestError) return error;
@@ -189,13 +200,15 @@ export function toRequestError(error: unknown, signal?: AbortSignal): RequestErr
   return new RequestError(isBroken ? "lost" : "refused", code, message, undefined, error);
 }
 
-/** Whether Connect found an answer without its message. Errors that a server sends have the same code, and headers. */
+/**
+ * Whether Connect received a response without a message. A server's own Unimplemented error differs in having headers.
+ */
 function isWithoutMessage({ code, metadata }: ConnectError): boolean {
   return code === Code.Unimplemented && metadata.entries().next().done === true;
 }
 
-/** The failure of an append that was sent before and may have been written then: its outcome is unknown. */
-export function withUnknownFate(failure: RequestError): RequestError {
+/** Marks the outcome as unknown, for an append that an earlier try may have written. */
+export function withUnknownOutcome(failure: RequestError): RequestError {
   const { kind, code, message, detail } = failure;
   if (!failure.nothingWritten) return failure;
   if (kind !== "refused") return new RequestError("lost", code, message, detail, failure);

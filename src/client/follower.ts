@@ -1,6 +1,6 @@
 /**
- * Follows a stream: first it reads the stored records, in large answers, then it tails new ones. If the connection breaks or the
- * node stops, it connects again and continues after the last record, without gaps or duplicates.
+ * Follows a stream: reads the stored records in large responses, then tails new ones. If the connection breaks or the
+ * node stops, the follower reconnects and continues after the last record, without gaps or duplicates.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -20,45 +20,46 @@ export interface FollowOptions extends Freshness {
   readonly start: StartPosition;
   /** Follow only if the stream still has this id. */
   readonly streamId?: bigint | undefined;
-  /** Wait for the first answer for about a minute if no node can be reached. */
+  /** If no node is reachable at the start, keep retrying for about a minute. */
   readonly isPatient?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** The connection is lost. The next try follows after `delayMs`. Called before each try. */
+  /** Called before each attempt to reconnect, which follows after `delayMs`. */
   readonly onDisconnected?: (why: RequestError, delayMs: number) => void;
-  /** Whether the transport has a newer credential than it last sent: reading then goes on when the old one has expired. */
+  /**
+   * Whether the transport has a newer credential than it last sent. If so, reading continues when the old one expires.
+   */
   readonly hasNewCredential?: (() => boolean) | undefined;
-  /** The connection is back, and reading continues at the offset. */
+  /** Called after reconnecting, with the offset at which reading continues. */
   readonly onReconnected?: (offset: number) => void;
 }
 
-/** Where the follower is. */
-interface Place extends Freshness {
+interface FollowPosition extends Freshness {
   start: StartPosition;
-  /** Known from the first answer on; from then on a stream of the same name that is another one is refused. */
+  /** Set by the first response, so that a recreated stream with the same name is rejected. */
   streamId: bigint | undefined;
   /** The last record that was read, and the digest of its batch. */
   last?: { readonly offset: number; readonly digest: string };
 }
 
 /**
- * Parts in order and without a gap, until the signal aborts, if ever; then it returns. Batches of a tail come one a part, and the
- * first part after each connect may be empty.
- * @throws {RequestError} if the node rejects the request (no such stream, deleted stream, deleted records), or if the connection
- * fails before the first answer: `isPassing` tells whether to try again. A connection that is lost later is no error, and neither
- * is a node that can't answer yet, or a limit that passes with time.
+ * Yields parts in order and without gaps, and returns when the signal aborts. While tailing, each part has one batch.
+ * The first part of each connection may be empty.
+ * @throws {RequestError} if the node rejects the request (no such stream, deleted stream, deleted records), or if the
+ * connection fails before the first response; `isPassing` says whether to retry. Later connection losses, nodes that
+ * are not ready and throttling are retried internally.
  */
 export async function* followParts(client: TailraceClient, options: FollowOptions): AsyncGenerator<ReadPart, void> {
   const { stream, signal = new AbortController().signal } = options;
   const { start, streamId, linearizable, atLeastOffset } = options;
-  const place: Place = { start, streamId, linearizable, atLeastOffset };
+  const position: FollowPosition = { start, streamId, linearizable, atLeastOffset };
   let failedTries = 0;
   let lastTryAtMs = 0;
   let wasLost = false;
-  /** The last call failed in a way that the next one may not: with a newer credential, or at another node. */
+  /** The current call is a one-time retry with a newer credential or on another node. */
   let isRepeated = false;
   while (!signal.aborted) {
     try {
-      for await (const part of partsOfConnection(client, stream, place, signal)) {
+      for await (const part of partsOfConnection(client, stream, position, signal)) {
         if (failedTries > 0) options.onReconnected?.(part.startOffset);
         failedTries = 0;
         isRepeated = false;
@@ -67,22 +68,22 @@ export async function* followParts(client: TailraceClient, options: FollowOption
     } catch (error) {
       const failure = toRequestError(error, signal);
       if (failure.kind === "aborted") return;
-      // Without the function, it may be a client certificate that the transport reads again.
+      // Without `hasNewCredential`, the credential may be a client certificate that the transport reloads.
       const isRenewable = failure.code === Code.Unauthenticated && (options.hasNewCredential?.() ?? true);
-      if (place.streamId !== undefined && !isRepeated && (isRenewable || isCopyFailure(failure))) {
+      if (position.streamId !== undefined && !isRepeated && (isRenewable || isCopyFailure(failure))) {
         isRepeated = true;
         if (!isRenewable) await pause(backoffMs(0), signal);
         continue;
       }
       if (wasLost && hasTooManyOpen(failure)) {
-        // Until the node notices the loss, each try reads what is new.
+        // The node still counts the lost tail. Until it notices the loss, each retry reads the new records.
         await pause(failure.retryAfterMs, signal);
         continue;
       }
       if (failedTries === 0) lastTryAtMs = Date.now() + lastTryMs;
       const hasTries = failedTries + 1 < patientTriesMax && Date.now() < lastTryAtMs;
-      const isAway = failure.kind !== "refused" && options.isPatient && hasTries;
-      const canWait = place.streamId !== undefined || isAway || isNotReady(failure, options);
+      const isDown = failure.kind !== "refused" && options.isPatient && hasTries;
+      const canWait = position.streamId !== undefined || isDown || isNotReady(failure, options);
       if (!failure.isThrottled && !(failure.isPassing && canWait)) throw failure;
       wasLost ||= failure.kind === "lost";
       const delayMs = Math.max(failure.retryAfterMs, backoffMs(failedTries++));
@@ -92,44 +93,50 @@ export async function* followParts(client: TailraceClient, options: FollowOption
   }
 }
 
-/** Whether a node has answered that it can't serve the read yet. It has waited for `atLeastOffset` already. */
+/**
+ * Whether a node has answered that it can't serve the read yet. A timeout for `atLeastOffset` doesn't count: the node
+ * has already waited.
+ */
 function isNotReady({ detail }: RequestError, { atLeastOffset }: Freshness): boolean {
   return detail?.reason === Reason.NOT_READY && (atLeastOffset === undefined || detail.nextOffset === undefined);
 }
 
-/** The parts from one connection. Keeps `place` at the position for the next one, and ends only by an error. */
+/** Yields the parts of one connection, and updates `position` for the next one. Ends only with an error. */
 async function* partsOfConnection(
   client: TailraceClient,
   stream: string,
-  place: Place,
+  position: FollowPosition,
   signal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
-  let due = 0;
+  let next = 0;
   let streamId = 0n;
-  const passed = ({ batches, nextOffset }: ReadPart) => {
+  const advance = ({ batches, nextOffset }: ReadPart) => {
     const { digest } = batches.at(-1) ?? {};
-    place.start = atOffset(nextOffset);
-    if (digest?.length) place.last = { offset: nextOffset - 1, digest: digest.join() };
+    position.start = atOffset(nextOffset);
+    if (digest?.length) position.last = { offset: nextOffset - 1, digest: digest.join() };
   };
-  await checkSameLog(client, stream, place, signal);
-  for await (const part of readParts(client, { stream, ...place, signal })) {
-    due = part.nextOffset;
+  await checkSameLog(client, stream, position, signal);
+  for await (const part of readParts(client, { stream, ...position, signal })) {
+    next = part.nextOffset;
     streamId = part.streamId;
-    place.streamId = streamId;
-    passed(part);
+    position.streamId = streamId;
+    advance(part);
     yield part;
   }
-  for await (const part of tailParts(client, { stream, due, streamId }, signal)) {
-    passed(part);
+  for await (const part of tailParts(client, { stream, next, streamId }, signal)) {
+    advance(part);
     yield part;
   }
 }
 
-/** A cluster that was restored or recovered gives the offsets of lost records to new ones, which the follower would skip. */
+/**
+ * Checks that the last record read is unchanged. A restored or recovered cluster reuses the offsets of lost records,
+ * and the follower would skip the new ones.
+ */
 export async function checkSameLog(
   client: TailraceClient,
   stream: string,
-  { streamId, last }: Pick<Place, "streamId" | "last">,
+  { streamId, last }: Pick<FollowPosition, "streamId" | "last">,
   signal: AbortSignal,
 ): Promise<void> {
   if (last === undefined) return;
@@ -143,8 +150,8 @@ export async function checkSameLog(
       signal,
     })) {
       if (batches.every((batch) => batch.digest.join() === digest)) return;
-      const message = `Stream "${stream}" has another record at offset ${offset} than before: it has lost records`;
-      const todo = "Ask from which offset on its cluster was restored or recovered, and read again from there";
+      const message = `Stream "${stream}" has a different record at offset ${offset} than before: it has lost records`;
+      const todo = "Find out at which offset the cluster was restored or recovered, and reread from there";
       throw new RequestError("refused", Code.DataLoss, message, create(ErrorDetailSchema, { stream, todo }));
     }
   } catch (error) {
@@ -156,22 +163,22 @@ export async function checkSameLog(
 
 async function* tailParts(
   client: TailraceClient,
-  from: { readonly stream: string; readonly due: number; readonly streamId: bigint },
+  from: { readonly stream: string; readonly next: number; readonly streamId: bigint },
   callerSignal: AbortSignal,
 ): AsyncGenerator<ReadPart, void> {
   const { stream, streamId } = from;
-  let due = from.due;
+  let next = from.next;
   const watchdog = new Watchdog(callerSignal);
-  const start = create(PositionSchema, { at: atOffset(due) });
+  const start = create(PositionSchema, { at: atOffset(next) });
   const request = { streams: [{ stream, start, streamId }], form: Form.PAYLOAD };
   try {
     for await (const { frame } of client.log.tail(request, { signal: watchdog.signal })) {
       watchdog.reset();
       if (frame.case === "end") throw endOf(stream, frame.value);
       if (frame.case !== "batch") continue;
-      const part = partOf(frame.value, due, streamId);
-      due = part.nextOffset;
-      // The caller may take long for the part.
+      const part = partOf(frame.value, next, streamId);
+      next = part.nextOffset;
+      // The caller may take any time to process the part.
       watchdog.rest();
       yield part;
       watchdog.reset();
@@ -185,16 +192,16 @@ async function* tailParts(
 }
 
 /** One batch of a tail as a part; it must begin where the last one ended. */
-export function partOf(batch: Batch, due: number, streamId: bigint): ReadPart {
+export function partOf(batch: Batch, next: number, streamId: bigint): ReadPart {
   const startOffset = toPosition(batch.startOffset, "start_offset") + batch.skip;
-  if (startOffset !== due) {
-    const message = `the node sent records from offset ${startOffset} instead of ${due}`;
+  if (startOffset !== next) {
+    const message = `the node sent records from offset ${startOffset} instead of ${next}`;
     throw new RequestError("refused", Code.Internal, message);
   }
   return { batches: [batch], streamId, startOffset, nextOffset: startOffset + recordsOf(batch) };
 }
 
-/** An end frame as the error that it stands for. */
+/** Converts an end frame to an error. */
 function endOf(stream: string, end: TailEnd): RequestError {
   if (end.reason === TailEndReason.DELETED) {
     const todo = "Follow the name again if a new stream has it now";

@@ -1,5 +1,6 @@
 /**
- * The client library, `tailrace/client`: runs in browsers too, except for the appender, which needs HTTP/2 streams.
+ * The client library, `tailrace/client`. It also runs in browsers, except for `Appender`, which needs bidirectional
+ * streaming.
  * @module
  */
 export {

@@ -8,13 +8,13 @@ import { RecordSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { timestampOf } from "./arguments.ts";
 import type { Codec } from "./codec.ts";
 
-/** The fields of a record beside its value. */
+/** The fields of a record other than its value. */
 export interface RecordFields {
-  /** Records of one key belong together. Text becomes UTF-8. */
+  /** Records with the same key belong together. A string is encoded as UTF-8. */
   readonly key?: string | Uint8Array | undefined;
-  /** Names and values. Text becomes UTF-8. */
+  /** Names and values. Strings are encoded as UTF-8. */
   readonly headers?: Readonly<Record<string, string | Uint8Array>> | undefined;
-  /** When it happened, as the writer says. */
+  /** Event time, chosen by the writer. */
   readonly time?: Date | undefined;
 }
 
@@ -23,14 +23,14 @@ export interface NewRecord<In> extends RecordFields {
   readonly value: In;
 }
 
-/** Bytes of a record's tags and lengths, at most. */
+/** Upper bound for the protobuf tags and lengths of a record. */
 const framingBytes = 12;
 
 const encoder = new TextEncoder();
 
 /**
- * The records as a serialized `tailrace.v1.Records`, which shares no memory with them. A promise only if the codec waits: waiting for
- * each value would take longer than all the rest.
+ * Serializes the records as a `tailrace.v1.Records` that shares no memory with them. Returns a promise only if the
+ * codec is asynchronous, because awaiting each value would dominate the cost.
  */
 export function payloadOf<In>(
   records: readonly NewRecord<In>[],
@@ -44,7 +44,7 @@ export function payloadOf<In>(
   };
   for (const { value } of records) {
     const encoded = codec.encode(value);
-    // The caller may use the array for the next append meanwhile.
+    // Copy the array, because the caller may reuse it while the codec is working.
     if (!(encoded instanceof Uint8Array)) return finish([...records], encoded);
     values.push(encoded);
   }
@@ -64,10 +64,10 @@ function serialized(records: readonly RecordFields[], values: readonly Uint8Arra
 
 function checked(value: Uint8Array): Uint8Array {
   if (isBytes(value)) return value;
-  throw new TypeError("Cannot append: the value is no Uint8Array. Get the stream with a codec, such as json()");
+  throw new TypeError("Cannot append: the value is not a Uint8Array. Give the stream a codec, such as json()");
 }
 
-/** The serialized fields beside the value; undefined if there are none. */
+/** The serialized fields other than the value; undefined if there are none. */
 function fieldsOf({ key, headers, time }: RecordFields): Uint8Array | undefined {
   if (key === undefined && headers === undefined && time === undefined) return undefined;
   if (headers !== undefined && "" in headers) throw new TypeError("Cannot append: a header has no name");
@@ -85,7 +85,7 @@ function bytesOf(text: string | Uint8Array, name: string): Uint8Array {
   throw new TypeError(`Cannot append: the ${name} is neither text nor a Uint8Array`);
 }
 
-/** Also for an array of another realm, such as that of a test runner. */
+/** Unlike `instanceof`, also accepts an array from another realm, such as a test runner's. */
 function isBytes(value: unknown): boolean {
   return Object.prototype.toString.call(value) === "[object Uint8Array]";
 }

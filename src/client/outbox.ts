@@ -1,9 +1,9 @@
 /**
- * The appends of one client to one stream, each stored once.
- * - Appends that arrive while a batch is on its way share the next one. With a pipeline, large batches don't wait for the
- *   answers to earlier ones, once more appends are waiting than fit into a batch.
- * - A batch is sent again until its outcome is known. If it stays unknown, the next batch begins a new epoch, so that the lost one
- *   can't be stored later.
+ * Batches the appends of one client to one stream, and stores each exactly once.
+ * - Appends that arrive while a batch is in flight share the next batch. With a pipeline, once more appends are waiting
+ *   than fit into a batch, large batches are sent without waiting for earlier responses.
+ * - A batch is retried until its outcome is known. If the outcome stays unknown, the next batch starts a new epoch, so
+ *   that the lost batch can't be stored later.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -24,7 +24,7 @@ export interface OutgoingAppend extends Omit<AppendBatch, "payload"> {
   readonly signal: AbortSignal | undefined;
 }
 
-/** Where records are. */
+/** The position of stored records. */
 export interface StoredRange {
   readonly offset: number;
   readonly nextOffset: number;
@@ -32,7 +32,7 @@ export interface StoredRange {
 }
 
 interface Waiting extends AppendBatch {
-  /** Its size, with a share for each record. */
+  /** Payload size plus `recordOverheadBytes` for each record. */
   readonly bytes: number;
   readonly resolve: (range: StoredRange) => void;
   readonly reject: (error: unknown) => void;
@@ -40,12 +40,12 @@ interface Waiting extends AppendBatch {
 
 export type Pipeline = typeof sendPipelined;
 
-/** Records of one batch. A node accepts 10,000 records and 3.9 MiB by default. */
+/** Limits of a batch. By default a node accepts 10,000 records and 3.9 MiB. */
 const batchMaxRecords = 5_000;
 const batchMaxBytes = 1 << 20;
 /** Counted for each record, so that the limits also hold for empty ones. */
 const recordOverheadBytes = 32;
-/** Bytes that may wait for an answer. Beyond that, appends are rejected. */
+/** Limit for unacknowledged bytes. Further appends are rejected. */
 export const unansweredMaxBytes = 64 << 20;
 
 export interface OutboxOptions {
@@ -66,23 +66,23 @@ export class Outbox {
   readonly #waiting: Waiting[] = [];
   /** Appends that are neither answered nor aborted. */
   readonly #awaited = new Set<Waiting>();
-  /** Ends the tries of the batches that are on their way. */
+  /** Aborts the retries of the batches in flight. */
   #abandoned = new AbortController();
   /** Callers of `ready`. */
-  readonly #wantRoom: (() => void)[] = [];
+  readonly #roomWaiters: (() => void)[] = [];
   readonly #id = crypto.getRandomValues(new Uint8Array(16));
   #epoch = 0;
   #sequence = 0;
   #waitingBytes = 0;
   #unansweredBytes = 0;
   #onAdded: (() => void) | undefined;
-  /** Limits of a batch. They fall to those of the node when it rejects a batch for one. */
+  /** Limits of a batch. They are lowered to the node's limits when the node rejects a batch as too large. */
   #maxRecords = batchMaxRecords;
   #maxBytes = batchMaxBytes;
   #isSending = false;
-  /** Batches that were sent in a call that failed before it had stored them. */
-  #returned: Waiting[][] = [];
-  /** The last append whose values are being encoded, or that waits for such a one. Settles when it is in the queue. */
+  /** Batches of a failed pipeline that were certainly not stored. They are sent again first. */
+  #toResend: Waiting[][] = [];
+  /** The latest append that is being encoded or is waiting for an earlier one. Settles when that append is queued. */
   #encoding: Promise<unknown> | undefined;
   /** Calls without an answer, including those whose values are being encoded. */
   openCalls = 0;
@@ -96,7 +96,8 @@ export class Outbox {
   }
 
   /**
-   * Resolves when the records are durable. Appends are sent in the order of their calls, however long their values take to encode.
+   * Resolves when the records are durable. Appends are sent in the order of their calls, however long their values take
+   * to encode.
    * @throws {RequestError}
    */
   async append(outgoing: OutgoingAppend): Promise<StoredRange> {
@@ -117,7 +118,7 @@ export class Outbox {
     while (this.#encoding !== undefined || this.#unansweredBytes > unansweredMaxBytes / 2) {
       // Values that are being encoded don't count yet.
       if (this.#encoding !== undefined) await this.#encoding.catch(() => {});
-      else await new Promise<void>((resolve) => this.#wantRoom.push(resolve));
+      else await new Promise<void>((resolve) => this.#roomWaiters.push(resolve));
     }
   }
 
@@ -145,7 +146,9 @@ export class Outbox {
     return own === undefined ? answer : answer.finally(() => own.removeEventListener("abort", abort));
   }
 
-  /** A batch that was sent goes on as long as any append is awaited: it has its number. */
+  /**
+   * A batch in flight is retried as long as any append is awaited, because later batches depend on its sequence number.
+   */
   #abort(waiting: Waiting): void {
     this.#awaited.delete(waiting);
     if (this.#awaited.size === 0) {
@@ -165,12 +168,12 @@ export class Outbox {
 
   async #sendAll(): Promise<void> {
     this.#isSending = true;
-    // Appends of the same turn share the first batch.
+    // Appends made in the same tick share the first batch.
     await Promise.resolve();
-    while (this.#waiting.length + this.#returned.length > 0) {
-      if (this.#pipeline !== undefined && this.#returned.length === 0 && this.#isFull)
+    while (this.#waiting.length + this.#toResend.length > 0) {
+      if (this.#pipeline !== undefined && this.#toResend.length === 0 && this.#isFull)
         await this.#sendPipelined(this.#pipeline);
-      else await this.#send(this.#returned.shift() ?? this.#takeBatch());
+      else await this.#send(this.#toResend.shift() ?? this.#takeBatch());
     }
     this.#isSending = false;
   }
@@ -215,13 +218,13 @@ export class Outbox {
       stream: this.#stream,
       producer: { id: this.#id, epoch: this.#epoch, sequence: this.#sequence },
       triesMax: patientTriesMax,
-      // Without a token, it may be a client certificate that is read again.
+      // Without a token, the credential may be a client certificate that the transport reloads.
       renewsCredential: () => this.#token?.isRenewable ?? true,
     });
     if (failure === undefined) return;
     const { error, batches } = failure;
-    // One by one, each of them gets an answer of its own.
-    if (error.nothingWritten) this.#returned = batches;
+    // Resend the batches one at a time, so that each gets its own outcome.
+    if (error.nothingWritten) this.#toResend = batches;
     else {
       this.#beginEpoch();
       for (const batch of batches) this.#settle(batch, ({ reject }) => reject(error.cause));
@@ -236,7 +239,7 @@ export class Outbox {
     } catch (error) {
       const isRejected = error instanceof RequestError && error.kind === "refused" && error.nothingWritten;
       if (!isRejected) this.#beginEpoch();
-      // One of them may be too large, for example. The others are stored.
+      // Split the batch, so that one bad append, such as an oversized record, doesn't fail the others.
       if (isRejected && batch.length > 1 && isAboutRecords(error)) {
         const { name, value } = error.detail?.limit ?? {};
         if (name === "batch_max_records") this.#maxRecords = Number(value);
@@ -294,7 +297,7 @@ export class Outbox {
       settle(waiting, before);
       before += waiting.records;
     }
-    for (const wake of this.#wantRoom.splice(0)) wake();
+    for (const wake of this.#roomWaiters.splice(0)) wake();
   }
 }
 
@@ -315,6 +318,8 @@ function notSent(stream: string, why: string): RequestError {
 }
 
 function full(stream: string): RequestError {
-  const message = `Cannot append to "${stream}": ${unansweredMaxBytes} bytes are unanswered, which is the limit. Await earlier appends, or ready()`;
+  const message =
+    `Cannot append to "${stream}": ${unansweredMaxBytes} bytes are unanswered (the ` +
+    "limit). Await earlier appends, or ready()";
   return new RequestError("unreachable", Code.ResourceExhausted, message);
 }

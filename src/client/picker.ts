@@ -7,7 +7,7 @@
 export interface ReachableNode {
   readonly url: string;
   readonly region: string | undefined;
-  /** Time of its first answer. */
+  /** Duration of the request that checked the node. */
   readonly latencyMs: number;
   /** Calls of this client that are open there. */
   readonly openCalls: number;
@@ -20,16 +20,19 @@ export interface PickedCall {
   readonly leader: ReachableNode | undefined;
 }
 
-/** Returns one of the nodes, or nothing for the address that the client was given. The reads of a stream stay at a node while it answers. */
+/**
+ * Returns one of the nodes, or undefined to use a configured address. The reads of a stream stay on the chosen node as
+ * long as it answers.
+ */
 export type Picker = (call: PickedCall, nodes: readonly ReachableNode[]) => ReachableNode | undefined;
 
 /** Latencies that differ by less count as equal. */
 const latencySlackMs = 5;
 
 /**
- * Appends go to the leader. Reads go to followers: those of the region first, then those that answer the fastest, then the one of two with fewer
- * open calls.
- * @param region The client's region. Absent: that of the fastest node.
+ * Sends appends to the leader and reads to a follower. Prefers followers in the region, then the fastest ones. Of two
+ * random candidates, it takes the one with fewer open calls.
+ * @param region The client's region. Default: the region of the fastest node.
  */
 export function nearest(region?: string): Picker {
   return ({ kind, leader }, nodes) => {
@@ -44,15 +47,18 @@ export function nearest(region?: string): Picker {
   };
 }
 
-/** The nodes for which it holds; all of them if it holds for none. */
-function preferred(nodes: readonly ReachableNode[], holds: (node: ReachableNode) => boolean): readonly ReachableNode[] {
-  const found = nodes.filter(holds);
+/** The nodes that match, or all nodes if none does. */
+function preferred(
+  nodes: readonly ReachableNode[],
+  matches: (node: ReachableNode) => boolean,
+): readonly ReachableNode[] {
+  const found = nodes.filter(matches);
   return found.length > 0 ? found : nodes;
 }
 
-/** The nodes that answer about as fast as the fastest, that one first. */
+/** The nodes that answer about as fast as the fastest, sorted by latency. */
 function fastest(nodes: readonly ReachableNode[]): readonly ReachableNode[] {
   const sorted = [...nodes].sort((a, b) => a.latencyMs - b.latencyMs);
-  const mostMs = 2 * (sorted[0]?.latencyMs ?? 0) + latencySlackMs;
-  return sorted.filter(({ latencyMs }) => latencyMs <= mostMs);
+  const maxMs = 2 * (sorted[0]?.latencyMs ?? 0) + latencySlackMs;
+  return sorted.filter(({ latencyMs }) => latencyMs <= maxMs);
 }

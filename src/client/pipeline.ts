@@ -1,5 +1,6 @@
 /**
- * Sends the batches of an outbox in one call, without waiting for each answer. Only `http2()` imports it, so that pages don't load it.
+ * Sends the batches of an outbox in one call, without waiting for each answer. Only `http2()` imports it, so that
+ * browser bundles don't include it.
  * @module
  */
 import { joinBytes } from "../base/bytes.ts";
@@ -9,11 +10,11 @@ import type { TailraceClient } from "./client.ts";
 
 /** The appends that wait to be sent. */
 export interface AppendQueue<Append extends AppendBatch> {
-  /** Their size, about. 0 if there are none. */
+  /** Approximate size of the waiting appends, or 0 if there are none. */
   readonly bytes: () => number;
-  /** Removes those of the next batch. */
+  /** Removes and returns the appends of the next batch. */
   readonly take: () => Append[];
-  /** Calls `wake` whenever an append is added, until the next call. */
+  /** Sets the function that is called whenever an append is added. */
   readonly watch: (wake: (() => void) | undefined) => void;
   /** Aborts when nobody waits for the batches that were taken. */
   readonly abandoned: AbortSignal;
@@ -26,21 +27,21 @@ export type PipelineOptions = Pick<
   "stream" | "producer" | "triesMax" | "renewsCredential"
 >;
 
-/** Batches that wait for an answer at a time. */
+/** Maximum number of batches in flight. */
 const batchesMax = 8;
-/** A smaller batch waits for more appends while another one is on its way. */
+/** A smaller batch waits for more appends while another one is in flight. */
 const batchMinBytes = 64 << 10;
-/** Size of the memory in which a batch is joined. */
+/** Size of the reusable buffers in which batches are assembled. */
 const memoryBytes = 1 << 20;
 
-/** Resolves when all appends are answered, or else with the error and the batches that were taken and not stored. */
+/** Resolves with undefined when all appends are stored, or with the error and the unacknowledged batches. */
 export async function sendPipelined<Append extends AppendBatch>(
   client: TailraceClient,
   queue: AppendQueue<Append>,
   options: PipelineOptions,
 ): Promise<{ readonly error: AppendError; readonly batches: Append[][] } | undefined> {
   const sent: Append[][] = [];
-  /** Memory of batches that were answered. Getting new memory takes longer than filling it. */
+  /** Buffers of acknowledged batches, for reuse: allocating a buffer takes longer than filling it. */
   const spare: ArrayBuffer[] = [];
   let wake = () => {};
   let hasEnded = false;

@@ -1,9 +1,10 @@
 /**
- * Follows all streams whose names begin with a prefix, also those that are created later.
- * - The streams with the newest records share one tail that stays open. The others are read, a hundred in one call, when a list of the streams
- *   shows that they have new records. So thousands of streams cost one open call, and one position each.
- * - A watch has the streams listed at once when one is created. Without it, as at a node of version 0.1, the next list finds the stream.
- * - Whatever ends a call, the next one continues at the positions: no record is missing or comes twice.
+ * Follows all streams whose names begin with a prefix, including those that are created later.
+ * - The most recently active streams share one open tail. The others are read, a hundred per call, when a listing shows
+ *   new records. So thousands of streams cost one open call, plus one position each.
+ * - A watch triggers a listing as soon as a stream is created. Without the watch, as on a node of version 0.1, the next
+ *   periodic listing finds the stream.
+ * - However a call ends, the next one continues at the saved positions, so no record is skipped or repeated.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -20,11 +21,16 @@ import { atOffset, type ReadPart } from "./reader.ts";
 import { backoffMs, pause, silenceMaxMs, Watchdog, whenAnswered } from "./retry.ts";
 
 export interface PrefixReadOptions {
-  /** Where to start in the streams that exist ("earliest"). Later ones are read from their first record. */
+  /**
+   * Where to start in existing streams. Default: "earliest". Streams created later are read from their first record.
+   */
   readonly from?: "earliest" | "latest" | undefined;
-  /** Continue at the cursor of this name in each stream that has it, and commit it there every few seconds and at the end, as `read` does. */
+  /**
+   * Continue at this cursor in each stream that has it. As with `read`, the cursor is committed every few seconds and
+   * at the end.
+   */
   readonly cursor?: string | undefined;
-  /** Where to go on in a stream if its next records were deleted before they were read. Absent: that is an error, with reason BELOW_LOG_START. */
+  /** Where to continue if unread records were deleted. By default that is an error with reason BELOW_LOG_START. */
   readonly ifDeleted?: "earliest" | undefined;
   /** Ends reading, without an error. */
   readonly signal?: AbortSignal | undefined;
@@ -39,8 +45,8 @@ interface PartOfStream extends ReadPart {
   readonly stream: string;
 }
 
-/** Where the follower is in a stream. */
-interface Place {
+/** The follower's position in one stream. */
+interface StreamPosition {
   readonly stream: string;
   readonly streamId: bigint;
   next: number;
@@ -48,40 +54,43 @@ interface Place {
   end: number;
   /** When its last record came. */
   activeAtMs: number;
-  /** Lists since the stream was in one. A node that lags doesn't know new streams, so it isn't forgotten at once. */
+  /**
+   * Number of listings since the stream last appeared in one. A lagging node doesn't know new streams, so a missing
+   * stream is not forgotten at once.
+   */
   missing: number;
 }
 
 interface OpenTail {
-  readonly places: readonly Place[];
+  readonly positions: readonly StreamPosition[];
   readonly frames: AsyncIterator<TailResponse>;
   readonly abort: AbortController;
-  /** The frame that is waited for, and how long that wait has been. */
+  /** The pending frame. `waitedMs` is the time spent waiting for it. */
   next: Promise<IteratorResult<TailResponse>> | undefined;
   waitedMs: number;
 }
 
-/** Streams of a tail. A node accepts 100 (`tail_max_streams`). */
+/** Maximum number of streams in a tail. By default a node accepts 100 (`tail_max_streams`). */
 const tailedMax = 100;
-/** The streams are listed at most so often, and listing takes at most a fifth of the time. */
+/** Interval between listings. After a slow listing, the pause is `listShare` times its duration. */
 const listEveryMs = 2_000;
 const listShare = 5;
 const listMaxMs = 30_000;
 const pageSize = 1_000;
-/** Starting positions that are committed at a time. */
+/** Maximum number of starting positions that are committed concurrently. */
 const commitsMax = 100;
-/** A stream is forgotten when so many lists didn't have it. */
+/** A stream is forgotten after it was missing from this many listings. */
 const missingMax = 30;
-/** Records that a stream may give until it is the turn of others. */
+/** Maximum number of records read from one stream before the others get their turn. */
 const turnMaxRecords = 10_000;
 
 export class PrefixFollower {
   readonly #client: NodeClient;
   readonly #options: PrefixOptions;
-  readonly #places = new Map<bigint, Place>();
-  /** Where the cursor was when following began, by the ids of the streams that had it. */
+  readonly #positions = new Map<bigint, StreamPosition>();
+  /** The cursor's offsets when following began, by stream id. */
   #cursors = new Map<bigint, number>();
-  /** Streams whose end the first list didn't have. They aren't new when a later one has it. */
+  /** Streams that were unavailable in the first listing. They don't count as new when a later listing has their end. */
   readonly #unavailable = new Set<bigint>();
   #isFirstList = true;
   #tail: OpenTail | undefined;
@@ -107,7 +116,7 @@ export class PrefixFollower {
         try {
           await this.#list();
         } catch (error) {
-          // It has tried for a minute. Once the streams are known, it goes on for ever.
+          // `#list` has already retried for a minute. After the first listing, transient errors are retried forever.
           if (this.#isFirstList || !toRequestError(error, signal).isPassing) throw error;
           continue;
         }
@@ -133,16 +142,19 @@ export class PrefixFollower {
     while (!signal.aborted) {
       try {
         for await (const { changes } of this.#client.streams.watch({ prefix: this.#options.prefix }, { signal })) {
-          if (changes.some(({ id }) => !this.#places.has(id))) this.#outdated.abort();
+          if (changes.some(({ id }) => !this.#positions.has(id))) this.#outdated.abort();
         }
       } catch {
-        // The next list shows what is wrong, if anything is.
+        // If the problem persists, the next listing reports it.
       }
       await pause(silenceMaxMs, signal);
     }
   }
 
-  /** Commits the cursor in a stream, unless that was deleted: its cursors are, too. @throws {RequestError} */
+  /**
+   * Commits the cursor in a stream. Ignores a deleted stream, whose cursors are deleted with it.
+   * @throws {RequestError}
+   */
   async commit({ stream, streamId }: Pick<PartOfStream, "stream" | "streamId">, offset: number): Promise<void> {
     const { cursor } = this.#options;
     if (cursor === undefined) return;
@@ -173,15 +185,15 @@ export class PrefixFollower {
   async #list(): Promise<void> {
     const { prefix, from, signal } = this.#options;
     if (this.#isFirstList) this.#cursors = await this.#findCursors();
-    for (const place of this.#places.values()) place.missing += 1;
-    const added: Place[] = [];
+    for (const position of this.#positions.values()) position.missing += 1;
+    const added: StreamPosition[] = [];
     let pageToken = "";
     do {
       const request = { prefix, pageSize, pageToken };
       const options = { signal, timeoutMs: listMaxMs };
       const page = await whenAnswered(() => this.#client.streams.listStreams(request, options), signal);
       for (const { id, name, state, logStart, highWatermark } of page.streams) {
-        const known = this.#places.get(id);
+        const known = this.#positions.get(id);
         if (state === StreamState.UNAVAILABLE || state === StreamState.DELETING) {
           if (known !== undefined) known.missing = 1;
           else if (this.#isFirstList) this.#unavailable.add(id);
@@ -195,43 +207,43 @@ export class PrefixFollower {
         const isNew = !this.#isFirstList && !this.#unavailable.delete(id);
         const start = from === "latest" && !isNew ? end : toPosition(logStart, "log_start");
         const next = this.#cursors.get(id) ?? start;
-        const place = { stream: name, streamId: id, next, end, activeAtMs: 0, missing: 0 };
-        this.#places.set(id, place);
-        if (!this.#cursors.has(id)) added.push(place);
+        const position = { stream: name, streamId: id, next, end, activeAtMs: 0, missing: 0 };
+        this.#positions.set(id, position);
+        if (!this.#cursors.has(id)) added.push(position);
       }
       pageToken = page.nextPageToken;
     } while (pageToken !== "");
     // After a restart, "latest" would skip the records that were appended meanwhile.
     while (from === "latest" && added.length > 0) {
-      await Promise.all(added.splice(0, commitsMax).map((place) => this.commit(place, place.next)));
+      await Promise.all(added.splice(0, commitsMax).map((position) => this.commit(position, position.next)));
     }
     this.#isFirstList = false;
-    for (const [id, { missing }] of this.#places) if (missing > missingMax) this.#places.delete(id);
+    for (const [id, { missing }] of this.#positions) if (missing > missingMax) this.#positions.delete(id);
   }
 
-  /** Streams that have records which the open tail doesn't bring: as many as one call can read. */
-  #behind(): Place[] {
-    const tailed = new Set(this.#tail?.places);
-    const behind: Place[] = [];
-    for (const place of this.#places.values()) {
-      if (place.next < place.end && place.missing === 0 && !tailed.has(place)) behind.push(place);
+  /** Streams with unread records that the open tail doesn't cover, as many as one call can read. */
+  #behind(): StreamPosition[] {
+    const tailed = new Set(this.#tail?.positions);
+    const behind: StreamPosition[] = [];
+    for (const position of this.#positions.values()) {
+      if (position.next < position.end && position.missing === 0 && !tailed.has(position)) behind.push(position);
       if (behind.length === tailedMax) break;
     }
     return behind;
   }
 
-  /** Reads what the streams had when they were listed. */
-  async *#catchUp(places: readonly Place[]): AsyncGenerator<PartOfStream, void> {
-    // Next time, it is the turn of others.
-    for (const place of places) {
-      this.#places.delete(place.streamId);
-      this.#places.set(place.streamId, place);
+  /** Reads the streams up to the ends that the listing reported. */
+  async *#catchUp(positions: readonly StreamPosition[]): AsyncGenerator<PartOfStream, void> {
+    // Move these streams to the back, so that the others come first next time.
+    for (const position of positions) {
+      this.#positions.delete(position.streamId);
+      this.#positions.set(position.streamId, position);
     }
     const watchdog = new Watchdog(this.#options.signal);
     try {
-      for await (const frame of this.#open(places, watchdog.signal, true)) {
-        const part = this.#take(places, frame);
-        // Heartbeats don't count: a stream that was cut may never reach the end that it had in the list.
+      for await (const frame of this.#open(positions, watchdog.signal, true)) {
+        const part = this.#take(positions, frame);
+        // Heartbeats don't reset the watchdog: a truncated stream may never reach the end that was listed.
         if (part === undefined) continue;
         watchdog.rest();
         yield part;
@@ -240,10 +252,10 @@ export class PrefixFollower {
     } catch (error) {
       const failure = toRequestError(error, watchdog.signal);
       const { reason, stream, logStart } = failure.detail ?? {};
-      const place = places.find((each) => each.stream === stream);
-      if (place && isDeletion(failure)) place.missing = 1;
-      else if (place && reason === Reason.BELOW_LOG_START && this.#options.ifDeleted !== undefined) {
-        place.next = toPosition(logStart ?? 0n, "log_start");
+      const position = positions.find((each) => each.stream === stream);
+      if (position && isDeletion(failure)) position.missing = 1;
+      else if (position && reason === Reason.BELOW_LOG_START && this.#options.ifDeleted !== undefined) {
+        position.next = toPosition(logStart ?? 0n, "log_start");
       } else if (failure.isPassing || failure.isThrottled || failure.code === Code.Unauthenticated) {
         // If the credential isn't renewed, the next list is rejected.
         await pause(Math.max(failure.retryAfterMs, backoffMs(3)), this.#options.signal);
@@ -253,7 +265,10 @@ export class PrefixFollower {
     }
   }
 
-  /** Tails the streams with the newest records until it is time for a list: at `listAtMs`, or from `earliestMs` on if a stream is new. */
+  /**
+   * Tails the most recently active streams until the next listing is due: at `listAtMs`, or as early as `earliestMs` if
+   * a stream was created.
+   */
   async *#follow(earliestMs: number, listAtMs: number): AsyncGenerator<PartOfStream, void> {
     const left = new AbortController();
     const signal = AbortSignal.any([this.#options.signal, left.signal]);
@@ -264,7 +279,7 @@ export class PrefixFollower {
       const tail = this.#openTail();
       while (tail !== undefined && Date.now() < listAtMs) {
         tail.next ??= tail.frames.next();
-        // It may fail while other streams are read.
+        // Avoid an unhandled rejection while other streams are being read.
         tail.next.catch(() => {});
         const beginMs = Date.now();
         const answer = await Promise.race([tail.next, due]);
@@ -276,12 +291,12 @@ export class PrefixFollower {
         tail.next = undefined;
         tail.waitedMs = 0;
         if (answer.done) throw new RequestError("lost", Code.Unavailable, "the tail ended early");
-        const part = this.#take(tail.places, answer.value);
+        const part = this.#take(tail.positions, answer.value);
         if (part !== undefined) yield part;
       }
       await due;
     } catch (error) {
-      // The next list shows what is wrong, if anything is, or reading what the streams have since then.
+      // If the problem persists, the next listing or the next catch-up read reports it.
       this.#endTail(error);
       await due;
     } finally {
@@ -290,18 +305,18 @@ export class PrefixFollower {
   }
 
   #openTail(): OpenTail | undefined {
-    const places = [...this.#places.values()]
+    const positions = [...this.#positions.values()]
       .filter(({ missing }) => missing === 0)
       .sort((a, b) => b.activeAtMs - a.activeAtMs)
       .slice(0, tailedMax);
-    const tailed = new Set(this.#tail?.places);
-    if (places.length === tailed.size && places.every((place) => tailed.has(place))) return this.#tail;
+    const tailed = new Set(this.#tail?.positions);
+    if (positions.length === tailed.size && positions.every((position) => tailed.has(position))) return this.#tail;
     this.#endTail();
-    if (places.length === 0) return undefined;
+    if (positions.length === 0) return undefined;
     const abort = new AbortController();
     const signal = AbortSignal.any([this.#options.signal, abort.signal]);
-    const frames = this.#open(places, signal, false)[Symbol.asyncIterator]();
-    this.#tail = { places, frames, abort, next: undefined, waitedMs: 0 };
+    const frames = this.#open(positions, signal, false)[Symbol.asyncIterator]();
+    this.#tail = { positions, frames, abort, next: undefined, waitedMs: 0 };
     return this.#tail;
   }
 
@@ -312,8 +327,8 @@ export class PrefixFollower {
     tail?.frames.return?.().catch(() => {});
   }
 
-  #open(places: readonly Place[], signal: AbortSignal, isToEnd: boolean): AsyncIterable<TailResponse> {
-    const streams = places.map(({ stream, streamId, next, end }) => {
+  #open(positions: readonly StreamPosition[], signal: AbortSignal, isToEnd: boolean): AsyncIterable<TailResponse> {
+    const streams = positions.map(({ stream, streamId, next, end }) => {
       const start = create(PositionSchema, { at: atOffset(next) });
       const endOffset = fromPosition(Math.min(end, next + turnMaxRecords));
       return isToEnd ? { stream, streamId, start, endOffset } : { stream, streamId, start };
@@ -321,18 +336,18 @@ export class PrefixFollower {
     return this.#client.log.tail({ streams, form: Form.PAYLOAD }, { signal });
   }
 
-  #take(places: readonly Place[], { stream, frame }: TailResponse): PartOfStream | undefined {
-    const place = places[stream];
-    if (place === undefined) return undefined;
-    if (frame.case === "end" && frame.value.reason === TailEndReason.DELETED) place.missing = 1;
+  #take(positions: readonly StreamPosition[], { stream, frame }: TailResponse): PartOfStream | undefined {
+    const position = positions[stream];
+    if (position === undefined) return undefined;
+    if (frame.case === "end" && frame.value.reason === TailEndReason.DELETED) position.missing = 1;
     if (frame.case === "end" && frame.value.reason === TailEndReason.RECONNECT) {
       throw new RequestError("lost", Code.Unavailable, "the node is stopping");
     }
     if (frame.case !== "batch") return undefined;
-    const part = partOf(frame.value, place.next, place.streamId);
-    place.next = part.nextOffset;
-    place.activeAtMs = Date.now();
-    return { ...part, stream: place.stream };
+    const part = partOf(frame.value, position.next, position.streamId);
+    position.next = part.nextOffset;
+    position.activeAtMs = Date.now();
+    return { ...part, stream: position.stream };
   }
 }
 

@@ -11,7 +11,7 @@ import type { TailraceClient } from "./client.ts";
 import { RequestError, toRequestError } from "./errors.ts";
 import { whenAdmitted, whenAnswered } from "./retry.ts";
 
-/** Where to start: one member of the message `Position`'s `at`. */
+/** Where to start: a case of the field `at` of the message `Position`. */
 export type StartPosition = NonNullable<MessageInitShape<typeof PositionSchema>["at"]>;
 
 /** How fresh a read must be. By default it returns what the node knows to be committed. */
@@ -36,7 +36,7 @@ export interface ReadOptions extends Freshness {
 
 /** Batches in order and without a gap. */
 export interface ReadPart {
-  /** In form PAYLOAD: mind `skip` and `take`. */
+  /** Batches in the form PAYLOAD. Only the records that `skip` and `take` select belong to the part. */
   readonly batches: readonly Batch[];
   readonly streamId: bigint;
   /** Offset of the first record, or where it will be if there is none. */
@@ -45,9 +45,9 @@ export interface ReadPart {
   readonly nextOffset: number;
 }
 
-/** Reads wait for nothing, so one that takes so long is on a dead connection. */
+/** After this time without a response, the connection counts as dead. */
 const answerMaxMs = 30_000;
-/** An offset that the node does not have yet is waited for so long. */
+/** How long a node may wait for an offset that it doesn't have yet. */
 const offsetMaxWaitMs = 10_000;
 /** The only stream whose id is 0. */
 const metaStream = "_meta";
@@ -55,8 +55,8 @@ const metaStream = "_meta";
 const requestMaxRecords = 2 ** 32 - 1;
 
 /**
- * Reads from `start` to the high watermark of the first answer, then ends. The next part is requested while the caller handles
- * one. The first part may be empty: it says where reading begins.
+ * Reads from `start` to the high watermark of the first answer, then ends. The next part is requested while the caller
+ * handles one. The first part may be empty: it says where reading begins.
  * @throws {RequestError}
  */
 export async function* readParts(client: TailraceClient, options: ReadOptions): AsyncGenerator<ReadPart, void> {
@@ -70,16 +70,16 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
       form: Form.PAYLOAD,
       maxRecords: left > requestMaxRecords ? 0 : left,
       ...(streamId === undefined ? {} : { streamId }),
-      // Another node may answer, which has less than the first one had.
+      // A different node may answer, and may lag behind the first one.
       ...(endOffset === undefined
         ? freshnessOf(options)
         : { endOffset, atLeastOffset: endOffset, waitMs: offsetMaxWaitMs }),
     };
     const send = async () =>
-      checkWhole(await client.log.read(request, { signal, timeoutMs: answerMaxMs }), options.stream);
+      checkComplete(await client.log.read(request, { signal, timeoutMs: answerMaxMs }), options.stream);
     const repeat = endOffset === undefined ? whenAdmitted : whenAnswered;
     const answer = options.isPatient ? repeat(send, signal) : send();
-    answer.catch(() => {}); // It is thrown where it is awaited; when the caller stops before that, nobody needs it.
+    answer.catch(() => {}); // Avoids an unhandled rejection if the caller stops before this is awaited.
     return answer;
   };
   try {
@@ -111,23 +111,23 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
 }
 
 /**
- * An answer that was cut between two fields still parses, and so does an empty one of a proxy. The high watermark comes after
- * the batches, the id and the next offset, and is 0 for an empty stream only.
+ * A response that was truncated between two fields still parses, and so does an empty response from a proxy. The high
+ * watermark comes after the batches, the id and the next offset, and is 0 for an empty stream only.
  * @throws {RequestError}
  */
-function checkWhole(response: ReadResponse, stream: string): ReadResponse {
+function checkComplete(response: ReadResponse, stream: string): ReadResponse {
   const { batches, streamId, nextOffset, highWatermark } = response;
   const isEmptyStream = batches.length === 0 && nextOffset === 0n && (streamId !== 0n || stream === metaStream);
   if (highWatermark > 0n || isEmptyStream) return response;
   throw new RequestError("lost", Code.DataLoss, "the answer to the read is incomplete");
 }
 
-/** The freshness fields of the first request. The other requests end where its answer did. */
+/** The freshness fields of the first request. Later requests end at the high watermark of its response. */
 function freshnessOf({ start, linearizable, atLeastOffset }: ReadOptions) {
   const consistency = linearizable ? { consistency: Consistency.LINEARIZABLE } : {};
   if (atLeastOffset === undefined) return consistency;
   const offset = fromPosition(atLeastOffset);
-  // Without an end, a node that has the offset would also wait for a record behind it.
+  // Without an end, a node that has the offset would also wait for a record after it.
   const isBehind = start.case === "offset" && start.value >= offset;
   const endOffset = isBehind ? start.value : start.case === "latest" ? offset : undefined;
   return {

@@ -14,11 +14,14 @@ import type { TailraceClient } from "./client.ts";
 import { toRequestError } from "./errors.ts";
 import { Watchdog } from "./retry.ts";
 
-/** A node that takes requests, as a resolver knows it. */
+/** A node that a resolver has discovered. */
 export interface FoundNode {
   /** URL of its API. */
   readonly url: string;
-  /** Its cluster and name. The client uses the address only if the node there gives the same. Absent: any node will do. */
+  /**
+   * Its cluster id and node id. The client uses the address only if the node there reports the same identity. If
+   * absent, any node is accepted.
+   */
   readonly identity?: string | undefined;
   readonly region?: string | undefined;
   /** Streams that it leads, as far as they are known. */
@@ -26,22 +29,23 @@ export interface FoundNode {
 }
 
 /**
- * Yields all nodes that take requests, again after each change. The client calls it again some time after it ends or fails.
- * @param client Calls a node that answers.
- * @param signal Aborts when the client is closed or has nothing to do.
+ * Yields the list of serving nodes, and a new list after each change. The client calls the resolver again some time
+ * after it ends or fails.
+ * @param client A client of a reachable node.
+ * @param signal Aborts when the client is closed or idle.
  */
 export type Resolver = (client: TailraceClient, signal: AbortSignal) => AsyncIterable<readonly FoundNode[]>;
 
-/** Time for the answer of a node about itself and the others. One that takes longer counts as dead, so a busy node needs enough. */
+/** Timeout of `GetServers`. A slower node counts as dead, so this must be long enough for a busy one. */
 export const checkMaxMs = 10_000;
-/** Names of streams for each node. The leaders of others are known from errors. */
+/** Maximum number of stream names for each node. The leaders of other streams are learned from errors. */
 const namesMax = 100;
 
 /** Asks a node for the others, then watches them. */
 export const clusterNodes: Resolver = async function* (client, signal) {
   const first = await client.cluster.getServers({ namesMax }, { signal, timeoutMs: checkMaxMs });
   yield nodesIn(first);
-  // Browsers open few connections to a server over HTTP/1.1, and the reader of a page may need them all.
+  // Don't watch in a browser: it opens few HTTP/1.1 connections to a server, and the page's readers may need them all.
   if (first.servers.length < 2 || isPage()) return;
   const watchdog = new Watchdog(signal);
   try {
@@ -55,8 +59,9 @@ export const clusterNodes: Resolver = async function* (client, signal) {
 };
 
 /**
- * The identity of the node that answers. Empty if it doesn't tell this caller, and undefined if it is starting or stopping.
- * @throws {RequestError} There is no answer of a node.
+ * The identity of the node that answers. Empty if this caller may not see it, and undefined if the node is starting or
+ * stopping.
+ * @throws {RequestError} No node answered.
  */
 export async function identityAt(
   client: TailraceClient,
@@ -74,7 +79,7 @@ export async function identityAt(
   }
 }
 
-/** Whether this runs in a page, or in a worker of one. */
+/** Whether this code runs in a web page or a web worker. */
 export function isPage(): boolean {
   return "onLine" in (globalThis.navigator ?? {});
 }
@@ -94,7 +99,7 @@ function nodesIn({ cluster, servers }: GetServersResponse | WatchServersResponse
   }));
 }
 
-/** Names of nodes are used in other clusters too. */
+/** A node id alone is not unique across clusters. */
 function identityOf(clusterId = "", nodeId = ""): string {
   return `${clusterId}/${nodeId}`;
 }

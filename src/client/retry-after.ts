@@ -1,13 +1,13 @@
 /**
- * The `Retry-After` header of a proxy or load balancer, which sends no detail of ours.
+ * The `Retry-After` header of a proxy or load balancer, whose errors have no `ErrorDetail`.
  * @module
  */
 import { ConnectError } from "@connectrpc/connect";
 
-/** Longest wait that a proxy can ask for. A longer one is cut to this, so that a writer doesn't stand still for hours. */
+/** Caps the wait that a proxy can ask for, so that a writer doesn't stall for hours. */
 export const retryAfterMaxMs = 5 * 60_000;
 
-/** How long the answer behind an error asks to wait, milliseconds; 0 if it doesn't say. */
+/** The wait in milliseconds that the error's response asks for, or 0. */
 export function retryAfterMsOf(error: unknown): number {
   if (!(error instanceof ConnectError)) return 0;
   return readRetryAfter(error.metadata.get("retry-after") ?? "", Date.now());

@@ -1,5 +1,5 @@
 /**
- * How long to wait before the next try.
+ * Retries, backoff and timeouts.
  * @module
  */
 import { SilenceError, toRequestError } from "./errors.ts";
@@ -7,15 +7,15 @@ import { SilenceError, toRequestError } from "./errors.ts";
 const firstDelayMs = 100;
 const lastDelayMs = 5_000;
 
-/** Doubles from try to try; by chance between half and whole, so that not all clients of a node return at once. */
+/** Exponential backoff with jitter (50 to 100 % of the delay), so that a node's clients don't all return at once. */
 export function backoffMs(failedTries: number): number {
-  const most = Math.min(lastDelayMs, firstDelayMs * 2 ** failedTries);
-  return Math.round(most * (0.5 + Math.random() / 2));
+  const maxMs = Math.min(lastDelayMs, firstDelayMs * 2 ** failedTries);
+  return Math.round(maxMs * (0.5 + Math.random() / 2));
 }
 
 /**
- * Repeats a request while a limit rejects it that passes with time, such as `client_requests_max_per_s`. The node says how long to
- * wait, so these are not counted as failed tries.
+ * Retries a request while it is throttled by a limit such as `client_requests_max_per_s`. The node says how long to
+ * wait, so these retries don't count as failed tries.
  */
 export async function whenAdmitted<T>(request: () => Promise<T>, signal?: AbortSignal): Promise<T> {
   for (;;) {
@@ -32,13 +32,13 @@ export async function whenAdmitted<T>(request: () => Promise<T>, signal?: AbortS
 /** Default number of tries: about 15 s, in which a node can restart. */
 export const defaultTriesMax = 10;
 
-/** Tries of an application's calls: about a minute. */
+/** Number of tries in the high-level API: about a minute. */
 export const patientTriesMax = 20;
 
-/** Where nothing answers, each try takes long: so long after the first failure, no new try begins. */
+/** No new try starts this long after the first failure. This bounds the total time if each try runs into a timeout. */
 export const lastTryMs = 60_000;
 
-/** Repeats a request that may be repeated, while the connection fails or nodes aren't ready. @throws {RequestError} */
+/** Retries an idempotent request while the connection fails or nodes aren't ready. @throws {RequestError} */
 export async function whenAnswered<T>(request: () => Promise<T>, signal?: AbortSignal): Promise<T> {
   let lastTryAtMs = Number.POSITIVE_INFINITY;
   for (let failedTries = 0; ; ) {
@@ -56,7 +56,7 @@ export async function whenAnswered<T>(request: () => Promise<T>, signal?: AbortS
 
 /**
  * Resolves after `delayMs`, or when the signal aborts.
- * @param isIdle The process may end before.
+ * @param isIdle The timer doesn't keep the process alive.
  */
 export function pause(delayMs: number, signal?: AbortSignal, isIdle = false): Promise<void> {
   return new Promise((resolve) => {
@@ -77,14 +77,14 @@ export function unref(timer: unknown): void {
   (timer as { unref?: () => void }).unref?.();
 }
 
-/** No frame for so long: the connection is dead. Nodes promise one at least every 5 s. */
+/** After this time without a frame, the connection counts as dead. Nodes send one at least every 5 s. */
 export const silenceMaxMs = 15_000;
 
 /** Ends a call that receives nothing for too long. */
 export class Watchdog {
   readonly #abort = new AbortController();
   readonly #maxMs: number;
-  /** Aborts with the caller's signal, after a silence, and at the end. */
+  /** Aborts with the caller's signal, after a silence, and on `end()`. */
   readonly signal: AbortSignal;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -94,13 +94,13 @@ export class Watchdog {
     this.reset();
   }
 
-  /** Something has arrived. */
+  /** Restarts the timer. */
   reset(): void {
     this.rest();
     this.#timer = setTimeout(() => this.#abort.abort(new SilenceError(this.#maxMs)), this.#maxMs);
   }
 
-  /** Nothing is expected until the next `reset`. */
+  /** Stops the timer until the next `reset`. */
   rest(): void {
     clearTimeout(this.#timer);
   }

@@ -15,14 +15,14 @@ export interface StoredRecord<Out> {
   readonly value: Out;
   readonly offset: number;
   readonly key: Uint8Array | undefined;
-  /** In the writer's order. A name may be there more than once. */
+  /** In the writer's order. A name may occur more than once. */
   readonly headers: readonly { readonly name: string; readonly value: Uint8Array }[];
-  /** When it happened, as the writer says; otherwise when it was appended. */
+  /** Event time, chosen by the writer. Defaults to the append time. */
   readonly time: Date;
   readonly appendTime: Date;
 }
 
-/** Gives the records of one stream their values. */
+/** Decodes the records of one stream. */
 export class RecordReader<Out> {
   readonly #stream: string;
   readonly #codec: Codec<never, Out>;
@@ -33,8 +33,8 @@ export class RecordReader<Out> {
   }
 
   /**
-   * The records of a part, until the signal aborts. A record is a promise only if its codec waits: waiting for each one would take longer
-   * than all the rest.
+   * The records of a part, until the signal aborts. A record is a promise only if the codec is asynchronous, because
+   * awaiting each one would dominate the cost.
    * @param done Called with the offset after a record when the next one is asked for.
    */
   *recordsOf(
@@ -46,7 +46,7 @@ export class RecordReader<Out> {
     for (const batch of batches) {
       const appendTime = dateOf(batch.appendTime);
       for (const fields of fieldsIn(batch)) {
-        // A part has thousands of records.
+        // Check for each record, because a part may have thousands.
         if (signal.aborted) return;
         yield this.recordOf(fields, offset, appendTime);
         offset += 1;

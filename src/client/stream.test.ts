@@ -127,7 +127,7 @@ test("an error says what to do if nobody answers", async () => {
 });
 
 test("an address needs its protocol", () => {
-  assert.throws(() => connect("localhost:8400"), /"localhost:8400" is no address: begin it with http/);
+  assert.throws(() => connect("localhost:8400"), /"localhost:8400" is not a URL that starts with http/);
 });
 
 /** A stream of a node that answers an append when the test says so; and the first byte of each record that it got. */
@@ -199,7 +199,7 @@ test("arguments that can't be sent are errors at once", async () => {
   await assert.rejects(stream.read({ from: new Date("never") }).next(), /^RangeError: from is Invalid Date/);
   await assert.rejects(stream.append("a", { time: 5 as never }), /^RangeError: time is 5/);
   await assert.rejects(stream.append("a", { headers: { "": "b" } }), /a header has no name/);
-  await assert.rejects(stream.append({} as never), /takes strings, not the type object/);
+  await assert.rejects(stream.append({} as never), /takes strings, not type object/);
   await assert.rejects(tailrace.follow("s", { ifDeleted: "latest" as never }).next(), /takes only "earliest"/);
   assert.throws(() => tailrace.stream("s", { codec: { "~standard": {} } as never }), /pass json\(validator\)/);
 });

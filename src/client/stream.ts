@@ -1,5 +1,5 @@
 /**
- * A stream as an application uses it: values in, values out.
+ * The high-level API of a stream, which appends and reads values.
  * @module
  */
 import { Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
@@ -17,20 +17,26 @@ import { atOffset, type ReadPart, readParts, type StartPosition } from "./reader
 import { whenAnswered } from "./retry.ts";
 import { dateOf, RecordReader, type StoredRecord } from "./stored-record.ts";
 import type { Token } from "./token.ts";
-import { type WorkOptions, workOff } from "./worker.ts";
+import { runWorker, type WorkOptions } from "./worker.ts";
 
 /** A record that is leased to this worker of a group. */
 export interface LeasedRecord<Out> extends StoredRecord<Out> {
-  /** How often it was delivered, this time included. Above 1, somebody may have begun to work on it. */
+  /** Number of deliveries, including this one. If it is above 1, another worker may have started on the record. */
   readonly deliveries: number;
-  /** Aborts if the lease is lost, because the cluster couldn't be reached for too long. Then another worker gets the record. */
+  /**
+   * Aborts if the lease is lost, because the cluster couldn't be reached for too long. Then another worker gets the
+   * record.
+   */
   readonly signal: AbortSignal;
 }
 
 export interface AppendConditions {
   /** Append only if this is the stream's next offset. */
   readonly expectedOffset?: number | undefined;
-  /** Ends the wait, with an error. Records that were sent by then may still be stored: see its `nothingWritten`. */
+  /**
+   * Stops waiting and rejects the call. Records that were already sent may still be stored: check the error's
+   * `nothingWritten`.
+   */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -40,35 +46,34 @@ export interface Appended {
   readonly offset: number;
   /** Offset after the last one. */
   readonly nextOffset: number;
-  /** Tells the stream from a later one of the same name. */
+  /** Distinguishes the stream from a later one with the same name. */
   readonly streamId: bigint;
 }
 
-/** Where reading starts: an offset, the time of an append, or so many records before the end. */
+/** Where reading starts: at an offset, at an append time, or a number of records before the end. */
 export type From = "earliest" | "latest" | number | Date | { readonly last: number };
 
 export interface StreamReadOptions {
-  /** Where to start ("earliest"). With a cursor: where to start if it doesn't exist. */
+  /** Where to start. Default: "earliest". With `cursor`, this applies only if the cursor doesn't exist yet. */
   readonly from?: From | undefined;
   /**
-   * Continue at the cursor of this name, and commit it every few seconds and at the end. A record is done when the loop asks for the next one,
-   * so the one at which the loop is left comes again.
+   * Continue at this cursor, and commit it every few seconds and at the end. A record counts as processed when the loop
+   * asks for the next one. If you break out of the loop, the current record is read again next time.
    */
   readonly cursor?: string | undefined;
-  /** Where to go on if the next records were deleted before they were read. Absent: that is an error, with reason BELOW_LOG_START. */
+  /** Where to continue if unread records were deleted. By default that is an error with reason BELOW_LOG_START. */
   readonly ifDeleted?: "earliest" | "latest" | undefined;
-  /** Wait for new records, for ever. Otherwise reading ends with the last record that was there when it began. */
+  /** Keep waiting for new records. Otherwise reading ends at the last record that existed when it began. */
   readonly follow?: boolean | undefined;
   /** First wait until the records of this append can be read. */
   readonly after?: Pick<Appended, "nextOffset"> | undefined;
-  /** Return all records that anybody's append was acknowledged for before the read began. */
+  /** Return all records that were acknowledged to any client before the read began. */
   readonly linearizable?: boolean | undefined;
   /** Ends reading, without an error. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Where reading begins. */
-interface Place {
+interface ReadStart {
   readonly start: StartPosition;
   /** Read only if the stream still has this id. */
   readonly streamId?: bigint | undefined;
@@ -79,9 +84,9 @@ export interface StreamContext<In, Out> {
   readonly name: string;
   readonly codec: Codec<In, Out>;
   readonly token: Token | undefined;
-  /** Appends without an answer, which the client waits for when it is closed. */
+  /** Pending appends. Closing the client waits for them. */
   readonly appending: Set<Promise<unknown>>;
-  /** Readers' cursors that are behind, which the client commits when it is closed. */
+  /** Cursors with uncommitted progress. Closing the client commits them. */
   readonly committing: Set<Committer>;
   /** Aborts when the client is closed. */
   readonly closed: AbortSignal;
@@ -108,7 +113,7 @@ export class Stream<In, Out = In> {
     return await this.appendAll([{ ...options, value }], options);
   }
 
-  /** Appends records together: all of them or none. */
+  /** Appends records atomically: all of them or none. */
   async appendAll(
     records: readonly NewRecord<In>[],
     { expectedOffset, signal }: AppendConditions = {},
@@ -132,16 +137,20 @@ export class Stream<In, Out = In> {
     }
   }
 
-  /** Resolves when there is room for more appends. For programs that don't await each one: beyond 64 MiB, appends are rejected. */
+  /**
+   * Resolves when there is room for more appends. Use it if you don't await each append: with more than 64 MiB pending,
+   * appends are rejected.
+   */
   async ready(): Promise<void> {
     await this.#context.outbox().ready();
   }
 
   /**
-   * Appends records together, once, even if the program is restarted and makes the same call again. Await each call before the next one.
-   * @returns their position. Undefined if they were stored so long before that the stream no longer knows it.
-   * @throws {RequestError} with the conflict `unknownProducer` if the stream has forgotten the producer. Then the outcome is unknown: an
-   * earlier run may have stored the records.
+   * Appends records atomically and exactly once, even if the program is restarted and makes the same call again. Await
+   * each call before the next one.
+   * @returns their position. Undefined if they were stored so long ago that the stream has forgotten the position.
+   * @throws {RequestError} with the conflict `unknownProducer` if the stream has forgotten the producer. Then the
+   * outcome is unknown: an earlier run may have stored the records.
    */
   async appendOnce(records: readonly NewRecord<In>[], numbering: Numbering): Promise<Appended | undefined> {
     const { client, codec, closed, appending } = this.#context;
@@ -174,14 +183,15 @@ export class Stream<In, Out = In> {
     const committer = cursor && new Committer((offset, streamId) => cursor.commit(offset, { streamId }), committing);
     try {
       const position = await cursor?.find(signal);
-      const place =
+      const origin =
         position === undefined
           ? { start: startOf(options.from ?? "earliest") }
           : { start: atOffset(position.offset), streamId: position.streamId };
-      // After a restart, "latest" as `from` or `ifDeleted` would skip the records that were appended meanwhile.
+      // Commit the starting position at once. Otherwise, after a restart, "latest" in `from` or `ifDeleted` would skip
+      // the records that were appended in between.
       let isDue = position === undefined && (options.from ?? "earliest") !== "earliest";
       let nextOffset = position?.offset ?? Number.POSITIVE_INFINITY;
-      for await (const part of this.#parts(place, options, signal)) {
+      for await (const part of this.#parts(origin, options, signal)) {
         const hasSkipped = part.startOffset > nextOffset;
         if (isDue || hasSkipped) await cursor?.commit(part.startOffset, part);
         isDue = false;
@@ -201,28 +211,30 @@ export class Stream<In, Out = In> {
     try {
       await whenAnswered(() => this.#context.client.streams.createStream({ name: this.name }));
     } catch (error) {
-      // It exists with other settings than the default ones.
+      // The stream exists with non-default settings.
       if (toRequestError(error).detail?.reason !== Reason.STREAM_EXISTS) throw error;
     }
   }
 
-  /** A named position in the stream, which the cluster keeps. `read` can commit it by itself. */
+  /** A named position in the stream, which the cluster keeps. `read` can commit it automatically. */
   cursor(name: string): Cursor {
     return new Cursor(this.#context.client, this.name, name);
   }
 
   /**
-   * Shares the stream's records with all other workers of the group, until the signal aborts. The function gets each record at least once, and those
-   * with the same key in order, one at a time. A record is done when the function resolves. If it throws, the record is delivered again, after a
-   * delay that grows.
+   * Shares the stream's records with the other workers of the group, until the signal aborts. Each record is delivered
+   * at least once. Records with the same key are delivered in order, one at a time. A record is acknowledged when
+   * `work` resolves. If `work` throws, the record is delivered again after a growing delay.
    * @throws {RequestError}
    */
   async work(group: string, work: (record: LeasedRecord<Out>) => unknown, options: WorkOptions = {}): Promise<void> {
     const { client, name, closed } = this.#context;
     checkOpen(closed, `work on "${name}"`);
-    await workOff({
+    await runWorker({
       ...options,
-      ...{ client, group, stream: name },
+      client,
+      group,
+      stream: name,
       signal: options.signal ? AbortSignal.any([options.signal, closed]) : closed,
       work: async ({ record, offset, deliveries, appendTime }, signal) => {
         if (record === undefined) throw new TypeError("the node sent no record");
@@ -232,21 +244,21 @@ export class Stream<In, Out = In> {
     });
   }
 
-  async *#parts(first: Place, options: StreamReadOptions, signal: AbortSignal): AsyncGenerator<ReadPart, void> {
+  async *#parts(first: ReadStart, options: StreamReadOptions, signal: AbortSignal): AsyncGenerator<ReadPart, void> {
     const { client, name, token } = this.#context;
     const { linearizable, after, follow, ifDeleted } = options;
-    // Without a token, it may be a client certificate that the transport reads again.
+    // Without a token, the credential may be a client certificate that the transport reloads.
     const hasNewCredential = () => token?.isRenewable ?? true;
-    for (let place = first; ; ) {
+    for (let origin = first; ; ) {
       const freshness = { linearizable, atLeastOffset: after?.nextOffset };
-      const request = { ...place, ...freshness, stream: name, isPatient: true, signal };
+      const request = { ...origin, ...freshness, stream: name, isPatient: true, signal };
       try {
         yield* follow ? followParts(client, { ...request, hasNewCredential }) : readParts(client, request);
         return;
       } catch (error) {
         const isDeleted = toRequestError(error).detail?.reason === Reason.BELOW_LOG_START;
         if (!isDeleted || ifDeleted === undefined) throw error;
-        place = { start: startOf(ifDeleted), streamId: place.streamId };
+        origin = { start: startOf(ifDeleted), streamId: origin.streamId };
       }
     }
   }

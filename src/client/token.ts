@@ -2,14 +2,20 @@
  * The token of a client, from a string or from a function that gets a new one.
  * @module
  */
-/** A token, or a function that returns one. The function is called again before a JWT expires, and when a node rejects a token. */
+/**
+ * A token, or a function that returns one. The function is called again before a JWT expires, and when a node rejects a
+ * token.
+ */
 export type TokenSource = string | (() => string | Promise<string>);
 
-/** A JWT is renewed so long before its end, or after four fifths of its time: calls take time, and clocks differ. */
+/**
+ * A JWT is renewed this long before it expires, or after four fifths of its lifetime if that is later. The margin
+ * covers slow calls and clock skew.
+ */
 const earlyMs = 30_000;
-/** After a failure the function is called again so much later, as long as the old token is valid. */
+/** Delay before a failed token function is called again, while the old token is still valid. */
 const askAgainMs = 1_000;
-/** If the function takes longer, the next call for which there is no valid token calls it again. */
+/** A token function that takes longer than this is called again by the next request. */
 const askMaxMs = 60_000;
 
 export class Token {
@@ -27,12 +33,15 @@ export class Token {
     this.#source = source;
   }
 
-  /** Whether a call that failed with UNAUTHENTICATED may succeed with another token: there is a function to ask, which has not failed. */
+  /**
+   * Whether a call that failed with UNAUTHENTICATED may succeed with another token: the source is a function, and it
+   * hasn't returned the rejected token again.
+   */
   get isRenewable(): boolean {
     return typeof this.#source === "function" && !this.#isExhausted;
   }
 
-  /** The token for a new call. Calls that come together ask once. */
+  /** The token for a new call. Concurrent calls share one call of the token function. */
   async forCall(): Promise<string> {
     const [nowMs, text] = [Date.now(), this.#text];
     const isGood = text !== undefined && text !== this.#rejected;
@@ -45,7 +54,7 @@ export class Token {
       this.#asking = asking;
     }
     if (!isGood || expiryMs(text) <= nowMs) return await this.#asking;
-    // The function may take long, and the old token is still valid.
+    // The old token is still valid, so don't wait for the new one.
     this.#asking.catch(() => {});
     return text;
   }
@@ -67,7 +76,7 @@ export class Token {
     }
     this.#isExhausted = token === this.#rejected;
     this.#text = token;
-    // A token that was not renewed in time is used until it is rejected.
+    // If the function returned the same token, use it until a node rejects it.
     this.#renewAtMs = token === before ? Number.POSITIVE_INFINITY : renewalMs(token, Date.now());
     return token;
   }
@@ -78,7 +87,7 @@ function renewalMs(token: string, nowMs: number): number {
   return endMs - Math.min(earlyMs, (endMs - nowMs) / 5);
 }
 
-/** When a JWT expires. Other tokens don't say so. */
+/** When a JWT expires. Infinity for other tokens. */
 function expiryMs(token: string): number {
   const [, claims = ""] = token.split(".");
   try {

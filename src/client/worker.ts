@@ -1,6 +1,6 @@
 /**
- * Works on the records of a stream together with the other workers of a group. Each record is leased to one of them.
- * - A record keeps its place among those that are worked on at a time until it is acknowledged, so unacknowledged ones are bounded.
+ * Processes the records of a stream together with the other workers of a group. Each record is leased to one worker.
+ * - A record counts toward `concurrency` until it is acknowledged, which bounds the unacknowledged records.
  * - Leases are extended while the function runs. If that fails for too long, another worker gets the record.
  * @module
  */
@@ -11,15 +11,17 @@ import { hasTooManyOpen, toRequestError } from "./errors.ts";
 import { backoffMs, patientTriesMax, pause, whenAnswered } from "./retry.ts";
 
 export interface WorkOptions {
-  /** Most records that are worked on at a time (10, at most 1,000). No two of them have the same key. */
+  /** Maximum number of records in progress, up to 1,000. No two of them have the same key. Default: 10. */
   readonly concurrency?: number | undefined;
-  /** Another worker gets the records of one that has died after this time (the group's setting, 30,000 by default). */
+  /**
+   * Time after which the records of a dead worker go to another one. Default: the group's setting, initially 30,000.
+   */
   readonly leaseMs?: number | undefined;
-  /** Ends the work: no more records come, and `work` resolves when the function is done with those that it has. */
+  /** Stops the worker. No more records are fetched, and `work` resolves when those in progress are finished. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * The function has failed for the record at this offset, which is delivered again. An error thrown here ends the work. Absent: the error
-   * is written to the console.
+   * Called when the function fails for the record at this offset, which will be delivered again. An error thrown here
+   * stops the worker. Default: logs the error to the console.
    */
   readonly onError?: ((error: unknown, offset: number) => void) | undefined;
 }
@@ -32,17 +34,17 @@ export interface WorkContext extends WorkOptions {
   readonly work: (received: ReceivedRecord, signal: AbortSignal) => Promise<void>;
 }
 
-/** How long a node waits for records before it answers without. */
+/** How long a node waits for records before it sends an empty response. */
 const waitMs = 10_000;
 const answerMaxMs = 30_000;
 const leaseMaxMs = 12 * 3_600_000;
 /** Pause after a lease couldn't be extended. */
 const retryDelayMs = 1_000;
-/** A record is delivered again after a second, then after twice as long each time, up to this. */
+/** The redelivery delay starts at one second, and doubles up to this limit. */
 const releaseMaxMs = 5 * 60_000;
 
 /** Resolves when the signal has aborted. @throws {RequestError} The node has rejected the worker. */
-export async function workOff(context: WorkContext): Promise<void> {
+export async function runWorker(context: WorkContext): Promise<void> {
   const { client, stream, group, concurrency = 10, leaseMs = 0, signal = new AbortController().signal } = context;
   if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > 1_000) {
     throw new RangeError(`concurrency is ${concurrency}: it must be a whole number from 1 to 1,000`);
@@ -57,7 +59,7 @@ export async function workOff(context: WorkContext): Promise<void> {
   let streamId: bigint | undefined;
   let failedTries = 0;
   const failed = new AbortController();
-  // A node that still waits for records then leaves them to other workers.
+  // Aborting the pending call makes the node leave its records to other workers.
   const stop = AbortSignal.any([signal, failed.signal]);
   while (!stop.aborted) {
     if (running >= concurrency) {
@@ -150,7 +152,7 @@ class Lease {
     return (this.#open.get(offset) as AbortController).signal;
   }
 
-  /** The record needs no lease any more. */
+  /** Stops extending the lease for this record. */
   end(offset: bigint): void {
     this.#open.delete(offset);
     if (this.#open.size === 0) this.#ended.abort();
@@ -182,10 +184,10 @@ class Lease {
     }
   }
 
-  /** Keeps the records until they are done. Never rejects. */
+  /** Extends the lease until all records are done. Never rejects. */
   async #extend(leaseMs: number): Promise<void> {
     const everyMs = Math.ceil(leaseMs / 3);
-    // If an answer is lost, there is time for more tries before the lease ends.
+    // A short timeout leaves time for more tries before the lease expires.
     const timeoutMs = Math.ceil(everyMs / 2);
     let endMs = Date.now() + leaseMs;
     let delayMs = everyMs;

@@ -61,7 +61,7 @@ test("a policy that locks out who sets it is rejected", { timeout }, async () =>
     ...succeeds('+ { "subject": "anonymous", "allow": ["administer"] }', "the access policy has version 1"),
     stderr:
       "tailrace: Everybody who can reach a node, even without a credential, may change this access policy. " +
-      'If this is not meant, run "tailrace acl remove anonymous administer".\n',
+      'If this is not intended, run "tailrace acl remove anonymous administer".\n',
   });
 });
 
@@ -79,7 +79,7 @@ test("allow and remove print what changed", { timeout }, async () => {
   );
   assert.deepEqual(await acl(["allow", "role:ops", "observe"]), {
     ...succeeds('+ { "subject": "role:ops", "allow": ["observe"] }', "the access policy has version 3"),
-    stderr: "tailrace: The policy lists no members of role:ops. Only callers whose credential names it have it.\n",
+    stderr: "tailrace: The policy lists no members of role:ops. Only a certificate or JWT can grant this role.\n",
   });
   assert.deepEqual(
     await acl(["remove", "cert:a", "append"]),
@@ -105,7 +105,8 @@ test("check explains the decision", { timeout }, async () => {
   assert.deepEqual(await acl(["check", "cert:a", "append", "orders/eu"]), {
     code: 1,
     stdout: 'denied: No rule allows "cert:a" to append "orders/eu". It is covered by rules[1]\n',
-    stderr: "tailrace: a certificate with the role admin may do everything. Add --role admin if this one has it.\n",
+    stderr:
+      "tailrace: a certificate with the role admin may do everything. If this certificate has that role, add --role admin.\n",
   });
   assert.deepEqual(
     await acl(["check", "cert:a", "append", "orders/eu", "--role", "admin"]),

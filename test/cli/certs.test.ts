@@ -91,7 +91,7 @@ describe("init", () => {
     const before = read("ca.key");
     const { code, stderr } = await run("init", "--out", certs);
     assert.equal(code, 1);
-    assert.match(stderr, /^tailrace: \S+ca\.key exists, and is not overwritten\. .*\.\n$/);
+    assert.match(stderr, /^tailrace: \S+ca\.key already exists and was not overwritten\. .*\.\n$/);
     assert.equal(read("ca.key"), before);
   });
 
@@ -102,7 +102,7 @@ describe("init", () => {
     const text = await runOk("init", "--out", path.join(folder, "fra7"), "--data", data);
     assert.match(text, /serve --node-id fra7 --data \S+earlier .* --peer-cert \S+peer-fra7\.crt /s);
     const other = await run("init", "--out", path.join(folder, "fra8"), "--data", data, "--node-id", "fra8");
-    assert.match(other.stderr, /earlier belongs to node fra7\. Start fra8 with another folder, as --data\.\n$/);
+    assert.match(other.stderr, /earlier belongs to node fra7\. Start fra8 with a different --data folder\.\n$/);
     assert.equal(other.code, 0);
   });
 
@@ -257,7 +257,7 @@ describe("issue", () => {
   });
 
   const wrong = [
-    { args: ["client", "*"], code: 2, why: /only the certificate of a peer/ },
+    { args: ["client", "*"], code: 2, why: /only a peer certificate/ },
     { args: ["client", "billing"], code: 1, why: /client-billing\.key exists.*certs renew/ },
     { args: ["client", "x", "--host", "localhost"], code: 2, why: /--host/ },
     { args: ["server", "x", "--role", "admin"], code: 2, why: /--role/ },
@@ -334,7 +334,7 @@ describe("renew", () => {
     fs.chmodSync(file("server.key"), 0o640);
     const { code, stderr } = await run("renew", file("server.crt"));
     assert.equal(code, 0);
-    assert.match(stderr, /^tailrace: \S+server\.key was open to other users\. .*\.\n$/);
+    assert.match(stderr, /^tailrace: \S+server\.key was accessible to other users\. .*\.\n$/);
     assert.equal(modeOf("server.key"), 0o600);
   });
 
@@ -422,7 +422,7 @@ describe("show", () => {
       file("ca.crt"),
     );
     assert.equal(code, 1);
-    assert.match(stderr, /^tailrace: \S+cut\.crt has a damaged certificate\. .*\ntailrace: cannot read \S+none: .*\n$/);
+    assert.match(stderr, /^tailrace: \S+cut\.crt has a corrupt certificate\. .*\ntailrace: cannot read \S+none: .*\n$/);
     assert.match(stdout, /^role {11}authority$/m);
   });
 });

@@ -87,7 +87,7 @@ test("the reload of the systemd unit applies the file's level, and an invalid fi
 
   fs.writeFileSync(config, "log-level: loud\n");
   process.kill(node.pid, "SIGHUP");
-  await logs("SIGHUP changes nothing");
+  await logs("Cannot reload the settings");
   const { settings, logLevel } = await connection.client.debug.getDiagnostics({});
   const inForce = (wanted: string) => settings.find(({ name }) => name === wanted)?.value;
   assert.deepEqual([inForce("log-level"), inForce("retention-age"), logLevel?.until], ["debug", "none", undefined]);
@@ -135,7 +135,7 @@ test("profile writes a new file that covers the time, and overwrites none", { ti
   const { startTime, endTime } = parseCpuProfile(text);
   assert.ok(endTime - startTime >= 290_000, `${endTime - startTime}`);
   const again = await runCli(node.url, args);
-  assert.deepEqual([again.code, /exists already/.test(again.stderr), fs.readFileSync(file, "utf8")], [1, true, text]);
+  assert.deepEqual([again.code, /already exists/.test(again.stderr), fs.readFileSync(file, "utf8")], [1, true, text]);
 });
 
 test("a bundle can be had from a node that waits for its cluster, also on standard output", { timeout }, async () => {
@@ -147,7 +147,7 @@ test("a bundle can be had from a node that waits for its cluster, also on standa
   const { code, stdout, stderr } = await runCli(url, ["debug", "bundle", "--output", "-"]);
   await waiting.end("SIGKILL");
   assert.equal(code, 0, stderr);
-  assert.match(stderr, /It lacks:\n {2}the cluster, its streams and the other nodes: .*starting/);
+  assert.match(stderr, /Missing:\n {2}the cluster, its streams and the other nodes: .*starting/);
   fs.writeFileSync(path.join(folder, "waiting.tar.gz"), stdout);
   const files = unpackBundle(path.join(folder, "waiting.tar.gz"));
   assert.match(files.get("nodes/unknown/node.json") ?? "", /"state": "starting: /);
@@ -167,7 +167,7 @@ test("a node of the released version gets a note in top and in a bundle", {
   await old.end("SIGKILL");
   for (const { code, stdout, stderr } of [bundle, top]) {
     assert.equal(code, 0, stderr);
-    assert.match(stdout.toString(), /the node has an older version, without DebugService/);
+    assert.match(stdout.toString(), /the node runs an older version without DebugService/);
   }
   assert.match(unpackBundle(path.join(folder, "old.tar.gz")).get("cluster.json") ?? "", /"version": "0\.1\.0/);
 });

@@ -18,7 +18,7 @@ test("a node that is killed is started again, and all end at SIGTERM", { timeout
   assert.equal(cluster.urls.length, 3);
   const pids = ["n1", "n2", "n3"].map((name) => pidOf(data, name));
   process.kill(pids[1] ?? 0, "SIGKILL");
-  await until(() => cluster.output().includes("n2 | The process ended by SIGKILL. It is started again in 1 s"));
+  await until(() => cluster.output().includes("n2 | The process ended by SIGKILL. Restarting it in 1 s"));
   await until(() => cluster.output().includes(`n2 | Ready again at ${cluster.urls[1]}`));
   assert.equal((await fetch(`${cluster.urls[1]}/readyz`)).status, 200);
   pids[1] = pidOf(data, "n2");

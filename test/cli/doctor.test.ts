@@ -260,7 +260,7 @@ describe("seeds", () => {
     assert.match(report.of("clock"), /^ok: .*as on the seeds/);
     assert.match((await withSeeds(seed, ...(await flagsOf(theirs, "b")))).of("seeds"), /^warning: Cannot reach/);
     const both = await withSeeds(`${seed},${new URL(node.url).host}`);
-    assert.match(both.of("seeds"), /^warning: .*\nwarning: .*status 200.*not that of --listen/);
+    assert.match(both.of("seeds"), /^warning: .*\nwarning: .*status 200.*not its --listen port/);
     await node.end("SIGTERM");
     assert.match((await withSeeds(seed)).of("seeds"), /^unknown: Nothing listens/);
   });

@@ -138,7 +138,7 @@ describe("a mistake is an error that names the place", () => {
     },
     {
       command: "serve --shutdown-grace soon",
-      says: "option '--shutdown-grace <time>' argument 'soon' is invalid. Give a time such as 90s, 12h or 7d. Add --help to see what there is.",
+      says: "option '--shutdown-grace <time>' argument 'soon' is invalid. Give a time such as 90s, 12h or 7d. Add --help for usage.",
     },
     {
       command: "serve",

@@ -51,7 +51,7 @@ test("create, again, and with other settings", { timeout }, async () => {
   const created = await streams("create", "orders", "--segment-max-bytes", "2MiB", "--segment-max-age", "1d");
   assert.match(created.stdout, /^created orders \(id \d+\)\n$/);
   const again = await streams("create", "orders", "--segment-max-bytes", "2097152", "--segment-max-age", "24h");
-  assert.equal(again.stdout, created.stdout.replace("created", "there already:"));
+  assert.equal(again.stdout, created.stdout.replace("created", "already exists:"));
   const other = await streams("create", "orders", "--segment-max-bytes", "3MiB");
   assert.equal(other.code, 1);
   assert.match(other.stderr, /^tailrace: .*"orders".*\.\n$/);

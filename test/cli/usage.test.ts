@@ -105,17 +105,17 @@ describe("--help", () => {
 const mistakes = [
   {
     args: ["read", "s", "--form", "1"],
-    says: "unknown option '--form' (Did you mean --from?). Add --help to see what there is.",
+    says: "unknown option '--form' (Did you mean --from?). Add --help for usage.",
   },
-  { args: ["raed", "s"], says: "unknown command 'raed' (Did you mean read?). Add --help to see what there is." },
+  { args: ["raed", "s"], says: "unknown command 'raed' (Did you mean read?). Add --help for usage." },
   {
     args: ["serve", "--data", ""],
-    says: "option '--data <folder>' argument '' is invalid. Give the path of a folder. Add --help to see what there is.",
+    says: "option '--data <folder>' argument '' is invalid. Give the path of a folder. Add --help for usage.",
   },
-  { args: ["read"], says: "missing required argument 'stream'. Add --help to see what there is." },
+  { args: ["read"], says: "missing required argument 'stream'. Add --help for usage." },
   {
     args: ["read", "s", "--count", "0"],
-    says: "option '-n, --count <records>' argument '0' is invalid. Give a whole number from 1 on. Add --help to see what there is.",
+    says: "option '-n, --count <records>' argument '0' is invalid. Give a whole number, 1 or more. Add --help for usage.",
   },
   {
     args: ["read", "s", "--from", "tomorrow"],
@@ -127,42 +127,42 @@ const mistakes = [
   },
   {
     args: ["read", "s", "--server", "localhost:8400"],
-    says: "option '--server <url>' argument 'localhost:8400' is invalid. Give a URL such as http://127.0.0.1:8400. Add --help to see what there is.",
+    says: "option '--server <url>' argument 'localhost:8400' is invalid. Give a URL such as http://127.0.0.1:8400. Add --help for usage.",
   },
   {
     args: ["streams", "create", "s", "--segment-max-bytes", "much"],
-    says: "option '--segment-max-bytes <size>' argument 'much' is invalid. Give a size such as 64MiB or 1000000. Add --help to see what there is.",
+    says: "option '--segment-max-bytes <size>' argument 'much' is invalid. Give a size such as 64MiB or 1000000. Add --help for usage.",
   },
   {
     args: ["append", "s", "--producer", ""],
-    says: "option '--producer <id>' argument '' is invalid. Give a UUID, 32 hexadecimal digits, or any text. Add --help to see what there is.",
+    says: "option '--producer <id>' argument '' is invalid. Give a UUID, 32 hexadecimal digits, or any text. Add --help for usage.",
   },
   {
     args: ["append", "s", "--producer", "p", "--epoch", "4294967296"],
-    says: "option '--epoch <n>' argument '4294967296' is invalid. Give a whole number below 4294967296. Add --help to see what there is.",
+    says: "option '--epoch <n>' argument '4294967296' is invalid. Give a whole number below 4294967296. Add --help for usage.",
   },
   { args: ["append", "s", "--epoch", "1"], says: "--epoch needs --producer. Add it, or leave out --epoch." },
   { args: ["append", "s", "--retries", "1"], says: "--retries needs --producer. Add it, or leave out --retries." },
   {
     args: ["append", "s", "--fence", "x".repeat(65)],
-    says: `option '--fence <token>' argument '${"x".repeat(65)}' is invalid. Give a text of 1 to 64 bytes. Add --help to see what there is.`,
+    says: `option '--fence <token>' argument '${"x".repeat(65)}' is invalid. Give a text of 1 to 64 bytes. Add --help for usage.`,
   },
-  { args: ["streams", "fence", "s"], says: "give either a token or --clear. Add --help to see what there is." },
+  { args: ["streams", "fence", "s"], says: "give either a token or --clear. Add --help for usage." },
   {
     args: ["streams", "fence", "s", "w", "--clear"],
-    says: "give either a token or --clear. Add --help to see what there is.",
+    says: "give either a token or --clear. Add --help for usage.",
   },
   {
     args: ["serve", "--listen", "8400"],
-    says: "option '--listen <host:port>' argument '8400' is invalid. Give HOST:PORT, such as 127.0.0.1:8400. Add --help to see what there is.",
+    says: "option '--listen <host:port>' argument '8400' is invalid. Give HOST:PORT, such as 127.0.0.1:8400. Add --help for usage.",
   },
   {
     args: ["dev", "--nodes", "26"],
-    says: "option '--nodes <n>' argument '26' is invalid. Give 1 to 25. Add --help to see what there is.",
+    says: "option '--nodes <n>' argument '26' is invalid. Give 1 to 25. Add --help for usage.",
   },
   {
     args: ["serve", "--log-level", "loud"],
-    says: "option '--log-level <level>' argument 'loud' is invalid. Allowed choices are trace, debug, info, warn, error, fatal, silent. Add --help to see what there is.",
+    says: "option '--log-level <level>' argument 'loud' is invalid. Allowed choices are trace, debug, info, warn, error, fatal, silent. Add --help for usage.",
   },
 ];
 

@@ -52,7 +52,7 @@ test("a number that is left out, or used for another count of records, is an err
   await appendOnce("wrong", "checkout", 0, "a");
   await assert.rejects(appendOnce("wrong", "checkout", 2, "b"), {
     nothingWritten: true,
-    message: /the next one of stream "wrong" is 1/,
+    message: /stream "wrong" expects sequence 1/,
   });
   await assert.rejects(appendOnce("wrong", "checkout", 0, "b", "c"), /a different batch 0 of this producer/);
   for (const name of ["", undefined as never])

@@ -190,9 +190,9 @@ test("what can't be appended or read is an error of that call alone", async () =
       false,
       "Cannot append: the key is neither text nor a Uint8Array",
       'Cannot append: the header "size" is neither text nor a Uint8Array',
-      "Cannot append: the value is no Uint8Array. Get the stream with a codec, such as json()",
-      "expectedOffset is -1: it must be a whole number from 0 on",
-      "from is -1: it must be a whole number from 0 on",
+      "Cannot append: the value is not a Uint8Array. Give the stream a codec, such as json()",
+      "expectedOffset is -1: it must be a whole number, 0 or more",
+      "from is -1: it must be a whole number, 0 or more",
       false,
     ],
   );

@@ -1,18 +1,18 @@
 /**
- * `tailrace acl` and what is below it: flags and help. The implementation is imported when a command runs.
+ * `tailrace acl` and its subcommands: flags and help. The implementation is imported when a command runs.
  * @module
  */
 import type { Command } from "commander";
-import { type Ended, exitCodeHelp, parseFile, parseOffset, serverOption } from "../options.ts";
+import { type Ended, exitCodeHelp, parseFile, parseList, parseOffset, serverOption } from "../options.ts";
 import type { AclOptions, CheckOptions, SetPolicyOptions } from "./acl.ts";
 
-/** Adds `acl` and what is below it. */
 export function addAcl(program: Command, ended: Ended): void {
   const acl = program
     .command("acl")
     .summary("show, change and check the access policy")
     .description(
-      "Shows, changes and checks the access policy: who may do what on which streams. It is the same for all nodes of a cluster.",
+      "Shows, changes and checks the access policy, which defines what each caller may do. All nodes of a cluster " +
+        "share one policy.",
     )
     .addHelpText(
       "after",
@@ -21,12 +21,12 @@ Subjects:
   cert:NAME           a client certificate for this name (tailrace certs issue client NAME)
   jwt:ISSUER:SUBJECT  a token (JWT) of an identity provider, with this issuer and subject
   token:ID            an access token (tailrace tokens create)
-  role:NAME           all who have this role, by the policy or by their certificate or JWT
+  role:NAME           all callers that get this role from the policy, their certificate or their JWT
   anonymous           callers without a certificate or token
   '*'                 all callers with a certificate or token
 The first three can end with a *, such as 'cert:billing-*'.
 
-Operations on streams, whose names can end with a *, such as 'orders/*':
+Operations on streams (a stream name can end with a *, such as 'orders/*'):
   append, read, create
   configure           change settings, such as the retention
   delete              delete streams, and trim their oldest records
@@ -47,7 +47,7 @@ ${exitCodeHelp}`,
   acl
     .command("show")
     .summary("print the policy")
-    .description("Prints the policy as JSON, as tailrace acl set reads it.")
+    .description("Prints the policy as JSON, in the format that tailrace acl set accepts.")
     .addOption(serverOption())
     .option("--json", "print one JSON object with the policy and its version")
     .addHelpText("after", `\nExample:\n  tailrace acl show > policy.json\n${exitCodeHelp}`)
@@ -74,10 +74,10 @@ function addSet(acl: Command, ended: Ended): void {
         "The first policy is rejected until all nodes of the cluster run a version that can read it.",
       ].join("\n"),
     )
-    .argument("<file>", "the policy as JSON; - is standard input", parseFile)
+    .argument("<file>", "JSON file with the policy, or - for standard input", parseFile)
     .option(
       "--expect-version <n>",
-      "replace the policy only if it has this version (acl show --json); 0: if there is none yet",
+      "replace the policy only if it has this version (see acl show --json); 0 means that no policy exists yet",
       parseOffset,
     )
     .addOption(serverOption())
@@ -102,15 +102,16 @@ function addAllow(acl: Command, ended: Ended): void {
     .summary("add a permission to the policy")
     .description(
       [
-        "Lets a subject do these operations on these streams. tailrace acl --help lists subjects and operations.",
+        "Allows a subject to perform the given operations on the given streams. tailrace acl --help lists subjects " +
+          "and operations.",
         "",
-        "If there is no policy yet, this makes the first one. From then on, callers may do only what a rule allows, except for " +
-          "administrators.",
+        "If there is no policy yet, this command creates one. From then on, all callers except administrators need " +
+          "a rule that allows their request.",
       ].join("\n"),
     )
-    .argument("<subject>", "who, such as cert:billing or role:operators")
-    .argument("<operations>", "such as append,read", parseNames)
-    .argument("[streams...]", "names, or patterns such as 'orders/*'; leave them out for observe and administer")
+    .argument("<subject>", "the caller or role, such as cert:billing or role:operators")
+    .argument("<operations>", "comma-separated operations, such as append,read", parseList)
+    .argument("[streams...]", "names, or patterns such as 'orders/*'; omit them for observe and administer")
     .addOption(serverOption())
     .option("--json", "print one JSON object with the policy and its version")
     .addHelpText(
@@ -133,15 +134,15 @@ function addRemove(acl: Command, ended: Ended): void {
     .summary("remove permissions from the policy")
     .description(
       [
-        "Removes operations from the rules of a subject, on the named streams or on all.",
+        "Removes operations from the rules of a subject, for the given streams or for all streams.",
         "",
-        "Write subjects and streams as the rules do, which tailrace acl show prints. Another rule, such as one of a role, may " +
-          "still allow the same: tailrace acl check tells.",
+        "Spell subjects and streams exactly as tailrace acl show prints them. Another rule, such as a rule for a " +
+          "role, may still allow the operation: use tailrace acl check to find out.",
       ].join("\n"),
     )
-    .argument("<subject>", "as the rule names it")
-    .argument("[operations]", "such as append,read; all if left out", parseNames)
-    .argument("[streams...]", "names and patterns as the rule has them; all if left out")
+    .argument("<subject>", "the subject, as spelled in the rule")
+    .argument("[operations]", "comma-separated operations, such as append,read (default: all)", parseList)
+    .argument("[streams...]", "names and patterns, as spelled in the rule (default: all)")
     .addOption(serverOption())
     .option("--json", "print one JSON object with the policy and its version")
     .addHelpText(
@@ -165,13 +166,13 @@ const callerHelp = "a subject such as cert:billing or 'cert:billing-*', or a cer
 function addBlock(acl: Command, ended: Ended): void {
   acl
     .command("block")
-    .summary("reject a subject or a certificate at once")
+    .summary("reject a subject or a certificate immediately")
     .description(
       [
-        "Rejects a caller whatever the rules say, administrators too, and ends its open calls.",
+        "Rejects a caller regardless of the rules, even an administrator, and ends its open calls.",
         "",
-        "cert:NAME blocks all certificates for this name, new ones too. serial:NUMBER blocks one certificate, which may be that " +
-          "of a node.",
+        "cert:NAME blocks all certificates for this name, including future ones. serial:NUMBER blocks a single " +
+          "certificate, and works for node certificates too.",
       ].join("\n"),
     )
     .argument("<caller>", callerHelp)
@@ -195,8 +196,8 @@ ${exitCodeHelp}`,
 function addUnblock(acl: Command, ended: Ended): void {
   acl
     .command("unblock")
-    .summary("end a block")
-    .description("Removes a caller from those that tailrace acl block rejects.")
+    .summary("remove a block")
+    .description("Removes a block that was added with tailrace acl block.")
     .argument("<caller>", callerHelp)
     .addOption(serverOption())
     .option("--json", "print one JSON object with the policy and its version")
@@ -210,21 +211,22 @@ function addUnblock(acl: Command, ended: Ended): void {
 function addCheck(acl: Command, ended: Ended): void {
   acl
     .command("check")
-    .summary("explain what the policy decides")
+    .summary("check whether the policy allows an operation")
     .description(
-      "Prints whether the policy allows an operation, and which rule does. The exit code is 1 if it is denied.",
+      "Prints whether the policy allows an operation, and by which rule. The exit code is 1 if the operation is " +
+        "denied.",
     )
     .argument("<subject>", "name of a caller, such as cert:billing")
-    .argument("<operation>", "such as read")
-    .argument("[stream]", "name of the stream; leave it out for observe and administer")
+    .argument("<operation>", "one operation, such as read")
+    .argument("[stream]", "name of the stream; omit it for observe and administer")
     .option("--role <name>", "a role in the caller's certificate or JWT; can be repeated", collect)
-    .option("--serial <number>", "serial number of the caller's certificate, which may be blocked")
+    .option("--serial <number>", "serial number of the caller's certificate, to check whether it is blocked")
     .addOption(serverOption())
     .option("--json", "print JSON")
     .addHelpText(
       "after",
       `
-Certificates of administrators may do everything that no block forbids, whatever the rules say.
+The rules don't apply to certificates of administrators: they may do everything unless they are blocked.
 
 Examples:
   tailrace acl check cert:billing read invoices/eu
@@ -235,10 +237,6 @@ ${exitCodeHelp}`,
       const { checkAccess } = await import("./acl.ts");
       ended(await checkAccess({ subject, operation, stream }, options));
     });
-}
-
-function parseNames(text: string): readonly string[] {
-  return text.split(",").map((name) => name.trim());
 }
 
 function collect(name: string, names: readonly string[] = []): readonly string[] {

@@ -40,7 +40,7 @@ export interface CheckOptions extends AclOptions {
   readonly serial?: string;
 }
 
-/** A permission, as the command line gives it. */
+/** A permission from the command line, not validated yet. */
 export interface GivenPermission {
   readonly subject: string;
   readonly operations: readonly string[];
@@ -91,7 +91,7 @@ export async function remove(given: GivenPermission, options: AclOptions): Promi
   return await changePolicy(options, (policy) => {
     const changed = withoutPermission(policy, removal);
     if (changed !== policy) return formatPolicy(changed);
-    throw new CommandError(`no rule for ${subject} names that. "tailrace acl show" prints the rules.`);
+    throw new CommandError(`no rule for ${subject} has this permission. "tailrace acl show" prints the rules.`);
   });
 }
 
@@ -107,7 +107,7 @@ export async function unblock(caller: string, options: AclOptions): Promise<numb
   return await changePolicy(options, (policy) => {
     const changed = withoutBlocked(policy, entry);
     if (changed !== policy) return formatPolicy(changed);
-    throw new CommandError(`${entry} is not blocked. "tailrace acl show" prints who is.`);
+    throw new CommandError(`${entry} is not blocked. "tailrace acl show" lists the blocked callers.`);
   });
 }
 
@@ -128,12 +128,12 @@ export async function checkAccess(
   const line = json ? JSON.stringify(facts) : `${allowed ? "allowed" : "denied"}: ${why}`;
   await standardOutput().write(`${line}\n`);
   if (asAdministrator?.allowed) {
-    notice("a certificate with the role admin may do everything. Add --role admin if this one has it.");
+    notice("a certificate with the role admin may do everything. If this certificate has that role, add --role admin.");
   }
   return allowed ? exitCodes.ok : exitCodes.failed;
 }
 
-/** Replaces the policy that was read, or fails if another administrator changes it meanwhile. Prints the difference. */
+/** Reads, changes and writes the policy, then prints the difference. Fails if someone else changes it in between. */
 async function changePolicy(
   { server, json }: AclOptions,
   changed: (policy: Policy) => string,
@@ -187,7 +187,7 @@ async function textOf(file: string): Promise<string> {
   for (const source of openSources([file])) {
     for await (const chunk of source.chunks()) {
       bytes += chunk.length;
-      // As UTF-16 it may have twice as many bytes.
+      // The file may be in UTF-16, which takes up to twice as many bytes.
       if (bytes > 2 * policyLimits.policy_max_bytes) {
         throw new CommandError(
           `${source.name} is too long: a policy has at most ${policyLimits.policy_max_bytes} bytes.`,

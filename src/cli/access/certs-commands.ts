@@ -1,5 +1,5 @@
 /**
- * `tailrace certs` and what is below it: flags and help. The implementation is imported when a command runs.
+ * `tailrace certs` and its subcommands: flags and help. The implementation is imported when a command runs.
  * @module
  */
 import { Argument, type Command, InvalidArgumentError, Option } from "commander";
@@ -12,25 +12,26 @@ import { parseName } from "../settings/cluster-flags.ts";
 import { readHost } from "./certificate-host.ts";
 import type { InitOptions, IssueOptions, RenewOptions } from "./certs.ts";
 
-const folderByDefault = "./certs";
-const lifetimeHelp = "lifetime, such as 90d; it ends with that of the authority at the latest";
-const lifetimeByDefault = "365d";
+const defaultFolder = "./certs";
+const lifetimeHelp = "lifetime, such as 90d; limited by the expiry of the authority";
+const defaultLifetime = "365d";
 
 interface IssueFlags extends IssueOptions {
   readonly host?: readonly Host[];
   readonly role?: readonly string[];
 }
 
-/** Adds `certs` and what is below it. */
 export function addCerts(program: Command, ended: Ended): void {
   const certs = program
     .command("certs")
-    .summary("make, renew and show certificates for TLS")
+    .summary("create, renew and show TLS certificates")
     .description(
       [
-        "Makes, renews and shows certificates, by which nodes and clients recognize each other and encrypt what they send.",
+        "Creates, renews and shows the certificates that nodes and clients use to authenticate each other and " +
+          "encrypt their traffic.",
         "",
-        "Begin with tailrace certs init. It makes an authority of your own, which signs all other certificates.",
+        "Start with tailrace certs init. It creates your own certificate authority, which signs all other " +
+          "certificates.",
       ].join("\n"),
     )
     .addHelpText(
@@ -48,9 +49,10 @@ ${exitCodeHelp}`,
   addRenew(certs, ended);
   certs
     .command("show")
-    .summary("show what certificates say")
+    .summary("show the contents of certificates")
     .description(
-      "Shows subject, names, roles, issuer, serial number and expiry of certificates, also of those that other tools have made.",
+      "Shows the subject, names, roles, issuer, serial number and expiry of certificates, including certificates " +
+        "from other tools.",
     )
     .argument("<file...>", "files with certificates, in PEM or DER")
     .option("--json", "print one JSON object for each certificate")
@@ -64,20 +66,21 @@ ${exitCodeHelp}`,
 function addInit(certs: Command, ended: Ended): void {
   certs
     .command("init")
-    .summary("make an authority, and certificates for a first node and its administrator")
+    .summary("create an authority, and certificates for a first node and its administrator")
     .description(
       [
-        "Makes a certificate authority, two certificates for a first node (for its clients and for other nodes), and one for " +
-          "its administrator. It prints the commands that use them.",
+        "Creates a certificate authority, a server and a peer certificate for the first node, and a client " +
+          "certificate for its administrator. Then prints the commands that use them.",
         "",
-        "The authority is valid for 10 years, the others for one. No file is overwritten.",
+        "The authority is valid for 10 years, the other certificates for one year. Existing files are never " +
+          "overwritten.",
       ].join("\n"),
     )
-    .option("--out <folder>", "folder for the files", parseFolder, folderByDefault)
+    .option("--out <folder>", "folder for the files", parseFolder, defaultFolder)
     .option("--host <host>", `${hostHelp} (default: localhost, 127.0.0.1, ::1 and this machine's name)`, addHost)
     .option(
       "--node-id <id>",
-      "id of the node (default: that of its data folder, or n1); '*': one certificate for all nodes",
+      "id of the node (default: the id in its data folder, or n1); '*' creates one certificate for all nodes",
       parseNodeId,
     )
     .addOption(
@@ -105,29 +108,32 @@ ${exitCodeHelp}`,
 function addIssue(certs: Command, ended: Ended): void {
   certs
     .command("issue")
-    .summary("make a certificate for a server, a peer or a client")
+    .summary("create a certificate for a server, a peer or a client")
     .description(
       [
-        "Makes a key and a certificate in the files KIND-NAME.key and KIND-NAME.crt, such as client-billing.crt.",
+        "Creates a key and a certificate in the files KIND-NAME.key and KIND-NAME.crt, such as client-billing.crt.",
         "",
-        "A node needs two: one of the kind server for its clients, and one of the kind peer for other nodes.",
+        "A node needs a server certificate for its clients and a peer certificate for the other nodes.",
       ].join("\n"),
     )
-    .addArgument(new Argument("<kind>", "what it is for").choices(["server", "peer", "client"]).argParser(parseKind))
+    .addArgument(
+      new Argument("<kind>", "kind of certificate").choices(["server", "peer", "client"]).argParser(parseKind),
+    )
     .argument(
       "<name>",
-      "server: any name; peer: id of the node, or '*' for all; client: NAME of cert:NAME in the access policy",
+      "server: any name; peer: id of the node, or '*' for all nodes; client: the NAME in cert:NAME of the access " +
+        "policy",
       parseCertificateName,
     )
-    .option("--host <host>", `for a server or peer: ${hostHelp} (default: its name)`, addHost)
-    .option("--role <name>", "for a client: a role, can be repeated; admin may do everything", addRole)
-    .addOption(lifetimeOption(lifetimeHelp, lifetimeByDefault))
+    .option("--host <host>", `for a server or peer: ${hostHelp} (default: <name>)`, addHost)
+    .option("--role <name>", "for a client: a role (can be repeated); the role admin may do everything", addRole)
+    .addOption(lifetimeOption(lifetimeHelp, defaultLifetime))
     .option(
       "--authority <folder>",
-      `folder with ca.crt and ca.key (default: that of --out if it has a ca.crt, otherwise ${folderByDefault})`,
+      `folder with ca.crt and ca.key (default: the --out folder if it contains ca.crt, otherwise ${defaultFolder})`,
       parseFolder,
     )
-    .option("--out <folder>", "folder for the files (default: that of the authority)", parseFolder)
+    .option("--out <folder>", "folder for the files (default: the authority's folder)", parseFolder)
     .option("--json", "print the files and the expiry as JSON")
     .addHelpText(
       "after",
@@ -148,17 +154,17 @@ ${exitCodeHelp}`,
 function addRenew(certs: Command, ended: Ended): void {
   certs
     .command("renew")
-    .summary("replace certificates with new ones of the same names and roles")
+    .summary("replace certificates with new ones that have the same names and roles")
     .description(
       [
         "Replaces certificates and their keys with new ones, which have the same names, roles and uses.",
         "",
-        "A running node reads the new files by itself. The old certificates stay valid until they expire.",
+        "A running node reloads the files automatically. The old certificates stay valid until they expire.",
       ].join("\n"),
     )
-    .argument("<file...>", "certificates, such as certs/server.crt, whose key is in certs/server.key")
-    .addOption(lifetimeOption(lifetimeHelp, lifetimeByDefault))
-    .option("--authority <folder>", "folder with ca.crt and ca.key (default: that of the certificate)", parseFolder)
+    .argument("<file...>", "certificate files; the key of certs/server.crt must be in certs/server.key")
+    .addOption(lifetimeOption(lifetimeHelp, defaultLifetime))
+    .option("--authority <folder>", "folder with ca.crt and ca.key (default: the certificate's folder)", parseFolder)
     .option("--json", "print the files and the expiry as JSON")
     .addHelpText(
       "after",
@@ -176,24 +182,25 @@ ${exitCodeHelp}`,
 
 type Kind = CertificateRequest["kind"];
 
-const hostHelp = "DNS name or IP address by which others reach the node, can be repeated";
+const hostHelp = "DNS name or IP address at which the node is reached; can be repeated";
 
 function requestOf(kind: Kind, name: string, { host, role }: IssueFlags): CertificateRequest {
-  if (name === anyNode && kind !== "peer") throw usage("only the certificate of a peer can be for any node");
+  if (name === anyNode && kind !== "peer") throw usage("only a peer certificate can have the name '*'");
   if (kind === "client") {
     if (host !== undefined) throw usage("a client certificate has no hosts: remove --host");
     return { kind, name, roles: role ?? [] };
   }
-  if (role !== undefined) throw usage(`only client certificates have roles: remove --role, or issue one for a client`);
-  if (kind === "peer" && name !== anyNode && !isNodeId(name)) throw usage(`"${name}" can't be the id of a node`);
+  if (role !== undefined)
+    throw usage(`only client certificates have roles: remove --role, or issue a client certificate`);
+  if (kind === "peer" && name !== anyNode && !isNodeId(name)) throw usage(`"${name}" is not a valid node id`);
   const named = readHost(name);
   const hosts = host ?? (named === undefined ? [] : [named]);
-  if (hosts.length === 0) throw usage(`"${name}" is no DNS name: add --host with a name or address of the server`);
+  if (hosts.length === 0) throw usage(`"${name}" is not a DNS name: add --host with a name or address of the server`);
   return kind === "server" ? { kind, name, hosts } : { kind, nodeId: name, hosts };
 }
 
 function usage(message: string): CommandError {
-  return new CommandError(`${message}. Add --help to see what there is.`, exitCodes.usage);
+  return new CommandError(`${message}. Add --help for usage.`, exitCodes.usage);
 }
 
 function parseKind(text: string): Kind {
@@ -205,7 +212,7 @@ function parseNodeId(text: string): string {
   return text === anyNode ? text : parseName(text);
 }
 
-/** It is part of file names, and of the subject. */
+/** The name becomes part of file names and of the certificate's subject. */
 function parseCertificateName(text: string): string {
   if (text === anyNode || /^[a-zA-Z0-9._@-]{1,63}$/.test(text)) return text;
   throw new InvalidArgumentError("Give 1 to 63 of the characters a-z, A-Z, 0-9, '.', '_', '-' and '@'.");
@@ -228,7 +235,10 @@ function addRole(text: string, before: readonly string[] = []): readonly string[
   return before.includes(text) ? before : [...before, text];
 }
 
-/** The X.509 library needs the polyfill first. That is CommonJS, which Bun may load after the ES modules that are imported beside it. */
+/**
+ * The X.509 library needs the polyfill to be loaded first. The polyfill is CommonJS, so with static imports Bun may
+ * load it after the ES modules.
+ */
 async function loadCerts(): Promise<typeof import("./certs.ts")> {
   await import("reflect-metadata");
   return await import("./certs.ts");

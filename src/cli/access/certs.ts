@@ -1,5 +1,5 @@
 /**
- * `tailrace certs`: makes an authority and its certificates, renews them, and shows certificates of any tool.
+ * `tailrace certs`: creates an authority, issues and renews its certificates, and shows certificates from any tool.
  * @module
  */
 import * as fs from "node:fs/promises";
@@ -45,7 +45,7 @@ export interface InitOptions {
   readonly json?: boolean;
   readonly out: string;
   readonly host?: readonly Host[];
-  /** By default that of the data folder, or `n1`. */
+  /** Defaults to the id in the data folder, or `n1`. */
   readonly nodeId?: string;
   /** Data folder of the node; it need not exist. */
   readonly data: string;
@@ -53,9 +53,9 @@ export interface InitOptions {
 
 export interface IssueOptions {
   readonly json?: boolean;
-  /** Folder of the authority. By default `out` if it has one, otherwise `./certs`. */
+  /** Folder of the authority. Defaults to `out` if that contains an authority, otherwise to `./certs`. */
   readonly authority?: string;
-  /** Folder for the new files; that of the authority by default. */
+  /** Folder for the new files. Defaults to the authority's folder. */
   readonly out?: string;
   /** Seconds. */
   readonly expires: number;
@@ -63,21 +63,21 @@ export interface IssueOptions {
 
 export interface RenewOptions {
   readonly json?: boolean;
-  /** Folder of the authority; that of each file by default. */
+  /** Folder of the authority. Defaults to the folder of each certificate. */
   readonly authority?: string;
   /** Seconds. */
   readonly expires: number;
 }
 
-/** As `tailrace certs init` makes it. */
-const authorityByDefault = "./certs";
-/** As `tailrace serve` has it. */
-const dataByDefault = "./data";
+/** The default of `tailrace certs init --out`. */
+const defaultAuthorityFolder = "./certs";
+/** The default of `tailrace serve --data`. */
+const defaultDataFolder = "./data";
 
 const dayMs = 86_400_000;
 const authorityLifetimeMs = 3650 * dayMs;
 const lifetimeMs = 365 * dayMs;
-/** No file with certificates is as large. The list of a whole operating system has 0.2 MB. */
+/** Far more than any certificate file needs: the bundle of an operating system takes 0.2 MB. */
 const fileMaxBytes = 16 << 20;
 
 const secretMode = 0o600;
@@ -106,7 +106,7 @@ export async function initCerts(options: InitOptions): Promise<number> {
   const facts = { folder: out, nodeId, files: files.map((file) => file.path) };
   await printResult(options, facts, initText({ out, data, nodeId, hosts }).replace(/\n$/, ""));
   if (stored !== undefined && stored !== nodeId && nodeId !== anyNode) {
-    notice(`${data} belongs to node ${stored}. Start ${nodeId} with another folder, as --data.`);
+    notice(`${data} belongs to node ${stored}. Start ${nodeId} with a different --data folder.`);
   }
   return exitCodes.ok;
 }
@@ -115,7 +115,7 @@ export async function initCerts(options: InitOptions): Promise<number> {
 export async function issueCert(request: CertificateRequest, options: IssueOptions): Promise<number> {
   const { out } = options;
   const hasOwn = out !== undefined && (await exists(path.join(out, "ca.crt")));
-  const folder = options.authority ?? (hasOwn ? out : authorityByDefault);
+  const folder = options.authority ?? (hasOwn ? out : defaultAuthorityFolder);
   const authority = await readAuthority(folder);
   const name = request.kind === "peer" ? peerFile(request.nodeId) : `${request.kind}-${request.name}`;
   const base = path.join(out ?? folder, name);
@@ -135,7 +135,8 @@ export async function renewCerts(files: readonly string[], options: RenewOptions
     const old = await readCertificateToRenew(file);
     if (isAuthority(old)) {
       notice(
-        `${file} is an authority and was not renewed. Its successor is a new one: tailrace certs init --out FOLDER.`,
+        `${file} is an authority and was not renewed. ` +
+          "To replace it, create a new one: tailrace certs init --out FOLDER.",
       );
       continue;
     }
@@ -143,7 +144,8 @@ export async function renewCerts(files: readonly string[], options: RenewOptions
     const authority = await readAuthority(folder);
     if (options.authority === undefined && !(await isIssuedBy(authority, old))) {
       throw new CommandError(
-        `cannot renew ${file}: the authority in ${folder} did not issue it. Name its new authority with --authority FOLDER.`,
+        `cannot renew ${file}: the authority in ${folder} did not issue it. ` +
+          "Name its new authority with --authority FOLDER.",
       );
     }
     const pair = await renewCertificate(authority, old, newTerms(options.expires * 1000));
@@ -151,7 +153,7 @@ export async function renewCerts(files: readonly string[], options: RenewOptions
   }
   for (const { file, key, pair } of renewed) {
     const { mode } = await fs.stat(key);
-    // The certificate comes last: when a node reads the new one, its key is there.
+    // Replace the certificate last, so that its key is in place when a node reads it.
     await replaceFiles([
       { path: key, text: pair.key, mode: secretMode },
       { path: file, text: pair.certificate, mode: publicMode },
@@ -159,7 +161,7 @@ export async function renewCerts(files: readonly string[], options: RenewOptions
     await printResult(options, jsonOfPair(file, key, pair), `renewed ${file}, ${expiryOf(pair)}`);
     if ((mode & 0o077) !== 0) {
       notice(
-        `${key} was open to other users. Now only its owner can read it: check that this is the user of the node.`,
+        `${key} was accessible to other users. Now only its owner can read it: check that the node runs as that user.`,
       );
     }
   }
@@ -186,12 +188,12 @@ export async function showCerts(files: readonly string[], { json }: { readonly j
   return exitCode;
 }
 
-/** @param hasOthers As with "certs/*", where keys lie beside their certificates: they are passed over. */
+/** @param hasOthers Other files were given too, as with "certs/*". A file that contains only a key is then skipped. */
 async function readToShow(file: string, hasOthers: boolean) {
   try {
     const found = await readCertificateFile(file);
-    const isKeyAlone = found.hasKey && found.certificates.length === 0 && found.damaged === 0;
-    const problem = isKeyAlone && hasOthers ? undefined : problemOf(file, found);
+    const isKeyOnly = found.hasKey && found.certificates.length === 0 && found.damaged === 0;
+    const problem = isKeyOnly && hasOthers ? undefined : problemOf(file, found);
     return { certificates: found.certificates, problem };
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
@@ -207,7 +209,7 @@ function nowMs(): number {
   return Math.floor(systemClock.nowMicros() / 1000);
 }
 
-/** Where programs on this machine, and near it, reach a node. */
+/** The names and addresses at which local programs and nearby machines reach this machine. */
 function ownHosts(): readonly Host[] {
   const hosts = ["localhost", "127.0.0.1", "::1", os.hostname()].map(readHost).filter((host) => host !== undefined);
   return hosts.filter(({ value }, at) => hosts.findIndex((other) => other.value === value) === at);
@@ -222,7 +224,8 @@ function filesOf(base: string, { certificate, key }: PemPair): readonly WholeFil
 
 async function rejectExisting(files: readonly WholeFile[], todo: string): Promise<void> {
   for (const file of files) {
-    if (await exists(file.path)) throw new CommandError(`${file.path} exists, and is not overwritten. ${todo}.`);
+    if (await exists(file.path))
+      throw new CommandError(`${file.path} already exists and was not overwritten. ${todo}.`);
   }
 }
 
@@ -235,7 +238,7 @@ function exists(file: string): Promise<boolean> {
 
 async function readAuthority(folder: string): Promise<Authority> {
   const [certificateFile, keyFile] = [path.join(folder, "ca.crt"), path.join(folder, "ca.key")];
-  const todo = 'Name the folder with ca.crt and ca.key with --authority, or make it with "tailrace certs init"';
+  const todo = 'Set --authority to the folder with ca.crt and ca.key, or create them with "tailrace certs init"';
   const { certificates } = readCertificates(await readFile(certificateFile, todo));
   const key = new TextDecoder().decode(await readFile(keyFile, todo));
   try {
@@ -253,15 +256,11 @@ async function readCertificateToRenew(file: string) {
   const certificate = present(found.certificates[0], "a file without a problem has a certificate");
   if (isAuthority(certificate)) return certificate;
   if (found.hasKey) {
-    throw new CommandError(
-      `cannot renew ${file}: it has a private key in it, too. Put the key into a file of its own, ${keyFileOf(file)}.`,
-    );
+    throw new CommandError(`cannot renew ${file}: it also contains a private key. Move the key to ${keyFileOf(file)}.`);
   }
   const key = keyFileOf(file);
   await fs.access(key).catch(() => {
-    throw new CommandError(
-      `cannot renew ${file}: its key is not in ${key}. Give the key this name, or issue a new pair.`,
-    );
+    throw new CommandError(`cannot renew ${file}: its key is not in ${key}. Move the key there, or issue a new pair.`);
   });
   return certificate;
 }
@@ -285,12 +284,15 @@ async function readFile(file: string, todo: string): Promise<Uint8Array> {
   throw new CommandError(`cannot read ${file}: it has more than ${formatCount(fileMaxBytes)} bytes. ${todo}.`);
 }
 
-/** Why a file can't be used for its certificates. */
+/** Explains why the certificates in a file can't be used. Returns undefined if they can. */
 function problemOf(file: string, { certificates, hasKey, damaged }: CertificateFile): string | undefined {
-  if (damaged > 0) return `${file} has a damaged certificate. Copy the file again.`;
+  if (damaged > 0) return `${file} has a corrupt certificate. Copy the file again.`;
   if (certificates.length > 0) return undefined;
-  if (hasKey) return `${file} has a private key and no certificate. Name the file of the certificate.`;
-  return `${file} has no certificate in PEM or DER format. Convert it with "openssl pkcs12 -nokeys" or "openssl pkcs7 -print_certs".`;
+  if (hasKey) return `${file} has a private key and no certificate. Give the certificate file instead.`;
+  return (
+    `${file} has no certificate in PEM or DER format. ` +
+    `Convert it with "openssl pkcs12 -nokeys" or "openssl pkcs7 -print_certs".`
+  );
 }
 
 function certificatesIn({ certificate }: PemPair) {
@@ -307,28 +309,28 @@ function expiryOf(pair: PemPair): string {
 
 function notAfterOf(pair: PemPair): Date {
   const [certificate] = certificatesIn(pair);
-  return present(certificate, "it was just made").notAfter;
+  return present(certificate, "a new pair has a certificate").notAfter;
 }
 
 function timeOf(time: Date): string {
   return time.toISOString().replace(/\.\d+Z$/, "Z");
 }
 
-interface MadeFiles {
+interface InitResult {
   readonly out: string;
   readonly data: string;
   readonly nodeId: string;
   readonly hosts: readonly Host[];
 }
 
-function initText({ out, data, nodeId, hosts }: MadeFiles): string {
-  const dataFlag = data === dataByDefault ? "" : `--data ${shellWord(data)} `;
+function initText({ out, data, nodeId, hosts }: InitResult): string {
+  const dataFlag = data === defaultDataFolder ? "" : `--data ${shellWord(data)} `;
   const file = (name: string) => shellWord(path.join(out, name));
   const server = serverAddresses(hosts);
   const peer = peerFile(nodeId);
   const named = nodeId === anyNode ? "" : `--node-id ${nodeId} `;
   return `created in ${out}:
-  ca.crt, ca.key                      the authority. Whoever has ca.key can make certificates: keep it off the nodes
+  ca.crt, ca.key                      the authority. Anyone with ca.key can issue certificates: keep it off the nodes
   server.crt, server.key              for clients of the node, at ${hosts.map(({ value }) => value).join(", ")}
   ${`${peer}.crt, ${peer}.key`.padEnd(34)}  for other nodes of its cluster
   client-admin.crt, client-admin.key  for the first administrator
@@ -344,7 +346,7 @@ Call it as the administrator:
 `;
 }
 
-/** Where a node listens to be reached at one of the hosts. A node listens on 127.0.0.1 by default. */
+/** Listen addresses and a URL that match the certificate's hosts. By default a node listens on 127.0.0.1. */
 function serverAddresses(hosts: readonly Host[]) {
   const local = hosts.find(({ value }) => isLoopback(value) && value !== "::1");
   if (local?.type === "dns" || local?.value === "127.0.0.1") {
@@ -361,7 +363,7 @@ function serverAddresses(hosts: readonly Host[]) {
   };
 }
 
-/** The name of its files, without the ending. */
+/** Base name of the files of a peer certificate. */
 function peerFile(nodeId: string): string {
   return nodeId === anyNode ? "peer" : `peer-${nodeId}`;
 }

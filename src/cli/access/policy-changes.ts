@@ -1,17 +1,20 @@
 /**
- * Changes of an access policy by single permissions, and the difference between two policies.
+ * Adds and removes single permissions of an access policy, and compares two policies.
  * @module
  */
 import { formatPolicy, type Policy, type Rule } from "../../access/policy.ts";
 
-/** Undefined removes all operations, or all stream patterns. */
+/** An undefined `allow` removes all operations; an undefined `streams` matches all stream patterns. */
 export interface Removal {
   readonly subject: string;
   readonly allow: readonly string[] | undefined;
   readonly streams: readonly string[] | undefined;
 }
 
-/** Adds a permission, to an existing rule if that one then allows nothing more. Returns the same policy if it has the permission. */
+/**
+ * Adds a permission. Extends an existing rule if that grants nothing extra. Returns the same object if the policy
+ * already has the permission.
+ */
 export function withPermission(policy: Policy, added: Rule): Policy {
   const { rules } = policy;
   const own = rules.filter(({ subject }) => subject === added.subject);
@@ -26,26 +29,28 @@ export function withPermission(policy: Policy, added: Rule): Policy {
   return { ...policy, rules: rules.map((each) => (each === extended ? rule : each)) };
 }
 
-/** Removes permissions from all rules of the subject that name them as they are given. Returns the same policy if none does. */
+/**
+ * Removes permissions from the subject's rules, comparing names literally. Returns the same object if no rule matches.
+ */
 export function withoutPermission(policy: Policy, removal: Removal): Policy {
   const rules = policy.rules.flatMap((rule) => (rule.subject === removal.subject ? remaining(rule, removal) : [rule]));
   const isChanged = rules.length !== policy.rules.length || rules.some((rule, at) => rule !== policy.rules[at]);
   return isChanged ? { ...policy, rules } : policy;
 }
 
-/** Blocks a caller, as `blockedCaller()` returns it. Returns the same policy if it blocks the caller. */
+/** Returns the same object if the caller is already blocked. @param caller A result of `blockedCaller()`. */
 export function withBlocked(policy: Policy, caller: string): Policy {
   const { blocked = [] } = policy;
   return blocked.includes(caller) ? policy : { ...policy, blocked: [...blocked, caller] };
 }
 
-/** Returns the same policy if it doesn't have this entry. */
+/** Returns the same object if the caller is not blocked. */
 export function withoutBlocked(policy: Policy, caller: string): Policy {
   const { blocked = [] } = policy;
   return blocked.includes(caller) ? { ...policy, blocked: blocked.filter((entry) => entry !== caller) } : policy;
 }
 
-/** The roles, rules and blocked callers that only one of two policies has, a line for each: `- { ... }` or `+ { ... }`. */
+/** A diff of roles, rules and blocked callers, with one line for each change: `- { ... }` or `+ { ... }`. */
 export function differenceOf(before: Policy, after: Policy): readonly string[] {
   const [old, now] = [linesOf(before), linesOf(after)];
   const removed = [...old].filter((line) => !now.has(line)).map((line) => `- ${line}`);
@@ -53,7 +58,7 @@ export function differenceOf(before: Policy, after: Policy): readonly string[] {
   return [...removed, ...added];
 }
 
-/** The rule without the removed permissions: two rules if only some of its streams lose only some of its operations. */
+/** The rule without the removed permissions. Splits it in two if only some streams lose only some operations. */
 function remaining(rule: Rule, { allow, streams }: Removal): readonly Rule[] {
   const keptOperations = rule.allow.filter((operation) => allow !== undefined && !allow.includes(operation));
   const keptStreams = rule.streams.filter((pattern) => streams !== undefined && !streams.includes(pattern));

@@ -1,22 +1,21 @@
 /**
- * `tailrace tokens` and what is below it: flags and help. The implementation is imported when a command runs.
+ * `tailrace tokens` and its subcommands: flags and help. The implementation is imported when a command runs.
  * @module
  */
 import type { Command } from "commander";
-import { type Ended, exitCodeHelp, lifetimeOption, serverOption } from "../options.ts";
+import { type Ended, exitCodeHelp, lifetimeOption, parseList, serverOption } from "../options.ts";
 import type { CreateTokenOptions, TokensOptions } from "./tokens.ts";
 
-/** Adds `tokens` and what is below it. */
 export function addTokens(program: Command, ended: Ended): void {
   const tokens = program
     .command("tokens")
     .summary("create, list and revoke access tokens")
     .description(
       [
-        "Creates, lists and revokes access tokens, which let others do a part of what you may do, for a time.",
+        "Creates, lists and revokes access tokens. A token delegates some of your permissions for a limited time.",
         "",
-        "Programs send a token in the header authorization: Bearer TOKEN. tailrace takes it from TAILRACE_TOKEN. All nodes of " +
-          "the cluster accept it.",
+        "Programs send a token in the header authorization: Bearer TOKEN. The command line reads it from " +
+          "TAILRACE_TOKEN. All nodes of the cluster accept it.",
       ].join("\n"),
     )
     .addHelpText(
@@ -32,7 +31,10 @@ ${exitCodeHelp}`,
   tokens
     .command("ls")
     .summary("list valid tokens")
-    .description("Lists the valid tokens that you have created. With the right to administer, it lists all.")
+    .description(
+      "Lists the valid tokens that you have created. If you have the administer permission, it lists everyone's " +
+        "tokens.",
+    )
     .addOption(serverOption())
     .option("--json", "print one JSON object for each token")
     .addHelpText("after", `\nExample:\n  tailrace tokens ls --json | jq -r .id\n${exitCodeHelp}`)
@@ -42,8 +44,8 @@ ${exitCodeHelp}`,
     });
   tokens
     .command("revoke")
-    .summary("end tokens at once")
-    .description("Revokes tokens. Within a second, all nodes reject them and have ended their open calls.")
+    .summary("revoke tokens")
+    .description("Revokes tokens. Within a second, all nodes reject the tokens and end the calls that use them.")
     .argument("<id...>", "id of the token, as tailrace tokens ls prints it, or the whole token")
     .addOption(serverOption())
     .option("--json", "print one JSON object for each token that was revoked")
@@ -62,13 +64,13 @@ function addCreate(tokens: Command, ended: Ended): void {
       [
         "Creates an access token and prints it. It is not stored, so it can't be shown again.",
         "",
-        "It allows only what --allow and --streams name, and only while you may do that yourself. You need a client certificate " +
-          "or JWT: access tokens can't create others.",
+        "The token allows only the given operations on the given streams, and only as long as you have those " +
+          "permissions yourself. You need a client certificate or a JWT: an access token can't create other tokens.",
       ].join("\n"),
     )
-    .requiredOption("--allow <operations>", "such as append,read; tailrace acl --help explains them", parseList)
-    .option("--streams <patterns>", "such as 'orders/*,prices'; leave it out for observe and administer", parseList)
-    .addOption(lifetimeOption("lifetime, such as 15m; it ends with your own credential at the latest", "1h"))
+    .requiredOption("--allow <operations>", "such as append,read; see tailrace acl --help", parseList)
+    .option("--streams <patterns>", "such as 'orders/*,prices'; omit it for observe and administer", parseList)
+    .addOption(lifetimeOption("lifetime, such as 15m; limited by the expiry of your own credential", "1h"))
     .addOption(serverOption())
     .option("--json", "print one JSON object")
     .addHelpText(
@@ -83,8 +85,4 @@ ${exitCodeHelp}`,
       const { createToken } = await import("./tokens.ts");
       ended(await createToken(options));
     });
-}
-
-function parseList(text: string): readonly string[] {
-  return text.split(",").map((name) => name.trim());
 }

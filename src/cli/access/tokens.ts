@@ -30,9 +30,9 @@ export async function createToken({ server, json, allow, streams = [], expires }
   await standardOutput().write(`${json ? JSON.stringify({ token, ...jsonOf(accessToken) }) : token}\n`);
   if (accessToken?.expires === undefined || accessToken.created === undefined) return exitCodes.ok;
   const lifetimeS = Number(accessToken.expires.seconds - accessToken.created.seconds);
-  // The two times are rounded.
+  // Allow for a second, because both times are rounded.
   const isShorter = lifetimeS < expires - 1;
-  const why = isShorter ? " with the credential that created it, earlier than asked for" : "";
+  const why = isShorter ? " with the credential that created it, earlier than requested" : "";
   const until = `it expires at ${shortTime(accessToken.expires)}${why}`;
   if (!json) notice(`keep this token, which is shown only once: ${until}. Its id is ${accessToken.id}.`);
   else if (isShorter) notice(`${until}.`);
@@ -47,7 +47,7 @@ export async function listTokens({ server, json }: TokensOptions): Promise<numbe
   return exitCodes.ok;
 }
 
-/** `tailrace tokens revoke`; resolves with the exit code. The first that can't be revoked ends it. */
+/** `tailrace tokens revoke`; resolves with the exit code. Stops at the first failure. */
 export async function revokeTokens(ids: readonly string[], options: TokensOptions): Promise<number> {
   await withClient(options.server, async (client) => {
     for (const id of ids.map(accessTokenId)) {

@@ -1,12 +1,11 @@
 /**
- * `tailrace cursors` and what is below it: flags and help. The implementation is imported when a command runs.
+ * `tailrace cursors` and its subcommands: flags and help. The implementation is imported when a command runs.
  * @module
  */
 import type { Command } from "commander";
 import { type Ended, exitCodeHelp, serverOption } from "../options.ts";
 import type { CursorsOptions } from "./cursors.ts";
 
-/** Adds `cursors` and what is below it. */
 export function addCursors(program: Command, ended: Ended): void {
   const cursors = program
     .command("cursors")
@@ -58,14 +57,15 @@ ${exitCodeHelp}`,
     .summary("set a cursor to another position")
     .description(
       [
-        "Sets a cursor to a position, also backwards, and creates it if it doesn't exist.",
+        "Moves a cursor forward or backward to a position. Creates the cursor if it doesn't exist.",
         "",
-        "Stop the consumer first: it reads the cursor only when it starts, and its next commit moves the cursor forward again.",
+        "Stop the consumer first: it reads the cursor only when it starts, and its next commit moves the cursor " +
+          "forward again.",
       ].join("\n"),
     )
     .argument("<stream>", "name of the stream")
     .argument("<cursor>", "name of the cursor")
-    .argument("<position>", "an offset, or another position that tailrace read --from takes")
+    .argument("<position>", "an offset, or any other position that tailrace read --from accepts")
     .addOption(serverOption())
     .option("--json", "print JSON")
     .addHelpText(
@@ -84,7 +84,7 @@ ${exitCodeHelp}`,
   cursors
     .command("rm")
     .summary("delete cursors")
-    .description("Deletes cursors of a stream, without asking.")
+    .description("Deletes cursors of a stream, without asking for confirmation.")
     .argument("<stream>", "name of the stream")
     .argument("<cursor...>", "names of the cursors")
     .addOption(serverOption())

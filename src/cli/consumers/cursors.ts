@@ -17,7 +17,7 @@ export interface CursorsOptions {
   readonly json?: boolean;
 }
 
-/** `tailrace cursors ls`; resolves with the exit code. @param stream Empty: all streams. */
+/** `tailrace cursors ls`; resolves with the exit code. @param stream Empty for all streams. */
 export async function listCursors(stream: string, { server, json }: CursorsOptions): Promise<number> {
   const cursors: Cursor[] = [];
   await withClient(server, async (client) => {
@@ -48,8 +48,8 @@ export async function setCursor(
   { server, json }: CursorsOptions,
 ): Promise<number> {
   const { cursor } = await withClient(server, async (client) => {
-    const place = await placeOf(client, stream, position);
-    return await client.consumers.setCursor({ stream, cursor: name, ...place });
+    const target = await resolvePosition(client, stream, position);
+    return await client.consumers.setCursor({ stream, cursor: name, ...target });
   });
   if (cursor === undefined) return exitCodes.failed;
   const line = json ? JSON.stringify(jsonOf(cursor)) : `set ${name} of ${stream} to offset ${cursor.offset}`;
@@ -57,7 +57,9 @@ export async function setCursor(
   return exitCodes.ok;
 }
 
-/** `tailrace cursors rm`; resolves with the exit code. Those that don't exist end it only when the others are deleted. */
+/**
+ * `tailrace cursors rm`; resolves with the exit code. A missing name fails the command after the others are deleted.
+ */
 export async function deleteCursors(
   stream: string,
   names: readonly string[],
@@ -76,8 +78,8 @@ export async function deleteCursors(
   return exitCodes.ok;
 }
 
-/** The offset at a position. Only an offset needs no right to read the stream. */
-export async function placeOf(
+/** Resolves a position to an offset. Unless the position is an offset, this needs permission to read the stream. */
+export async function resolvePosition(
   client: CommandClient,
   stream: string,
   position: string,
@@ -95,7 +97,7 @@ export async function placeOf(
   })) {
     return { offset: fromPosition(startOffset), streamId };
   }
-  throw new CommandError(`stream "${stream}" did not tell where ${position} is. Try again.`);
+  throw new CommandError(`cannot find position ${position} in stream "${stream}". Try again.`);
 }
 
 function notFound(stream: string, name: string): CommandError {

@@ -1,5 +1,5 @@
 /**
- * `tailrace groups` and what is below it: flags and help. The implementation is imported when a command runs.
+ * `tailrace groups` and its subcommands: flags and help. The implementation is imported when a command runs.
  * @module
  */
 import { type Command, InvalidArgumentError } from "commander";
@@ -7,9 +7,8 @@ import { type Ended, exitCodeHelp, parseCount, parseSeconds, serverOption } from
 import type { GroupsOptions, SetGroupOptions } from "./groups.ts";
 
 const leaseMaxHours = 12;
-const deliveriesMost = 1_000;
+const deliveriesMax = 1_000;
 
-/** Adds `groups` and what is below it. */
 export function addGroups(program: Command, ended: Ended): void {
   const groups = program
     .command("groups")
@@ -18,7 +17,8 @@ export function addGroups(program: Command, ended: Ended): void {
       [
         "Lists, shows, changes and deletes groups: workers that share the records of a stream.",
         "",
-        "The lag is the number of records that no worker has acknowledged. OPEN counts those that are leased, or wait for another one.",
+        "The lag is the number of records that no worker has acknowledged. OPEN counts the records that are leased " +
+          "or waiting to be delivered.",
       ].join("\n"),
     )
     .addHelpText(
@@ -61,17 +61,17 @@ ${exitCodeHelp}`,
     .summary("change the settings of a group, or its position")
     .description(
       [
-        "Changes a group, and creates it if it doesn't exist. What you don't give stays as it is.",
+        "Changes the given settings of a group and keeps the others. Creates the group if it doesn't exist.",
         "",
-        "With --to, the group forgets which records are leased or done, and continues at that position.",
+        "With --to, the group forgets which records are leased or acknowledged, and continues at that position.",
       ].join("\n"),
     )
     .argument("<stream>", "name of the stream")
     .argument("<group>", "name of the group")
-    .option("--lease <time>", "how long a worker has for its records, such as 30s", parseLease)
-    .option("--dead-letters <stream>", 'stream that gets records which fail too often; "": none')
-    .option("--deliveries <number>", "how often a record is delivered before that", parseDeliveries)
-    .option("--to <position>", "an offset, or another position that tailrace read --from takes")
+    .option("--lease <time>", "time that a worker has to process a record, such as 30s", parseLease)
+    .option("--dead-letters <stream>", 'stream for records that fail too often, or "" for none')
+    .option("--deliveries <number>", "number of deliveries before a record goes to --dead-letters", parseDeliveries)
+    .option("--to <position>", "an offset, or any other position that tailrace read --from accepts")
     .addOption(serverOption())
     .option("--json", "print JSON")
     .addHelpText(
@@ -91,7 +91,8 @@ ${exitCodeHelp}`,
     .command("rm")
     .summary("delete groups")
     .description(
-      "Deletes groups of a stream, without asking. Stop their workers first: each would create its group again.",
+      "Deletes groups of a stream, without asking for confirmation. Stop the workers first, or they will recreate " +
+        "their group.",
     )
     .argument("<stream>", "name of the stream")
     .argument("<group...>", "names of the groups")
@@ -115,6 +116,6 @@ function parseLease(text: string): number {
 
 function parseDeliveries(text: string): number {
   const deliveries = parseCount(text);
-  if (deliveries > deliveriesMost) throw new InvalidArgumentError(`Give a whole number from 1 to ${deliveriesMost}.`);
+  if (deliveries > deliveriesMax) throw new InvalidArgumentError(`Give a whole number from 1 to ${deliveriesMax}.`);
   return deliveries;
 }

@@ -10,7 +10,7 @@ import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
 import { printResult, standardOutput } from "../output.ts";
 import { formatDuration } from "../units.ts";
-import { placeOf } from "./cursors.ts";
+import { resolvePosition } from "./cursors.ts";
 
 export interface GroupsOptions {
   readonly server: string;
@@ -25,7 +25,7 @@ export interface SetGroupOptions extends GroupsOptions {
   readonly to?: string;
 }
 
-/** `tailrace groups ls`; resolves with the exit code. @param stream Empty: all streams. */
+/** `tailrace groups ls`; resolves with the exit code. @param stream Empty for all streams. */
 export async function listGroups(stream: string, { server, json }: GroupsOptions): Promise<number> {
   const groups: Group[] = [];
   await withClient(server, async (client) => {
@@ -52,9 +52,11 @@ export async function showGroup(stream: string, name: string, { server, json }: 
 export async function setGroup(stream: string, name: string, options: SetGroupOptions): Promise<number> {
   const { server, json, lease, deadLetters, deliveries, to } = options;
   const { group } = await withClient(server, async (client) => {
-    const place = to === undefined ? {} : await placeOf(client, stream, to);
+    const target = to === undefined ? {} : await resolvePosition(client, stream, to);
     return await client.consumers.setGroup({
-      ...{ stream, group: name, ...place },
+      stream,
+      group: name,
+      ...target,
       ...(lease === undefined ? {} : { leaseMs: lease * 1_000 }),
       ...(deadLetters === undefined ? {} : { deadLetterStream: deadLetters }),
       ...(deliveries === undefined ? {} : { deliveriesMax: deliveries }),
@@ -63,7 +65,8 @@ export async function setGroup(stream: string, name: string, options: SetGroupOp
   if (group === undefined) return exitCodes.failed;
   if (deliveries !== undefined && group.deadLetterStream === "") {
     notice(
-      "--deliveries has no effect until the group has --dead-letters: without, a record is delivered until it is acknowledged",
+      "--deliveries has no effect until the group has --dead-letters. Until then, a record is redelivered until it " +
+        "is acknowledged",
     );
   }
   const line = json ? JSON.stringify(jsonOf(group)) : `set ${name} of ${stream}`;
@@ -71,7 +74,7 @@ export async function setGroup(stream: string, name: string, options: SetGroupOp
   return exitCodes.ok;
 }
 
-/** `tailrace groups rm`; resolves with the exit code. Those that don't exist end it only when the others are deleted. */
+/** `tailrace groups rm`; resolves with the exit code. A missing name fails the command after the others are deleted. */
 export async function deleteGroups(stream: string, names: readonly string[], options: GroupsOptions): Promise<number> {
   await withClient(options.server, async (client) => {
     const missing: string[] = [];

@@ -1,5 +1,5 @@
 /**
- * Collects the files of a bundle. A part that can't be had becomes a note, and the others are collected all the same.
+ * Collects the files of a bundle. A part that is unavailable is listed as missing, and doesn't stop the others.
  * @module
  */
 import { type DescMessage, type MessageShape, toJson } from "@bufbuild/protobuf";
@@ -18,7 +18,7 @@ import { cpuProfileOf, heapOf, heapText } from "./profiles.ts";
 
 export interface BundleFile {
   readonly path: string;
-  /** What it holds. */
+  /** Describes the contents. */
   readonly about: string;
   readonly text: string;
 }
@@ -40,14 +40,14 @@ export interface PartsOptions {
   readonly heap?: boolean;
 }
 
-/** Most streams in a bundle, and as many cursors and groups. */
+/** Maximum number of streams in a bundle. The same limit applies to cursors and to groups. */
 const listedMax = 100_000;
 const pageSize = 1000;
 const limit = { timeoutMs: callMaxMs };
 
 export async function collectParts({ targets, answer }: Discovery, options: PartsOptions): Promise<Parts> {
   const parts: Parts = { files: [], missing: [] };
-  // First, so that the logs and metrics aren't filled with the bundle's own calls.
+  // Collect these first, so that the bundle's own calls don't fill the logs and metrics.
   const answered = await Promise.all(targets.map((target) => addNode(parts, target)));
   const reached = targets.filter((_, at) => answered[at]);
   if (answer instanceof RequestError) {
@@ -62,7 +62,7 @@ export async function collectParts({ targets, answer }: Discovery, options: Part
       addFile(parts, `${folderOf(target)}/cpu.cpuprofile`, "a CPU profile", cpuProfileOf(target, durationMs));
     await Promise.all(reached.map(profile));
   }
-  // One node at a time, because each pauses.
+  // One node at a time, because a node pauses while it takes the snapshot.
   for (const target of options.heap ? reached : []) {
     await addFile(parts, `${folderOf(target)}/heap.txt`, "objects on the heap, by type", heapOf(target).then(heapText));
   }
@@ -91,11 +91,11 @@ async function addNode(parts: Parts, target: Target): Promise<boolean> {
     { path: `${folder}/metrics.txt`, about: "all metrics", text: redacted(metrics) },
   );
   const path = `${folder}/settings.txt`;
-  if (rows.length === 0) parts.missing.push({ what: path, why: "the node is a part of another program" });
+  if (rows.length === 0) parts.missing.push({ what: path, why: "the node is embedded in another program" });
   else
     parts.files.push({
       path,
-      about: "settings in force",
+      about: "effective settings",
       text: `${columns([["SETTING", "VALUE", "SOURCE"], ...rows])}\n`,
     });
 
@@ -108,7 +108,7 @@ async function addNode(parts: Parts, target: Target): Promise<boolean> {
   return true;
 }
 
-/** A node may be named `..`. */
+/** Escapes the id, because a node may be named `..`. */
 function folderOf({ id }: Pick<Target, "id">): string {
   return `nodes/${encodeURIComponent(id).replace(/^\./, "%2E") || "unknown"}`;
 }
@@ -144,7 +144,8 @@ async function addLists(parts: Parts, server: string, streamCount: number): Prom
     Object.entries({ streams, cursors, groups }).map(([name, page]) => addList(parts, server, name, page)),
   );
   if (listed !== undefined && listed < streamCount) {
-    const what = `${formatCount(streamCount - listed)} of ${formatCount(streamCount)} streams, and their cursors and groups`;
+    const counts = `${formatCount(streamCount - listed)} of ${formatCount(streamCount)}`;
+    const what = `${counts} streams, and their cursors and groups`;
     parts.missing.push({ what, why: "the caller may not read them, or they were just deleted" });
   }
 }
@@ -158,7 +159,7 @@ function lineOf<Schema extends DescMessage>(schema: Schema, message: MessageShap
   return `${redactedJson(toJson(schema, message))}\n`;
 }
 
-/** Keeps the pages that it got before a failure. Resolves with the number of items if the list is complete. */
+/** Keeps the pages received before a failure. Resolves with the number of items if the list is complete. */
 async function addList(parts: Parts, server: string, name: string, page: Page): Promise<number | undefined> {
   const lines: string[] = [];
   const listAll = async (client: CommandClient) => {

@@ -1,5 +1,5 @@
 /**
- * `tailrace debug bundle`: writes one archive for a bug report, and says what is in it and what is missing.
+ * `tailrace debug bundle`: writes one archive for a bug report, and lists its contents and the missing parts.
  * @module
  */
 import { gzipSync } from "node:zlib";
@@ -21,10 +21,10 @@ export interface BundleOptions extends PartsOptions {
   readonly json?: boolean;
 }
 
-/** All files of the archive are in it. */
+/** Top-level folder of the archive. */
 const folder = "tailrace-bundle";
 
-/** Runs the command; resolves with the exit code. Missing parts are no failure: a bundle is for a cluster that has problems. */
+/** Resolves with the exit code. Missing parts are not a failure: bundles are made of clusters that have problems. */
 export async function writeBundle(options: BundleOptions): Promise<number> {
   exitOnSignals();
   const file = outputPath(options.output, "bundle", "tar.gz");
@@ -50,13 +50,14 @@ export async function writeBundle(options: BundleOptions): Promise<number> {
 
 function contentsText({ files, missing }: Parts): string {
   const lines = [
-    "The bundle holds:",
+    "The bundle contains:",
     columns(files.map(({ path, about }) => [`  ${path}`, about])),
     "",
-    missing.length === 0 ? "Nothing is missing." : "It lacks:",
+    missing.length === 0 ? "Nothing is missing." : "Missing:",
     ...missing.map(({ what, why }) => `  ${what}: ${why}`),
     "",
-    "It has no records, tokens, keys or passwords. It does name streams, consumers, callers, addresses and paths.",
+    "The bundle has no records, tokens, keys or passwords. It does name streams, consumers, callers, addresses and " +
+      "paths.",
   ];
   return `${lines.join("\n")}\n`;
 }

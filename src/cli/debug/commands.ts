@@ -1,5 +1,5 @@
 /**
- * `tailrace debug` and what is below it: flags and help. The implementation is imported when a command runs.
+ * `tailrace debug` and its subcommands: flags and help. The implementation is imported when a command runs.
  * @module
  */
 import { Argument, type Command, Option } from "commander";
@@ -14,7 +14,6 @@ import type { HeapOptions, ProfileOptions } from "./profiles.ts";
 const parseProfileMs = durationBetween(100, cpuProfileMaxMs, "100ms to 60s");
 const parseLevelMs = durationBetween(1000, logLevelMaxS * 1000, "1s to 7d");
 
-/** Adds `debug` and what is below it. */
 export function addDebug(program: Command, ended: Ended): void {
   const debug = program
     .command("debug")
@@ -29,15 +28,16 @@ export function addDebug(program: Command, ended: Ended): void {
 function addBundle(debug: Command, ended: Ended): void {
   debug
     .command("bundle")
-    .summary("write an archive with what a bug report needs")
+    .summary("write an archive for a bug report")
     .description(
-      "Writes a .tar.gz with the status of the cluster, the metadata of streams, and the version, settings, metrics and recent " +
-        "log of each node. It has no records and no secrets. The command lists what it could not get, and succeeds all the " +
-        "same. It needs the right to observe; logs and profiles need the right to administer.",
+      "Writes a .tar.gz with the status of the cluster, the metadata of streams, and the version, settings, " +
+        "metrics and recent log of each node. The archive contains no records or secrets. Parts that are unavailable " +
+        "are listed, and don't fail the command. Requires the observe permission; logs and profiles require " +
+        "administer.",
     )
     .addOption(outputOption("tailrace-bundle-TIME.tar.gz"))
-    .option("--cpu-profile <time>", "add a CPU profile of each node, of up to 60s", parseProfileMs)
-    .option("--heap", "add a heap summary of each node; one after the other pauses for it")
+    .option("--cpu-profile <time>", "profile the CPU of each node for this long, up to 60s", parseProfileMs)
+    .option("--heap", "add a heap summary of each node; this pauses the nodes, one at a time")
     .addOption(serverOption())
     .option("--json", "print JSON")
     .addHelpText("after", examples("bundle", "bundle --cpu-profile 10s --output slow.tar.gz"))
@@ -52,8 +52,9 @@ function addLogLevel(debug: Command, ended: Ended): void {
     .command("log-level")
     .summary("show or change the log level of running nodes")
     .description(
-      "Shows the log level of each node, or changes it until the node restarts or gets SIGHUP. A change needs the right to " +
-        "administer. The command fails if a node didn't answer; the others have the new level then.",
+      "Shows the log level of each node, or changes it until the node restarts or gets SIGHUP. A change requires " +
+        "the administer permission. If a node doesn't answer, the command fails, but the other nodes keep the new " +
+        "level.",
     )
     .addArgument(new Argument("[level]", "the new level").choices(logLevels))
     .option("--node <id>", "only this node")
@@ -61,7 +62,7 @@ function addLogLevel(debug: Command, ended: Ended): void {
       Math.ceil(parseLevelMs(text) / 1000),
     )
     .addOption(serverOption())
-    .option("--json", "print JSON, an object a line")
+    .option("--json", "print one JSON object per line")
     .addHelpText("after", examples("log-level", "log-level debug --for 10m", "log-level warn --node n2"))
     .action(async (level: string | undefined, options: LogLevelOptions) => {
       if (level === undefined && options.for !== undefined) {
@@ -76,15 +77,17 @@ function addLogLevel(debug: Command, ended: Ended): void {
 }
 
 function addProfiles(debug: Command, ended: Ended): void {
-  const nodeHelp = "the node to profile (default: that of --server)";
+  const nodeHelp = "the node to profile (default: the node at --server)";
   debug
     .command("profile")
     .summary("write a CPU profile of a node")
     .description(
-      "Samples where a node spends its CPU time, and writes a file that Chrome's DevTools open. The node serves meanwhile. It " +
-        "needs the right to administer.",
+      "Samples where a node spends its CPU time, and writes a file for Chrome's DevTools. The node keeps serving " +
+        "requests. Requires the administer permission.",
     )
-    .addOption(new Option("--for <time>", "how long, up to 60s").default(10_000, "10s").argParser(parseProfileMs))
+    .addOption(
+      new Option("--for <time>", "duration of the profile, up to 60s").default(10_000, "10s").argParser(parseProfileMs),
+    )
     .option("--node <id>", nodeHelp)
     .addOption(outputOption("tailrace-cpu-TIME.cpuprofile"))
     .addOption(serverOption())
@@ -98,12 +101,12 @@ function addProfiles(debug: Command, ended: Ended): void {
     .command("heap")
     .summary("count the objects on the heap of a node")
     .description(
-      "Prints the number and size of a node's objects by type, never their contents. The node pauses for it, often for " +
-        "seconds, so its streams may get other leaders. It needs the right to administer.",
+      "Prints the number and size of a node's objects by type, never their contents. This pauses the node, often " +
+        "for seconds, so its streams may elect other leaders. Requires the administer permission.",
     )
     .option("--node <id>", nodeHelp)
     .addOption(serverOption())
-    .option("--json", "print JSON, an object a line")
+    .option("--json", "print one JSON object per line")
     .addHelpText("after", examples("heap --node n2 | head"))
     .action(async (options: HeapOptions) => {
       const { printHeap } = await import("./profiles.ts");
@@ -111,10 +114,11 @@ function addProfiles(debug: Command, ended: Ended): void {
     });
 }
 
-function outputOption(byDefault: string): Option {
-  return new Option("-o, --output <file>", `a new file, or - for standard output (default: ${byDefault})`).argParser(
-    parseFile,
-  );
+function outputOption(defaultName: string): Option {
+  return new Option(
+    "-o, --output <file>",
+    `file to create, or - for standard output (default: ${defaultName})`,
+  ).argParser(parseFile);
 }
 
 function examples(...commands: readonly string[]): string {

@@ -20,7 +20,7 @@ export interface LogLevelOptions {
   readonly json?: boolean;
 }
 
-/** Runs the command; resolves with the exit code: `failed` unless each node has answered. */
+/** Runs the command; resolves with the exit code: `failed` unless every node answered. */
 export async function logLevel(level: string | undefined, options: LogLevelOptions): Promise<number> {
   const found = await discover(options.server);
   const targets = options.node === undefined ? found.targets : [targetNamed(found, options.node)];
@@ -42,7 +42,7 @@ export async function logLevel(level: string | undefined, options: LogLevelOptio
   const lines = options.json ? rows.map((row) => JSON.stringify(row)).join("\n") : tableOf(rows);
   await standardOutput().write(`${lines}\n`);
   if (options.node === undefined && found.answer instanceof RequestError) {
-    notice(`only the node of --server was called, because it doesn't list the others: ${whyOf(found.answer)}.`);
+    notice(`only the node at --server was called, because it didn't list the other nodes: ${whyOf(found.answer)}.`);
     return exitCodes.failed;
   }
   return rows.some(({ error }) => error !== undefined) ? exitCodes.failed : exitCodes.ok;

@@ -1,5 +1,6 @@
 /**
- * Calls DebugService on the nodes of a cluster. Nodes don't forward these calls, so each is called at the URL that it advertises.
+ * Calls DebugService on the nodes of a cluster. Nodes don't forward these calls, so each is called at the URL that it
+ * advertises.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -14,7 +15,7 @@ import { onOneLine } from "../one-line.ts";
 
 /** A node to call. */
 export interface Target {
-  /** Empty: whichever node answers. */
+  /** Empty if any node may answer. */
   readonly id: string;
   /** Tried in turn. */
   readonly urls: readonly string[];
@@ -25,14 +26,14 @@ export type Outcome<T> = { readonly ok: true; readonly value: T } | { readonly o
 /** The nodes that one node knows. */
 export interface Discovery {
   readonly targets: readonly Target[];
-  /** An error if the node doesn't list the others. Then it is the only target. */
+  /** An error if the node didn't list the other nodes. That node is then the only target. */
   readonly answer: Answer | RequestError;
 }
 
-/** A node that answers at all does so within this time, even a busy one. */
+/** Timeout of a call, long enough for a busy node. */
 export const callMaxMs = 15_000;
 
-/** @throws {RequestError} There is no node at `server`, or it doesn't know the caller. */
+/** @throws {RequestError} There is no node at `server`, or it can't authenticate the caller. */
 export async function discover(server: string): Promise<Discovery> {
   try {
     const answer = await withClient(server, ({ cluster }) =>
@@ -58,7 +59,10 @@ export function targetNamed({ targets, answer }: Discovery, id: string): Target 
   );
 }
 
-/** The nodes that haven't left. @param entry The URL that listed them: it works even if that node's own URL can't be reached. */
+/**
+ * The nodes that haven't left the cluster.
+ * @param entry URL of the node that listed them. It works even if that node's advertised URL is unreachable.
+ */
 export function targetsOf(servers: readonly Server[], entry: string): Target[] {
   return servers
     .filter(({ state }) => state !== ServerState.LEFT)
@@ -83,7 +87,7 @@ export async function callNode<T>(
     const isElsewhere = error instanceof RequestError && error.reason === "CLUSTER_REFUSED";
     if (isElsewhere && others.length > 0) return await callNode({ id, urls: others }, call, options);
     if (!lacksService(error)) throw error;
-    throw new CommandError("the node has an older version, without DebugService. Upgrade it to use this.");
+    throw new CommandError("the node runs an older version without DebugService. Upgrade it to use this command.");
   }
 }
 
@@ -92,7 +96,7 @@ function lacksService(error: unknown): boolean {
   return error.code === Code.Unimplemented && error.reason !== "NOT_BUILT" && !isStranger(error);
 }
 
-/** Turns the failure of a request into one line. Bugs are thrown. */
+/** Turns a failed request into a one-line reason. Rethrows other errors, which are bugs. */
 export async function outcomeOf<T>(work: Promise<T>): Promise<Outcome<T>> {
   try {
     return { ok: true, value: await work };

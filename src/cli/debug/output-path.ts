@@ -7,15 +7,15 @@ import { createFiles } from "../whole-files.ts";
 export const toStandardOutput = "-";
 
 /**
- * The path of `--output`, or a name with the time in the current folder. It is checked before the work that would be lost.
- * @throws {CommandError} The file exists, or a terminal would get it.
+ * The path in `--output`, or a timestamped name in the current folder. Call this first, so that no work is wasted.
+ * @throws {CommandError} The file exists, or the output would go to a terminal.
  */
 export function outputPath(given: string | undefined, kind: string, extension: string): string {
   const time = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
   const file = given ?? `tailrace-${kind}-${time}.${extension}`;
   if (file === toStandardOutput) {
     if (process.stdout.isTTY) throw new CommandError("standard output is a terminal. Redirect it, or name a file.");
-  } else if (fs.existsSync(file)) throw new CommandError(`${file} exists already. Name another file with --output.`);
+  } else if (fs.existsSync(file)) throw new CommandError(`${file} already exists. Name another file with --output.`);
   return file;
 }
 

@@ -24,7 +24,7 @@ export interface ProfileOptions extends HeapOptions {
   readonly output?: string;
 }
 
-/** The snapshot of a large heap takes long on a busy machine. */
+/** The snapshot of a large heap takes minutes on a busy machine. */
 const heapMaxMs = 5 * 60_000;
 
 /** `tailrace debug profile`; resolves with the exit code. */

@@ -1,5 +1,6 @@
 /**
- * Checks the time of day, which decides append times, retention and the validity of certificates and tokens. Asks no time server.
+ * Checks the wall clock, which determines append times, retention and the validity of certificates and tokens. Contacts
+ * no time server.
  * @module
  */
 import * as fs from "node:fs";
@@ -11,15 +12,15 @@ import { readSystemFile } from "./volume.ts";
 /** The clock of another machine. */
 export interface OtherClock {
   readonly name: string;
-  /** The least that it is ahead of this machine's. Negative: behind. */
+  /** Lower bound of its offset from this machine's clock. Negative if it is behind. */
   readonly aheadMs: number;
 }
 
-/** No version of tailrace is older. A clock that was never set is. */
+/** An earlier time predates tailrace, so the clock was never set. */
 const earliestMs = Date.UTC(2025, 0);
-/** Clocks that a time service sets differ by far less. */
+/** Synchronized clocks differ by far less. */
 const differenceMaxMs = 2_000;
-/** As /proc names them: 15 characters at most. */
+/** Process names as in /proc, which truncates them to 15 characters. */
 const timeServices = ["chronyd", "ntpd", "ntpd-rs", "ntp-daemon", "systemd-timesyn", "phc2sys"];
 const check = "clock";
 const hint =
@@ -40,7 +41,8 @@ export function checkClock(others: readonly OtherClock[]): Finding[] {
 
 function differenceOf({ name, aheadMs }: OtherClock): Finding {
   const status = Math.abs(aheadMs) * 1_000 > clockToleranceMicros ? "problem" : "warning";
-  const message = `The clock of ${name} is ${formatDuration(Math.abs(aheadMs))} ${aheadMs > 0 ? "ahead of" : "behind"} this one`;
+  const direction = aheadMs > 0 ? "ahead of" : "behind";
+  const message = `The clock of ${name} is ${formatDuration(Math.abs(aheadMs))} ${direction} this one`;
   return { check, status, message, hint, measured: { aheadMs } };
 }
 

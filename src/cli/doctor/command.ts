@@ -3,14 +3,13 @@ import { type Ended, exitCodeHelp } from "../options.ts";
 import { addSettingFlags, settingsOf } from "../settings/flags.ts";
 import type { DoctorOptions } from "./doctor.ts";
 
-/** Adds `doctor`. */
 export function addDoctor(program: Command, ended: Ended): void {
   const command = program
     .command("doctor")
     .summary("check this machine before a node starts on it")
     .description(description)
     .option("--json", "print the findings as JSON")
-    .option("--strict", "exit with 1 after warnings, too");
+    .option("--strict", "also exit with 1 if there are warnings");
   addSettingFlags(command);
   command.addHelpText("after", examples).action(async (options: DoctorOptions) => {
     const { doctor } = await import("./doctor.ts");
@@ -20,10 +19,11 @@ export function addDoctor(program: Command, ended: Ended): void {
 
 const description = [
   "Checks whether a node can run well here, and says what to change: settings, data folder, disk, limits, ports, " +
-    "certificates, seeds and clock. Give it the flags, variables and file of serve, and run it as the user of the node.",
+    "certificates, seeds and clock. Run it with the same flags, variables and config file as serve, and as the same " +
+    "user.",
   "",
-  "It writes up to 64 MiB to a temporary file on the volume of the data folder, and leaves nothing there. It contacts only " +
-    "the seeds, their name servers and the URL of --jwt-keys. It exits with 1 if it finds a problem.",
+  "It writes up to 64 MiB to a temporary file on the volume of the data folder, and removes it afterwards. It " +
+    "contacts only the seeds, their name servers and the URL of --jwt-keys. It exits with 1 if it finds a problem.",
 ].join("\n");
 
 const examples = `

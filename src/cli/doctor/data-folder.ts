@@ -24,7 +24,7 @@ import { measureDisk } from "./disk-speed.ts";
 import { type Finding, problemOf } from "./finding.ts";
 import { checkFileSystem, mountOf } from "./volume.ts";
 
-/** With less space for appends, the journal and a few segments fill the volume. */
+/** With less space, the journal and a few segments would fill the volume. */
 const availableMinBytes = 1e9;
 
 /** @returns `nodeId`: the id that the node will have. Undefined if it will be a random one. */
@@ -70,7 +70,7 @@ async function checkContents(folder: string, nodeId: string | undefined): Promis
   const id = await loadId(disk, folder, systemHash);
   if (id === undefined) await rejectForeignFiles(disk, folder);
   else if (nodeId !== undefined) checkNode(id, nodeId, folder);
-  // A start as root leaves files that the user of the node can't write.
+  // A node that was once started as root leaves files that its regular user can't write.
   for (const name of ["lock", "journal", "groups"].filter((name) => names.includes(name))) {
     await fs.promises.access(path.join(folder, name), fs.constants.R_OK | fs.constants.W_OK).catch((error: unknown) => {
       throw diskFailure("Cannot write", path.join(folder, name), error);
@@ -94,7 +94,10 @@ function nearestExisting(folder: string): string {
   }
 }
 
-/** Tries what a node does with its folder. The file loses its name at once, so a kill during the measurement leaves nothing. */
+/**
+ * Tries the file operations that a node needs. The file is unlinked at once, so a kill during the measurement leaves
+ * nothing behind.
+ */
 async function openUnnamedFile(parent: string): Promise<DiskFile> {
   const disk = nodeDisk();
   const folder = path.join(parent, `.tailrace-doctor-${crypto.randomUUID()}`);
@@ -102,7 +105,7 @@ async function openUnnamedFile(parent: string): Promise<DiskFile> {
     throw diskFailure("Cannot create a folder in", parent, error);
   });
   try {
-    await present(await disk.lock(folder), "nobody else knows the folder").release();
+    await present(await disk.lock(folder), "no other process uses the temporary folder").release();
     await disk.syncFolder(folder);
     return present(await disk.open(path.join(folder, "test"), { create: true }), "the file was created");
   } finally {

@@ -9,18 +9,18 @@ import type { Finding } from "./finding.ts";
 import { deviceWrites, type Mount } from "./volume.ts";
 
 const pageBytes = 4096;
-const pieceBytes = 1 << 20;
-const piecesMax = 64;
+const chunkBytes = 1 << 20;
+const chunksMax = 64;
 const syncsMax = 200;
-/** For each of the two measurements. */
+/** Time limit of each of the two measurements. */
 const measureMaxMs = 1_000;
-/** An append waits for up to two syncs. Local SSDs take 1 ms or less, the volumes of clouds a few. */
+/** An append waits for up to two syncs. Local SSDs take 1 ms or less, cloud volumes a few ms. */
 const slowSyncMs = 10;
 const slowBytesPerS = 20e6;
 
 export interface MeasureOptions {
   readonly mount: Mount | undefined;
-  /** The measurement uses half of it at most. */
+  /** The measurement uses at most half of this. */
   readonly availableBytes: number;
   readonly signal: AbortSignal;
 }
@@ -30,57 +30,65 @@ export async function measureDisk(
   file: DiskFile,
   { mount, availableBytes, signal }: MeasureOptions,
 ): Promise<Finding[]> {
-  const pieces = Math.min(piecesMax, Math.floor(availableBytes / 2 / pieceBytes));
-  if (pieces === 0) return [];
+  const chunks = Math.min(chunksMax, Math.floor(availableBytes / 2 / chunkBytes));
+  if (chunks === 0) return [];
   // Random, because some file systems compress.
-  const piece = randomBytes(pieceBytes);
+  const chunk = randomBytes(chunkBytes);
   const timeSyncs = async (count: number, bytes: number) => {
     const timesMs: number[] = [];
     const endMs = performance.now() + measureMaxMs;
     do {
       const beginMs = performance.now();
-      await file.write([piece.subarray(pieceBytes - bytes)], timesMs.length * bytes);
+      await file.write([chunk.subarray(chunkBytes - bytes)], timesMs.length * bytes);
       await file.sync();
       timesMs.push(performance.now() - beginMs);
     } while (timesMs.length < count && performance.now() < endMs && !signal.aborted);
     return timesMs;
   };
-  const largeMs = await timeSyncs(pieces, pieceBytes);
+  const largeMs = await timeSyncs(chunks, chunkBytes);
   const writesBefore = deviceWrites(mount);
-  // As the journal does, these overwrite blocks that the file has already.
+  // Like the journal, these writes overwrite blocks that are already allocated.
   const smallMs = await timeSyncs(syncsMax, pageBytes);
   const writesAfter = deviceWrites(mount);
   const writes = writesBefore === undefined || writesAfter === undefined ? undefined : writesAfter - writesBefore;
-  return [judgeSyncs(smallMs.length, writes), judgeSpeed(smallMs, largeMs)];
+  return [checkSyncs(smallMs.length, writes), checkSpeed(smallMs, largeMs)];
 }
 
-function judgeSyncs(syncs: number, writes: number | undefined): Finding {
+function checkSyncs(syncs: number, writes: number | undefined): Finding {
   const check = "syncs";
   if (writes === undefined) {
     const message = "The volume has no device that counts its writes, so it is not known whether syncs reach a disk";
-    return { check, status: "unknown", message, hint: "Cut the power once under load: see docs/deploy-checklist.md" };
+    return {
+      check,
+      status: "unknown",
+      message,
+      hint: "Test it with a power cut under load: see docs/deploy-checklist.md",
+    };
   }
   const measured = { syncs, deviceWrites: writes };
-  // Each sync has a new page to write. Half leaves room for writes that the kernel merges with those of other processes.
+  // Each sync writes a new page. Require only half as many writes, because the kernel may merge some with those of
+  // other processes.
   if (writes < syncs / 2) {
-    const message = `${syncs} syncs caused only ${writes} writes to the device: a power cut can lose acknowledged records`;
+    const message = `${syncs} syncs caused only ${writes} device writes: a power cut can lose acknowledged records`;
     const hint = "Remove what disables syncs, such as eatmydata, a system call filter or a setting of the sandbox";
     return { check, status: "problem", message, hint, measured };
   }
-  const message = "Syncs reach the device. Only a power cut can show whether the device keeps them";
+  const message = "Syncs reach the device. Only a power cut can show whether the device honours them";
   return { check, status: "ok", message, measured };
 }
 
-function judgeSpeed(smallMs: readonly number[], largeMs: readonly number[]): Finding {
+function checkSpeed(smallMs: readonly number[], largeMs: readonly number[]): Finding {
   const sorted = smallMs.toSorted((a, b) => a - b);
   const percentile = (share: number) => Number((sorted[Math.floor(share * (sorted.length - 1))] ?? 0).toFixed(2));
-  const bytesPerS = Math.round((1000 * largeMs.length * pieceBytes) / largeMs.reduce((sum, ms) => sum + ms));
+  const bytesPerS = Math.round((1000 * largeMs.length * chunkBytes) / largeMs.reduce((sum, ms) => sum + ms));
   const measured = { syncMedianMs: percentile(0.5), syncP99Ms: percentile(0.99), bytesPerS };
   const message =
     `A sync takes ${measured.syncMedianMs} ms (99th percentile: ${measured.syncP99Ms} ms), ` +
     `and synced writes reach ${formatBytes(bytesPerS)}/s`;
   const finding: Finding = { check: "disk-speed", status: "ok", message, measured };
   if (measured.syncMedianMs <= slowSyncMs && bytesPerS >= slowBytesPerS) return finding;
-  const hint = `Each append waits for a sync. Use an SSD that takes less than ${slowSyncMs} ms and writes ${formatBytes(slowBytesPerS)}/s`;
+  const hint =
+    `Each append waits for a sync. Use an SSD that syncs in less than ${slowSyncMs} ms and ` +
+    `writes ${formatBytes(slowBytesPerS)}/s`;
   return { ...finding, status: "warning", hint };
 }

@@ -1,5 +1,5 @@
 /**
- * `tailrace doctor`: checks a machine for the node that the settings of `serve` describe.
+ * `tailrace doctor`: checks whether a node with the given `serve` settings can run on this machine.
  * @module
  */
 import { pino } from "pino";
@@ -35,7 +35,7 @@ export async function doctor(resolve: () => Promise<ResolvedSettings>, options: 
     settings = await resolve();
     checkCombination(settings);
   } catch (error) {
-    // A number out of range is a finding. Other mistakes are errors of usage, as for each command.
+    // A number out of range is a finding. Other mistakes are usage errors, as in every command.
     if (!(error instanceof CommandError) || error.exitCode === exitCodes.usage) throw error;
     const words =
       error instanceof InvalidValue
@@ -73,19 +73,19 @@ async function printReport(findings: readonly Finding[], options: DoctorOptions)
   await standardOutput()
     .write(options.json ? `${JSON.stringify(report)}\n` : asText(report))
     .catch((error: unknown) => {
-      // The exit code is the verdict, also for a reader that has gone.
+      // The exit code reports the result even if the output was closed early.
       if (!(error instanceof OutputClosedError)) throw error;
     });
   return report.problems > 0 || (options.strict && report.warnings > 0) ? exitCodes.failed : exitCodes.ok;
 }
 
-function checkSettings(node: NodeOptions, ofVariables: readonly string[]): Finding[] {
+function checkSettings(node: NodeOptions, variableWarnings: readonly string[]): Finding[] {
   try {
     checkedSettings(node);
   } catch (error) {
     return [problemOf("settings", error)];
   }
-  const warnings = [...ofVariables, ...(node.cluster === undefined ? [] : clusterWarnings(node.cluster))];
+  const warnings = [...variableWarnings, ...(node.cluster === undefined ? [] : clusterWarnings(node.cluster))];
   if (warnings.length === 0) return [{ check: "settings", status: "ok", message: "The settings are valid" }];
   return warnings.map((message) => ({ check: "settings", status: "warning", message }));
 }

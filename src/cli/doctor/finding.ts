@@ -28,11 +28,11 @@ export interface Finding {
   readonly message: string;
   /** What to change, or how to find out. */
   readonly hint?: string;
-  /** Figures of the message, for programs. */
+  /** The numbers in the message, for programs. */
   readonly measured?: Readonly<Record<string, number>>;
 }
 
-/** The finding for an error that would end the start of a node. Rethrows errors without a hint, which are bugs. */
+/** Converts an error that would prevent a node from starting. Rethrows errors without a hint, which are bugs. */
 export function problemOf(check: Check, error: unknown): Finding {
   if (!(error instanceof Error && "todo" in error && typeof error.todo === "string")) throw error;
   return { check, status: "problem", message: error.message, hint: error.todo };

@@ -1,5 +1,5 @@
 /**
- * Opens the ports of the node for a moment.
+ * Checks that the node's ports are free, by briefly listening on them.
  * @module
  */
 import type * as net from "node:net";
@@ -14,7 +14,7 @@ export async function checkPorts({
   cluster,
 }: ServedNodeOptions): Promise<{ findings: Finding[]; clientAddresses: readonly string[] }> {
   const findings: Finding[] = [];
-  // The first port stays open, so that one port in both flags is found.
+  // Keep the first port open, to detect that both flags name the same port.
   const servers: net.Server[] = [];
   const tryPort = async (flag: string, address: ServedNodeOptions["listen"]) => {
     try {

@@ -1,5 +1,5 @@
 /**
- * Checks the user and the limits of this process, which a node that is started in the same way has too.
+ * Checks the user and the resource limits of this process. A node that is started in the same way has the same ones.
  * @module
  */
 import { diskAdvice } from "../../base/disk-advice.ts";
@@ -12,9 +12,9 @@ import { formatBytes, formatCount } from "../units.ts";
 import type { Finding } from "./finding.ts";
 import { readSystemFile } from "./volume.ts";
 
-/** For the journal, the runtime and connections between nodes. */
+/** File descriptors for the journal, the runtime and peer connections. */
 const otherFiles = 2_000;
-/** For the runtime and its garbage. */
+/** Memory for the runtime and for uncollected garbage. */
 const otherMemoryBytes = 256 << 20;
 
 export function checkProcess(options: Settings): Finding[] {
@@ -24,7 +24,7 @@ export function checkProcess(options: Settings): Finding[] {
 function checkUser(): Finding {
   const uid = process.geteuid?.();
   if (uid !== 0) return { check: "user", status: "ok", message: `The checks ran as user ${uid}` };
-  const hint = "A node needs no privileges. Run it as an ordinary user, and this command as the same user";
+  const hint = "A node needs no privileges. Run it as an ordinary user, and run this command as the same user";
   return { check: "user", status: "warning", message: "The checks ran as root, who may use every file and port", hint };
 }
 
@@ -38,7 +38,7 @@ function checkOpenFiles(): Finding {
   const message = `The process may open ${formatCount(limit)} files and connections`;
   const finding: Finding = { check, status: "ok", message, measured: { limit, needed } };
   if (limit >= needed) return finding;
-  // The log alone keeps so many open once it has enough segments.
+  // With enough segments, the log alone keeps `segmentHandles` files open.
   return { ...finding, status: limit <= segmentHandles ? "problem" : "warning", hint };
 }
 
@@ -63,7 +63,8 @@ function checkMemory({ appendQueueMaxBytes, answersMaxBytes }: Settings): Findin
   // Reads and tails have `answersMaxBytes` each.
   const neededBytes = appendQueueMaxBytes + 2 * answersMaxBytes + arenaBytes + indexMemoryBytes + otherMemoryBytes;
   const limitBytes = memoryLimitBytes();
-  const message = `The node has ${formatBytes(limitBytes)}, and needs about ${formatBytes(neededBytes)} with full queues`;
+  const [limit, needed] = [limitBytes, neededBytes].map(formatBytes);
+  const message = `The node has ${limit}, and needs about ${needed} with full queues`;
   const finding: Finding = { check: "memory", status: "ok", message, measured: { limitBytes, neededBytes } };
   if (limitBytes >= neededBytes) return finding;
   const hint = "Give it more memory, or lower --append-queue-max-bytes and --answers-max-bytes";
@@ -72,6 +73,6 @@ function checkMemory({ appendQueueMaxBytes, answersMaxBytes }: Settings): Findin
 
 function checkThreads(): Finding {
   const few = fewThreads();
-  if (few === undefined) return { check: "threads", status: "ok", message: "Enough threads read and write files" };
+  if (few === undefined) return { check: "threads", status: "ok", message: "There are enough threads for file I/O" };
   return { check: "threads", status: "warning", message: few.why, hint: few.todo };
 }

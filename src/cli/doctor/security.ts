@@ -49,7 +49,7 @@ export async function checkSecurity(
     ...notices.map(({ severity, what, todo }): Finding => {
       return { check: "certificates", status: severity, message: capitalized(what), hint: todo };
     }),
-    ...(peerTls ? checkOwner(peerTls.files, known.nodeId) : []),
+    ...(peerTls ? checkNodeId(peerTls.files, known.nodeId) : []),
     ...(peerTls ? checkIssuer(peerTls.files) : []),
     ...(tls?.isRequired && node.trustedProxies === undefined ? checkScheme(node.cluster?.advertiseApi) : []),
     ...(tls ? checkHost(tls.files, node.cluster?.advertiseApi) : []),
@@ -66,8 +66,8 @@ export async function checkSecurity(
   return { findings, peerKeys: peerTls?.files.keys };
 }
 
-function checkOwner(files: TlsFiles, nodeId: string | undefined): Finding[] {
-  // Only a certificate for all nodes fits an id that is yet to be drawn.
+function checkNodeId(files: TlsFiles, nodeId: string | undefined): Finding[] {
+  // A random id that is not chosen yet can only match a certificate for all nodes.
   const wrong = whyNotOwn(files.keys.cert, nodeId ?? crypto.randomUUID());
   if (wrong === undefined) return [];
   if (nodeId !== undefined) return [{ check: "certificates", status: "problem", message: wrong.why, hint: wrong.todo }];
@@ -84,7 +84,10 @@ function checkScheme(advertised: string | undefined): Finding[] {
   return [{ check: "certificates", status: "problem", message, hint }];
 }
 
-/** Nodes usually share their authorities, so the others would reject a certificate that this node's don't cover. */
+/**
+ * Nodes usually trust the same authorities. If this node's authorities didn't issue its certificate, its peers will
+ * probably reject it.
+ */
 function checkIssuer({ keys, paths }: TlsFiles): Finding[] {
   const all = (pem = "") =>
     (pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? []).map(
@@ -105,8 +108,9 @@ function checkHost(files: TlsFiles, advertised: string | undefined): Finding[] {
   const host = new URL(advertised).hostname.replace(/^\[|\]$/g, "");
   const certificate = new X509Certificate(files.keys.cert);
   if (net.isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)) return [];
-  const message = `The certificate in ${files.paths.cert} (--tls-cert) doesn't name ${host}, the host of --advertise-api`;
-  const hint = `Unless a proxy terminates TLS there, make a certificate with --host ${host}`;
+  const { cert } = files.paths;
+  const message = `The certificate in ${cert} (--tls-cert) doesn't name ${host}, the host of --advertise-api`;
+  const hint = `Unless a proxy terminates TLS there, issue a certificate with --host ${host}`;
   return [{ check: "certificates", status: "warning", message, hint }];
 }
 

@@ -1,5 +1,5 @@
 /**
- * Resolves the seeds as a node does, and sends each address one request. The answer has the time of the seed's clock.
+ * Resolves the seeds as a node does, and sends each address one request. The response also shows the seed's clock.
  * @module
  */
 import * as http from "node:http";
@@ -13,7 +13,7 @@ import type { OtherClock } from "./clock.ts";
 import type { Finding } from "./finding.ts";
 
 const answerMaxMs = 3_000;
-/** Most addresses of one name that are tried. */
+/** Maximum number of addresses tried for one name. */
 const addressesMax = 16;
 const check = "seeds";
 
@@ -22,7 +22,7 @@ interface Probe {
   readonly clock?: OtherClock;
 }
 
-/** @param keys Of the peer port. Undefined: nodes connect without TLS. */
+/** @param keys TLS keys of the peer port. Undefined if nodes connect without TLS. */
 export async function checkSeeds(
   seeds: readonly string[],
   keys: TlsKeys | undefined,
@@ -57,10 +57,10 @@ async function probe(name: string, address: HostPort, keys: TlsKeys | undefined)
   const sentMs = Date.now();
   try {
     const { statusCode, headers } = await request(address, keys);
-    const finding = judgeAnswer(name, statusCode);
+    const finding = checkStatus(name, statusCode);
     const theirMs = Date.parse(headers.date ?? "");
     if (Number.isNaN(theirMs)) return { finding };
-    // The header has whole seconds, and was written at some time during the request.
+    // The Date header is truncated to seconds, and was written at some point during the request.
     const aheadMs = Math.max(theirMs - Date.now(), 0) - Math.max(sentMs - theirMs - 1_000, 0);
     return { finding, clock: { name, aheadMs } };
   } catch (error) {
@@ -69,24 +69,24 @@ async function probe(name: string, address: HostPort, keys: TlsKeys | undefined)
       return { finding: { check, status: "unknown", message, hint: "That is normal until its node has started" } };
     }
     const message = `Cannot reach ${name}: ${error instanceof Error ? error.message : error}`;
-    const hint = `Let nodes reach port ${address.port} of each other, and give all of them certificates of one authority, or none`;
+    const hint = `Open port ${address.port} between the nodes. Give all nodes certificates of one authority, or none`;
     return { finding: { check, status: "warning", message, hint } };
   }
 }
 
-function judgeAnswer(name: string, statusCode: number | undefined): Finding {
+function checkStatus(name: string, statusCode: number | undefined): Finding {
   if (statusCode === 404) return { check, status: "ok", message: `${name} answers` };
-  const message = `${name} answers with status ${statusCode}, unlike a peer port that accepts this node`;
+  const message = `${name} answers with status ${statusCode}: it is not a peer port, or it rejects this node`;
   const hint =
-    "Name the port of --peer-listen, not that of --listen. If the seed has --peer-ca, give this node a certificate";
+    "Use the seed's --peer-listen port, not its --listen port. If the seed has --peer-ca, give this node a certificate";
   return { check, status: "warning", message, hint };
 }
 
-/** Only a port for clients has `/healthz`. */
+/** Requests `/healthz`, which only a client port serves: a peer port answers 404. */
 function request(address: HostPort, keys: TlsKeys | undefined): Promise<http.IncomingMessage> {
   return new Promise((resolve, reject) => {
     const url = `//${writeHostPort(address)}/healthz`;
-    // The id in its certificate identifies a node, not its host.
+    // A node is identified by the id in its certificate, not by its host name.
     const tls = { ...keys, checkServerIdentity: () => undefined };
     const sent = keys
       ? https.get(`https:${url}`, { agent: new https.Agent(tls) })

@@ -1,5 +1,5 @@
 /**
- * What Linux says about the volume of a folder: its file system, how it is mounted, and the counters of its device.
+ * Inspects the volume of a folder on Linux: its file system, its mount options and the counters of its device.
  * @module
  */
 import * as fs from "node:fs";
@@ -16,7 +16,7 @@ export interface Mount {
 /** Mount options with which a sync returns before the data is durable. */
 const unsafeOptions = ["nobarrier", "barrier=0", "volatile", "fsync=volatile", "fsync_mode=nobarrier", "nostrictsync"];
 
-/** The mount that has a path without links (proc_pid_mountinfo(5)). Undefined on other systems than Linux. */
+/** Finds the mount of a path without symbolic links (proc_pid_mountinfo(5)). Undefined on systems other than Linux. */
 export function mountOf(folder: string): Mount | undefined {
   let found: { mount: Mount; point: string } | undefined;
   for (const line of readSystemFile("/proc/self/mountinfo")?.trim().split("\n") ?? []) {
@@ -37,7 +37,7 @@ export function checkFileSystem(folder: string, mount: Mount | undefined): Findi
   const check = "file-system";
   const hint = "Put the data folder on a local volume with ext4 or XFS";
   if (process.platform !== "linux") {
-    const message = "A power cut may lose synced data on other systems than Linux";
+    const message = "A power cut may lose synced data on systems other than Linux";
     return { check, status: "warning", message, hint: "Use Linux in production" };
   }
   if (mount === undefined) return { check, status: "unknown", message: "/proc doesn't list the mounts", hint };
@@ -65,7 +65,7 @@ export function checkFileSystem(folder: string, mount: Mount | undefined): Findi
 export function deviceWrites(mount: Mount | undefined): number | undefined {
   if (mount === undefined) return undefined;
   const stat = readSystemFile(`/sys/dev/block/${mount.device}/stat`);
-  // A partition has the queue of its disk.
+  // A partition uses the queue of its parent disk.
   const counts = ["queue", "../queue"].map((queue) =>
     readSystemFile(`/sys/dev/block/${mount.device}/${queue}/iostats`),
   );

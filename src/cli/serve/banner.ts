@@ -2,8 +2,7 @@ import type { Logger } from "pino";
 import type { LineOutput } from "../../host/line-output.ts";
 import type { ClientFiles } from "./client-files.ts";
 
-/** Facts about a node that is ready. */
-export interface Greeting {
+export interface ReadyNode {
   readonly url: string;
   /** The IP addresses behind the URL's host. */
   readonly addresses?: readonly string[];
@@ -15,11 +14,11 @@ const noFiles: ClientFiles = { variables: [], curlFlags: [] };
 
 const defaultUrl = "http://127.0.0.1:8400";
 
-/** Says that the node is ready, and what to try next: on a terminal for people, elsewhere as one line of the log. */
-export function greet(greeting: Greeting, logger: Logger, output: LineOutput, files = noFiles): void {
-  const { url, addresses = [], dataFolder } = greeting;
-  const commands = whatToTry(url, files);
-  // Of a host name, which may have several, or another one than its reader thinks.
+/** Announces that the node is ready and suggests commands: as a banner on a terminal, otherwise as one log line. */
+export function announceReady(node: ReadyNode, logger: Logger, output: LineOutput, files = noFiles): void {
+  const { url, addresses = [], dataFolder } = node;
+  const commands = suggestedCommands(url, files);
+  // Show the addresses of a host name: it may resolve to several, or to an unexpected one.
   const isName = addresses.some((address) => !url.includes(address));
   const place = isName ? `${url} (${addresses.join(" and ")})` : url;
   if (!process.stdout.isTTY) {
@@ -36,13 +35,13 @@ export function greet(greeting: Greeting, logger: Logger, output: LineOutput, fi
   output.write(lines.map((line) => `${line}\n`).join(""));
 }
 
-/** How the command line is called from where this one was run. */
+/** The command that runs `tailrace` in this installation. */
 export function tailraceCommandLine(): string {
   return import.meta.url.endsWith(".ts") ? "npm run -s tailrace --" : "tailrace";
 }
 
-/** Commands that work as they are, from where this one was run. */
-function whatToTry(url: string, { variables, curlFlags }: ClientFiles): string[] {
+/** Commands that can be pasted into a shell in the current folder. */
+function suggestedCommands(url: string, { variables, curlFlags }: ClientFiles): string[] {
   const tailrace = tailraceCommandLine();
   const server = url === defaultUrl ? "" : ` --server ${url}`;
   return [

@@ -9,7 +9,10 @@ export interface ClientFiles {
   readonly curlFlags: readonly string[];
 }
 
-/** Looks for the files that `tailrace certs init` puts beside the node's certificate. Others get a name in capitals. */
+/**
+ * Looks for the files that `tailrace certs init` puts beside the node's certificate. Uses a placeholder such as
+ * YOUR.crt for a missing file.
+ */
 export function clientFiles({ tlsCert, clientCa, jwtKeys }: Partial<Settings>): ClientFiles {
   const beside = (name: string) => path.join(path.dirname(tlsCert ?? ""), name);
   const found = (name: string) => (tlsCert !== undefined && fs.existsSync(beside(name)) ? beside(name) : undefined);

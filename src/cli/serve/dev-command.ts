@@ -2,10 +2,9 @@ import { type Command, InvalidArgumentError } from "commander";
 import { type Ended, exitCodeHelp, parseCount, parseOffset } from "../options.ts";
 import type { DevOptions } from "./dev.ts";
 
-/** More on one machine show nothing that fewer don't. */
+/** Enough for any experiment on one machine. */
 const nodesMax = 25;
 
-/** Adds `dev`. */
 export function addDev(program: Command, ended: Ended): void {
   program
     .command("dev")
@@ -14,18 +13,19 @@ export function addDev(program: Command, ended: Ended): void {
       [
         "Runs a cluster of several processes on 127.0.0.1 until Ctrl-C.",
         "",
-        "The nodes are called n1, n2 and so on. The command prints their addresses and their logs. A node that ends or is killed " +
-          "is started again after a second. The file n1.pid in the data folder has the process id of n1.",
+        "The nodes are called n1, n2 and so on. The command prints their addresses and their logs. A node that " +
+          "exits or is killed restarts after a second. The file n1.pid in the data folder contains the process id of " +
+          "n1.",
       ].join("\n"),
     )
     .option("--nodes <n>", "number of nodes", parseNodes, 3)
-    .option("--port <n>", "port of n1; each further node adds 10; 0: any free ports", parsePort, 8400)
-    .option("--data <folder>", "data folder (a temporary one, removed at the end)")
-    .argument("[serve-flag...]", "after --: flags for tailrace serve, for each node")
+    .option("--port <n>", "client port of n1; each further node adds 10; 0 picks free ports", parsePort, 8400)
+    .option("--data <folder>", "data folder (default: a temporary folder, removed on exit)")
+    .argument("[serve-flag...]", "flags after -- are passed to tailrace serve on each node")
     .addHelpText(
       "after",
       `
-Each node uses the next port for the other nodes: 8401 for n1, 8411 for n2.
+The peer port of a node is its client port plus 1: 8401 for n1, 8411 for n2.
 
 Examples:
   tailrace dev
@@ -47,7 +47,7 @@ function parseNodes(text: string): number {
 
 function parsePort(text: string): number {
   const port = parseOffset(text);
-  // So that the last node's ports are some, too.
+  // The ports of the last node must be valid too.
   if (port > 65_535 - 10 * nodesMax) throw new InvalidArgumentError(`Give a port below ${65_536 - 10 * nodesMax}.`);
   return port;
 }

@@ -13,18 +13,16 @@ import { DevNode } from "./dev-node.ts";
 import { freePorts, usedPort } from "./free-ports.ts";
 import { createLinePrinter } from "./logger.ts";
 
-/** The flags. */
 export interface DevOptions {
   readonly nodes: number;
-  /** Of the first node; 0: any that are free. */
+  /** Client port of the first node. 0 picks free ports. */
   readonly port: number;
   readonly data?: string;
-  /** For each node. */
+  /** Passed to every node. */
   readonly serveFlags: readonly string[];
 }
 
-/** Where a node is. */
-interface Place {
+interface NodeAddress {
   readonly name: string;
   readonly port: number;
   readonly peerPort: number;
@@ -32,7 +30,7 @@ interface Place {
 }
 
 const host = "127.0.0.1";
-/** From a node's port to the next one's. */
+/** Distance between the client ports of consecutive nodes. */
 const portStep = 10;
 
 /** Runs the command; resolves with the exit code. */
@@ -47,15 +45,15 @@ export async function dev(options: DevOptions): Promise<number> {
   }
 }
 
-async function runNodes(options: DevOptions, folder: string, asked: AbortSignal): Promise<number> {
-  const given = new AbortController();
-  // The nodes are in groups of their own, so a terminal that is closed does not end them.
-  process.once("SIGHUP", () => given.abort());
-  const places = await placesOf(options);
-  // Another node there would answer for ours, which could then not be told from one that was ready and has failed.
+async function runNodes(options: DevOptions, folder: string, stopRequested: AbortSignal): Promise<number> {
+  const aborted = new AbortController();
+  // The nodes have their own process groups, so closing the terminal doesn't stop them.
+  process.once("SIGHUP", () => aborted.abort());
+  const addresses = await addressesOf(options);
+  // Another node on one of these ports would answer our readiness checks, and a failed start would look like a crash.
   const used = await usedPort(
     host,
-    places.flatMap(({ port, peerPort }) => [port, peerPort]),
+    addresses.flatMap(({ port, peerPort }) => [port, peerPort]),
   );
   if (used !== undefined) {
     const what = `Cannot start the cluster: port ${used} of ${host} is in use`;
@@ -64,30 +62,30 @@ async function runNodes(options: DevOptions, folder: string, asked: AbortSignal)
   const print = await createLinePrinter();
   const output = new LineOutput(1);
   let ready = 0;
-  const runs = places.map(async (place) => {
+  const runs = addresses.map(async (address) => {
     const node = new DevNode({
-      name: place.name,
-      url: place.url,
-      serveArgs: [...options.serveFlags, ...serveArgs(place, places, folder)],
-      pidFile: path.join(folder, `${place.name}.pid`),
-      say: (line) => output.write(`${place.name} | ${print(line)}\n`),
+      name: address.name,
+      url: address.url,
+      serveArgs: [...options.serveFlags, ...serveArgs(address, addresses, folder)],
+      pidFile: path.join(folder, `${address.name}.pid`),
+      log: (line) => output.write(`${address.name} | ${print(line)}\n`),
       onReady: () => {
         ready++;
-        if (ready === places.length) output.write(greeting(places, folder));
+        if (ready === addresses.length) output.write(banner(addresses, folder));
       },
-      stop: AbortSignal.any([asked, given.signal]),
+      stop: AbortSignal.any([stopRequested, aborted.signal]),
     });
     const endedCleanly = await node.run();
-    // One that can't start ends the others: what is wrong with it is the last that is said.
-    given.abort();
+    // A node that fails to start stops the others, so that its error is among the last lines.
+    aborted.abort();
     return endedCleanly;
   });
-  const endings = await Promise.all(runs);
-  return endings.every((wasClean) => wasClean) ? exitCodes.ok : exitCodes.failed;
+  const cleanStops = await Promise.all(runs);
+  return cleanStops.every((wasClean) => wasClean) ? exitCodes.ok : exitCodes.failed;
 }
 
-function serveArgs({ name, port, peerPort }: Place, all: readonly Place[], folder: string): string[] {
-  const seeds = all.map((place) => `${host}:${place.peerPort}`).join(",");
+function serveArgs({ name, port, peerPort }: NodeAddress, all: readonly NodeAddress[], folder: string): string[] {
+  const seeds = all.map((address) => `${host}:${address.peerPort}`).join(",");
   return [
     ...["--data", path.join(folder, name), "--listen", `${host}:${port}`, "--peer-listen", `${host}:${peerPort}`],
     ...["--seeds", seeds, "--bootstrap-expect", String(all.length), "--voters-wanted", String(all.length)],
@@ -95,7 +93,7 @@ function serveArgs({ name, port, peerPort }: Place, all: readonly Place[], folde
   ];
 }
 
-async function placesOf({ nodes, port }: DevOptions): Promise<Place[]> {
+async function addressesOf({ nodes, port }: DevOptions): Promise<NodeAddress[]> {
   const free = port === 0 ? await freePorts(host, 2 * nodes) : [];
   return Array.from({ length: nodes }, (_, i) => {
     const apiPort = free[2 * i] ?? port + portStep * i;
@@ -104,19 +102,19 @@ async function placesOf({ nodes, port }: DevOptions): Promise<Place[]> {
   });
 }
 
-function greeting(places: readonly Place[], folder: string): string {
+function banner(addresses: readonly NodeAddress[], folder: string): string {
   const tailrace = tailraceCommandLine();
-  const [first, second = first, third = second] = places.map(({ url }) => url);
+  const [first, second = first, third = second] = addresses.map(({ url }) => url);
   const lines = [
     "",
-    `A cluster of ${places.length} nodes is ready. Its data is in ${folder}`,
-    ...places.map(({ name, url }) => `  ${name}  ${url}`),
+    `A cluster of ${addresses.length} nodes is ready. Its data is in ${folder}`,
+    ...addresses.map(({ name, url }) => `  ${name}  ${url}`),
     "",
     "Try, in another terminal:",
     `  ${tailrace} cluster status --server ${first}`,
     `  echo hello | ${tailrace} append greetings --server ${second}`,
     `  ${tailrace} read greetings --follow --server ${third}`,
-    `  kill -9 $(cat ${path.join(folder, "n1.pid")})    # n1 is started again after a second`,
+    `  kill -9 $(cat ${path.join(folder, "n1.pid")})    # n1 restarts after a second`,
     "",
   ];
   return lines.map((line) => `${line}\n`).join("");

@@ -1,11 +1,11 @@
 import { randomInt } from "node:crypto";
 import * as net from "node:net";
 
-/** Systems give ports above these to outgoing connections, at any moment. */
+/** Below the ephemeral range, in which an outgoing connection could take a port at any time. */
 const ports = { first: 20_000, last: 32_000 };
 const attemptsMax = 100;
 
-/** Ports of a host, one behind the other, that nobody uses now. */
+/** Finds consecutive ports that are currently free. */
 export async function freePorts(host: string, count: number): Promise<number[]> {
   for (let attempt = 1; ; attempt++) {
     const first = randomInt(ports.first, ports.last - count);

@@ -4,9 +4,9 @@ import type { RecentLines } from "../../host/recent-lines.ts";
 import { usesColor } from "../terminal.ts";
 
 /**
- * Logs to an output: for people when a terminal watches, as JSON, a line each, elsewhere. A line that nobody reads is lost,
- * and counted there; the node goes on.
- * @param recent Gets each line as JSON.
+ * Logs readable text to a terminal, and JSON lines otherwise. If the reader falls behind, `output` drops and counts
+ * lines instead of blocking the node.
+ * @param recent Receives each line as JSON.
  */
 export async function createLogger(level: string, output: LineOutput, recent: RecentLines): Promise<Logger> {
   const print = await createLinePrinter();
@@ -18,12 +18,12 @@ export async function createLogger(level: string, output: LineOutput, recent: Re
   return pino({ level, timestamp }, { write });
 }
 
-/** Shows lines of a log that was written as JSON: for people on a terminal, as they are elsewhere. */
+/** Returns a formatter for JSON log lines: it pretty-prints for a terminal, and otherwise returns them unchanged. */
 export async function createLinePrinter(): Promise<(line: string) => string> {
   if (!process.stdout.isTTY) return (line) => line;
   const { prettyFactory } = await import("pino-pretty");
-  const show = prettyFactory({ ...forPeople, colorize: usesColor() });
+  const show = prettyFactory({ ...prettyOptions, colorize: usesColor() });
   return (line) => show(line).trimEnd();
 }
 
-const forPeople = { include: "level,time,err", translateTime: "SYS:HH:MM:ss.l" };
+const prettyOptions = { include: "level,time,err", translateTime: "SYS:HH:MM:ss.l" };

@@ -2,7 +2,6 @@ import type { Command } from "commander";
 import { type Ended, exitCodeHelp } from "../options.ts";
 import { addSettingFlags, settingsOf } from "../settings/flags.ts";
 
-/** Adds `serve`. */
 export function addServe(program: Command, ended: Ended): void {
   const command = program.command("serve").summary("run a node").description(description);
   addSettingFlags(command);
@@ -16,13 +15,14 @@ export function addServe(program: Command, ended: Ended): void {
 const description = [
   "Runs a node. It stores streams in a data folder and serves gRPC, gRPC-Web, Connect and REST on one port.",
   "",
-  "SIGINT or SIGTERM stops the node cleanly. Another one, a second later, ends it at once; acknowledged records are safe then " +
-    "too. SIGUSR2 announces a stop: the node is no longer ready and hands its leadership over, but still serves. " +
-    "SIGHUP reads the file of --config again, and applies its log level. " +
-    "The node logs to stdout: as text on a terminal, as JSON elsewhere. Log lines that can't be written are counted in a " +
-    "metric. Sizes are given as 64MiB or 1000000, times as 90s, 12h or 7d.",
+  "SIGINT or SIGTERM stops the node cleanly. A second signal, a second or more later, ends it immediately; " +
+    "acknowledged records are still safe. SIGUSR2 announces a stop: the node reports that it is not ready and " +
+    "transfers its leadership, but keeps serving. SIGHUP reloads the --config file and applies its log level.",
   "",
-  'Flags override variables, and variables override the file of --config. "tailrace config show" prints the result.',
+  "The node logs to stdout: as text on a terminal, as JSON elsewhere. Log lines that can't be written are counted " +
+    "in a metric. Sizes are given as 64MiB or 1000000, times as 90s, 12h or 7d.",
+  "",
+  'Flags override variables, which override the --config file. "tailrace config show" prints the result.',
 ].join("\n");
 
 const examples = `

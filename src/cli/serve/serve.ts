@@ -1,5 +1,5 @@
 /**
- * `tailrace serve`: runs a node until it is told to stop, or can't go on.
+ * `tailrace serve`: runs a node until it is stopped or fails.
  * @module
  */
 
@@ -23,7 +23,7 @@ import { reloadOnHangup } from "../settings/reload.ts";
 import type { ResolvedSettings } from "../settings/resolve.ts";
 import type { Settings } from "../settings/schema.ts";
 import { stopSignal } from "../stop-signal.ts";
-import { greet } from "./banner.ts";
+import { announceReady } from "./banner.ts";
 import { clientFiles } from "./client-files.ts";
 import { createLogger } from "./logger.ts";
 
@@ -37,12 +37,12 @@ export async function serve(settings: ResolvedSettings, read: () => Promise<Reso
   const logger = await createLogger(options.logLevel, output, recentLog);
   const logLevel = new LogLevel(logger, systemClock);
   const debug = { logLevel, recentLog, settings: reloadOnHangup({ started: settings, read, logLevel, logger }) };
-  endAtBugs(logger);
+  exitOnUncaughtErrors(logger);
   for (const warning of warnings) logger.warn(warning);
   const stop = stopSignal();
-  // Node opens its debugger on SIGUSR1.
+  // SIGUSR2, because Node.js opens its debugger on SIGUSR1.
   const stopAnnounced = new Promise((resolve) => process.on("SIGUSR2", resolve));
-  // It may wait for other nodes for as long as there are none.
+  // The start may wait indefinitely for other nodes.
   const node = await Promise.race([
     start(options, cluster, logger, { lostLogLines: () => output.lost, debug }),
     aborted(stop.signal),
@@ -55,9 +55,9 @@ export async function serve(settings: ResolvedSettings, read: () => Promise<Reso
   void stopAnnounced.then(() => node.prepareToStop());
   const ended = Promise.race([node.failed, aborted(stop.signal)]);
   const isReady = await Promise.race([node.ready.then(() => true), ended.then(() => false)]);
-  if (isReady) greet(node, logger, output, clientFiles(options));
+  if (isReady) announceReady(node, logger, output, clientFiles(options));
   const failure = await ended;
-  // The node has logged why: that is to be the last line.
+  // The node has logged the failure, which should remain the last line.
   if (failure !== undefined) return exitCodes.failed;
   await node.close();
   return exitCodes.ok;
@@ -77,7 +77,7 @@ function start(
 /** A node that the command line starts always has a port and a logger. */
 export type ServedNodeOptions = NodeOptions & Required<Pick<NodeOptions, "listen" | "logger">>;
 
-/** The node that the settings describe, once their combination is checked. */
+/** Converts the settings to the options of a node. `checkCombination` must have accepted them. */
 export function nodeOptions(options: Settings, cluster: ClusterOptions | undefined, logger: Logger): ServedNodeOptions {
   const { data, listen, createOnAppend, segmentMaxBytes, segmentMaxAge, retentionBytes, retentionAge } = options;
   const { retentionInterval, journalFiles, journalFileBytes, shutdownGrace, nodeId, corsOrigins, trustedProxies } =
@@ -116,7 +116,7 @@ function tracingOf(options: Settings): NodeOptions["tracing"] {
   return { endpoint, sampleRatio, callerMaxPerS, headers };
 }
 
-/** Each limit is a setting of its own name, among the others. */
+/** Picks the limits out of the settings. */
 function limitsOf(options: Limits): Limits {
   const limits: Record<keyof Limits, number> = { ...defaultLimits };
   for (const name of Object.keys(defaultLimits) as (keyof Limits)[]) limits[name] = options[name];
@@ -130,8 +130,8 @@ function aborted(signal: AbortSignal): Promise<undefined> {
   });
 }
 
-/** A bug must not leave a node that half works: it is logged and ends the process, and the next start recovers. */
-function endAtBugs(logger: Logger): void {
+/** A bug must not leave the node half working. Log it and exit; the next start recovers. */
+function exitOnUncaughtErrors(logger: Logger): void {
   const end = (error: unknown) => {
     const why = isOutOfMemory(error) ? outOfMemoryMessage : "The node failed because of a bug: please report it";
     logger.fatal({ err: error }, why);

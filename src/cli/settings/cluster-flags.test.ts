@@ -67,7 +67,7 @@ describe("flags that don't go together are refused, and it is said what to do", 
     },
     {
       line: "--peer-listen 10.0.0.1:0 --seeds [fd00::1]",
-      said: "The seed [fd00::1] has no port, and --peer-listen uses a free one: give [fd00::1]:PORT.",
+      said: "The seed [fd00::1] has no port, and the port of --peer-listen is 0: give [fd00::1]:PORT.",
     },
     {
       line: "--peer-listen 10.0.0.1:8401 --role observer",
@@ -127,7 +127,7 @@ test("an even number of voters is warned of", async () => {
   };
   assert.deepEqual(await warnings("--bootstrap-expect 3"), []);
   assert.deepEqual(await warnings("--bootstrap-expect 4"), [
-    "--bootstrap-expect 4: 4 voters survive no more lost nodes than 3. Use an odd number",
+    "--bootstrap-expect 4: 4 voters tolerate no more failures than 3. Use an odd number",
   ]);
   assert.deepEqual((await warnings("--bootstrap-expect 2 --voters-wanted 2")).length, 2);
 });

@@ -10,13 +10,13 @@ import { SettingsConflict } from "./conflict.ts";
 import { parseAddress } from "./listen-address.ts";
 import type { Settings } from "./schema.ts";
 
-/** Where other nodes may be. Without a port: the same one as this node's. */
+/** An address of other nodes. The port defaults to this node's peer port. */
 export interface Seed {
   readonly host: string;
   readonly port: number | undefined;
 }
 
-/** A node's id, a region: what goes into addresses of replicas, file names and labels of metrics. */
+/** Parses a node id or a region. These appear in replica addresses, file names and metric labels. */
 export function parseName(text: string): string {
   if (!/^[a-zA-Z0-9._-]{1,63}$/.test(text)) {
     throw new InvalidArgumentError("Give 1 to 63 of the characters a-z, A-Z, 0-9, '.', '_' and '-'.");
@@ -41,7 +41,8 @@ export function clusterOptions(settings: Settings, peerTls?: TlsOptions): Cluste
   }
   if (bootstrapExpect !== undefined && bootstrapExpect > foundersMax) {
     throw new SettingsConflict(
-      `A cluster can start with ${foundersMax} voters at most: lower --bootstrap-expect, and let other nodes join later`,
+      `A cluster can start with ${foundersMax} voters at most: ` +
+        "lower --bootstrap-expect, and let other nodes join later",
       ["bootstrapExpect"],
     );
   }
@@ -62,7 +63,7 @@ export function clusterOptions(settings: Settings, peerTls?: TlsOptions): Cluste
 export function clusterWarnings({ bootstrapExpect, votersWanted }: ClusterOptions): string[] {
   const warnings: string[] = [];
   const even = (flag: string, count: number) =>
-    `${flag} ${count}: ${count} voters survive no more lost nodes than ${count - 1}. Use an odd number`;
+    `${flag} ${count}: ${count} voters tolerate no more failures than ${count - 1}. Use an odd number`;
   if (bootstrapExpect !== undefined && bootstrapExpect % 2 === 0) {
     warnings.push(even("--bootstrap-expect", bootstrapExpect));
   }
@@ -74,20 +75,20 @@ export function clusterWarnings({ bootstrapExpect, votersWanted }: ClusterOption
 export function parseSeed(text: string): Seed {
   const address = parseAddress(text);
   if (address !== undefined && address.port > 0) return address;
-  // A host alone is what an address with a port begins with.
-  const alone = parseAddress(`${text}:1`);
-  if (alone === undefined || address !== undefined) {
+  // Validate a bare host by adding a port to it.
+  const bareHost = parseAddress(`${text}:1`);
+  if (bareHost === undefined || address !== undefined) {
     throw new InvalidArgumentError(
       `"${text}" is not a valid seed. Give NAME, NAME:PORT, 10.0.0.1:PORT or [fd00::1]:PORT.`,
     );
   }
-  return { host: alone.host, port: undefined };
+  return { host: bareHost.host, port: undefined };
 }
 
 function seedText({ host, port }: Seed, ownPort: number): string {
   const shown = host.includes(":") ? `[${host}]` : host;
   if (port === undefined && ownPort === 0) {
-    const message = `The seed ${shown} has no port, and --peer-listen uses a free one: give ${shown}:PORT`;
+    const message = `The seed ${shown} has no port, and the port of --peer-listen is 0: give ${shown}:PORT`;
     throw new SettingsConflict(message, ["peerListen", "seeds"]);
   }
   return `${shown}:${port ?? ownPort}`;

@@ -6,7 +6,7 @@ import type { ResolvedSettings } from "./resolve.ts";
 import { settings } from "./schema.ts";
 import { sourceText } from "./values.ts";
 
-/** @throws {CommandError} The settings don't go together. The message names the variables and the places in the file. */
+/** @throws {CommandError} The settings conflict. The message names the variables and file positions involved. */
 export function checkCombination(resolved: ResolvedSettings): void {
   const { values, sources } = resolved;
   try {
@@ -27,16 +27,19 @@ export function checkCombination(resolved: ResolvedSettings): void {
 
 function checkStandalone({ values, sources }: ResolvedSettings): void {
   if (values.peerListen !== undefined) return;
-  const idle = settings.find(
+  const unused = settings.find(
     ({ key, group }) => (group === "cluster" || key === "peerCert") && sources[key].kind !== "default",
   );
-  if (idle === undefined) return;
-  throw new SettingsConflict(`--${idle.name} is only for a node of a cluster: add --peer-listen HOST:PORT`, [idle.key]);
+  if (unused === undefined) return;
+  throw new SettingsConflict(`--${unused.name} is only for a node of a cluster: add --peer-listen HOST:PORT`, [
+    unused.key,
+  ]);
 }
 
 function checkJournal({ values: { journalFiles, journalFileBytes } }: ResolvedSettings): void {
   if (journalFileBytes % 2 ** 20 === 0 && journalFiles * journalFileBytes <= 2 ** 32) return;
   const message =
-    "The journal needs files of whole MiB, and 4 GiB at most: change --journal-file-bytes or --journal-files";
+    "Journal files must be a multiple of 1 MiB, and at most 4 GiB in total: change --journal-file-bytes or " +
+    "--journal-files";
   throw new SettingsConflict(message, ["journalFiles", "journalFileBytes"], exitCodes.failed);
 }

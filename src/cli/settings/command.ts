@@ -2,7 +2,6 @@ import type { Command } from "commander";
 import { type Ended, exitCodeHelp } from "../options.ts";
 import { addSettingFlags, settingsOf } from "./flags.ts";
 
-/** Adds `config show`. */
 export function addConfig(program: Command, ended: Ended): void {
   const config = program.command("config").summary("show the settings of a node").addHelpText("after", examples);
   const show = config
@@ -18,8 +17,8 @@ export function addConfig(program: Command, ended: Ended): void {
 }
 
 const description =
-  "Prints the settings that serve would use with the same flags, variables and file, and where each value comes from. It " +
-  "fails if a value is invalid, or if settings don't go together. It contacts no node, and prints no secrets.";
+  "Prints the settings that serve would use with the same flags, variables and file, and where each value comes " +
+  "from. It fails if a value is invalid, or if settings conflict. It contacts no node, and prints no secrets.";
 
 const examples = `
 Examples:

@@ -1,7 +1,7 @@
 import { CommandError, exitCodes } from "../exit.ts";
 import type { SettingKey } from "./schema.ts";
 
-/** Settings are valid one by one, but don't go together. The message calls them by their flags. */
+/** Settings that are valid individually conflict with each other. The message refers to them by their flags. */
 export class SettingsConflict extends CommandError {
   readonly keys: readonly SettingKey[];
 

@@ -1,5 +1,5 @@
 /**
- * Reads the file of settings: one mapping of YAML or JSON. Only a command with `--config` loads this module.
+ * Reads the config file, which is a single YAML or JSON mapping. This module is loaded only with `--config`.
  * @module
  */
 import * as fs from "node:fs";
@@ -26,7 +26,7 @@ const fileMaxBytes = 1 << 20;
 
 /** A setting in the file. */
 export interface FileEntry {
-  /** Of the name. */
+  /** Position of the setting's name. */
   readonly place: FilePlace;
   /** Undefined if the value is empty or null. */
   readonly given: Given | readonly Given[] | undefined;
@@ -48,7 +48,7 @@ export async function readSettingsFile(file: string, namedBy: string): Promise<M
   const entries = new Map<Setting, FileEntry>();
   if (isEmpty(contents)) return entries;
   if (!isMap(contents)) {
-    throw mistake(
+    throw errorAt(
       parsed.placeOf(contents),
       'expected a line "name: value" for each setting, such as "log-level: debug"',
     );
@@ -58,14 +58,14 @@ export async function readSettingsFile(file: string, namedBy: string): Promise<M
     const setting = settingNamed(isScalar(key) ? String(key.value) : "", place, isMap(value));
     const earlier = entries.get(setting);
     if (earlier !== undefined) {
-      throw mistake(place, `${setting.name} is already set in line ${earlier.place.line}. Remove one of them`);
+      throw errorAt(place, `${setting.name} is already set in line ${earlier.place.line}. Remove one of them`);
     }
     entries.set(setting, { place, given: givenOf(parsed, setting, value) });
   }
   return entries;
 }
 
-/** Reads a pipe too, as `--config <(…)` gives one. */
+/** Also reads pipes, as in `--config <(…)`. */
 async function readBytes(file: string, namedBy: string): Promise<Buffer> {
   const unreadable = (why: string) =>
     new CommandError(`cannot read the settings in ${file} (${namedBy}): ${why}.`, exitCodes.usage);
@@ -90,7 +90,10 @@ const readFailures: ReadonlyMap<string, string> = new Map([
   ["EACCES", "this user may not read it. Check its owner and mode"],
 ]);
 
-/** YAML tells UTF-16 by its byte-order mark, or by the zero byte of a first character in ASCII. Windows PowerShell writes it. */
+/**
+ * Windows PowerShell writes UTF-16. As YAML specifies, detect it by the byte-order mark, or by the zero byte of an
+ * initial ASCII character.
+ */
 function decode(bytes: Buffer): string {
   const [first, second] = bytes;
   const isBigEndian = first === 0 || (first === 0xfe && second === 0xff);
@@ -104,24 +107,28 @@ function decode(bytes: Buffer): string {
 
 function parse(file: string, text: string): ParsedFile {
   const lineCounter = new LineCounter();
-  // With the failsafe schema every value stays text, as in a flag: the node id 007 is not 7. A pretty error would quote secrets.
+  // With the failsafe schema every value stays text, as in a flag: the node id 007 is not 7. Pretty errors would quote
+  // secrets.
   const document = parseDocument(text, { schema: "failsafe", lineCounter, prettyErrors: false, uniqueKeys: false });
   const placeAt = (offset: number): FilePlace => {
     const { line, col } = lineCounter.linePos(offset);
     return { file, line, column: col };
   };
   const [error] = [...document.errors, ...document.warnings];
-  if (error !== undefined) throw mistake(placeAt(error.pos[0]), syntaxHint(error));
+  if (error !== undefined) throw errorAt(placeAt(error.pos[0]), syntaxHint(error));
   return { document, placeOf: (node) => placeAt(isNode(node) ? (node.range?.[0] ?? 0) : 0) };
 }
 
 const quoteHint = "Put a value in quotes if it begins with one of * [ { & ! @ %, or has a colon before a space";
 
-/** The library's own messages may quote a value. */
+/** Replaces the library's messages, which may quote a secret value. */
 function syntaxHint({ code }: YAMLError): string {
   if (code === "TAB_AS_INDENT") return "YAML allows no tabs at the beginning of a line. Use spaces";
   if (code === "MULTIPLE_DOCS") return "a second document begins here. Remove the line ---";
-  return `this is not valid YAML. Write "name: value", begin all names in the same column, and close quotes and brackets. ${quoteHint}`;
+  return (
+    `this is not valid YAML. Write "name: value", begin all names in the same column, and ` +
+    `close quotes and brackets. ${quoteHint}`
+  );
 }
 
 function settingNamed(given: string, place: FilePlace, isSection: boolean): Setting {
@@ -137,7 +144,7 @@ function settingNamed(given: string, place: FilePlace, isSection: boolean): Sett
     ...(isSection ? ["The file has no sections: write each setting at the top level"] : []),
     nearest === undefined ? '"tailrace config show" lists all settings' : `Did you mean ${nearest}?`,
   ];
-  throw mistake(place, `there is no setting '${onOneLine(given).slice(0, 100)}'. ${hints.join(". ")}`);
+  throw errorAt(place, `there is no setting '${onOneLine(given).slice(0, 100)}'. ${hints.join(". ")}`);
 }
 
 function givenOf(parsed: ParsedFile, setting: Setting, value: unknown): FileEntry["given"] {
@@ -147,10 +154,10 @@ function givenOf(parsed: ParsedFile, setting: Setting, value: unknown): FileEntr
     const place = parsed.placeOf(node);
     const target = resolved(node);
     if (!isScalar(target)) {
-      throw mistake(place, `${setting.name} takes ${kind.isList ? "a list of values" : "one value"}. ${quoteHint}`);
+      throw errorAt(place, `${setting.name} takes ${kind.isList ? "a list of values" : "one value"}. ${quoteHint}`);
     }
     const text = String(target.value ?? "").trim();
-    if (text.includes("\ufffd")) throw mistake(place, `${setting.name} is not valid UTF-8. Save the file as UTF-8`);
+    if (text.includes("\ufffd")) throw errorAt(place, `${setting.name} is not valid UTF-8. Save the file as UTF-8`);
     return { text, source: { kind: "file", place } };
   };
   const target = resolved(value);
@@ -158,13 +165,13 @@ function givenOf(parsed: ParsedFile, setting: Setting, value: unknown): FileEntr
   return kind.isList && isSeq(target) ? target.items.map(scalar) : scalar(value);
 }
 
-/** Like an empty variable, an empty value counts as not set: templates leave them behind. */
+/** Like an empty variable, an empty value counts as not set: templates often produce empty values. */
 function isEmpty(node: unknown): boolean {
   if (!isScalar(node)) return node === null;
   const text = String(node.value ?? "");
   return text === "" || (node.type === "PLAIN" && /^(~|null|Null|NULL)$/.test(text));
 }
 
-function mistake(place: FilePlace, text: string): CommandError {
+function errorAt(place: FilePlace, text: string): CommandError {
   return new CommandError(`${placeText(place)}: ${text}${text.endsWith("?") ? "" : "."}`, exitCodes.usage);
 }

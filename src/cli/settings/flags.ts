@@ -13,7 +13,7 @@ const configVariable = "TAILRACE_CONFIG";
 
 /** Adds `--config` and a flag for each setting. */
 export function addSettingFlags(command: Command): void {
-  const help = "YAML or JSON file with settings, named like the flags; flags and variables override it";
+  const help = "YAML or JSON file with settings, named like the flags; flags and variables override the file";
   command.addOption(new Option("--config <file>", help).env(configVariable).argParser(parseFile));
   for (const setting of settings) command.addOption(optionOf(setting));
 }
@@ -28,7 +28,7 @@ function optionOf(setting: Setting): Option {
 }
 
 /**
- * The settings of a command that has these flags, with warnings about unknown variables. Each call reads the file again.
+ * Resolves the settings of a command with these flags, and warns about unknown variables. Each call rereads the file.
  * @throws {CommandError} A value or the file is invalid.
  */
 export async function settingsOf(command: Command): Promise<ResolvedSettings> {

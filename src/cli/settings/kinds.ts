@@ -1,5 +1,5 @@
 /**
- * The kinds of values that settings have: how each is read from text, and written as text again.
+ * The value types of settings, with their parsers and formatters.
  * @module
  */
 import * as path from "node:path";
@@ -12,24 +12,24 @@ import { parseAddress } from "./listen-address.ts";
 export type Value = string | number | boolean | readonly string[];
 
 export interface Kind {
-  /** Stands for the value in the help. Undefined for a flag without a value. */
+  /** Placeholder for the value in the help. Undefined for a flag without a value. */
   readonly placeholder: string | undefined;
-  /** A list is given with commas, or as a list of YAML. `parse` gets each of its items. */
+  /** The value is a comma-separated list or a YAML sequence. `parse` is called for each item. */
   readonly isList?: true;
   /** Whether an empty list differs from no list. */
   readonly keepsEmpty?: true;
   /**
-   * @param folder Of the file that has the value. Undefined for a flag or a variable.
-   * @throws {InvalidArgumentError} Its message says what to give.
+   * @param folder Folder of the config file that contains the value. Undefined for a flag or a variable.
+   * @throws {InvalidArgumentError} The message describes the valid values.
    */
   parse(text: string, folder: string | undefined): string | number | boolean;
-  /** The inverse of `parse`, if `String` is not. */
+  /** The inverse of `parse`. Defaults to `String`. */
   format?(value: Value): string;
 }
 
 export const kinds = {
   text: { placeholder: "text", parse: (text) => text },
-  /** The entry has the choices. */
+  /** The setting's entry lists the choices. */
   choice: { placeholder: "choice", parse: (text) => text.toLowerCase() },
   name: { placeholder: "name", parse: parseName },
   count: { placeholder: "n", parse: (text) => parseCount(plainDigits(text)), format: String },
@@ -90,10 +90,10 @@ function formatSwitch(isOn: boolean): string {
   return isOn ? "on" : "off";
 }
 
-/** A path in a file starts at the file's folder, so that it means the same wherever the node is started. */
+/** A path in the config file is relative to that file, so that it doesn't depend on the working directory. */
 function pathFrom(folder: string | undefined, given: string): string {
   if (folder === undefined) return given;
-  // The node would create a folder with that name.
+  // Otherwise the node would create a folder with that literal name.
   if (/^~(\/|$)|^\$\w|\$\{/.test(given)) {
     throw new InvalidArgumentError("Give the whole path: ~ and variables are not expanded in the file.");
   }
@@ -108,7 +108,7 @@ function checkAddress(text: string): string {
 function checkReachable(text: string): string {
   const address = parseAddress(text);
   if (address === undefined || address.port === 0 || isWildcard(address.host)) {
-    throw new InvalidArgumentError("Give HOST:PORT as others can reach it, such as 10.0.0.1:8401.");
+    throw new InvalidArgumentError("Give a HOST:PORT that other nodes can reach, such as 10.0.0.1:8401.");
   }
   return text;
 }
@@ -117,7 +117,7 @@ function checkReachableUrl(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   const isHttp = url?.protocol === "http:" || url?.protocol === "https:";
   if (!isHttp || isWildcard(url.hostname.replace(/^\[|\]$/g, ""))) {
-    throw new InvalidArgumentError("Give a URL as clients can reach it, such as http://10.0.0.1:8400.");
+    throw new InvalidArgumentError("Give a URL that clients can reach, such as http://10.0.0.1:8400.");
   }
   return text.replace(/\/+$/, "");
 }
@@ -158,7 +158,7 @@ function isWildcard(host: string): boolean {
 }
 
 function checkItem(text: string): string {
-  if (text === "") throw new InvalidArgumentError("Give one or more, separated by commas.");
+  if (text === "") throw new InvalidArgumentError("Give one or more values, separated by commas.");
   return text;
 }
 
@@ -172,7 +172,7 @@ function parseOrigin(text: string): string {
   const origin = text.replace(/\/$/, "");
   if (origin === "*") return origin;
   const url = URL.canParse(origin) ? new URL(origin) : undefined;
-  // Pages of browser extensions and desktop apps have schemes of their own, for which URL knows no origin.
+  // Browser extensions and desktop apps use custom schemes, for which `URL` has no origin.
   const isWeb = url?.protocol === "http:" || url?.protocol === "https:";
   const isOrigin = isWeb ? url.href === `${url.origin}/` : /^[a-z][a-z0-9+.-]*:\/\/[^/?#]+$/i.test(origin);
   if (url === undefined || !isOrigin) {

@@ -1,9 +1,8 @@
 import { type HostPort, readHostPort } from "../../base/host-port.ts";
 
-/** Where a node listens. Port 0: any that is free. */
-export type ListenAddress = HostPort;
-
-/** The parts of `HOST:PORT`, an IPv6 host in brackets; undefined when it is nothing of the kind. */
-export function parseAddress(text: string): ListenAddress | undefined {
+/**
+ * Parses `HOST:PORT`, with an IPv6 host in brackets. Port 0 means any free port. Returns undefined if it is invalid.
+ */
+export function parseAddress(text: string): HostPort | undefined {
   return readHostPort(text, 0);
 }

@@ -1,4 +1,4 @@
-/** The name that was probably meant: one that differs in a few letters, or else one that has all the given words. */
+/** Suggests the intended name: one that differs in a few letters, or else one that shares its words with `given`. */
 export function nearestName(given: string, names: readonly string[]): string | undefined {
   const words = wordsOf(given);
   const letters = words.join("").slice(0, 100);
@@ -21,7 +21,7 @@ function wordsOf(name: string): string[] {
     .split(/[^a-z0-9]+/);
 }
 
-/** Levenshtein's distance, where two swapped letters count as one edit. */
+/** Levenshtein distance, where two swapped letters count as one edit. */
 function editDistance(from: string, to: string): number {
   const rows: number[][] = [];
   const at = (i: number, j: number) => (i < 0 || j < 0 ? Math.max(i, j) + 1 : (rows[i]?.[j] ?? 0));

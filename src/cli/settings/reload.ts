@@ -12,7 +12,7 @@ import { type SettingKey, settings } from "./schema.ts";
 import { formatValue, sourceText } from "./values.ts";
 
 export interface ReloadOptions {
-  /** Those of the start. */
+  /** The settings with which the node started. */
   readonly started: ResolvedSettings;
   /** Reads the file again. */
   readonly read: () => Promise<ResolvedSettings>;
@@ -23,7 +23,7 @@ export interface ReloadOptions {
 /** The kernel sends SIGHUP a moment before it detaches a terminal. */
 const detachMaxMs = 200;
 
-/** Listens for SIGHUP. Returns a function that lists the settings in force, without secrets. */
+/** Listens for SIGHUP. Returns a function that lists the effective settings, without secrets. */
 export function reloadOnHangup(options: ReloadOptions): () => { name: string; value: string; source: string }[] {
   const { started, read, logLevel, logger } = options;
   let latest = started;
@@ -33,7 +33,7 @@ export function reloadOnHangup(options: ReloadOptions): () => { name: string; va
       latest = await read();
     } catch (error) {
       if (!(error instanceof CommandError)) throw error;
-      logger.error(`SIGHUP changes nothing: ${error.message}`);
+      logger.error(`Cannot reload the settings:  ${error.message}`);
       return;
     }
     logLevel.set(latest.values.logLevel, { cause: `SIGHUP, from ${levelSource(latest)}` });
@@ -44,7 +44,7 @@ export function reloadOnHangup(options: ReloadOptions): () => { name: string; va
   const hadTerminal = [0, 1, 2].some((descriptor) => tty.isatty(descriptor)) && hasTerminal();
   process.on("SIGHUP", () => {
     reloading = reloading.then(reload);
-    // A node in the foreground must not outlive its window, and keep its port and its data folder.
+    // A node in the foreground must stop when its terminal closes, or it would keep holding its port and data folder.
     if (hadTerminal) setTimeout(() => hasTerminal() || process.kill(process.pid, "SIGTERM"), detachMaxMs);
   });
   return () =>

@@ -1,5 +1,5 @@
 /**
- * Decides which value of each setting is in force: that of a flag, of a variable, of the file, or the default.
+ * Resolves each setting from its sources, in order of precedence: flag, variable, config file, default.
  * @module
  */
 
@@ -10,14 +10,13 @@ import { type Setting, type SettingKey, type Settings, settings } from "./schema
 import { fromStandardVariables } from "./standard-variables.ts";
 import { parseValue, type Source } from "./values.ts";
 
-/** All that a command was given. */
 export interface SettingsInput {
   readonly flags: Partial<Record<SettingKey, string>>;
   /** After `tidyEnvironment`. */
   readonly environment: NodeJS.ProcessEnv;
   readonly file?: {
     readonly path: string;
-    /** The flag or the variable. */
+    /** The flag or variable that names the file. */
     readonly namedBy: string;
   };
 }
@@ -30,8 +29,8 @@ export interface ResolvedSettings {
 }
 
 /**
- * Each call reads the file again, and changes nothing: a running node can call it to learn what has changed.
- * @throws {CommandError} A value or the file is invalid. The message names the place.
+ * Rereads the file and has no side effects, so a running node can call it to detect changes.
+ * @throws {CommandError} A value or the file is invalid. The message names the source.
  */
 export async function resolveSettings(input: SettingsInput): Promise<ResolvedSettings> {
   const inFile = await readFile(input.file);
@@ -44,11 +43,11 @@ export async function resolveSettings(input: SettingsInput): Promise<ResolvedSet
     try {
       variable = fromText(setting, input.environment[setting.variable], "variable");
     } catch (error) {
-      // A flag is the way around a variable that an image or a platform sets.
+      // A flag must be able to override an invalid variable that an image or a platform sets.
       if (flag === undefined || !(error instanceof CommandError)) throw error;
       warnings.push(`--${setting.name} overrides an invalid value: ${error.message}`);
     }
-    // Checked even if it is overridden: the mistake would stop a later start.
+    // Validate the file's value even if it is overridden, because it would break a later start.
     const file = fromFile(setting, inFile.get(setting));
     const standard = () => fromStandardVariables(setting, input.environment, (warning) => warnings.push(warning));
     const found = flag ?? variable ?? file ?? standard() ?? fromText(setting, setting.default, "default");

@@ -1,6 +1,6 @@
 /**
- * Every setting of a node. An entry yields its flag, its variable, its name in the file, and its rows in `tailrace config show`
- * and docs/settings.md. After a change, run `npm run generate`.
+ * Every setting of a node. An entry yields its flag, its variable, its name in the file, and its rows in `tailrace
+ * config show` and docs/settings.md. After a change, run `npm run generate`.
  * @module
  */
 import { defaultLimits, type Limits, limitsAtMost, optionalLimits } from "../../base/limits.ts";
@@ -12,11 +12,11 @@ import { type KindName, kinds, type ValueOfKind } from "./kinds.ts";
 export const groups = {
   node: "Node and storage",
   cluster: "For a cluster",
-  certificates: "Certificates, in PEM files that are read again when they change",
-  open: "For a node that is meant to be open, on a port that other machines can reach",
-  tokens: "Tokens (JWT) of an identity provider, as callers send them in the header authorization",
+  certificates: "Certificates (PEM files, reloaded when they change)",
+  open: "For a node that is deliberately unsecured and reachable from other machines",
+  tokens: "Tokens (JWT) from an identity provider, sent in the authorization header",
   traces: "Traces (OpenTelemetry), off without an endpoint",
-  limits: "Limits, named in the errors that clients get",
+  limits: "Limits (an error names the limit that caused it)",
 } as const;
 
 export interface Entry {
@@ -27,7 +27,7 @@ export interface Entry {
   readonly help: string;
   /** Replaces `help` in the docs. Markdown. */
   readonly docs?: string;
-  /** Stands for the value in the help, if the kind's placeholder doesn't fit. */
+  /** Overrides the kind's placeholder in the help. */
   readonly placeholder?: string;
   /** The values of the kind `choice`. */
   readonly choices?: readonly string[];
@@ -40,14 +40,16 @@ export interface Entry {
   readonly isSecret?: boolean;
 }
 
-/** The key `logLevel` is the flag `--log-level`, the variable `TAILRACE_LOG_LEVEL` and the name `log-level` in the file. */
+/**
+ * The key `logLevel` is the flag `--log-level`, the variable `TAILRACE_LOG_LEVEL` and the name `log-level` in the file.
+ */
 const entries = {
   data: { group: "node", kind: "folder", default: "./data", help: "data folder, created if it does not exist" },
   listen: {
     group: "node",
     kind: "address",
     default: "127.0.0.1:8400",
-    help: "address to listen on; port 0: any free port",
+    help: "address to listen on; port 0 picks a free port",
   },
   logLevel: {
     group: "node",
@@ -62,14 +64,14 @@ const entries = {
     group: "node",
     kind: "size",
     default: "64MiB",
-    help: "new streams: begin a new segment at this size",
+    help: "default for new streams: start a new segment at this size",
     ...storageBounds.segmentMaxBytes,
   },
   segmentMaxAge: {
     group: "node",
     kind: "time",
     default: "7d",
-    help: "new streams: begin a new segment at this age",
+    help: "default for new streams: start a new segment at this age",
     ...storageBounds.segmentMaxAgeS,
   },
   retentionBytes: {
@@ -77,7 +79,7 @@ const entries = {
     kind: "size",
     default: "none",
     takesNone: true,
-    help: "new streams: keep at least this much, and delete older segments",
+    help: "default for new streams: keep at least this much data, and delete older segments",
     ...storageBounds.retentionBytes,
   },
   retentionAge: {
@@ -85,7 +87,7 @@ const entries = {
     kind: "time",
     default: "none",
     takesNone: true,
-    help: "new streams: delete segments whose newest record is older",
+    help: "default for new streams: delete segments whose newest record is older than this",
     ...storageBounds.retentionAgeS,
   },
   retentionInterval: { group: "node", kind: "time", default: "10s", help: "interval of retention checks" },
@@ -94,48 +96,53 @@ const entries = {
     kind: "count",
     default: "4",
     min: 2,
-    help: "largest number of journal files, 2 or more",
+    help: "maximum number of journal files, 2 or more",
   },
   journalFileBytes: {
     group: "node",
     kind: "size",
     min: 1 << 20,
     default: "64MiB",
-    help: "size of a journal file, whole MiB",
-    docs: "size of a journal file, whole MiB; all files together have at most 4 GiB",
+    help: "size of a journal file, a multiple of 1 MiB",
+    docs: "size of a journal file, a multiple of 1 MiB; at most 4 GiB for all files together",
   },
-  shutdownGrace: { group: "node", kind: "time", default: "25s", help: "longest time for a clean stop" },
+  shutdownGrace: { group: "node", kind: "time", default: "25s", help: "time limit for a clean stop" },
   nodeId: {
     group: "node",
     kind: "name",
     placeholder: "id",
-    help: "name of the node, set at the first start of its data folder (random)",
+    help: "name of the node, stored in the data folder at the first start (default: random)",
     docs:
-      "name of the node, standalone or not: 1 to 63 characters of `a-z A-Z 0-9 . _ -`. The first start stores it in the data " +
-      "folder, or a random one if it is left out. A later start with another id is rejected",
+      "name of the node, standalone or not: 1 to 63 characters of `a-z A-Z 0-9 . " +
+      "_ -`. The first start stores it in the data folder; the default is a random id. " +
+      "A later start with a different id is rejected",
   },
   corsOrigins: {
     group: "node",
     kind: "origins",
-    help: "origins whose web pages may call the node, such as https://app.example, or '*' (all; on loopback: this machine)",
+    help:
+      "origins whose web pages may call the node, such as https://app.example, or '*' (default: " +
+      "all, or only local pages if the node listens on loopback)",
     docs:
-      "origins whose web pages may call the node, such as `https://app.example`, or `'*'` for all. If it is not set, all may; " +
-      "on loopback, only those of this machine",
+      "origins whose web pages may call the node, such as `https://app.example`, or `'*'` for all. " +
+      "By default all origins are allowed, or only local ones if the node listens on loopback",
   },
 
   peerListen: {
     group: "cluster",
     kind: "address",
-    help: "address for other nodes; without it the node is standalone",
-    docs: "address for other nodes only: without `peer-cert`, everybody who can reach it can act as a node of the cluster",
+    help: "address to listen on for other nodes; without it the node is standalone",
+    docs:
+      "address to listen on for other nodes; without `peer-cert`, anyone who can reach " +
+      "it can act as a node of the cluster",
   },
   seeds: {
     group: "cluster",
     kind: "seeds",
     help: "addresses of other nodes: NAME[:PORT],ADDRESS[:PORT],[IPV6][:PORT]",
     docs:
-      "addresses of other nodes: names (with all their A and AAAA records) or IP addresses, IPv6 in brackets; the default " +
-      "port is this node's peer port",
+      "addresses of other nodes: names (with all their A and AAAA records) or IP addresses, IPv6 in brackets; the " +
+      "default port is this node's peer port",
   },
   bootstrapExpect: {
     group: "cluster",
@@ -156,52 +163,54 @@ const entries = {
     choices: ["voter", "observer"],
     placeholder: "role",
     default: "voter",
-    help: "voter, or observer: it copies all streams and has no vote",
-    docs: "a `voter` can get a vote; an `observer` keeps a copy of all streams and never votes",
+    help: "an observer copies all streams and never votes",
+    docs: "a `voter` is eligible to vote; an `observer` keeps a copy of all streams and never votes",
   },
   votersWanted: {
     group: "cluster",
     kind: "count",
     default: "3",
-    help: "nodes that join become voters up to this number",
+    help: "nodes that join become voters until the cluster has this many",
   },
   advertisePeer: {
     group: "cluster",
     kind: "reachableAddress",
-    help: "peer address that other nodes use (where it listens)",
+    help: "address at which other nodes reach this one (default: from --peer-listen)",
     docs:
-      "address at which other nodes reach the peer port. By default, where it listens; if that is all addresses, the first " +
-      "address of the machine that is not loopback",
+      "address at which other nodes reach the peer port. Defaults to `peer-listen`, or to the machine's " +
+      "first non-loopback address if that is a wildcard",
   },
   advertiseApi: {
     group: "cluster",
     kind: "reachableUrl",
-    help: "URL that clients use (where it listens)",
-    docs: "URL at which clients reach the node; other nodes pass it on to them. By default, where it listens",
+    help: "URL at which clients reach the node (default: from --listen)",
+    docs: "URL at which clients reach the node; other nodes refer clients to it. Defaults to the address of `listen`",
   },
 
-  tlsCert: { group: "certificates", kind: "file", help: "certificate for clients, which then connect with TLS" },
-  tlsKey: { group: "certificates", kind: "file", help: "its private key" },
+  tlsCert: { group: "certificates", kind: "file", help: "server certificate; enables TLS for clients" },
+  tlsKey: { group: "certificates", kind: "file", help: "private key of the server certificate" },
   clientCa: {
     group: "certificates",
     kind: "file",
-    help: "authorities of client certificates; the node then serves only callers that it can identify",
+    help: "authorities that issue client certificates; the node then serves only authenticated callers",
   },
-  peerCert: { group: "certificates", kind: "file", help: "certificate for other nodes" },
-  peerKey: { group: "certificates", kind: "file", help: "its private key" },
-  peerCa: { group: "certificates", kind: "file", help: "authorities of the other nodes' certificates" },
+  peerCert: { group: "certificates", kind: "file", help: "peer certificate; enables TLS between nodes" },
+  peerKey: { group: "certificates", kind: "file", help: "private key of the peer certificate" },
+  peerCa: { group: "certificates", kind: "file", help: "authorities that issue peer certificates" },
   tlsMode: {
     group: "certificates",
     kind: "choice",
     choices: ["required", "optional"],
     placeholder: "mode",
     default: "required",
-    help: "whether all must connect with TLS; optional is for a cluster that moves to it",
+    help: "whether connections must use TLS; use optional while migrating a cluster to TLS",
   },
   trustedProxies: {
     group: "certificates",
     kind: "proxies",
-    help: "addresses and CIDR ranges of your proxies, which terminate TLS and name their clients in X-Forwarded-For",
+    help:
+      "addresses and CIDR ranges of your proxies, which terminate TLS and report the " +
+      "client's address in X-Forwarded-For",
   },
 
   insecureNoTls: { group: "open", kind: "flag", default: "off", help: "don't warn that connections are not encrypted" },
@@ -209,12 +218,12 @@ const entries = {
     group: "open",
     kind: "flag",
     default: "off",
-    help: "don't warn that everybody may do everything",
+    help: "don't warn that callers are not authenticated",
   },
 
   jwtKeys: { group: "tokens", kind: "urlOrFile", help: "public keys (JWKS) of the identity provider" },
-  jwtIssuers: { group: "tokens", kind: "list", help: "issuers to accept, as in the claim iss" },
-  jwtAudiences: { group: "tokens", kind: "list", help: "audiences to accept, as in the claim aud" },
+  jwtIssuers: { group: "tokens", kind: "list", help: "issuers to accept, as in the iss claim" },
+  jwtAudiences: { group: "tokens", kind: "list", help: "audiences to accept, as in the aud claim" },
   jwtRolesClaim: {
     group: "tokens",
     kind: "text",
@@ -226,14 +235,16 @@ const entries = {
     group: "traces",
     kind: "url",
     help: "OTLP/HTTP receiver, such as http://collector:4318",
-    docs: "OTLP/HTTP receiver of [traces](tracing.md), such as `http://collector:4318`; a URL without a path gets `/v1/traces`",
+    docs:
+      "OTLP/HTTP receiver of [traces](tracing.md), such as `http://collector:4318`; a " +
+      "URL without a path gets `/v1/traces`",
   },
   traceSampleRatio: { group: "traces", kind: "ratio", default: "0.01", help: "share of calls that are traced, 0 to 1" },
   traceCallerMaxPerS: {
     group: "traces",
     kind: "count",
     default: "100",
-    help: "most calls in a second that are traced because the caller asks; 0: ignore callers' decisions",
+    help: "maximum calls per second that are traced at the caller's request; 0 ignores such requests",
   },
   traceHeaders: {
     group: "traces",
@@ -243,43 +254,44 @@ const entries = {
   },
 
   ...limitEntries({
-    batchMaxBytes: { help: "largest payload of a batch" },
-    recordMaxBytes: { help: "largest record: key, value, headers and time, encoded" },
-    batchMaxRecords: { help: "most records in a batch" },
-    recordMaxHeaders: { help: "most headers of a record" },
+    batchMaxBytes: { help: "maximum payload size of a batch" },
+    recordMaxBytes: { help: "maximum encoded size of a record, with key, value, headers and time" },
+    batchMaxRecords: { help: "maximum records in a batch" },
+    recordMaxHeaders: { help: "maximum headers in a record" },
     readMaxBytes: {
-      help: "most bytes of batches in one answer",
-      docs: "largest `max_bytes` of a read: most bytes of batches in one answer",
+      help: "maximum size of the batches in one response",
+      docs: "maximum size of the batches in one response; caps the `max_bytes` of a read",
     },
-    readMaxWaitMs: { help: "longest wait of a long poll for a first record" },
+    readMaxWaitMs: { help: "maximum time that a long poll waits for its first record" },
     answersMaxBytes: {
-      help: "most bytes of answers that clients have not taken yet; further reads wait",
+      help: "maximum size of the responses that clients have not received yet; further reads wait",
       docs:
-        "most bytes of batches in answers that clients have yet to take; further reads wait. Several answers of " +
-        "[one client](security.md#limits-for-each-client) take at most three quarters. All tails together have as much again, " +
-        "where batches count four times while they are sent: a tail waits for it, and sends heartbeats meanwhile",
+        "maximum size of the batches in responses that clients have not received yet; further reads wait. " +
+        "Concurrent responses to [one client](security.md#limits-for-each-client) may use at most three quarters. " +
+        "Tails share a second budget of the same size, in which a batch counts four times while it is sent. " +
+        "A tail that waits for memory keeps sending heartbeats",
     },
     answerStallMaxMs: {
-      help: "longest time that a client may take no byte of an answer",
+      help: "maximum time that a client may stop reading a response",
       docs:
-        "longest time that a client may take no byte of an answer; then it is disconnected. Tails may pause for any time, but " +
-        "at most 10 s while others wait for their memory (`answers_max_bytes`)",
+        "maximum time that a client may stop reading a response before it is disconnected. " +
+        "A tail may pause indefinitely, but only for 10 s while other tails wait for memory (`answers_max_bytes`)",
     },
-    tailMaxStreams: { help: "most streams in one tail" },
+    tailMaxStreams: { help: "maximum streams in one tail" },
     tailHeartbeatMs: { help: "interval of heartbeats in an idle tail" },
-    requestMaxBytes: { help: "largest request body, compressed and uncompressed" },
-    streamsMax: { help: "most streams" },
-    streamCreationsMaxPerS: { help: "most streams that one client creates in a second" },
-    clientConnectionsMax: { help: "most connections from the address of one client" },
-    clientCallsMax: { help: "most open calls of one client, tails included" },
-    clientTailsMax: { help: "most open tails of one client" },
-    clientRequestsMaxPerS: { help: "most requests of one client in a second" },
-    clientAppendsMaxBytesPerS: { help: "most bytes that one client appends in a second" },
-    storedMaxBytes: { help: "most stored bytes of all streams together" },
-    appendQueueMaxBytes: { help: "most bytes of appends that wait to be written, all streams together" },
-    appendStreamMaxInFlight: { help: "most unanswered appends of one AppendStream call" },
-    leaderMaxWaitMs: { help: "longest wait of a request for a leader" },
-    forwardMaxMs: { help: "longest wait for another node's answer to a forwarded request" },
+    requestMaxBytes: { help: "maximum size of a request body, before and after decompression" },
+    streamsMax: { help: "maximum number of streams" },
+    streamCreationsMaxPerS: { help: "maximum streams that one client creates per second" },
+    clientConnectionsMax: { help: "maximum connections from one client address" },
+    clientCallsMax: { help: "maximum open calls of one client, tails included" },
+    clientTailsMax: { help: "maximum open tails of one client" },
+    clientRequestsMaxPerS: { help: "maximum requests of one client per second" },
+    clientAppendsMaxBytesPerS: { help: "maximum bytes that one client appends per second" },
+    storedMaxBytes: { help: "maximum size of the stored data, across all streams" },
+    appendQueueMaxBytes: { help: "maximum size of the appends that wait to be written, across all streams" },
+    appendStreamMaxInFlight: { help: "maximum unanswered appends of one AppendStream call" },
+    leaderMaxWaitMs: { help: "maximum time that a request waits for a leader" },
+    forwardMaxMs: { help: "maximum time to wait for the response to a forwarded request" },
   }),
 } as const satisfies Record<string, Entry>;
 
@@ -288,7 +300,7 @@ export type SettingKey = keyof Entries;
 type KeyWithDefault = { [Key in SettingKey]: Entries[Key] extends { default: string } ? Key : never }[SettingKey];
 type ValueOf<Of extends Entry> = Of extends { choices: readonly (infer Choice)[] } ? Choice : ValueOfKind<Of["kind"]>;
 
-/** The values in force. Sizes are in bytes, times in seconds, and `none` is 0. */
+/** The effective values. Sizes are in bytes, times in seconds, and `none` is 0. */
 export type Settings = { readonly [Key in KeyWithDefault]: ValueOf<Entries[Key]> } & {
   readonly [Key in Exclude<SettingKey, KeyWithDefault>]?: ValueOf<Entries[Key]>;
 };
@@ -296,7 +308,7 @@ export type Settings = { readonly [Key in KeyWithDefault]: ValueOf<Entries[Key]>
 /** An entry with its names. */
 export interface Setting extends Entry {
   readonly key: SettingKey;
-  /** In the file, and after the `--` of the flag. */
+  /** The name in the config file, and the flag without its `--`. */
   readonly name: string;
   readonly variable: string;
 }
@@ -316,10 +328,10 @@ function limitEntries(texts: Record<keyof Limits, Pick<Entry, "help" | "docs">>)
     const takesNone = optionalLimits.includes(limit);
     const max = limitsAtMost[limit];
     const bounds = max === undefined ? { min: 1 } : { min: 1, max };
-    const byDefault = defaultLimits[limit] === 0 ? "none" : kinds[kind].format(defaultLimits[limit]);
-    const help = takesNone ? `${texts[limit].help}; none: no limit` : texts[limit].help;
+    const defaultValue = defaultLimits[limit] === 0 ? "none" : kinds[kind].format(defaultLimits[limit]);
+    const help = takesNone ? `${texts[limit].help}; none disables the limit` : texts[limit].help;
     // With a longer placeholder, Commander has no room to wrap the help in 80 columns.
-    const entry = { group: "limits", kind, placeholder: "n", default: byDefault, takesNone, help } as const;
+    const entry = { group: "limits", kind, placeholder: "n", default: defaultValue, takesNone, help } as const;
     return [limit, { ...texts[limit], ...bounds, ...entry }];
   });
   return Object.fromEntries(all) as Record<keyof Limits, LimitEntry>;

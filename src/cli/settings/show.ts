@@ -11,11 +11,11 @@ import type { ResolvedSettings } from "./resolve.ts";
 import { settings } from "./schema.ts";
 import { formatValue, publicValue, sourceText } from "./values.ts";
 
-/** Runs the command; resolves with the exit code. @throws {CommandError} The settings don't go together. */
+/** Runs the command; resolves with the exit code. @throws {CommandError} The settings conflict. */
 export async function showSettings(resolved: ResolvedSettings, { json = false }: { json?: boolean }): Promise<number> {
   await standardOutput().write(`${json ? asJson(resolved) : asText(resolved)}\n`);
   for (const warning of resolved.warnings) notice(warning);
-  // Last, because the table helps to find the conflict.
+  // Check after printing, because the table helps to find the conflict.
   checkCombination(resolved);
   return exitCodes.ok;
 }

@@ -1,6 +1,6 @@
 /**
- * OpenTelemetry's variables, as the last source of the settings for tracing. A platform sets them for all its programs, so a value that
- * the node can't use is a warning, and never stops a start.
+ * OpenTelemetry's standard variables, the source with the lowest precedence for the tracing settings. A platform sets
+ * them for all its programs, so an unusable value causes a warning and never prevents a start.
  * @module
  */
 import { CommandError } from "../exit.ts";

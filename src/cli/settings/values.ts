@@ -1,5 +1,5 @@
 /**
- * Reads and prints the value of one setting, and names the place that it came from.
+ * Parses and formats the value of one setting, and describes its source.
  * @module
  */
 import * as path from "node:path";
@@ -12,12 +12,12 @@ import type { Entry, Setting } from "./schema.ts";
 
 export interface FilePlace {
   readonly file: string;
-  /** Both count from 1. */
+  /** Line and column start at 1. */
   readonly line: number;
   readonly column: number;
 }
 
-/** `name` is that of a variable that is not the setting's own. */
+/** `name` is set if the value comes from a variable other than the setting's own. */
 export type Source =
   | { readonly kind: "flag" | "variable" | "default"; readonly name?: string }
   | { readonly kind: "file"; readonly place: FilePlace };
@@ -28,9 +28,9 @@ export interface Given {
   readonly source: Source;
 }
 
-/** A value that its setting can't have. */
+/** An invalid value of a setting. */
 export class InvalidValue extends CommandError {
-  /** Names the place. */
+  /** The message without the hint. It names the source of the value. */
   readonly what: string;
   readonly hint: string;
 
@@ -45,9 +45,9 @@ const hidden = "***";
 const quotedMaxChars = 200;
 
 /**
- * @param given An array holds the items of a list of YAML.
+ * @param given An array for the items of a YAML sequence.
  * @returns Undefined for an empty list that counts as not set.
- * @throws {CommandError} The value is invalid. The message names its place.
+ * @throws {CommandError} The value is invalid. The message names its source.
  */
 export function parseValue(setting: Setting, given: Given | readonly Given[]): Value | undefined {
   const kind: Kind = kinds[setting.kind];
@@ -74,9 +74,9 @@ function parseOne(setting: Setting, text: string, given: Given): Value {
     throw invalid(setting, given, `Allowed choices are ${choices.join(", ")}.`);
   if (typeof value !== "number" || (value >= min && value <= max)) return value;
   if (value === 0 && setting.takesNone) return value;
-  const [least, most] = [min, max].map((bound) => formatValue(setting, bound));
-  const range = setting.max === undefined && value < min ? `${least} or more` : `${least} to ${most}`;
-  // Scripts know this exit code for a number that the node rejects.
+  const [lowest, highest] = [min, max].map((bound) => formatValue(setting, bound));
+  const range = setting.max === undefined && value < min ? `${lowest} or more` : `${lowest} to ${highest}`;
+  // Scripts rely on exit code 1, not 2, for a number that is out of range.
   throw invalid(setting, given, `Give ${range}${setting.takesNone ? ", or none" : ""}.`, exitCodes.failed);
 }
 
@@ -86,9 +86,9 @@ function invalid(setting: Setting, { text, source }: Given, hint: string, exitCo
   const safeHint = onOneLine(withoutUrlSecrets(hint));
   switch (source.kind) {
     case "flag": {
-      // As Commander words it for the flags of other commands.
+      // The same wording as Commander uses for the flags of other commands.
       const what = `option '${flagOf(setting)}' argument '${shown}' is invalid`;
-      return new InvalidValue({ what, hint: `${safeHint} Add --help to see what there is.` }, exitCode);
+      return new InvalidValue({ what, hint: `${safeHint} Add --help for usage.` }, exitCode);
     }
     case "variable":
       return new InvalidValue(
@@ -140,7 +140,7 @@ export function sourceText(setting: Setting, source: Source): string {
   }
 }
 
-/** In the form that editors and terminals link. */
+/** `FILE:LINE:COLUMN`, which editors and terminals turn into a link. */
 export function placeText({ file, line, column }: FilePlace): string {
   return `${file}:${line}:${column}`;
 }

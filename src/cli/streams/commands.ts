@@ -1,5 +1,5 @@
 /**
- * `tailrace streams` and what is below it: flags and help. The implementation is imported when a command runs.
+ * `tailrace streams` and its subcommands: flags and help. The implementation is imported when a command runs.
  * @module
  */
 import { type Command, InvalidArgumentError, Option } from "commander";
@@ -18,7 +18,6 @@ import {
 import { parseDurationMs } from "../units.ts";
 import type { CreateOptions, ListOptions, SetOptions, StreamsOptions } from "./streams.ts";
 
-/** Adds `streams` and what is below it. */
 export function addStreams(program: Command, ended: Ended): void {
   const streams = program
     .command("streams")
@@ -57,7 +56,7 @@ ${exitCodeHelp}`,
   streams
     .command("rm")
     .summary("delete streams with all their records")
-    .description("Deletes streams with all their records, without asking.")
+    .description("Deletes streams with all their records, without asking for confirmation.")
     .argument("<stream...>", "names of the streams")
     .addOption(serverOption())
     .option("--json", "print one JSON object for each stream that was deleted")
@@ -80,9 +79,9 @@ function addList(streams: Command, ended: Ended): void {
     )
     .addOption(serverOption())
     .option("--json", "print one JSON object for each stream")
-    .option("-w, --watch", "list them again and again, with records and bytes per second, until Ctrl-C")
+    .option("-w, --watch", "list the streams repeatedly, with records and bytes per second, until Ctrl-C")
     .addOption(
-      new Option("--interval <time>", "watch with this pause between lists (default: 2s)")
+      new Option("--interval <time>", "time between lists; implies --watch (default: 2s)")
         .argParser(parseInterval)
         .implies({ watch: true }),
     )
@@ -117,15 +116,15 @@ function addFence(streams: Command, ended: Ended): void {
     .summary("let one writer take over a stream")
     .description(
       [
-        "Sets the fence token of a stream. From then on an append is rejected unless it gives this token. To take over the " +
-          "stream, another writer sets a token of its own.",
+        "Sets the fence token of a stream. From then on an append is rejected unless it carries this token. " +
+          "Another writer takes over the stream by setting its own token.",
         "",
-        "Records that were appended before stay. The command prints the first offset that is protected. The token is not a " +
+        "Existing records are kept. The command prints the first offset that the token protects. The token is not a " +
           "secret: describe shows it. It protects against an old writer that is still running, not against attackers.",
       ].join("\n"),
     )
     .argument("<stream>", "name of the stream")
-    .argument("[token]", "text of up to 64 bytes, given to append with --fence", parseFence)
+    .argument("[token]", "text of up to 64 bytes, to pass to tailrace append --fence", parseFence)
     .addOption(serverOption())
     .option("--clear", "remove the token: appends without one are accepted again")
     .option("--json", "print JSON")
@@ -140,7 +139,7 @@ ${exitCodeHelp}`,
     )
     .action(async (stream: string, token: Uint8Array | undefined, options: FenceOptions) => {
       if ((token === undefined) !== (options.clear === true)) {
-        throw new CommandError("give either a token or --clear. Add --help to see what there is.", exitCodes.usage);
+        throw new CommandError("give either a token or --clear. Add --help for usage.", exitCodes.usage);
       }
       const { fenceStream } = await import("./streams.ts");
       ended(await fenceStream(stream, token ?? new Uint8Array(0), options));
@@ -157,10 +156,10 @@ function addTrim(streams: Command, ended: Ended): void {
     .summary("delete the oldest records of a stream")
     .description(
       [
-        "Deletes all records below an offset, without asking. This can't be undone.",
+        "Deletes all records below an offset, without asking for confirmation. This can't be undone.",
         "",
-        "To delete all records, give the high watermark, which describe shows. Disk space is freed in whole segments. The newest " +
-          "one is deleted only with all records, and if it has 1 MiB or more.",
+        "To delete all records, give the high watermark, which describe shows. Disk space is freed in whole " +
+          "segments. The newest segment is deleted only if all records are trimmed and it has at least 1 MiB.",
       ].join("\n"),
     )
     .argument("<stream>", "name of the stream")
@@ -178,15 +177,15 @@ function addCreate(streams: Command, ended: Ended): void {
   const command = streams
     .command("create")
     .summary("create a stream")
-    .description("Creates a stream. It is no error if the stream exists with the same settings.")
-    .argument("<stream>", "name: 1 to 255 of a-z A-Z 0-9 . _ / -, not beginning with _")
+    .description("Creates a stream. Also succeeds if the stream already exists with the same settings.")
+    .argument("<stream>", "name of 1 to 255 characters from a-z A-Z 0-9 . _ / -, not beginning with _")
     .addOption(serverOption());
   addSettings(command)
     .option("--json", "print JSON")
     .addHelpText(
       "after",
       `
-Settings that are left out get the node's defaults, and keep them.
+Omitted settings are copied from the node's defaults when the stream is created.
 
 Example:
   tailrace streams create orders --retention-age 30d
@@ -204,7 +203,7 @@ function addSet(streams: Command, ended: Ended): void {
     .summary("change settings of a stream")
     .description(
       [
-        "Changes the given settings, and no others. They apply when the command ends.",
+        "Changes the given settings and keeps the others. The changes are in effect when the command returns.",
         "",
         "Each change increments the version of the settings, which describe shows.",
       ].join("\n"),
@@ -229,23 +228,27 @@ ${exitCodeHelp}`,
     });
 }
 
-/** A flag a setting, of the setting's name. */
+/** Adds a flag for each stream setting. */
 function addSettings(command: Command): Command {
-  const orNode = "none: the node's limit";
+  const orNode = "none uses the node's limit";
   return command
     .option(
       "--retention-bytes <size>",
-      "keep at least this much, and delete older segments: 1MiB or more; none",
+      "keep at least this much data, and delete older segments; 1MiB or more, or none",
       sizeOrNone,
     )
-    .option("--retention-age <time>", "delete segments whose newest record is older: 1s or more; none", timeOrNone)
-    .option("--segment-max-bytes <size>", "begin a new segment at this size: 1MiB to 1GiB", parseSize)
-    .option("--segment-max-age <time>", "begin a new segment at this age: 60s to 366d", parseSeconds)
-    .option("--record-max-bytes <size>", `largest record, up to the node's limit; ${orNode}`, sizeOrNone)
-    .option("--batch-max-bytes <size>", `largest batch, up to the node's limit; ${orNode}`, sizeOrNone)
+    .option(
+      "--retention-age <time>",
+      "delete segments whose newest record is older than this; 1s or more, or none",
+      timeOrNone,
+    )
+    .option("--segment-max-bytes <size>", "start a new segment at this size; 1MiB to 1GiB", parseSize)
+    .option("--segment-max-age <time>", "start a new segment at this age; 60s to 366d", parseSeconds)
+    .option("--record-max-bytes <size>", `maximum record size, up to the node's limit; ${orNode}`, sizeOrNone)
+    .option("--batch-max-bytes <size>", `maximum batch size, up to the node's limit; ${orNode}`, sizeOrNone)
     .option(
       "--replication-factor <n>",
-      "number of replicas, 1 to 7; none: three, or all voters if there are fewer",
+      "number of replicas, 1 to 7; none means three, or all voters if there are fewer",
       orNone(parseCount),
     );
 }

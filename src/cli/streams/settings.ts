@@ -1,12 +1,12 @@
 /**
- * Settings of a stream between flags, messages and what is printed.
+ * Converts stream settings from flags to protobuf, and from protobuf to output.
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { settingName } from "../../base/stream-settings.ts";
 import type { StreamSettings, StreamSettingsSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 
-/** The flags. Sizes in bytes, ages in seconds; 0: none. */
+/** Sizes are in bytes and ages in seconds. 0 stands for `none`. */
 export interface SettingsOptions {
   readonly segmentMaxBytes?: number;
   readonly segmentMaxAge?: number;
@@ -27,7 +27,7 @@ const settings = [
   { name: "replicationFactor", option: "replicationFactor" },
 ] as const;
 
-/** The settings that flags give. */
+/** Only the settings whose flags were given. */
 export function givenSettings(options: SettingsOptions): MessageInitShape<typeof StreamSettingsSchema> {
   const given = settings.flatMap(({ name, option }) => {
     const value = options[option];
@@ -36,12 +36,12 @@ export function givenSettings(options: SettingsOptions): MessageInitShape<typeof
   return Object.fromEntries(given);
 }
 
-/** For a program: numbers by the names of the API, 0 where there is no limit. */
+/** For JSON output: numbers under their API names, with 0 for no limit. */
 export function jsonOfSettings(message: StreamSettings | undefined): Record<string, number> {
   return Object.fromEntries(settings.map(({ name }) => [name, Number(message?.[name] ?? 0n)]));
 }
 
-/** For a person: name and value of each. */
+/** For text output: the name and value of each setting. */
 export function settingLines(message: StreamSettings | undefined): [string, string][] {
   return settings.map(({ name, option }) => {
     const value = message?.[name] ?? 0n;

@@ -36,7 +36,7 @@ export interface SetOptions extends StreamsOptions, SettingsOptions {
   readonly expectVersion?: number;
 }
 
-/** `tailrace streams ls`; resolves with the exit code. A page is printed as it comes. */
+/** `tailrace streams ls`; resolves with the exit code. Prints each page as it arrives. */
 export async function listStreams(options: ListOptions): Promise<number> {
   const output = standardOutput();
   let isEmpty = true;
@@ -64,7 +64,7 @@ export async function createStream(name: string, options: CreateOptions): Promis
   const { stream, created } = await withClient(options.server, (client) =>
     client.streams.createStream({ name, settings }),
   );
-  const line = `${created ? "created" : "there already:"} ${name} (id ${stream?.id})`;
+  const line = `${created ? "created" : "already exists:"} ${name} (id ${stream?.id})`;
   await printResult(options, { isNew: created, ...(stream && jsonOf(stream)) }, line);
   return exitCodes.ok;
 }
@@ -97,12 +97,13 @@ export async function setStream(name: string, options: SetOptions): Promise<numb
 
 /**
  * `tailrace streams fence`; resolves with the exit code.
- * @param token Empty: none is to be in force.
+ * @param token An empty token clears the fence.
  */
 export async function fenceStream(name: string, token: Uint8Array, options: StreamsOptions): Promise<number> {
   const { streamId, nextOffset } = await withClient(options.server, (client) => fence(client, name, token));
   const facts = { name, id: toPosition(streamId, "stream_id"), nextOffset };
-  const line = `${token.length > 0 ? "fenced" : "cleared the fence of"} ${name} (id ${facts.id}): from offset ${nextOffset} on`;
+  const verb = token.length > 0 ? "fenced" : "cleared the fence of";
+  const line = `${verb} ${name} (id ${facts.id}): from offset ${nextOffset} on`;
   await printResult(options, facts, line);
   return exitCodes.ok;
 }
@@ -117,7 +118,7 @@ export async function trimStream(name: string, logStart: number, options: Stream
   return exitCodes.ok;
 }
 
-/** `tailrace streams rm`; resolves with the exit code. The first that can't be deleted ends it. */
+/** `tailrace streams rm`; resolves with the exit code. Stops at the first failure. */
 export async function deleteStreams(names: readonly string[], options: StreamsOptions): Promise<number> {
   await withClient(options.server, async (client) => {
     for (const name of names) {
@@ -128,12 +129,12 @@ export async function deleteStreams(names: readonly string[], options: StreamsOp
   return exitCodes.ok;
 }
 
-/** The node lists it, and can't tell how it stands. */
+/** The node knows that the stream exists, but not its current state. */
 export function isUnavailable({ state }: Stream): boolean {
   return state === StreamState.UNAVAILABLE;
 }
 
-/** The caller may not read it, and sees only what it has sent. */
+/** The caller may not read the stream, so the response omits its state and settings. */
 function isHidden({ settingsVersion }: Stream): boolean {
   return settingsVersion === 0n;
 }
@@ -152,7 +153,7 @@ export function tableHead(withTime = true): string {
   return aligned(["RECORDS", "STORED", "LAST APPEND", "NAME"], withTime);
 }
 
-/** @param withTime Whether it has the time of the last append. */
+/** @param withTime Whether to include the time of the last append. */
 export function tableRow(stream: Stream, withTime = true): string {
   const cells = [
     isUnavailable(stream) ? "?" : formatCount(recordsIn(stream)),
@@ -167,10 +168,10 @@ function aligned([records = "", stored = "", last = "", name = ""]: readonly str
   return [records.padStart(13), stored.padStart(9), ...(withTime ? [last.padEnd(20)] : []), name].join("  ");
 }
 
-/** Times in a stream never go back: after a node ran with a wrong clock, the last one may be years ahead. */
+/** Append times never decrease, so after a node ran with a wrong clock, the last one may be years in the future. */
 function aheadOfClock({ seconds }: Timestamp): string {
   const isAhead = Number(seconds) * 1e6 > systemClock.nowMicros() + clockToleranceMicros;
-  return isAhead ? " (ahead of the clock: a node ran with a wrong one)" : "";
+  return isAhead ? " (in the future: a node ran with a wrong clock)" : "";
 }
 
 function description(stream: Stream): string {
@@ -188,14 +189,14 @@ function description(stream: Stream): string {
     ["stored", formatBytes(Number(stream.storedBytes))],
     ["next index", String(stream.nextIndex)],
     ["digest", Buffer.from(stream.digest).toString("hex")],
-    ["fence", fenceWords(stream.fence)],
+    ["fence", fenceText(stream.fence)],
     ["settings version", String(stream.settingsVersion)],
     ...settingLines(settings),
   ];
   return lines.map(([name, value]) => `${name.padEnd(18)} ${value}`).join("\n");
 }
 
-/** A stream for a program: positions as numbers, times in ISO 8601, the digest in hexadecimal. */
+/** A stream for JSON output: positions as numbers, times in ISO 8601, the digest in hexadecimal. */
 export function jsonOf(stream: Stream): object {
   const { settings, created, firstAppendTime, lastAppendTime } = stream;
   if (isHidden(stream)) return { name: stream.name, id: toPosition(stream.id, "id") };
@@ -223,8 +224,8 @@ export function jsonOf(stream: Stream): object {
   };
 }
 
-/** Text as JSON quotes it, so that no control character reaches the terminal. */
-function fenceWords(token: Uint8Array): string {
+/** Quotes a text token as JSON, so that no control character reaches the terminal. */
+function fenceText(token: Uint8Array): string {
   if (token.length === 0) return "none";
   const [[name, text] = ["", ""]] = Object.entries(textOrBase64("token", token));
   return name === "token" ? terminalSafeJson(JSON.stringify(text)) : `base64 ${text}`;
@@ -239,7 +240,7 @@ function stateOf(state: StreamState): string {
     case StreamState.DELETING:
       return "being deleted";
     case StreamState.UNAVAILABLE:
-      return "unavailable: no replica that knows it answers";
+      return "unavailable: no replica can report its state";
     default:
       return `state ${state}, which this version does not know`;
   }

@@ -1,5 +1,5 @@
 /**
- * `tailrace streams ls --watch`: lists the streams again and again, with how fast each one grows.
+ * `tailrace streams ls --watch`: lists the streams repeatedly, with their growth rates.
  * @module
  */
 import { toRequestError } from "../../client/index.ts";
@@ -15,7 +15,7 @@ import { isTerminal, redrawn } from "../terminal.ts";
 import { formatBytes, formatCount } from "../units.ts";
 import { isUnavailable, jsonOf, type ListOptions, tableHead, tableRow } from "./streams.ts";
 
-/** A stream at one time. Rates are since the list before, and undefined where that doesn't tell. */
+/** A stream at one point in time. Rates refer to the previous sample, and are undefined if they can't be computed. */
 interface Sample {
   readonly stream: Stream;
   /** Monotonic. */
@@ -24,14 +24,17 @@ interface Sample {
   readonly bytesPerS?: number | undefined;
 }
 
-const intervalMsByDefault = 2_000;
+const defaultIntervalMs = 2_000;
 const pageSize = 1_000;
-/** A page that takes so long is on a dead connection. */
+/** After this time without a response, the connection counts as dead. */
 const pageMaxMs = 30_000;
 
-/** Runs until a signal ends the process. @throws {RequestError} No node answers at first, or the node rejects the caller. */
+/**
+ * Runs until a signal ends the process.
+ * @throws {RequestError} The first request fails, or the node rejects the caller.
+ */
 export async function watchStreams(options: ListOptions): Promise<never> {
-  const { prefix, json, interval: intervalMs = intervalMsByDefault } = options;
+  const { prefix, json, interval: intervalMs = defaultIntervalMs } = options;
   exitOnSignals();
   const { client } = connectTo(options.server);
   const output = standardOutput();
@@ -74,7 +77,7 @@ function sampleOf(stream: Stream, atMs: number, before: Sample | undefined): Sam
   const perS = (grown: bigint) =>
     grown < 0n ? undefined : Math.round((Number(grown) * 1e5) / (atMs - before.atMs)) / 100;
   const recordsPerS = perS(stream.highWatermark - before.stream.highWatermark);
-  // A trim frees bytes, and hides how many were appended.
+  // A trim frees bytes, so the number of appended bytes is unknown.
   const isTrimmed = stream.logStart !== before.stream.logStart;
   return {
     stream,
@@ -95,7 +98,7 @@ function lines(time: string, samples: readonly Sample[], withHead: boolean): str
   return `${withHead ? `${"TIME".padEnd(time.length)}  ${head}\n` : ""}${rows.join("")}`;
 }
 
-/** For a terminal. If not all streams fit, it shows the busiest: lines that scroll or wrap can't be drawn again. */
+/** For a terminal. If not all streams fit, it shows the busiest: lines that scroll or wrap can't be redrawn. */
 function screen(title: string, samples: readonly Sample[]): string {
   const [height, width] = [process.stdout.rows || 24, process.stdout.columns || 80];
   const room = Math.max(height - 4, 1);
@@ -111,7 +114,8 @@ function screen(title: string, samples: readonly Sample[]): string {
 function summary(time: string, samples: readonly Sample[]): string {
   const sum = (rate: "recordsPerS" | "bytesPerS") => samples.reduce((total, sample) => total + (sample[rate] ?? 0), 0);
   const count = `${formatCount(samples.length)} ${samples.length === 1 ? "stream" : "streams"}`;
-  return `${time.replace(/\.\d+Z$/, "Z")}  ${count}, ${formatRate(sum("recordsPerS"))} records/s, ${formatBytes(Math.round(sum("bytesPerS")))}/s`;
+  const rates = `${formatRate(sum("recordsPerS"))} records/s, ${formatBytes(Math.round(sum("bytesPerS")))}/s`;
+  return `${time.replace(/\.\d+Z$/, "Z")}  ${count}, ${rates}`;
 }
 
 const rateHead = "RECORDS/S   BYTES/S  ";

@@ -22,7 +22,7 @@ interface Column<Row> {
   readonly title: string;
   readonly cell: (row: Row) => string | undefined;
   /** The column with the highest number is left out first. Without one, it stays. */
-  readonly spare?: number;
+  readonly dropOrder?: number;
   readonly isText?: true;
 }
 
@@ -36,34 +36,37 @@ const gap = "  ";
 export function layout(view: View, window: Window, alarm?: string): string {
   const { cluster, findings, nodes } = view;
   const counted = (count: number, noun: string) => `${formatCount(count)} ${noun}${count === 1 ? "" : "s"}`;
-  const summary = `${counted(nodes.length, "node")}, ${counted(cluster.streams, "stream")}, leader ${cluster.leader ?? "none"}`;
+  const counts = `${counted(nodes.length, "node")}, ${counted(cluster.streams, "stream")}`;
+  const summary = `${counts}, leader ${cluster.leader ?? "none"}`;
   const head: Line[] = [{ text: `${new Date(view.time).toTimeString().slice(0, 8)}  ${summary}` }];
   if (alarm !== undefined) head.push({ text: alarm, style: "problem" });
-  const said = findings.map(({ severity, what }): Line => ({ text: `${severity}: ${what}`, style: severity }));
-  if (said.length > findingsMax) {
-    said.splice(findingsMax, Infinity, { text: `${said.length - findingsMax} more: see "tailrace cluster status"` });
+  const findingLines = findings.map(({ severity, what }): Line => ({ text: `${severity}: ${what}`, style: severity }));
+  if (findingLines.length > findingsMax) {
+    findingLines.splice(findingsMax, Infinity, {
+      text: `${findingLines.length - findingsMax} more: see "tailrace cluster status"`,
+    });
   }
   const errors = nodes.flatMap(({ id, error }) => (error === undefined ? [] : [{ text: `${id}: no rates: ${error}` }]));
   const nodeLines = table(nodes, nodeColumns, window.columns);
   // The nodes matter more than the notes about them.
   const noteRows = Math.max(Math.floor((window.rows - head.length - nodeLines.length) / 2), 0);
-  const upper = [...head, ...[...said, ...errors].slice(0, noteRows), { text: "" }, ...nodeLines];
+  const upper = [...head, ...[...findingLines, ...errors].slice(0, noteRows), { text: "" }, ...nodeLines];
   const lists = [
     table(view.slowStreams, slowColumns, window.columns),
     table(view.laggingFollowers, followerColumns, window.columns),
     table(view.laggingConsumers, consumerColumns, window.columns),
   ];
-  const lines = [...upper, ...shared(lists, window.rows - upper.length)].slice(0, window.rows);
+  const lines = [...upper, ...fitLists(lists, window.rows - upper.length)].slice(0, window.rows);
   return lines.map((line) => `${styled(line, window)}\n`).join("");
 }
 
-/** Gives each list the same number of rows, and what a short one leaves to the others. */
-function shared(lists: readonly (readonly Line[])[], rows: number): Line[] {
-  const cutTo = (length: number) =>
+/** Truncates the lists to a common maximum length, so that together they fit into `rows`. */
+function fitLists(lists: readonly (readonly Line[])[], rows: number): Line[] {
+  const truncatedTo = (length: number) =>
     lists.flatMap((list) => (list.length < 2 ? [] : [{ text: "" }, ...list.slice(0, length)]));
   let length = Math.max(...lists.map((list) => list.length));
-  while (length > 2 && cutTo(length).length > rows) length--;
-  return cutTo(length);
+  while (length > 2 && truncatedTo(length).length > rows) length--;
+  return truncatedTo(length);
 }
 
 function styled({ text, style }: Line, { columns, hasColor }: Window): string {
@@ -79,10 +82,12 @@ function table<Row>(rows: readonly Row[], all: readonly Column<Row>[], width: nu
     return { ...column, cells, full, width: column.isText ? Math.min(full, nameMinWidth) : full };
   });
   const room = () => width + gap.length - columns.reduce((sum, column) => sum + column.width + gap.length, 0);
-  for (const spared of columns.filter(({ spare }) => spare).sort((a, b) => (b.spare ?? 0) - (a.spare ?? 0))) {
-    if (room() < 0) columns = columns.filter((column) => column !== spared);
+  for (const dropped of columns
+    .filter(({ dropOrder }) => dropOrder)
+    .sort((a, b) => (b.dropOrder ?? 0) - (a.dropOrder ?? 0))) {
+    if (room() < 0) columns = columns.filter((column) => column !== dropped);
   }
-  // What is left goes to the names, and what is lacking is taken from them.
+  // The text columns grow or shrink to fill the remaining width.
   for (const column of columns.filter(({ isText }) => isText)) {
     column.width = Math.min(column.full, Math.max(column.width + room(), 4));
   }
@@ -105,42 +110,42 @@ function shortened(name: string, width: number): string {
 
 const nodeColumns: readonly Column<NodeView>[] = [
   { title: "NODE", isText: true, cell: ({ id }) => id },
-  { title: "ROLE", isText: true, spare: 8, cell: ({ role }) => role },
+  { title: "ROLE", isText: true, dropOrder: 8, cell: ({ role }) => role },
   { title: "STATE", isText: true, cell: ({ state }) => state },
-  { title: "UP", spare: 10, cell: ({ usage }) => usage && formatDuration(usage.uptimeMs) },
-  { title: "LEADS", spare: 5, cell: ({ leads }) => formatCount(leads) },
-  { title: "CALLS/s", spare: 9, cell: ({ rates }) => rates && rate(rates.callsPerS) },
-  { title: "ERR/s", spare: 2, cell: ({ rates }) => rates && rate(rates.failedCallsPerS) },
+  { title: "UP", dropOrder: 10, cell: ({ usage }) => usage && formatDuration(usage.uptimeMs) },
+  { title: "LEADS", dropOrder: 5, cell: ({ leads }) => formatCount(leads) },
+  { title: "CALLS/s", dropOrder: 9, cell: ({ rates }) => rates && rate(rates.callsPerS) },
+  { title: "ERR/s", dropOrder: 2, cell: ({ rates }) => rates && rate(rates.failedCallsPerS) },
   { title: "IN/s", cell: ({ rates }) => rates && rate(rates.appendedRecordsPerS) },
-  { title: "IN B/s", spare: 7, cell: ({ rates }) => rates && formatBytes(Math.round(rates.appendedBytesPerS)) },
-  { title: "OUT/s", spare: 3, cell: ({ rates }) => rates && rate(rates.readRecordsPerS) },
-  { title: "OUT B/s", spare: 12, cell: ({ rates }) => rates && formatBytes(Math.round(rates.readBytesPerS)) },
-  { title: "APPEND", spare: 1, cell: ({ rates }) => optional(rates?.meanAppendMs, latency) },
-  { title: "CPU", spare: 4, cell: ({ rates }) => rates && `${Math.round(rates.cpuPercent)}%` },
-  { title: "MEMORY", spare: 6, cell: ({ usage }) => usage && formatBytes(usage.residentBytes) },
-  { title: "DISK FREE", spare: 11, cell: ({ usage }) => optional(usage?.diskAvailableBytes, formatBytes) },
-  { title: "CONNS", spare: 13, cell: ({ usage }) => usage && formatCount(usage.connections) },
-  { title: "TAILS", spare: 14, cell: ({ usage }) => usage && formatCount(usage.tails) },
+  { title: "IN B/s", dropOrder: 7, cell: ({ rates }) => rates && formatBytes(Math.round(rates.appendedBytesPerS)) },
+  { title: "OUT/s", dropOrder: 3, cell: ({ rates }) => rates && rate(rates.readRecordsPerS) },
+  { title: "OUT B/s", dropOrder: 12, cell: ({ rates }) => rates && formatBytes(Math.round(rates.readBytesPerS)) },
+  { title: "APPEND", dropOrder: 1, cell: ({ rates }) => optional(rates?.meanAppendMs, latency) },
+  { title: "CPU", dropOrder: 4, cell: ({ rates }) => rates && `${Math.round(rates.cpuPercent)}%` },
+  { title: "MEMORY", dropOrder: 6, cell: ({ usage }) => usage && formatBytes(usage.residentBytes) },
+  { title: "DISK FREE", dropOrder: 11, cell: ({ usage }) => optional(usage?.diskAvailableBytes, formatBytes) },
+  { title: "CONNS", dropOrder: 13, cell: ({ usage }) => usage && formatCount(usage.connections) },
+  { title: "TAILS", dropOrder: 14, cell: ({ usage }) => usage && formatCount(usage.tails) },
 ];
 
 const slowColumns: readonly Column<SlowStream>[] = [
   { title: "SLOWEST APPENDS", isText: true, cell: ({ stream }) => stream },
   { title: "LONGEST", cell: ({ longestAppendMs }) => latency(longestAppendMs) },
-  { title: "AT NODE", isText: true, spare: 1, cell: ({ node }) => node },
+  { title: "AT NODE", isText: true, dropOrder: 1, cell: ({ node }) => node },
 ];
 
 const followerColumns: readonly Column<LaggingFollower>[] = [
   { title: "LAGGING FOLLOWER", isText: true, cell: ({ node }) => node },
   { title: "MOST IN", isText: true, cell: ({ stream }) => stream },
   { title: "BATCHES", cell: ({ batches }) => optional(batches, formatCount) },
-  { title: "BEHIND", spare: 1, cell: ({ ms }) => optional(ms, formatDuration) },
-  { title: "STREAMS", spare: 3, cell: ({ streams }) => formatCount(streams) },
-  { title: "WHY", isText: true, spare: 2, cell: ({ reason }) => reason },
+  { title: "BEHIND", dropOrder: 1, cell: ({ ms }) => optional(ms, formatDuration) },
+  { title: "STREAMS", dropOrder: 3, cell: ({ streams }) => formatCount(streams) },
+  { title: "WHY", isText: true, dropOrder: 2, cell: ({ reason }) => reason },
 ];
 
 const consumerColumns: readonly Column<LaggingConsumer>[] = [
   { title: "LAGGING CONSUMER", isText: true, cell: ({ name }) => name },
-  { title: "KIND", isText: true, spare: 1, cell: ({ kind }) => kind },
+  { title: "KIND", isText: true, dropOrder: 1, cell: ({ kind }) => kind },
   { title: "STREAM", isText: true, cell: ({ stream }) => stream },
   { title: "RECORDS", cell: ({ records }) => formatCount(records) },
 ];

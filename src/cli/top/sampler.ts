@@ -1,5 +1,5 @@
 /**
- * Asks all nodes what they are doing. It goes on with another node when the one that it asks first goes away.
+ * Samples the activity of all nodes. If the node that lists the cluster goes away, another one is used.
  * @module
  */
 import { RequestError } from "../../client/index.ts";
@@ -21,14 +21,14 @@ const askMaxMs = 3000;
 
 export class Sampler {
   readonly #server: string;
-  /** The last one that answered comes first. Empty until one has. */
+  /** URLs to ask for the list of nodes, starting with the last one that answered. Empty before the first answer. */
   #urls: readonly string[] = [];
 
   constructor(server: string) {
     this.#server = server;
   }
 
-  /** @throws {RequestError} No node answers. The error is that of the first. */
+  /** @throws {RequestError} No node answers. The first node's error is thrown. */
   async sample(): Promise<Sample> {
     const { url, answer } = await this.#firstAnswer();
     const known = answer.servers.map(({ apiUrl }) => apiUrl).filter((each) => URL.canParse(each));

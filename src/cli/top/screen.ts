@@ -1,6 +1,5 @@
 /**
- * The whole terminal, for as long as a live view runs. When the process ends, the terminal gets its content, its cursor and its
- * line editing back.
+ * Takes over the terminal for a live view. Restores its content, cursor and line editing when the process exits.
  * @module
  */
 import * as fs from "node:fs";
@@ -50,13 +49,13 @@ export class Screen {
     this.#redraw();
   }
 
-  /** In raw mode, the terminal turns no key into a signal. */
+  /** In raw mode, the terminal doesn't turn keys into signals. */
   #pressed(keys: string): void {
     if (keys.includes(controlC)) process.exit(exitCodes.interrupted);
     if (keys.includes("q")) process.exit(exitCodes.ok);
     if (!keys.includes(controlZ)) return;
     this.leave();
-    // To the whole job, as the terminal would send it: npx and a shell may be in between.
+    // Signal the whole process group, as the terminal would: it may include npx and a shell.
     process.kill(0, "SIGTSTP");
   }
 

@@ -25,19 +25,21 @@ export interface TopOptions {
   readonly json?: boolean;
 }
 
-/** Where the updates go. */
 interface Display {
   update(view: View): void | Promise<void>;
-  /** No node answers now. */
+  /** Reports that no node answers. */
   alarm(text: string): void;
   close(): void;
 }
 
-/** Runs the command; resolves with the exit code after `--once`. @throws {RequestError} No node answers, and waiting won't help. */
+/**
+ * Runs the command; resolves with the exit code after `--once`.
+ * @throws {RequestError} No node answers, and waiting won't help.
+ */
 export async function top(options: TopOptions): Promise<number> {
   exitOnSignals();
   const sampler = new Sampler(options.server);
-  // Before the screen is taken, so that a wrong address is a plain error.
+  // Sample before taking over the screen, so that a wrong address prints an ordinary error.
   let last = await sampler.sample();
   const isLive = isTerminal() && !options.once && !options.json;
   const display = isLive ? liveDisplay(viewOf(last, undefined)) : printingDisplay(options);
@@ -48,7 +50,7 @@ export async function top(options: TopOptions): Promise<number> {
       try {
         sample = await sampler.sample();
       } catch (error) {
-        if (options.once || !mayPass(error)) throw error;
+        if (options.once || !isTransient(error)) throw error;
         display.alarm(`no node answers, trying again: ${whyOf(error)}`);
         continue;
       }
@@ -61,7 +63,7 @@ export async function top(options: TopOptions): Promise<number> {
   }
 }
 
-function mayPass(error: unknown): error is RequestError {
+function isTransient(error: unknown): error is RequestError {
   if (!(error instanceof RequestError)) return false;
   return error.code !== Code.Unauthenticated && error.code !== Code.PermissionDenied;
 }

@@ -1,5 +1,5 @@
 /**
- * What `tailrace top` shows, computed from two samples. `--json` prints it as it is.
+ * The data that `tailrace top` shows, computed from two samples. `--json` prints it unchanged.
  * @module
  */
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
@@ -28,7 +28,7 @@ export interface NodeView {
   readonly version: string;
   readonly leads: number;
   readonly holds: number;
-  /** Why it has neither `usage` nor `rates`. */
+  /** Explains why `usage` and `rates` are missing. */
   readonly error?: string | undefined;
   readonly usage?: Usage;
   /** Absent until the node has answered twice since its start. */
@@ -80,7 +80,7 @@ export interface LaggingConsumer {
   readonly records: number;
 }
 
-/** Rows of each list. */
+/** Maximum number of rows in each list. */
 const listedMax = 20;
 
 export function viewOf(sample: Sample, previous: Sample | undefined): View {
@@ -109,7 +109,7 @@ export function viewOf(sample: Sample, previous: Sample | undefined): View {
   };
 }
 
-/** The largest first, and of those with the same key only that one. */
+/** Sorts by descending size, and keeps only the largest row for each key. */
 function largest<Row>(rows: readonly Row[], rank: (row: Row) => [key: string, size: number]): Row[] {
   const byKey = new Map<string, Row>();
   for (const row of rows.toSorted((a, b) => rank(b)[1] - rank(a)[1])) {
@@ -149,7 +149,9 @@ function usageOf({ uptimeMs, residentBytes, diskAvailableBytes, connections, tai
 
 type Counter = { [Field in keyof Activity]-?: Activity[Field] extends bigint ? Field : never }[keyof Activity];
 
-/** The time is the node's own, so a slow network doesn't change a rate. Undefined if the node has restarted in between. */
+/**
+ * Uses the node's uptime, so that network delays don't distort the rates. Undefined if the node restarted in between.
+ */
 function ratesOf(now: Activity, before: Activity): Rates | undefined {
   const grown = (counter: Counter) => Number(now[counter] - before[counter]);
   const isSameRun = now.started?.seconds === before.started?.seconds && now.started?.nanos === before.started?.nanos;

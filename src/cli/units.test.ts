@@ -10,7 +10,7 @@ import {
   parseDurationMs,
 } from "./units.ts";
 
-describe("numbers as people read them", () => {
+describe("formatting of numbers", () => {
   const cases: { said: string; expected: string }[] = [
     { said: formatCount(0), expected: "0" },
     { said: formatCount(999), expected: "999" },

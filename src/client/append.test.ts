@@ -10,14 +10,14 @@ import { RequestError } from "./errors.ts";
 
 type Detail = MessageInitShape<typeof ErrorDetailSchema>;
 
-/** An error of a node's. */
+/** An error with a node's detail. */
 function refusal(code: Code, detail: Detail): ConnectError {
   return new ConnectError("no", code, undefined, [
     { desc: ErrorDetailSchema, value: create(ErrorDetailSchema, { fate: Fate.NOTHING_WRITTEN, ...detail }) },
   ]);
 }
 
-/** A client of a node that fails the first appends so, and then takes them; and what it was sent. */
+/** A client whose node fails the first appends with these errors and accepts the rest. Records the requests. */
 function nodeThatFails(...failures: ConnectError[]) {
   const requests: AppendRequest[] = [];
   const append = (request: AppendRequest) => {
@@ -45,7 +45,7 @@ async function failureOf(work: Promise<unknown>): Promise<RequestError> {
 }
 
 describe("appendBatch()", () => {
-  test("sends what the append depends on", async () => {
+  test("sends the conditions of the append", async () => {
     const { client, requests } = nodeThatFails();
     const fence = Buffer.from("w");
     const producer = { id, epoch: 2, sequence: 4 };
@@ -65,7 +65,7 @@ describe("appendBatch()", () => {
     );
   });
 
-  test("sends it again under its number when the connection was lost or the node was not ready", async () => {
+  test("retries with the same sequence number when the connection was lost or the node was not ready", async () => {
     const { client, requests } = nodeThatFails(lost(), refusal(Code.Unavailable, { reason: Reason.NOT_READY }));
     const { startOffset } = await appendBatch(client, { stream: "s", payload, producer: { id, sequence: 4 } });
     assert.equal(startOffset, 7n);
@@ -75,13 +75,13 @@ describe("appendBatch()", () => {
     );
   });
 
-  test("sends it once where it has no producer", async () => {
+  test("doesn't retry without a producer", async () => {
     const { client, requests } = nodeThatFails(lost());
     const { kind, nothingWritten } = await failureOf(appendBatch(client, { stream: "s", payload }));
     assert.deepEqual([kind, nothingWritten, requests.length], ["lost", false, 1]);
   });
 
-  test("waits without a producer, too, if a limit passes with time", async () => {
+  test("retries a throttled append even without a producer", async () => {
     const limited = () => refusal(Code.ResourceExhausted, { reason: Reason.LIMIT, retryAfterMs: 1 });
     const failures = Array.from({ length: 12 }, limited);
     const appended = nodeThatFails(...failures);
@@ -94,7 +94,7 @@ describe("appendBatch()", () => {
     assert.equal(lasting.requests.length, 1);
   });
 
-  test("does not ask the same node again that names another leader", async () => {
+  test("doesn't retry a node that names another leader", async () => {
     const refused = refusal(Code.Unavailable, { reason: Reason.NOT_LEADER, leader: { nodeId: "b", url: "http://b" } });
     const { client, requests } = nodeThatFails(refused);
     const options = { stream: "s", payload, producer: { id, sequence: 4 }, refuseElsewhere: true };
@@ -103,7 +103,7 @@ describe("appendBatch()", () => {
     assert.equal(requests[0]?.routing, Routing.REFUSE);
   });
 
-  test("gives up after as many tries as allowed", async () => {
+  test("gives up after triesMax tries", async () => {
     const { client, requests } = nodeThatFails(lost(), lost(), lost());
     const producer = { id, sequence: 0 };
     await failureOf(appendBatch(client, { stream: "s", payload, producer, triesMax: 2 }));
@@ -132,7 +132,7 @@ describe("appendBatch()", () => {
     }
   });
 
-  test("a refusal of a second try says nothing of the first", async () => {
+  test("a rejected retry leaves the outcome of the first try unknown", async () => {
     const stale = refusal(Code.FailedPrecondition, { reason: Reason.STALE_EPOCH, producer: at(2, 0n) });
     const { client } = nodeThatFails(lost(), stale);
     const failure = await failureOf(appendBatch(client, { stream: "s", payload, producer: { id, sequence: 0 } }));
@@ -165,7 +165,7 @@ describe("appendBatch()", () => {
     { name: "limit", detail: { reason: Reason.LIMIT }, conflict: undefined },
   ];
   for (const { name, detail, conflict } of conflicts) {
-    test(`a refusal for ${name} says what is true now, and is final`, async () => {
+    test(`a rejection for ${name} reports the current state, and is final`, async () => {
       const { client, requests } = nodeThatFails(refusal(Code.FailedPrecondition, detail));
       const failure = await failureOf(appendBatch(client, { stream: "s", payload, producer: { id, sequence: 9 } }));
       assert.deepEqual(failure.conflict, conflict);
@@ -175,7 +175,7 @@ describe("appendBatch()", () => {
 });
 
 describe("producerPlace()", () => {
-  test("is what would be taken next, of a producer that is known or not", async () => {
+  test("returns the expected position of a known or unknown producer", async () => {
     const gap = refusal(Code.FailedPrecondition, { reason: Reason.SEQUENCE_GAP, producer: at(1, 6n) });
     const unknown = refusal(Code.FailedPrecondition, { reason: Reason.UNKNOWN_PRODUCER, producer: at(1, 0n) });
     const { client } = nodeThatFails(gap, unknown);
@@ -183,7 +183,7 @@ describe("producerPlace()", () => {
     assert.deepEqual(await producerPlace(client, "s", { id, epoch: 1 }), { epoch: 1, sequence: 0 });
   });
 
-  test("a higher epoch is an error that tells it", async () => {
+  test("a higher epoch is an error that names the epoch", async () => {
     const { client } = nodeThatFails(
       refusal(Code.FailedPrecondition, { reason: Reason.STALE_EPOCH, producer: at(4, 6n) }),
     );
@@ -193,7 +193,7 @@ describe("producerPlace()", () => {
   });
 });
 
-test("fenceStream() gives the offset from which on the token holds", async () => {
+test("fenceStream() returns the first offset that the token protects", async () => {
   const { client } = nodeThatFails();
   assert.deepEqual(await fenceStream(client, "s", Buffer.from("abc")), { streamId: 5n, nextOffset: 3 });
 });

@@ -1,4 +1,4 @@
-/** An appender with a producer: what it does when connections are lost, and what it gives as done. */
+/** An appender with a producer: how it handles lost connections, and which batches it reports as stored. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create } from "@bufbuild/protobuf";
@@ -9,21 +9,21 @@ import { AppendError, Appender, type AppenderOptions } from "./appender.ts";
 import { createClient } from "./client.ts";
 import { NotConnectedError } from "./errors.ts";
 
-/** What a call does with its n-th request, from 0: fails before it is stored, or after it, or goes on. */
+/** Says whether a call fails before or after storing its n-th request (from 0), or continues. */
 interface Failing {
   readonly at: number;
   readonly isStored: boolean;
   readonly failure: () => ConnectError;
 }
 
-/** A node that stores a producer's batches once; its calls fail as told, one after the other. */
+/** A node that deduplicates a producer's batches. Its successive calls fail as scripted. */
 class ModelNode {
   readonly stored: string[] = [];
-  /** Numbers of the requests, call by call. */
+  /** Sequence numbers of the requests of each call. */
   readonly calls: number[][] = [];
   /** Stream's id and name in each call's first request. */
   readonly named: string[] = [];
-  /** Numbers of batches that a node on the way sends twice: the second answer is what comes back. */
+  /** Sequence numbers that a forwarding node sends twice. The client gets the second response. */
   readonly sentTwice = new Set<number>();
   readonly #failing: Failing[];
 
@@ -65,7 +65,7 @@ const stale = () =>
 const producer = { id: new Uint8Array(16).fill(3) };
 const texts = ["a", "b", "c", "d", "e"];
 
-/** Appends the texts; gives what was told of each, and how it ended. */
+/** Appends the texts. Returns the report for each batch, and how the appender ended. */
 async function appendTo(
   node: ModelNode,
   options: Partial<AppenderOptions<{ payload: Uint8Array; records: number }>> = {},
@@ -89,7 +89,7 @@ const toldOnce = ["a@0", "b@1", "c@2", "d@3", "e@4"];
 
 describe("an appender with a producer", () => {
   for (const isStored of [true, false]) {
-    test(`sends again what was not answered, ${isStored ? "stored" : "not stored"} before the connection was lost`, async () => {
+    test(`resends an unacknowledged batch that was ${isStored ? "stored" : "not stored"} before the connection was lost`, async () => {
       const node = new ModelNode(
         { at: 2, isStored, failure: lost },
         { at: 1, isStored, failure: lost },
@@ -106,14 +106,14 @@ describe("an appender with a producer", () => {
     });
   }
 
-  test("counts what was there before as there, under the numbers that it was given", async () => {
+  test("reports batches of an earlier run as already stored, by the given sequence numbers", async () => {
     const node = new ModelNode();
     node.stored.push("x", "y", "a", "b");
     const { told } = await appendTo(node, { producer: { ...producer, sequence: 2 } });
     assert.deepEqual(told, ["a@2 was there", "b@3 was there", "c@4", "d@5", "e@6"]);
   });
 
-  test("counts what a node on the way sent twice as its own, behind what was new", async () => {
+  test("after a new batch, reports a duplicate from a forwarding node as new", async () => {
     const node = new ModelNode();
     node.stored.push("a");
     node.sentTwice.add(2).add(4);
@@ -121,7 +121,7 @@ describe("an appender with a producer", () => {
     assert.deepEqual([node.stored, told], [texts, ["a@0 was there", ...toldOnce.slice(1)]]);
   });
 
-  test("gives up after as many tries as allowed, and then nobody knows what was written", async () => {
+  test("gives up after triesMax tries, with an unknown outcome", async () => {
     const node = new ModelNode(...Array.from({ length: 9 }, () => ({ at: 0, isStored: false, failure: lost })));
     const { failure } = await appendTo(node, { triesMax: 3 });
     assert.deepEqual([node.calls.length, failure?.nothingWritten, failure?.unacknowledged], [3, false, 5]);
@@ -142,13 +142,13 @@ describe("an appender with a producer", () => {
     assert.deepEqual([failure?.message, failure?.nothingWritten], ["too many calls", true]);
   });
 
-  test("each answer gives it all its tries again", async () => {
+  test("each response resets the count of tries", async () => {
     const node = new ModelNode(...Array.from({ length: 4 }, () => ({ at: 1, isStored: false, failure: lost })));
     const { failure } = await appendTo(node, { triesMax: 2 });
     assert.deepEqual([failure, node.stored], [undefined, texts]);
   });
 
-  test("a node that was never there is told at once", async () => {
+  test("a node that was never reachable is reported at once", async () => {
     let calls = 0;
     const noWay: Interceptor = () => () => {
       calls++;
@@ -160,14 +160,14 @@ describe("an appender with a producer", () => {
     assert.equal(calls, 1);
   });
 
-  test("a refusal is final, and says nothing was written where nothing was sent before", async () => {
+  test("a rejection is final, and reports nothingWritten on the first try", async () => {
     const node = new ModelNode({ at: 1, isStored: false, failure: stale });
     const { failure } = await appendTo(node);
     assert.deepEqual([node.calls.length, failure?.cause.conflict?.kind], [1, "staleEpoch"]);
     assert.deepEqual([failure?.acknowledged, failure?.nothingWritten], [1, true]);
   });
 
-  test("a refusal of what was sent before leaves its fate open", async () => {
+  test("a rejected retry has an unknown outcome", async () => {
     const node = new ModelNode({ at: 1, isStored: true, failure: lost }, { at: 0, isStored: false, failure: stale });
     const { failure } = await appendTo(node);
     assert.deepEqual([failure?.cause.conflict?.kind, failure?.nothingWritten], ["staleEpoch", false]);
@@ -185,7 +185,7 @@ describe("an appender with a producer", () => {
     assert.deepEqual([rejected.calls.length, failure?.cause.code], [2, Code.Unauthenticated]);
   });
 
-  test("a duplicate of another number of records is no success", async () => {
+  test("a duplicate with a different number of records is an error", async () => {
     const node = new ModelNode();
     node.stored.push("a");
     const appender = new Appender(node.client, { stream: "s", producer });

@@ -10,7 +10,7 @@ import type { RequestError } from "./errors.ts";
 
 type Answer = { appended: { startOffset: bigint; nextOffset: bigint } };
 
-/** A client of a node whose AppendStream is this. */
+/** A client with this implementation of AppendStream. */
 function clientOf(appendStream: (requests: AsyncIterable<AppendStreamRequest>) => AsyncGenerator<Answer>) {
   return createClient(createRouterTransport((router) => router.service(LogService, { appendStream })));
 }
@@ -24,7 +24,7 @@ const refusal = (fate: Fate, facts: MessageInitShape<typeof ErrorDetailSchema> =
     { desc: ErrorDetailSchema, value: create(ErrorDetailSchema, { fate, todo: "Wait", ...facts }) },
   ]);
 
-/** What an appender's failure says, in short. */
+/** Summarizes an appender's failure. */
 async function failureOf(client: TailraceClient, sent: readonly string[]) {
   const appender = new Appender(client, { stream: "s" });
   const failure = await (async () => {
@@ -110,7 +110,7 @@ describe("Appender", () => {
     },
   ];
   for (const { name, fail, expected } of failures) {
-    test(`${name} says what was acknowledged and what is known of the rest`, async () => {
+    test(`${name} reports the acknowledged records and the outcome of the rest`, async () => {
       const client = clientOf(async function* (requests) {
         let offset = 0;
         for await (const _ of requests) {
@@ -123,7 +123,7 @@ describe("Appender", () => {
   }
 
   for (const maxInFlight of [1, 4]) {
-    test(`a limit that passes with time delays batches, with ${maxInFlight} in flight`, async () => {
+    test(`throttling delays batches, with ${maxInFlight} in flight`, async () => {
       const stored: string[] = [];
       const waits: number[] = [];
       let sent = 0;
@@ -147,7 +147,7 @@ describe("Appender", () => {
     });
   }
 
-  test("an end before all is answered is no success", async () => {
+  test("a call that ends with unanswered batches is a failure", async () => {
     const client = clientOf(async function* (requests) {
       for await (const _ of requests) {
         yield answer(0);
@@ -158,7 +158,7 @@ describe("Appender", () => {
     assert.deepEqual(await failureOf(client, ["a", "b"]), expected);
   });
 
-  test("an answer to nothing is a failure", async () => {
+  test("a response without a batch is a failure", async () => {
     const client = clientOf(async function* () {
       yield answer(0);
     });
@@ -166,7 +166,7 @@ describe("Appender", () => {
     assert.deepEqual(await failureOf(client, []), expected);
   });
 
-  test("a new credential begins a new call, after the answers to all before it", async () => {
+  test("a new credential begins a new call, after all earlier batches are acknowledged", async () => {
     const seen: string[] = [];
     let calls = 0;
     let offset = 0;
@@ -215,7 +215,7 @@ describe("Appender", () => {
     assert.equal(calls, 1);
   });
 
-  test("a failure reaches who waits for room", async () => {
+  test("a failure rejects a send that is waiting for room", async () => {
     const client = clientOf(async function* (requests) {
       for await (const _ of requests) throw refusal(Fate.NOTHING_WRITTEN);
       yield answer(0);

@@ -10,20 +10,20 @@ import { once } from "./client.ts";
 import { connect, NotConnectedError } from "./index.ts";
 import { Watchdog } from "./retry.ts";
 
-/** Nodes behind addresses, without a network. Each call that reaches one is noted, such as "a Append". */
+/** Fake nodes without a network. Each call that reaches a node is recorded, such as "a Append". */
 class FakeCluster {
   readonly calls: string[] = [];
   leader = "a";
   ids = ["a", "b", "c"];
   /** Streams that the leader leads. */
   streams = ["s"];
-  /** Tells those that watch the nodes of a change. */
+  /** Notifies the watchers of a change. */
   changed = () => {};
   /** Addresses at which nobody answers. */
   readonly dead = new Set<string>();
-  /** Addresses that take calls and never answer. */
+  /** Addresses that accept calls and never answer. */
   readonly silent = new Set<string>();
-  /** Deadlines of calls to silent addresses pass so many times as fast. */
+  /** Factor by which the deadlines of calls to silent addresses are shortened. */
   speed = 1;
   /** Addresses at which a node of another cluster answers. */
   readonly foreign = new Set<string>();
@@ -34,7 +34,7 @@ class FakeCluster {
   isObservable = true;
   /** Whether the transport can send requests one by one. */
   canStream = true;
-  /** Of the last read. */
+  /** The consistency of the last read. */
   isLinearizable = false;
   /** Nodes that were called, or tried. */
   readonly asked = new Set<string>();
@@ -86,7 +86,7 @@ class FakeCluster {
     };
   };
 
-  /** Resolves when a client has asked for the nodes, and has checked so many of them. */
+  /** Resolves when a client has asked for the nodes, and has checked this many of them. */
   async lookedFor(nodes: number): Promise<void> {
     await until(() => this.looks > nodes);
     await new Promise((resolve) => setImmediate(resolve));
@@ -144,7 +144,7 @@ function refusal(code: Code, detail: MessageInitShape<typeof ErrorDetailSchema>)
   return new ConnectError("no", code, undefined, [{ desc: ErrorDetailSchema, value }]);
 }
 
-/** A client that was given the address of node b, and has looked for the others. */
+/** A client that was given the address of node b, and has discovered the others. */
 async function clientOf(cluster: FakeCluster) {
   const tailrace = connect("http://b", { transport: cluster.transport });
   const { log } = tailrace.services;
@@ -216,7 +216,7 @@ describe("a client of a cluster", () => {
     assert.equal(cluster.isLinearizable, false);
   });
 
-  test("reads at another node when one is silent, or has a damaged copy", async () => {
+  test("reads at another node when one is silent, or has a corrupt copy", async () => {
     const spoil: ((cluster: FakeCluster, reader: string) => void)[] = [
       ({ silent }, reader) => silent.add(reader),
       ({ unreadable }, reader) => unreadable.set(reader, Reason.DAMAGED),
@@ -264,7 +264,7 @@ describe("a client of a cluster", () => {
     await until(async () => (await readAt()) === "c Read");
   });
 
-  test("stays with its address where it can't use others", async () => {
+  test("keeps its configured address if it can't use others", async () => {
     const unusable: ((cluster: FakeCluster) => void)[] = [
       ({ dead }) => dead.add("a").add("c"),
       ({ foreign }) => foreign.add("a").add("c"),
@@ -310,7 +310,7 @@ describe("a client of a cluster", () => {
     }
   });
 
-  test("goes on at other nodes when its address is dead", async () => {
+  test("fails over to other nodes when its address is dead", async () => {
     const cluster = new FakeCluster();
     const { tailrace, append, read } = await clientOf(cluster);
     cluster.dead.add("b");
@@ -341,7 +341,7 @@ describe("a client of a cluster", () => {
     assert.deepEqual(cluster.taken(), ["b Append"]);
   });
 
-  test("keeps its calls where a proxy doesn't pass on those about the nodes", async () => {
+  test("keeps its calls where a proxy doesn't forward the discovery calls", async () => {
     const cluster = new FakeCluster();
     let looks = 0;
     let answer: (() => void) | undefined;
@@ -416,7 +416,7 @@ describe("a client of a cluster", () => {
     assert.deepEqual(cluster.taken(), ["c Append"]);
   });
 
-  test("leaves the choice to another resolver and picker", async () => {
+  test("uses a custom resolver and picker", async () => {
     const cluster = new FakeCluster();
     const tailrace = connect("http://b", {
       transport: cluster.transport,

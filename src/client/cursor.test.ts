@@ -7,7 +7,7 @@ import { LogService } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { connect } from "./index.ts";
 
-/** A client of a node with the stream "s", which has two records; and the commits of its cursors. */
+/** A client of a node with the stream "s", which has two records. Records the commits of its cursors. */
 function clientOfTwoRecords() {
   const commits: bigint[] = [];
   const transport = createRouterTransport(({ service }) => {

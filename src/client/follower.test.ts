@@ -28,7 +28,7 @@ const batchOf = ([start, count]: readonly [number, number], skip = 0) => ({
 const frameOf = (batch: readonly [number, number]): Frame => ({ frame: { case: "batch", value: batchOf(batch) } });
 const endOf = (reason: TailEndReason): Frame => ({ frame: { case: "end", value: { reason } } });
 
-/** A node that answers each read with one batch, up to what it holds at the time, and tails as told. */
+/** A node that answers each read with one batch, up to what it holds at the time, and tails as scripted. */
 function nodeOf(held: Batches[], tails: ((request: TailRequest) => AsyncGenerator<Frame>)[] = []) {
   const reads: string[] = [];
   let tailNumber = 0;
@@ -98,7 +98,7 @@ describe("readParts()", () => {
     assert.deepEqual(reads, ["offset 0", "offset 2 to 6", "offset 5 to 6"]);
   });
 
-  test("begins inside of a batch", async () => {
+  test("begins inside a batch", async () => {
     const { client } = nodeOf([held]);
     assert.deepEqual(await ranges(readParts(client, { stream, start: atOffset(3) })), ["3-5", "5-6"]);
   });
@@ -110,7 +110,7 @@ describe("readParts()", () => {
     assert.deepEqual(parts, [0]);
   });
 
-  test("a node that gives nothing where there is something is no endless loop", async () => {
+  test("an empty response before the end is an error, not an endless loop", async () => {
     const client = createClient(
       createRouterTransport((router) => router.service(LogService, { read: () => ({ highWatermark: 9n }) })),
     );
@@ -121,7 +121,7 @@ describe("readParts()", () => {
 });
 
 describe("followParts()", () => {
-  test("goes on where the reads ended, and where each tail broke, with nothing twice", async () => {
+  test("continues where the reads ended and where each tail broke, without duplicates", async () => {
     const tailed: string[] = [];
     const note = ({ streams }: TailRequest) => {
       const [first] = streams;
@@ -154,7 +154,7 @@ describe("followParts()", () => {
       onDisconnected: (why) => events.push(why.message),
       onReconnected: (offset) => events.push(`back at ${offset}`),
     });
-    // The last tail sends a batch again that the one before it gave.
+    // The last tail repeats a batch of the previous one.
     assert.deepEqual(await rangesAndFailure(parts), [
       "0-2",
       "2-5",
@@ -167,7 +167,7 @@ describe("followParts()", () => {
     assert.deepEqual(events, ["read ECONNRESET", "back at 5", "the node is stopping", "back at 7"]);
   });
 
-  test("keeps its connection while the caller takes long for a part", async () => {
+  test("keeps its connection while the caller takes long to process a part", async () => {
     const { setTimeout } = globalThis;
     const { client } = nodeOf(
       [held],
@@ -195,7 +195,7 @@ describe("followParts()", () => {
     }
   });
 
-  test("a deleted stream ends it in words", async () => {
+  test("ends with a clear error when the stream is deleted", async () => {
     const { client } = nodeOf(
       [held],
       [
@@ -210,7 +210,7 @@ describe("followParts()", () => {
     ]);
   });
 
-  test("goes on once if a node can't read its copy, since another one may have a good one", async () => {
+  test("retries once if a node can't read its copy, since another one may have a good one", async () => {
     const damaged = create(ErrorDetailSchema, { reason: Reason.DAMAGED });
     const fail = async function* () {
       yield* [];
@@ -233,7 +233,7 @@ describe("followParts()", () => {
     ]);
   });
 
-  test("a refusal ends it, after a reconnect too", async () => {
+  test("ends on a rejection, also after reconnecting", async () => {
     const gone = create(ErrorDetailSchema, { reason: Reason.BELOW_LOG_START, logStart: 9n });
     const { client } = nodeOf(
       [held],
@@ -251,7 +251,7 @@ describe("followParts()", () => {
     ]);
   });
 
-  test("an expired credential ends it, unless there is a newer one", async () => {
+  test("ends when its credential expires, unless there is a newer one", async () => {
     const expires = async function* () {
       yield frameOf([6, 1]);
       throw new ConnectError("expired", Code.Unauthenticated);
@@ -273,7 +273,7 @@ describe("followParts()", () => {
     assert.deepEqual([events, newer], [[], [false]]);
   });
 
-  test("a newer credential that is rejected, too, ends it", async () => {
+  test("ends if the newer credential is rejected too", async () => {
     let reads = 0;
     const read = () => {
       if (reads++ > 0) throw new ConnectError("rejected", Code.Unauthenticated);
@@ -284,7 +284,7 @@ describe("followParts()", () => {
       throw new ConnectError("expired", Code.Unauthenticated);
     };
     const client = createClient(createRouterTransport((router) => router.service(LogService, { read, tail })));
-    // Without the function, the transport may have a newer one all the same.
+    // Without the function, the transport may have a newer credential anyway.
     for (const hasNewCredential of [() => reads < 10, undefined]) {
       reads = 0;
       const parts = followParts(client, { stream, start: atOffset(9), hasNewCredential });
@@ -357,7 +357,7 @@ describe("followParts()", () => {
     assert.deepEqual(events, ["read ECONNRESET", "back at 7"]);
   });
 
-  test("an abort ends it without an error", async () => {
+  test("ends without an error when it is aborted", async () => {
     const abort = new AbortController();
     const { client } = nodeOf(
       [held],

@@ -8,7 +8,7 @@ import { LogService, TailEndReason } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService, StreamState } from "../wire/gen/tailrace/v1/stream_pb.ts";
 import { connect, type PrefixReadOptions, RequestError } from "./index.ts";
 
-test("following a prefix goes on when no node has answered for minutes", async () => {
+test("following a prefix continues after no node has answered for minutes", async () => {
   const lost = () => new ConnectError("read ECONNRESET", Code.Aborted);
   let lists = 0;
   const transport = createRouterTransport(({ service }) => {
@@ -22,7 +22,7 @@ test("following a prefix goes on when no node has answered for minutes", async (
     service(LogService, {
       tail: async function* () {
         if (lists === 1) throw lost();
-        // One record, with nothing in it.
+        // One empty record.
         yield { frame: { case: "batch", value: { recordCount: 1, payload: Uint8Array.of(0x0a, 0) } } };
         yield { frame: { case: "end", value: { reason: TailEndReason.REACHED_END } } };
       },
@@ -147,19 +147,19 @@ async function rejectedCommit(code: Code, reason: Reason) {
   return { cursors, error };
 }
 
-test("a deleted stream doesn't end following the others with a cursor", async () => {
+test("a deleted stream doesn't stop a follower with a cursor", async () => {
   for (const reason of [Reason.STREAM_NOT_FOUND, Reason.STREAM_REPLACED]) {
     assert.deepEqual(await rejectedCommit(Code.NotFound, reason), { cursors: { "a/y": 1n }, error: undefined });
   }
 });
 
-test("if the cursor of one stream can't be committed, those of the others are first", async () => {
+test("if the cursor of one stream can't be committed, the other cursors are committed before the error is thrown", async () => {
   const { cursors, error } = await rejectedCommit(Code.PermissionDenied, Reason.DENIED);
   assert.deepEqual(cursors, { "a/y": 1n });
   assert.ok(error instanceof RequestError);
 });
 
-test("a reader that follows waits for a node that starts", async () => {
+test("a follower waits for a node that is starting", async () => {
   let reads = 0;
   const transport = createRouterTransport(({ service }) =>
     service(LogService, {

@@ -8,7 +8,7 @@ import { LogService } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { type Codec, connect, json, RequestError, text } from "./index.ts";
 
-test("appends keep the order of their calls, although each gets the stream anew", async () => {
+test("appends keep the order of their calls, even through separate Stream objects", async () => {
   const stored: number[] = [];
   const producers = new Set<string>();
   const transport = createRouterTransport(({ service }) =>
@@ -55,7 +55,9 @@ test("a value that can't be encoded fails its own append, and no other", async (
 
 const empty: Codec<number> = { encode: () => new Uint8Array(0), decode: () => 0 };
 
-/** A stream of a node that accepts so many records in a batch, or rejects all for another limit; and the sizes that it was sent. */
+/**
+ * A stream whose node limits the records of a batch, or rejects every batch for another limit. Records the batch sizes.
+ */
 function limitedStream(name: string, value: number, codec = empty) {
   const sizes: number[] = [];
   let next = 0n;
@@ -89,13 +91,13 @@ test("a batch with too many records is halved, and later ones fit", async () => 
   assert.deepEqual(sizes, [10, 10, 6]);
 });
 
-test("a batch is sent once if its size isn't why it was rejected", async () => {
+test("a batch is not split if it was rejected for a reason other than its size", async () => {
   const { append, sizes } = limitedStream("streams_max_bytes", 0);
   assert.ok((await append(41)).every(({ status }) => status === "rejected"));
   assert.deepEqual(sizes, [41]);
 });
 
-test("reading goes on after the last record when an answer is lost, to the same end", async () => {
+test("reading continues after the last record when an answer is lost, to the same end", async () => {
   const reads: string[] = [];
   const transport = createRouterTransport(({ service }) =>
     service(LogService, {
@@ -130,7 +132,7 @@ test("an address needs its protocol", () => {
   assert.throws(() => connect("localhost:8400"), /"localhost:8400" is not a URL that starts with http/);
 });
 
-/** A stream of a node that answers an append when the test says so; and the first byte of each record that it got. */
+/** A stream whose node answers an append when the test says so. Records the first byte of each record. */
 function slowStream() {
   const got: (number | undefined)[] = [];
   const answers: (() => void)[] = [];

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Token } from "./token.ts";
 
-test("a token is used until it expires or is rejected while the function for a new one fails", async () => {
+test("a token is used until it expires or is rejected while the token function fails", async () => {
   const { now } = Date;
   let nowMs = now();
   Date.now = () => nowMs;
@@ -31,7 +31,7 @@ test("a token is used until it expires or is rejected while the function for a n
   }
 });
 
-test("a token is used while the function for a new one hangs, and later calls ask again", async () => {
+test("a token is used while the token function hangs, and later calls ask again", async () => {
   const { now } = Date;
   let nowMs = now();
   Date.now = () => nowMs;

@@ -70,7 +70,7 @@ test("a worker takes no more records when onError has thrown", { timeout: 60_000
   let calls = 0;
   const receiveRecords = async (_: unknown, { signal }: { readonly signal: AbortSignal }) => {
     calls += 1;
-    // Records come to a client that waits for them.
+    // Records are delivered to a client that waits for them.
     if (calls > 1) await Promise.race([aborted(signal), new Promise((resolve) => setTimeout(resolve, 2_000))]);
     return { records: [{ offset: BigInt(calls), deliveries: 1, record: {} }], streamId: 1n, leaseId: 1n, leaseMs };
   };

@@ -1,4 +1,4 @@
-/** docs/browser.md: each of its examples, run as it is written but for addresses and paths. */
+/** docs/browser.md: each of its examples, run verbatim except for addresses and paths. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -45,7 +45,7 @@ async function assertShows(pages: Pages, expected: string): Promise<void> {
   );
 }
 
-test("the examples are those that are tested", () => {
+test("every example has a test", () => {
   assert.deepEqual(
     blocks.map(({ language }) => language),
     ["ts", "sh", "sh", "ts", "ts", "nginx"],
@@ -65,7 +65,7 @@ test("a page shows a stream", { ...ifChromium, timeout }, async () => {
   await assertShows(pages, "TLR 12.5 ");
 });
 
-test("a page shows a stream by way of nginx, with a token from its backend", {
+test("a page shows a stream through nginx, with a token from its backend", {
   ...ifChromium,
   ...unless(hasNginx, "nginx is not installed"),
   timeout,

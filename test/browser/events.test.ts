@@ -109,7 +109,7 @@ describe("an EventSource", ifChromium, () => {
       await whileAway(signal, async (url) => {
         await appendLines(url, "one", ...numbers(count, count + 5));
         await appendLines(url, "two", ...numbers(count + 5, count + 10));
-        // The end of the answer, and a try that finds no node.
+        // One error for the end of the response, and one for a retry that finds no node.
         for (const [at, reader] of readers.entries()) await reader.next("error", (errors[at] ?? 0) + 2);
       });
       count += 10;
@@ -126,7 +126,7 @@ describe("an EventSource", ifChromium, () => {
     await nginx.close();
   });
 
-  test("C047: is told of trimmed records, and of a stream that was created again", { timeout }, async () => {
+  test("C047: is notified of trimmed records and of a recreated stream", { timeout }, async () => {
     const id = await appendLines(node.url, "moving", ...numbers(0, 101));
     const reader = await follow(`${node.url}/v1/streams/moving/records`);
     await reader.next("message", 101);

@@ -17,7 +17,7 @@ declare const tailrace: typeof import("../../src/client/index.ts");
 
 const timeout = 120_000;
 
-/** Follows streams in a page. Returns what tells the values that it has got, and why it has stopped to follow one. */
+/** Follows streams in a page. Returns accessors for the values received, and for the reason why a follower stopped. */
 async function follow(page: Page, url: string, streams: readonly string[], token?: string) {
   const read = await page.evaluateHandle(
     ({ url, streams, token }) => {
@@ -77,7 +77,7 @@ describe("a page", ifChromium, () => {
     await page.close();
   });
 
-  test("follows on when the node has restarted", { timeout }, async () => {
+  test("keeps following after the node restarts", { timeout }, async () => {
     const expected: string[] = [];
     const append = async (value: string) => {
       await connect(node.url).stream("restarted", { codec: text }).append(value);
@@ -98,7 +98,7 @@ describe("a page", ifChromium, () => {
     await page.close();
   });
 
-  test("appends and follows on when the device was offline", { timeout }, async () => {
+  test("keeps appending and following after the device was offline", { timeout }, async () => {
     const backend = connect(node.url).stream("offline", { codec: text });
     await backend.append("before");
     const page = await pages.open();
@@ -147,7 +147,7 @@ describe("a page", ifChromium, () => {
         .then(({ offset }) => offsets.push(offset));
       return offsets;
     }, node.url);
-    // Those that follow get records, while the append waits for a connection.
+    // The followers get records, while the append waits for a connection.
     await appendAll("b");
     await until(async () => (await read()).length === 2 * names.length);
     assert.deepEqual(await appended.jsonValue(), []);
@@ -187,7 +187,7 @@ describe("a page with a token", ifChromium, () => {
     await node.end("SIGTERM");
   });
 
-  test("may do what the policy allows, and otherwise gets the reason and what to do", { timeout }, async () => {
+  test("may do what the policy allows, and otherwise gets the reason and a hint", { timeout }, async () => {
     const page = await pages.open();
     const outcomes = await page.evaluate(
       async ({ url, token }) => {

@@ -1,4 +1,7 @@
-/** A page of another origin calls a node with stock clients. test/protocols/pages.test.ts checks the preflight's headers. */
+/**
+ * A page of another origin calls a node with stock clients. test/protocols/pages.test.ts checks the preflight's
+ * headers.
+ */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import * as path from "node:path";
@@ -45,7 +48,7 @@ describe("a page with stock clients", ifChromium, () => {
     assert.deepEqual(await page.evaluate((url) => stock.readMissing(url), node.url), Array(6).fill(expected));
   });
 
-  test("C034: sees an error that comes in headers alone", { timeout }, async () => {
+  test("C034: sees an error that comes in a trailers-only response", { timeout }, async () => {
     const expected = { code: Code.Unimplemented, reason: Reason.UNSPECIFIED, stream: "" };
     assert.deepEqual(await page.evaluate((url) => stock.callUnknown(url), node.url), [expected, expected]);
   });

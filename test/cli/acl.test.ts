@@ -50,7 +50,7 @@ test("there is no policy at first", { timeout }, async () => {
   assert.match(checked.stderr, /there is no access policy/);
 });
 
-test("a policy that locks out who sets it is rejected", { timeout }, async () => {
+test("a policy that locks out its author is rejected", { timeout }, async () => {
   const { code, stderr } = await acl(["allow", "cert:a", "read", "orders"]);
   assert.equal(code, 1);
   assert.match(
@@ -114,7 +114,7 @@ test("check explains the decision", { timeout }, async () => {
   );
 });
 
-test("block and unblock change who is rejected whatever the rules say", { timeout }, async () => {
+test("block and unblock override the rules", { timeout }, async () => {
   assert.deepEqual(
     await acl(["block", "serial:0A:1B"]),
     succeeds('+ "blocked": "serial:a1b"', "the access policy has version 5"),
@@ -130,7 +130,7 @@ test("block and unblock change who is rejected whatever the rules say", { timeou
   );
 });
 
-test("what show prints can be changed and set again, if nobody else did", { timeout }, async () => {
+test("the output of show can be edited and set, unless the policy changed in between", { timeout }, async () => {
   const { stdout } = await acl(["show"]);
   const file = path.join(folder, "policy.json");
   fs.writeFileSync(file, stdout.replace("cert:a", "cert:b"));
@@ -147,7 +147,7 @@ test("what show prints can be changed and set again, if nobody else did", { time
   assert.deepEqual(JSON.parse(back.stdout), { version: 8, policy: JSON.parse(stdout) });
 });
 
-test("the policy is there after a restart", { timeout }, async () => {
+test("the policy survives a restart", { timeout }, async () => {
   const before = await acl(["show", "--json"]);
   await node?.end("SIGKILL");
   node = await startNode({ data });
@@ -174,7 +174,7 @@ const mistakes = [
   { args: ["check", "cert:a", "observe", "orders"], says: /^tailrace: Invalid stream: observe concerns the whole/ },
   { args: ["check", "cert:a", "read"], says: /^tailrace: Invalid stream/ },
 ];
-test("mistakes are named, and change nothing", { timeout }, async () => {
+test("mistakes are reported, and change nothing", { timeout }, async () => {
   const before = await acl(["show", "--json"]);
   for (const { args, input, code = 1, says } of mistakes) {
     const result = await acl(args, input);

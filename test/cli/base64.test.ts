@@ -1,4 +1,7 @@
-/** The installed command gives Node the method with which protobuf-es encodes bytes as JSON. Without it, that takes a hundred times as long. */
+/**
+ * The installed command gives Node the method with which protobuf-es encodes bytes as JSON. Without it, that takes a
+ * hundred times as long.
+ */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";

@@ -138,7 +138,7 @@ describe("OpenSSL", hasOpenssl, () => {
     { name: "client-billing.crt", server: false, client: true, names: ["URI:tailrace://role/writer"] },
   ];
   for (const { name, server, client, names } of kinds) {
-    test(`accepts ${name} for its purposes alone`, () => {
+    test(`accepts ${name} only for its own purposes`, () => {
       const accepts = (purpose: string) => {
         const args = ["verify", "-x509_strict", "-purpose", purpose, "-CAfile", file("ca.crt"), file(name)];
         return spawnSync("openssl", args).status === 0;
@@ -164,7 +164,7 @@ describe("OpenSSL", hasOpenssl, () => {
 describe("TLS", () => {
   const pair = (name: string) => ({ cert: read(`${name}.crt`), key: read(`${name}.key`) });
 
-  test("a server and a client know each other", { timeout }, async () => {
+  test("a server and a client authenticate each other", { timeout }, async () => {
     const seen = await connect(
       { ...pair("server"), ca: read("ca.crt") },
       { ...pair("client-admin"), ca: read("ca.crt") },
@@ -172,7 +172,7 @@ describe("TLS", () => {
     assert.deepEqual(seen, { client: "admin URI:tailrace://role/admin", server: "n1" });
   });
 
-  test("peers know each other in both directions", { timeout }, async () => {
+  test("peers authenticate each other in both directions", { timeout }, async () => {
     const [one, other] = ["peer-n1", "peer-n2"].map((name) => ({ ...pair(name), ca: read("ca.crt") }));
     assert.ok(one && other);
     const seen = await connect(one, other);
@@ -210,14 +210,14 @@ describe("issue", () => {
     assert.equal(modeOf("client-billing.key"), 0o600);
   });
 
-  test("tells the time when a certificate ends that lasts less than a day", { timeout }, async () => {
+  test("prints the expiry time of a certificate that lasts less than a day", { timeout }, async () => {
     const made = await runOk("issue", "client", "brief", "--authority", certs, "--expires", "90m");
     const [, until = ""] = /valid until (\S+)/.exec(made) ?? [];
     assert.ok(Math.abs(Date.parse(until) - Date.now() - 90 * 60_000) < 60_000, made);
     assert.match(await runOk("show", file("client-brief.crt")), new RegExp(`${until} \\(8\\d min left\\)`));
   });
 
-  test("makes and renews no certificate that would have expired already", { timeout }, async () => {
+  test("doesn't issue or renew a certificate that would already be expired", { timeout }, async () => {
     const before = read("server.crt");
     for (const args of [
       ["issue", "client", "late", "--authority", certs],
@@ -273,7 +273,7 @@ describe("issue", () => {
     });
   }
 
-  test("says where the authority is missing", { timeout }, async () => {
+  test("names the folder in which the authority is missing", { timeout }, async () => {
     const { code, stderr } = await run("issue", "client", "x", "--authority", path.join(folder, "none"));
     assert.equal(code, 1);
     assert.match(stderr, /^tailrace: cannot read \S+none\/ca\.crt: .*--authority.*\.\n$/);
@@ -320,7 +320,7 @@ describe("renew", () => {
     assert.ok(keyFits("server"));
   });
 
-  test("follows links, so that they stay", { timeout }, async () => {
+  test("keeps symbolic links", { timeout }, async () => {
     const links = path.join(folder, "links");
     fs.mkdirSync(links);
     for (const name of ["server.crt", "server.key"]) fs.symlinkSync(file(name), path.join(links, name));
@@ -330,7 +330,7 @@ describe("renew", () => {
     assert.notEqual(certificate("server.crt").serialNumber, serialNumber);
   });
 
-  test("closes a key that others could read, and says so", { timeout }, async () => {
+  test("restricts a key that others could read, and says so", { timeout }, async () => {
     fs.chmodSync(file("server.key"), 0o640);
     const { code, stderr } = await run("renew", file("server.crt"));
     assert.equal(code, 0);
@@ -411,7 +411,7 @@ describe("show", () => {
     );
   });
 
-  test("goes on after a file without certificates, and fails", { timeout }, async () => {
+  test("continues after a file without certificates, and fails", { timeout }, async () => {
     const cut = path.join(folder, "cut.crt");
     fs.writeFileSync(cut, read("server.crt").slice(0, 200));
     const { code, stdout, stderr } = await run(
@@ -444,7 +444,7 @@ function servedSerialNumber(port: number): Promise<string> {
   });
 }
 
-/** Connects over TLS. Both sides check the other one's certificate; gives what each has seen. */
+/** Connects over TLS. Both sides check the other one's certificate; returns what each side saw. */
 async function connect(serverKeys: tls.TlsOptions, clientKeys: tls.ConnectionOptions) {
   const server = tls.createServer({ ...serverKeys, requestCert: true, rejectUnauthorized: true });
   const client = new Promise<string>((resolve, reject) => {

@@ -1,4 +1,4 @@
-/** `tailrace cluster` against nodes of a made-up cluster, and against a real node that is alone. */
+/** `tailrace cluster` against nodes of a fake cluster, and against a real standalone node. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -21,7 +21,7 @@ import { temporaryFolder } from "./support.ts";
 const timeout = 60_000;
 const folder = temporaryFolder();
 
-/** What one node tells of a cluster that a test makes up, and what it is asked. */
+/** One node of a fake cluster: it reports a given status, and records the requests. */
 class MadeUpCluster implements ClusterView {
   readonly #self: string;
   leader = "a";
@@ -105,7 +105,7 @@ async function startTwo(): Promise<Two> {
   for (const view of [views.a, views.b]) {
     for (const node of view.servers) node.apiUrl = node.id === "a" ? a.url : node.id === "b" ? b.url : "";
   }
-  // Only b knows what it leads, and how far others are behind in that.
+  // Only b knows which streams it leads, and how far their followers lag.
   for (const node of views.b.servers) {
     if (node.id === "b") node.leads = { count: 1, first: ["users"] };
     if (node.id === "a") node.lag = { stream: "users", batches: 4000, ms: 65_000, reason: "slow", streams: 1 };
@@ -126,7 +126,7 @@ describe("a cluster", () => {
     return { code, stdout: stdout.toString(), stderr };
   };
 
-  test("status says what is wrong, what to run, and what all nodes tell together", { timeout }, async () => {
+  test("status shows the problems, the commands to run, and the merged reports of all nodes", { timeout }, async () => {
     const { code, stdout, stderr } = await cluster("status");
     assert.deepEqual({ code, stderr }, { code: 0, stderr: "" });
     assert.deepEqual(stdout.split("\n"), [
@@ -267,7 +267,7 @@ describe("a cluster", () => {
     });
   }
 
-  test("what is refused ends with 1 and says what to do", { timeout }, async () => {
+  test("a rejected change exits with 1 and prints a hint", { timeout }, async () => {
     assert.deepEqual(await cluster("add", "bad"), {
       ...{ code: 1, stdout: "", stderr: 'tailrace: Cannot add node "bad": it is down. Start it.\n' },
     });
@@ -279,7 +279,7 @@ describe("a cluster", () => {
     ["transfer", "--from", "a", "--spread"],
     ["transfer", "--spread", "--to", "b"],
   ]) {
-    test(`${args.join(" ")} is no command line`, { timeout }, async () => {
+    test(`${args.join(" ")} is a usage error`, { timeout }, async () => {
       const { code, stderr } = await cluster(...args);
       assert.equal(code, 2);
       assert.match(stderr, /^tailrace: .*--spread.*\n$/);
@@ -287,7 +287,7 @@ describe("a cluster", () => {
   }
 });
 
-test("status --watch goes on with another node when the one that it asks goes away", { timeout }, async () => {
+test("status --watch switches to another node when its node goes away", { timeout }, async () => {
   const two = await startTwo();
   const run = startCli(two.a.url, ["cluster", "status", "--watch", "--json"]);
   await until(() => run.stdoutBytes() > 0);
@@ -306,7 +306,7 @@ test("status --watch goes on with another node when the one that it asks goes aw
   assert.deepEqual([code, stderr, leaders[0], leaders.at(-1)], [130, "", "a", "b"]);
 });
 
-test("a node that is alone is a cluster of itself", { timeout }, async () => {
+test("a standalone node is shown as a cluster of one", { timeout }, async () => {
   const node = await startNode({ data: path.join(folder, "alone") });
   await runCli(node.url, ["append", "orders"], Buffer.from("a\n"));
   const { code, stdout } = await runCli(node.url, ["cluster", "status"]);
@@ -321,7 +321,7 @@ test("a node that is alone is a cluster of itself", { timeout }, async () => {
   await node.end("SIGTERM");
 });
 
-test("no node is there", { timeout }, async () => {
+test("an unreachable node is an error", { timeout }, async () => {
   const { code, stderr } = await runCli("http://127.0.0.1:1", ["cluster", "status", "--watch"]);
   assert.equal(code, 3);
   assert.match(stderr, /^tailrace: cannot connect to a node: .*\n$/);

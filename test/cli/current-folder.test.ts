@@ -16,7 +16,7 @@ const folder = temporaryFolder();
 fs.copyFileSync(path.join(root, "package.json"), path.join(folder, "package.json"));
 for (const name of ["src", "node_modules"]) fs.symlinkSync(path.join(root, name), path.join(folder, name));
 
-/** No node starts with such a grace time. */
+/** This invalid value would prevent the start. */
 fs.writeFileSync(path.join(folder, ".env"), "TAILRACE_SHUTDOWN_GRACE=read-from-env-file\n");
 fs.writeFileSync(path.join(folder, "bunfig.toml"), 'preload = ["./preload.ts"]\n');
 fs.writeFileSync(path.join(folder, "preload.ts"), 'process.env.TAILRACE_SHUTDOWN_GRACE = "set-by-bunfig";\n');

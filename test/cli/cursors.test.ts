@@ -65,7 +65,7 @@ const failures = [
   { args: ["set", "orders", "a", "soon"], code: 2, says: /soon is not a position/ },
 ];
 for (const { args, code, says } of failures) {
-  test(`tailrace cursors ${args.join(" ")} ends with ${code}`, { timeout }, async () => {
+  test(`tailrace cursors ${args.join(" ")} exits with ${code}`, { timeout }, async () => {
     const ended = await cursors(...args);
     assert.deepEqual([ended.code, ended.stdout], [code, ""]);
     assert.match(ended.stderr, says);

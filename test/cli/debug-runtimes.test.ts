@@ -1,4 +1,4 @@
-/** Profiles, bundles and `top` on each runtime, which is that of the node and of the command. */
+/** Profiles, bundles and `top` on each runtime, used for both the node and the command. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, test } from "node:test";

@@ -1,4 +1,6 @@
-/** `tailrace debug` and SIGHUP with a standalone node. test/cluster/debugging.test.ts has clusters, rights and secrets. */
+/**
+ * `tailrace debug` and SIGHUP with a standalone node. test/cluster/debugging.test.ts has clusters, rights and secrets.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -52,7 +54,7 @@ test("the commands of docs/debugging.md change the level", { timeout }, async ()
   assert.equal(await level(), "warn");
 });
 
-test("a level with a time limit returns by itself", { timeout }, async () => {
+test("a level with a time limit reverts automatically", { timeout }, async () => {
   await connection.client.debug.setLogLevel({ level: "error" });
   const { stdout } = await runCli(node.url, ["debug", "log-level", "trace", "--for", "1s", "--json"]);
   const { until: end, ...rest } = JSON.parse(stdout.toString());
@@ -111,7 +113,7 @@ test("a node in a terminal outlives SIGHUP, but not the terminal", { timeout, ..
   await until(() => logged().includes('"msg":"Stopped"'), logged);
 });
 
-test("one profile runs at a time, and one that its client left ends early", { timeout }, async () => {
+test("one profile runs at a time, and it ends early if its client disconnects", { timeout }, async () => {
   const { debug } = connection.client;
   const cpu = (value: number, signal?: AbortSignal) =>
     debug.profile({ kind: { case: "cpuMs", value } }, signal && { signal });
@@ -138,7 +140,9 @@ test("profile writes a new file that covers the time, and overwrites none", { ti
   assert.deepEqual([again.code, /already exists/.test(again.stderr), fs.readFileSync(file, "utf8")], [1, true, text]);
 });
 
-test("a bundle can be had from a node that waits for its cluster, also on standard output", { timeout }, async () => {
+test("a bundle can be collected from a node that waits for its cluster, also on standard output", {
+  timeout,
+}, async () => {
   const waiting = new ServerProcess([
     ...[...cliCommand, "serve", "--data", path.join(folder, "waiting"), "--listen", "127.0.0.1:0"],
     ...["--peer-listen", "127.0.0.1:0", "--bootstrap-expect", "3"],

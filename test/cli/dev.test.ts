@@ -1,4 +1,4 @@
-/** `tailrace dev`: nodes as processes, started again when they are killed, and all ended together. */
+/** `tailrace dev`: nodes as processes, restarted when they are killed, and stopped together. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as http from "node:http";
@@ -12,7 +12,7 @@ import { temporaryFolder } from "./support.ts";
 const timeout = 90_000;
 const folder = temporaryFolder();
 
-test("a node that is killed is started again, and all end at SIGTERM", { timeout }, async () => {
+test("a node that is killed restarts, and SIGTERM stops all nodes", { timeout }, async () => {
   const data = path.join(folder, "killed");
   const cluster = await startDev({ data, nodes: 3 });
   assert.equal(cluster.urls.length, 3);
@@ -27,18 +27,18 @@ test("a node that is killed is started again, and all end at SIGTERM", { timeout
   assert.deepEqual(fs.readdirSync(data).sort(), ["n1", "n2", "n3"]);
 });
 
-test("a node that is about to start again ends cleanly, too", { timeout }, async () => {
+test("a node that is about to restart stops cleanly, too", { timeout }, async () => {
   const data = path.join(folder, "starting");
   const cluster = await startDev({ data, nodes: 2 });
   const pid = pidOf(data, "n2");
   process.kill(pid, "SIGKILL");
   const file = path.join(data, "n2.pid");
-  // Of the next one: it is written as soon as that is there.
+  // The pid file of the next process is written as soon as that process exists.
   await until(() => fs.existsSync(file) && ![0, pid].includes(pidOf(data, "n2")));
   assert.equal(await cluster.end("SIGINT"), 0);
 });
 
-test("a node that can't start ends the others", { timeout }, async () => {
+test("a node that can't start stops the others", { timeout }, async () => {
   const data = path.join(folder, "unable");
   fs.mkdirSync(data);
   fs.writeFileSync(path.join(data, "n1"), "not a folder");
@@ -65,7 +65,7 @@ test("ends at once if another node uses a port", { timeout }, async () => {
   await new Promise((resolve) => other.close(resolve));
 });
 
-test("without a folder of one's own the data goes at the end", { timeout }, async () => {
+test("without --data, the data is removed on exit", { timeout }, async () => {
   const cluster = await startDev({ nodes: 1 });
   const [, data = ""] = /is ready\. Its data is in (.*)$/m.exec(cluster.output()) ?? [];
   assert.ok(fs.existsSync(path.join(data, "n1")));

@@ -137,7 +137,7 @@ test("a volume in memory is a problem", {
   assert.match(report.of("syncs"), /^unknown: /);
 });
 
-describe("it reports what would end serve, in the same words", () => {
+describe("it reports the errors of serve in the same words", () => {
   const data = ["--data", path.join(folder, "unused")];
 
   test("a folder with other files", { timeout }, async () => {
@@ -167,7 +167,7 @@ describe("it reports what would end serve, in the same words", () => {
     await assertSameAsServe("certificates", [...data, ...inCluster, ...files, "--node-id", "b"]);
   });
 
-  test("flags that don't go together", { timeout }, async () => {
+  test("conflicting flags", { timeout }, async () => {
     const { code, stderr } = await runCli(nowhere, ["doctor", "--seeds", "127.0.0.1:1"]);
     assert.deepEqual(
       [code, stderr],
@@ -299,7 +299,7 @@ describe("seeds", () => {
   });
 });
 
-test("a misspelled variable is a warning here and in the log of a node, but those of Kubernetes are not", {
+test("a misspelled variable is a warning here and in the log of a node, but the service variables of Kubernetes are not", {
   timeout,
 }, async () => {
   const variables = [

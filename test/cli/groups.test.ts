@@ -76,7 +76,7 @@ const failures = [
   { args: ["set", "orders", "a", "--dead-letters", "none"], code: 4, says: /"none"/ },
 ];
 for (const { args, code, says } of failures) {
-  test(`tailrace groups ${args.join(" ")} ends with ${code}`, { timeout }, async () => {
+  test(`tailrace groups ${args.join(" ")} exits with ${code}`, { timeout }, async () => {
     const ended = await groups(...args);
     assert.deepEqual([ended.code, ended.stdout], [code, ""]);
     assert.match(ended.stderr, says);

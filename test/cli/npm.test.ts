@@ -1,4 +1,4 @@
-/** A node that was started by npm ends cleanly with it: whoever stops npm means the node. */
+/** Stopping npm stops the node that it started, cleanly. */
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
 import * as fs from "node:fs";

@@ -1,4 +1,7 @@
-/** Nodes that other machines can reach, without TLS or authentication: they start, and warn until that is said to be meant. */
+/**
+ * Nodes that other machines can reach, without TLS or authentication: they start, and warn unless an --insecure flag
+ * confirms it.
+ */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { before, describe, test } from "node:test";
@@ -73,7 +76,7 @@ describe("a node that other machines can reach warns", () => {
     });
   }
 
-  test("in its log, in `cluster status`, which still ends with 0, and in a metric", { timeout }, async () => {
+  test("in its log, in `cluster status`, which still exits with 0, and in a metric", { timeout }, async () => {
     const { node, url, warnings } = await startOpen([]);
     assert.deepEqual(warnings, ["clients_without_tls", "clients_without_authentication"]);
     const { code, stdout } = await runCli(url, ["cluster", "status"]);

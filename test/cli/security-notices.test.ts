@@ -1,4 +1,7 @@
-/** A node's reports to its operator about certificates, key sets and callers: in its log, in `cluster status` and in metrics. */
+/**
+ * A node's reports to its operator about certificates, key sets and callers: in its log, in `cluster status` and in
+ * metrics.
+ */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -114,7 +117,7 @@ describe("a key set", () => {
 });
 
 describe("a certificate", () => {
-  test("that expires soon or has expired is reported, and a metric has the time", { timeout }, async () => {
+  test("that expires soon or has expired is reported, and a metric has its expiry", { timeout }, async () => {
     const hosts = [{ type: "ip", value: "127.0.0.1" }] as const;
     const expired = authority.write("old", await authority.make({ kind: "peer", nodeId: "a", hosts }, "expired"));
     const lifetimeMs = dayMs / 24;
@@ -168,7 +171,7 @@ describe("a private key", () => {
   });
 
   for (const { runtime, program } of runtimePrograms) {
-    test(`of a secret that is mounted is not reported on ${runtime}`, {
+    test(`in a mounted secret is not reported on ${runtime}`, {
       timeout,
       ...unless(canMount, "only root can mount a read-only folder"),
       ...unless(runtime !== "deno" || hasDeno, "npm did not install Deno"),
@@ -207,7 +210,7 @@ describe("a policy that allows too much to callers without a credential", () => 
   });
 });
 
-describe("a node that takes only tokens", () => {
+describe("a node that accepts only tokens", () => {
   const warning = /"level":40,.*Nobody can administer the cluster: .*--client-ca/;
   const start = async (name: string, args: readonly string[] = [], ca?: string) => {
     const keys = path.join(folder, "keys.json");
@@ -251,7 +254,7 @@ describe("a node that takes only tokens", () => {
   });
 });
 
-describe("a node that has an access policy, but can't tell who calls", () => {
+describe("a node that has an access policy, but can't authenticate callers", () => {
   test("says so in its log, and to callers", { timeout }, async () => {
     const data = path.join(folder, "unknown");
     const policy = path.join(folder, "policy.json");

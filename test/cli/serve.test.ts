@@ -1,4 +1,4 @@
-/** `tailrace serve`: how it greets, how it ends, and what it says when it can't start. */
+/** `tailrace serve`: its banner, its shutdown, and its errors when it can't start. */
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -32,7 +32,7 @@ function logLines(output: string): LogLine[] {
 }
 
 describe("a node that starts and stops", () => {
-  test("says where it is and what to try, as JSON, and ends with 0 at SIGTERM", { timeout }, async () => {
+  test("logs its URL and suggested commands as JSON, and exits with 0 on SIGTERM", { timeout }, async () => {
     const data = path.join(folder, "plain");
     const node = await startNode({ data });
     const ready = logLines(node.output()).find(({ msg }) => msg.startsWith("Ready"));
@@ -46,7 +46,7 @@ describe("a node that starts and stops", () => {
     assert.equal(logLines(node.output()).at(-1)?.msg, "Stopped");
   });
 
-  test("ends with 0 at SIGINT too, while it is followed and appended to", { timeout }, async () => {
+  test("exits with 0 on SIGINT too, while it is followed and appended to", { timeout }, async () => {
     const node = await startNode({ data: path.join(folder, "busy") });
     const writer = startCli(node.url, ["append", "s"]);
     await writer.write(Buffer.from("a\n"));
@@ -59,7 +59,7 @@ describe("a node that starts and stops", () => {
     assert.equal((await reader.ended).code, 130);
   });
 
-  test("ends with 0 at SIGTERM while it still waits for the others of its cluster", { timeout }, async () => {
+  test("exits with 0 on SIGTERM while it still waits for the other nodes", { timeout }, async () => {
     const [command, ...rest] = cliCommand;
     const args = ["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0", "--seeds", "127.0.0.1:1"];
     const data = path.join(folder, "waiting");
@@ -78,7 +78,7 @@ describe("a node that starts and stops", () => {
 
   test("a second signal ends it at once", { timeout }, async () => {
     const node = await startNode({ data: path.join(folder, "twice") });
-    // Both come in while it stands still, so it sees the second before it has closed.
+    // Both signals arrive while the process is paused, so it sees the second before it has closed.
     process.kill(node.pid, "SIGSTOP");
     process.kill(node.pid, "SIGINT");
     const ended = node.end("SIGTERM");
@@ -121,7 +121,7 @@ describe("a node that starts and stops", () => {
     assert.ok(fs.existsSync(data));
   });
 
-  test("on a terminal it greets people", {
+  test("prints a banner on a terminal", {
     timeout,
     ...unless(hasPty, "no pseudo-terminal to be had by script"),
   }, async () => {
@@ -155,7 +155,7 @@ describe("a node that can't start says why in one line", () => {
     return stderr;
   }
 
-  test("flags that don't go together", { timeout }, async () => {
+  test("conflicting flags", { timeout }, async () => {
     const { code, stderr } = await runCli("", ["serve", "--data", path.join(folder, "flags"), "--seeds", "a:8401"]);
     assert.equal(code, 2);
     assert.equal(stderr, "tailrace: --seeds is only for a node of a cluster: add --peer-listen HOST:PORT.\n");
@@ -180,7 +180,7 @@ describe("a node that can't start says why in one line", () => {
 
   test("the address is another machine's", { timeout }, async () => {
     const said = await refused(["--data", path.join(folder, "address"), "--listen", "192.0.2.1:8400"]);
-    // Deno does not say more than that it can't.
+    // Deno doesn't report the cause.
     assert.match(said, /^tailrace: Cannot listen on 192\.0\.2\.1:8400: /);
   });
 
@@ -215,7 +215,7 @@ describe("a node that can't start says why in one line", () => {
   });
 });
 
-test("a disk that fails ends it: said in the last line, and by the exit code", {
+test("a disk failure stops the node, and the last log line and the exit code report it", {
   timeout,
   ...unless(hasStrace, "strace can't attach here, and nothing else makes a disk fail"),
 }, async () => {

@@ -38,7 +38,7 @@ const kubernetes = {
   TAILRACE_PEERS_SERVICE_PORT_PEER: "8401",
 };
 
-test("a node takes flags before variables, these before the file, and then defaults", { timeout }, async () => {
+test("flags override variables, which override the file, which overrides the defaults", { timeout }, async () => {
   const file = write(
     "etc/node.yaml",
     "data: state\nlisten: 127.0.0.1:0\njournal-file-bytes: 4MiB\nsegment-max-bytes: 2MiB\nretention-age: 1h\nretention_bytes: 3MiB\n",
@@ -118,7 +118,7 @@ describe("config show", () => {
   });
 });
 
-describe("a mistake is an error that names the place", () => {
+describe("a mistake is an error that names its source", () => {
   const cases = [
     {
       command: "serve",

@@ -64,7 +64,7 @@ test("create, again, and with other settings", { timeout }, async () => {
   assert.deepEqual(settings, defaults);
 });
 
-test("describe says how a stream stands", { timeout }, async () => {
+test("describe shows the state of a stream", { timeout }, async () => {
   const { url } = present(node, "the node has started");
   await runCli(url, ["append", "orders"], Buffer.from("a\nb\nc\n"));
   const { stdout } = await streams("describe", "orders");
@@ -108,7 +108,7 @@ test("describe says how a stream stands", { timeout }, async () => {
   assert.deepEqual(settings, { ...defaults, segmentMaxBytes: 2 << 20, segmentMaxAgeS: 86_400 });
 });
 
-test("set changes what is given, and tells the version", { timeout }, async () => {
+test("set changes the given settings, and prints the version", { timeout }, async () => {
   const created = await streams("create", "kept", "--retention-bytes", "1TiB", "--batch-max-bytes", "1MiB");
   const [, id] = /\(id (\d+)\)/.exec(created.stdout) ?? [];
   const set = await streams("set", "kept", "--retention-age", "30d", "--record-max-bytes", "64KiB");
@@ -130,7 +130,7 @@ test("set changes what is given, and tells the version", { timeout }, async () =
   ]);
 });
 
-test("set refuses what can't be, and a version that is past", { timeout }, async () => {
+test("set rejects invalid values and a stale version", { timeout }, async () => {
   await streams("create", "held");
   const other = await streams("set", "held", "--retention-age", "1d", "--expect-version", "9");
   assert.deepEqual([other.code, other.stdout], [1, ""]);
@@ -143,7 +143,7 @@ test("set refuses what can't be, and a version that is past", { timeout }, async
   assert.equal((await streams("set", "not/there", "--retention-age", "1d")).code, 4);
 });
 
-test("rm deletes, and says what is not there", { timeout }, async () => {
+test("rm deletes streams, and reports a missing one", { timeout }, async () => {
   await streams("create", "one");
   await streams("create", "two");
   const both = await streams("rm", "one", "two");
@@ -155,7 +155,7 @@ test("rm deletes, and says what is not there", { timeout }, async () => {
 });
 
 describe("ls", () => {
-  test("lists in the order of names, by prefix, over many pages, with one head", { timeout }, async () => {
+  test("lists in the order of names, by prefix, over many pages, with one header", { timeout }, async () => {
     const { client, close } = connectTo(present(node, "the node has started").url);
     const names = Array.from({ length: 130 }, (_, number) => `many/${String(number).padStart(3, "0")}`);
     for (const name of names) await client.streams.createStream({ name });
@@ -174,7 +174,7 @@ describe("ls", () => {
     );
   });
 
-  test("takes patterns as policies have them", { timeout }, async () => {
+  test("accepts the patterns of the access policy", { timeout }, async () => {
     for (const [pattern, prefix] of [
       ["many/*", "many/"],
       ["or*", "or"],
@@ -186,7 +186,7 @@ describe("ls", () => {
     }
   });
 
-  test("the system's are shown when asked for", { timeout }, async () => {
+  test("shows system streams on request", { timeout }, async () => {
     for (const prefix of ["_", "_*"]) assert.match((await streams("ls", "--prefix", prefix)).stdout, / _meta\n$/);
   });
 });

@@ -9,7 +9,7 @@ import { shellWord } from "../../src/cli/shell-word.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { unless } from "../support/skip.ts";
 
-/** A new folder of the machine, which goes when the tests of the file are done. */
+/** A temporary folder, removed after the tests of the file. */
 export function temporaryFolder(): string {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-cli-"));
   after(() => fs.rmSync(folder, { recursive: true, force: true }));
@@ -29,7 +29,7 @@ export interface TerminalRun {
   type(keys: string): void;
 }
 
-/** @param environment Added to that of the test, which loses its `NO_COLOR`. */
+/** @param environment Added to the test's environment, from which `NO_COLOR` is removed. */
 export function inTerminal(command: readonly string[], environment: NodeJS.ProcessEnv = {}): TerminalRun {
   const env = { ...process.env, SHELL: "/bin/sh", TERM: "xterm", NO_COLOR: undefined, ...environment };
   const child = spawn("script", ["-qec", `exec ${command.map(shellWord).join(" ")}`, "/dev/null"], { env });

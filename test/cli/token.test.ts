@@ -94,7 +94,7 @@ test("a token comes from a variable, a file or a pipe", { timeout }, async () =>
   }
 });
 
-test("what can't be a token is named, and not printed", { timeout }, async () => {
+test("an invalid token is reported without being printed", { timeout }, async () => {
   const cases = [
     { flags: ["--token-file", path.join(folder, "missing")], says: /cannot read .*missing: there is no such file/ },
     { flags: ["--token-file", file("empty", "\n")], says: /empty is empty\. Put an access token into it/ },
@@ -122,7 +122,7 @@ test("a token is not sent without TLS to another machine", { timeout }, async ()
   const address = server.address();
   assert.ok(typeof address === "object" && address);
   const program = withVariables("TAILRACE_TOKEN=secret");
-  // This address leads here, too, but doesn't say so.
+  // This address reaches this machine, but is not a loopback address.
   const other = await runCli(`http://0.0.0.0:${address.port}`, ["streams", "ls"], undefined, program);
   assert.match(other.stderr, /the access token is not sent to http:\/\/0\.0\.0\.0:\d+: without TLS, others .* https:/);
   assert.deepEqual([other.code, connections], [2, 0]);

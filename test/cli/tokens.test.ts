@@ -1,4 +1,4 @@
-/** `tailrace tokens` against a real node that knows its callers by certificates alone. */
+/** `tailrace tokens` against a real node that authenticates callers only by certificates. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, test } from "node:test";
@@ -163,7 +163,7 @@ test("the list says which tokens are rejected because their creator is blocked",
   assert.ok(blocked.length > 0 && blocked.every((token) => token.creator === token.blocked));
 });
 
-test("a token can't live for no time, or for ever", { timeout }, async () => {
+test("a token's lifetime can't be zero or unlimited", { timeout }, async () => {
   for (const expires of ["0s", "36501d"]) {
     const create = ["tokens", "create", "--streams", "news", "--allow", "read", "--expires", expires];
     const { code, stdout, stderr } = await run(admin, create);

@@ -57,7 +57,9 @@ test("--once prints one plain update with the consumers that lag, the largest la
   assert.match(text, /RECORDS\nworkers +group +jobs +10\nlate +cursor +jobs +7\n$/);
 });
 
-test("it outlasts a restart, and shows no rates across the reset of the counters", { timeout }, async () => {
+test("it survives a restart of the node, and shows no rates across the reset of the counters", {
+  timeout,
+}, async () => {
   await node.append("rates", "a");
   const running = new ServerProcess(top("--json"));
   await running.until("its first update", () => viewsOf(running)[0]);

@@ -1,4 +1,4 @@
-/** A node whose log nobody reads goes on: its lost lines are counted, and nothing else is lost. */
+/** A node keeps running if nobody reads its log. Dropped lines are counted, and nothing else is lost. */
 import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import * as fs from "node:fs";
@@ -49,12 +49,12 @@ const outputs: Record<string, { readonly losesLines: boolean; open(name: string)
   "a full disk": { losesLines: true, open: () => fs.openSync("/dev/full", "w") },
 };
 
-/** The same pipe by an open file of its own, which waits as those of a shell do. */
+/** Opens the same pipe again in blocking mode, like the pipes of a shell. */
 function blocking(name: string): number {
   return fs.openSync(path.join(folder, name), fs.constants.O_RDWR);
 }
 
-/** What waits in a pipe. */
+/** The unread contents of a pipe. */
 function readSome(reader: number): string {
   const buffer = Buffer.alloc(1 << 16);
   try {
@@ -104,7 +104,7 @@ async function lostLines(port: number): Promise<number> {
 }
 
 for (const { runtime, program } of runtimePrograms.filter(({ runtime }) => runtime !== "deno" || hasDeno)) {
-  describe(`a node on ${runtime} goes on when its output is`, () => {
+  describe(`a node on ${runtime} keeps running when its output is`, () => {
     for (const [name, { losesLines, open }] of Object.entries(outputs)) {
       test(name, { timeout }, async () => {
         const [port = 0] = await freePorts("127.0.0.1", 1);
@@ -128,8 +128,8 @@ for (const { runtime, program } of runtimePrograms.filter(({ runtime }) => runti
   });
 }
 
-test("tailrace dev and its nodes go on, and the nodes end when it is killed", { timeout }, async () => {
-  // dev takes ports by a number: the node's, and the next one for its peers.
+test("tailrace dev and its nodes keep running, and the nodes end when it is killed", { timeout }, async () => {
+  // dev takes one port number, and uses the next one as the peer port.
   const [port = 0] = await freePorts("127.0.0.1", 2);
   const data = path.join(folder, "dev");
   const dev = [...cliCommand, "dev", "--nodes", "1", "--port", String(port), "--data", data];

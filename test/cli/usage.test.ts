@@ -1,4 +1,4 @@
-/** The command line itself: help, version, and what is said of a command that can't be understood. */
+/** The command line itself: help, version, and usage errors. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as http from "node:http";

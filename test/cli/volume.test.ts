@@ -1,4 +1,4 @@
-/** A node keeps its data in the root of a volume: what the volume and file managers put there is in nobody's way. */
+/** A data folder can be the root of a volume: files that the file system or a file manager put there are ignored. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -54,7 +54,7 @@ describe("a data folder that is the root of a volume", () => {
     await useFolder(ext4.folder, []);
   });
 
-  test("is refused by name where it has a user's own files", { timeout }, async () => {
+  test("is rejected if it contains a user's files, which the error names", { timeout }, async () => {
     for (const stranger of ["notes.txt", ".bashrc", "lost+found.txt", "Trash"]) {
       const data = fs.mkdtempSync(path.join(root, "used-"));
       fs.mkdirSync(path.join(data, "lost+found"));

@@ -10,7 +10,7 @@ before(async () => {
 });
 after(() => node.close());
 
-/** Each call is that of another run of the program. */
+/** Each call simulates another run of the program. */
 async function appendOnce(stream: string, producer: string, sequence: number, ...values: string[]) {
   await using tailrace = connect(node.url);
   const records = values.map((value) => ({ value }));
@@ -39,7 +39,7 @@ test("an append that is repeated much later adds nothing, and has no position", 
   assert.deepEqual(await valuesOf("late"), values);
 });
 
-test("a producer that the stream doesn't know is told that the outcome is unknown, and nothing is appended", async () => {
+test("an unknown producer gets an unknown outcome, and nothing is appended", async () => {
   await appendOnce("forgotten", "other", 0, "a");
   const error = await appendOnce("forgotten", "checkout", 17, "b").catch((why) => why);
   assert.ok(error instanceof RequestError);
@@ -48,7 +48,7 @@ test("a producer that the stream doesn't know is told that the outcome is unknow
   assert.deepEqual(await valuesOf("forgotten"), ["a"]);
 });
 
-test("a number that is left out, or used for another count of records, is an error", async () => {
+test("a sequence number that is skipped, or reused for a different number of records, is an error", async () => {
   await appendOnce("wrong", "checkout", 0, "a");
   await assert.rejects(appendOnce("wrong", "checkout", 2, "b"), {
     nothingWritten: true,

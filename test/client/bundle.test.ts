@@ -30,7 +30,7 @@ test("a page with the client loads less than 40 KB, and nothing of a server runt
   }
 });
 
-/** All that a file describes, as text. */
+/** The descriptors of a file, as text. */
 function described({ messages, enums, services }: DescFile): string {
   const show = (name: string, value: unknown) => {
     if (name === "proto" || name === "parent" || name === "file") return undefined;

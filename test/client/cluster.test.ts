@@ -75,7 +75,7 @@ test("a program that has nothing more to do ends, although it doesn't close its 
   });
 });
 
-test("a client that reaches one node alone appends, reads and follows by way of it", {
+test("a client that reaches only one node appends, reads and follows through it", {
   ...unless(whyNoCuts === undefined, whyNoCuts ?? ""),
   timeout,
 }, async () => {
@@ -101,7 +101,7 @@ test("a client that reaches one node alone appends, reads and follows by way of 
   });
 });
 
-test("workers process each record, and go on when nodes are killed", { timeout }, async () => {
+test("workers process each record, and continue when nodes are killed", { timeout }, async () => {
   await withCluster({ nodes: 3 }, async (cluster) => {
     const clients = cluster.nodes.map(({ url }) => connect(url));
     const streams = clients.map((client) => client.stream("worked", { codec: text }));
@@ -116,7 +116,7 @@ test("workers process each record, and go on when nodes are killed", { timeout }
     const working = streams.map((stream) =>
       stream.work("all", work, { concurrency: 3, leaseMs: 5_000, signal: stop.signal }),
     );
-    // One of them leads the stream, and one leads that of the groups.
+    // One of them leads the stream, and one leads `_consumers`.
     for (const [i, node] of cluster.nodes.entries()) {
       await until(() => worked.size >= 150 * i + 50);
       await node.end("SIGKILL");
@@ -131,7 +131,7 @@ test("workers process each record, and go on when nodes are killed", { timeout }
   });
 });
 
-test("the leader is killed again and again: each record is stored once, and each reader gets it once, in order", {
+test("the leader is killed repeatedly: each record is stored once, and each reader gets it once, in order", {
   timeout: 600_000,
 }, async () => {
   await withCluster({ nodes: 3 }, async (cluster) => {

@@ -54,7 +54,7 @@ test("a cursor is committed by hand, and only forward", { timeout: 60_000 }, asy
   await assert.rejects(cursor.commit(11), RequestError);
 });
 
-test("what is done is committed while the reader waits for new records", { timeout: 60_000 }, async () => {
+test("processed records are committed while the reader waits for new records", { timeout: 60_000 }, async () => {
   const { stream, read, cursor } = await tenRecords("waiting");
   const stop = new AbortController();
   const reading = read({ follow: true, signal: stop.signal });
@@ -72,7 +72,7 @@ test("a reader that dies leaves no gap", { timeout: 60_000 }, async () => {
   assert.ok(Number(first) <= 2, first);
 });
 
-test("if records were deleted that are due, the reader fails, or goes on where it was told", {
+test("if unread records were deleted, the reader fails, or continues as ifDeleted says", {
   timeout: 60_000,
 }, async () => {
   const { stream, read, cursor } = await tenRecords("deleted");

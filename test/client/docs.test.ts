@@ -1,4 +1,4 @@
-/** docs/client.md and docs/consumers.md: each of their examples, run as it is written but for the address. */
+/** docs/client.md and docs/consumers.md: each of their examples, run verbatim except for the address. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -40,7 +40,7 @@ const { signal } = new AbortController();
 const nextInOutbox = () => ({ sequence: 0, order: { id: 8, total: 1 } });
 const removeFromOutbox = (sequence) => console.log("removed", sequence);`;
 
-test("the examples are those that are tested", () => {
+test("every example has a test", () => {
   assert.deepEqual(others, []);
   assert.equal(blocksOf(consumers).length, 3);
 });

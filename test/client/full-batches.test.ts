@@ -50,7 +50,7 @@ test("they are stored in order, in one call", { timeout: 60_000 }, async () => {
   assert.equal(await pipelines(), 1);
 });
 
-test("one that the node rejects doesn't affect those behind it", { timeout: 60_000 }, async () => {
+test("one that the node rejects doesn't affect the later ones", { timeout: 60_000 }, async () => {
   await using tailrace = connect(node.url, overHttp2);
   const stream = tailrace.stream("rejected", { codec: text });
   const values = [large(0), large(1), "x".repeat(2 << 20), large(2), large(3), large(4)];
@@ -75,7 +75,7 @@ test("each is stored once, although connections break", { timeout: 60_000 }, asy
     let bytes = 0;
     socket.on("data", (part) => {
       bytes += part.length;
-      // Several batches are on their way, and some are stored.
+      // Several batches are in flight, and some are stored.
       if (bytes > 5_000_000 && cuts < 3) {
         cuts += 1;
         end();

@@ -1,4 +1,7 @@
-/** `tailrace/client/http2`. full-batches.test.ts has its pipelined appends, and restarts.test.ts runs it on each runtime. */
+/**
+ * `tailrace/client/http2`. full-batches.test.ts has its pipelined appends, and restarts.test.ts runs it on each
+ * runtime.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -44,7 +47,7 @@ test("a call that reaches no node had no effect, and its error says why", async 
   await assert.rejects(reading.next(), { kind: "unreachable", message: "http://127.0.0.1:1 refuses connections" });
 });
 
-test("a program ends soon after it has aborted its appends to a node that is away", async () => {
+test("a program ends soon after it has aborted its appends to a node that is down", async () => {
   const program = new ServerProcess(runtimeCommand("./support/aborting-client", import.meta.url));
   // An append is tried for a minute.
   const lateMs = performance.now() + 25_000;

@@ -1,4 +1,4 @@
-/** What clients learn of records that were deleted, or that may not have been appended. */
+/** Errors for records that were deleted, or that may not have been appended. */
 import assert from "node:assert/strict";
 import * as net from "node:net";
 import { after, before, describe, test } from "node:test";
@@ -25,7 +25,7 @@ describe("C088: a reader whose next records are deleted", () => {
     }
   }
 
-  test("gets an error with the first one that is left, and can go on there", { timeout: 60_000 }, async () => {
+  test("gets an error with the first remaining offset, and can continue there", { timeout: 60_000 }, async () => {
     await using tailrace = connect(node.url);
     const stream = tailrace.stream("trimmed", { codec: text });
     // An answer has about 10 of them.

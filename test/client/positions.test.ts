@@ -27,7 +27,7 @@ test("C096: a tail continues from the position of any heartbeat, without a gap o
     const start = { at: { case: "offset" as const, value: position } };
     const tail = tailrace.services.log.tail({ streams: [{ stream: "s", start }], heartbeatMs: 100 });
     let framesLeft = random.between(1, 3);
-    // Records behind the last heartbeat are read again.
+    // Records after the last heartbeat are read again.
     const unsaved: string[] = [];
     for await (const { frame } of tail) {
       if (frame.case === "batch") unsaved.push(...frame.value.records.map(({ value }) => text.decode(value) as string));

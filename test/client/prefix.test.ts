@@ -89,7 +89,7 @@ test("a follower continues at the cursors of its streams", { timeout }, async ()
   assert.deepEqual(await readTo("3"), ["c/y 2", "c/z 3"]);
 });
 
-test("a program waits for the first stream, and ends when it has what it wants", { timeout }, async () => {
+test("a program waits for the first stream, and exits when it leaves the loop", { timeout }, async () => {
   const program = new ServerProcess([...runtimeCommand("./support/follower", import.meta.url), node.url, "none/"]);
   const lists = async () => {
     const page = await (await fetch(`${node.url}/metrics`)).text();

@@ -22,7 +22,7 @@ after(async () => {
   await node.end("SIGTERM");
 });
 
-test("C090, C092: busy and idle clients go on after each restart, without a failed append, a gap or a duplicate", {
+test("C090, C092: busy and idle clients continue after each restart, without a failed append, a gap or a duplicate", {
   timeout: 300_000,
 }, async () => {
   const { url } = node;

@@ -140,7 +140,7 @@ test("a reader that follows gets new records, and ends with its signal or its cl
   await assert.rejects(stream.append("c"), /the client is closed/);
 });
 
-test("reading starts where it is told", async () => {
+test("reading starts at the given position", async () => {
   await using tailrace = connect(node.url);
   const stream = tailrace.stream("from", { codec: text });
   for (const value of ["a", "b", "c"]) await stream.append(value);
@@ -163,7 +163,7 @@ test("reading after an append doesn't wait for records that nobody appends", asy
   assert.ok(performance.now() - beginMs < 9_000);
 });
 
-test("a record that is no such value is named", async () => {
+test("the error for an undecodable record names its offset", async () => {
   await using tailrace = connect(node.url);
   await tailrace.stream("mixed", { codec: text }).append("{");
   await assert.rejects(
@@ -173,7 +173,7 @@ test("a record that is no such value is named", async () => {
   assert.equal((await all(tailrace.stream("mixed", { codec: bytes }).read()))[0]?.value[0], 0x7b);
 });
 
-test("what can't be appended or read is an error of that call alone", async () => {
+test("an invalid argument fails only its own call", async () => {
   await using tailrace = connect(node.url);
   const stream = tailrace.stream("wrong", { codec: text });
   const wrong = [

@@ -40,7 +40,7 @@ test("a function is asked for a token once, and again when a node rejects it", a
   assert.equal(asked, 2);
 });
 
-test("a reader goes on without a gap when its token expires", { timeout: 30_000 }, async () => {
+test("a reader continues without a gap when its token expires", { timeout: 30_000 }, async () => {
   let asked = 0;
   const token = () => {
     asked += 1;
@@ -62,7 +62,7 @@ test("a reader goes on without a gap when its token expires", { timeout: 30_000 
   );
 });
 
-test("pipelined appends go on when their token expires, and each is stored once", { timeout: 30_000 }, async () => {
+test("pipelined appends continue when their token expires, and each is stored once", { timeout: 30_000 }, async () => {
   let asked = 0;
   const token = () => {
     asked += 1;
@@ -106,7 +106,7 @@ test("a token is not sent to another machine without TLS", () => {
   connect("https://log.example.com", { token: "t" });
 });
 
-test("a call ends with its signal although the function for a token hangs", async () => {
+test("a call ends with its signal although the token function hangs", async () => {
   const tailrace = connect(node.url, { token: () => new Promise<string>(() => {}) });
   const reading = tailrace.stream("a").read({ signal: AbortSignal.timeout(50) });
   assert.equal((await reading.next()).done, true);

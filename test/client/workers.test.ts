@@ -28,7 +28,7 @@ async function streamOf(name: string, records: number, keys = records) {
   return stream;
 }
 
-/** Whether no record of the stream comes again. */
+/** Whether no record of the stream is redelivered. */
 async function isDone(stream: string): Promise<boolean> {
   const waitMs = leaseMs + 500;
   const { records } = await tailrace.services.consumers.receiveRecords({ stream, group, waitMs });
@@ -64,7 +64,7 @@ test("workers share the records, and work on those of a key in order", { timeout
   assert.ok(await isDone("shared"));
 });
 
-test("a record comes again if the function throws", { timeout }, async () => {
+test("a record is redelivered if the function throws", { timeout }, async () => {
   const stream = await streamOf("thrown", 3);
   const stop = new AbortController();
   const worked: string[] = [];
@@ -104,7 +104,7 @@ test("a record stays with its worker as long as the function runs, and then the 
   assert.ok(await isDone("long"));
 });
 
-test("the records of a worker that has died come to others", { timeout }, async () => {
+test("the records of a worker that has died go to other workers", { timeout }, async () => {
   const stream = await streamOf("died", 3);
   const dead = await tailrace.services.consumers.receiveRecords({ stream: "died", group, leaseMs });
   assert.equal(dead.records.length, 3);

@@ -1,4 +1,4 @@
-/** What only the executable does. Most other tests run it, too. */
+/** Behaviour that is specific to the executable. Most other tests run it, too. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -32,7 +32,7 @@ for (const { given, threads } of [
 }
 
 test("it ignores .env and bunfig.toml of the current folder", { timeout }, async () => {
-  // No node starts with such a grace time.
+  // This invalid value would prevent the start.
   fs.writeFileSync(path.join(folder, ".env"), "TAILRACE_SHUTDOWN_GRACE=read-from-env-file\n");
   fs.writeFileSync(path.join(folder, "bunfig.toml"), 'preload = ["./preload.ts"]\n');
   fs.writeFileSync(path.join(folder, "preload.ts"), "process.exit(9);\n");

@@ -1,4 +1,4 @@
-/** The package as process 1 of a container of one's own, on each runtime. */
+/** The package as process 1 of a custom container, on each runtime. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { after, before, describe, test } from "node:test";

@@ -152,7 +152,7 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
     }
   });
 
-  test("C116: a node without memory doesn't end with 0, says why, and recovers at the next start", {
+  test("C116: a node that runs out of memory doesn't exit with 0, says why, and recovers at the next start", {
     timeout,
   }, async () => {
     const volume = newVolume("memory");

@@ -1,4 +1,7 @@
-/** The steps of the release workflow that build its files, run in a copy of the checkout. Bun downloads its other runtimes. */
+/**
+ * The steps of the release workflow that build its files, run in a copy of the checkout. Bun downloads its other
+ * runtimes.
+ */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import * as fs from "node:fs";

@@ -1,4 +1,7 @@
-/** fly.toml, deploy/Dockerfile and .dockerignore fit each other and what a node is: as far as can be seen without building. */
+/**
+ * fly.toml, deploy/Dockerfile and .dockerignore agree with each other and with the code, as far as can be checked
+ * without a build.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -13,7 +16,7 @@ test("the image has the version of Bun that everything is tested with", () => {
   assert.deepEqual(dockerfile.match(/oven\/bun:\S+/g), [`oven/bun:${bun}-slim`]);
 });
 
-test("what the image copies is there, and is not ignored", () => {
+test("the files that the image copies exist, and are not ignored", () => {
   const copied = lines
     .filter((line) => line.startsWith("COPY ") && !line.includes("--from="))
     .flatMap((line) =>
@@ -32,7 +35,7 @@ test("what the image copies is there, and is not ignored", () => {
   }
 });
 
-test("the image runs a node as another user than root, and nothing before it", () => {
+test("the image runs a node as a non-root user, and nothing before it", () => {
   assert.deepEqual(
     lines.filter((line) => /^(?:USER|ENTRYPOINT|CMD) /.test(line)),
     ["USER 1000:1000", "ENTRYPOINT []", 'CMD ["tailrace", "serve"]'],

@@ -1,4 +1,7 @@
-/** npm 12 runs install scripts only of packages that `allowScripts` in package.json allows, and warns of those it doesn't list. */
+/**
+ * npm 12 runs install scripts only of packages that `allowScripts` in package.json allows, and warns of those it
+ * doesn't list.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";

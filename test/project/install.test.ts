@@ -1,4 +1,7 @@
-/** Installing from the repository with several versions of npm: in a clean clone, and as a dependency of another project. */
+/**
+ * Installing from the repository with several versions of npm: in a clean clone, and as a dependency of another
+ * project.
+ */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -8,7 +11,7 @@ import { fileURLToPath } from "node:url";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { unless } from "../support/skip.ts";
 
-/** A dependency on a repository is installed with all that builds it. */
+/** A dependency on a repository is installed with its build tools. */
 const timeout = 900_000;
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const { version } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
@@ -50,7 +53,7 @@ for (const { npm, flags } of [
   });
 }
 
-/** Gives all that a command printed. */
+/** Returns the output of a command. */
 function run(cwd: string, command: string, ...args: string[]): string {
   const { status, stdout, stderr, error } = spawnSync(command, args, { cwd, encoding: "utf8" });
   assert.equal(status, 0, `${command} ${args.join(" ")}: ${error?.message ?? ""}\n${stdout}${stderr}`);

@@ -1,4 +1,4 @@
-/** What is published: packed, installed into an empty folder, and run with Node. */
+/** The published package: packed, installed into an empty folder, and run with Node. */
 import assert from "node:assert/strict";
 import { type SpawnSyncReturns, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -60,7 +60,7 @@ describe("the published package", () => {
   });
 
   test("starts where env has no options (BusyBox)", { ...hasBusybox, timeout: 60_000 }, () => {
-    // The kernel passes everything behind the interpreter as one argument.
+    // The kernel passes everything after the interpreter as one argument.
     const [, interpreter, argument = ""] = /^#!(\S+) (.*)\n/.exec(fs.readFileSync(program, "utf8")) ?? [];
     assert.equal(interpreter, "/usr/bin/env");
     assert.equal(run("busybox", ["env", argument, program, "--version"], folder), `${manifest.version}\n`);
@@ -77,13 +77,13 @@ describe("the published package", () => {
     assert.equal(unset - (await threads(["env", "UV_THREADPOOL_SIZE=6"])), 10);
   });
 
-  test("tells its version and its commands", { timeout: 60_000 }, () => {
+  test("prints its version and its commands", { timeout: 60_000 }, () => {
     assert.equal(run(program, ["--version"], folder), `${manifest.version}\n`);
     const help = run(program, ["--help"], folder);
     for (const command of ["serve", "append", "read", "streams"]) assert.match(help, new RegExp(`^ +${command} `, "m"));
   });
 
-  test("says in a line what is wrong with a command", { timeout: 60_000 }, () => {
+  test("reports a usage error in one line", { timeout: 60_000 }, () => {
     const { status, stderr } = spawned(program, ["append", "--no-such-flag"], folder);
     assert.equal(status, 2);
     assert.match(stderr, /^tailrace: .*--no-such-flag.*\n$/);
@@ -96,8 +96,7 @@ describe("the published package", () => {
        import { createClient } from "tailrace/client";
        export { http2 } from "tailrace/client/http2";
        export const all: [typeof createNode, typeof createClient] = [createNode, createClient];
-       // A type that did not come with the package would be any, and this no error.
-       // @ts-expect-error A limit is a number.
+       // A type missing from the package would be `any`, and these lines would compile.
        export const limits: Parameters<typeof createNode>[0]["limits"] = { batchMaxBytes: "much" };
        // @ts-expect-error A name is a string.
        export const read = (client: ReturnType<typeof createClient>) => client.log.read({ stream: 1 });\n`,
@@ -133,7 +132,7 @@ describe("the published package", () => {
   });
 
   test("ignores a .env file of the current folder", { timeout: 60_000 }, async () => {
-    // No node starts with such a grace time.
+    // This invalid value would prevent the start.
     fs.writeFileSync(path.join(folder, ".env"), "TAILRACE_SHUTDOWN_GRACE=read-from-env-file\n");
     const there = ["sh", "-c", 'cd "$0" && exec "$@"', folder, program];
     const node = await startNode({ data: path.join(folder, "data"), program: there });

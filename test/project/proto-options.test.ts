@@ -29,7 +29,7 @@ describe("protoc takes", () => {
       // protoc-gen-go rejects a file without an import path.
       const [, version] = protoPackage.split(".").slice(-2);
       assert.match(String(options["goPackage"]), new RegExp(`^${protoPackage.replaceAll(".", "/")};[a-z]+${version}$`));
-      // Otherwise all Java classes of a file are inside of one named after it, and Error hides that of the language.
+      // Otherwise all Java classes of a file are nested in one named after it, and `Error` hides `java.lang.Error`.
       assert.equal(options["javaPackage"], `com.${protoPackage}`);
       assert.equal(options["javaMultipleFiles"], true);
       const outer = String(options["javaOuterClassname"]);

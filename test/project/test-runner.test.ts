@@ -11,7 +11,7 @@ const root = fileURLToPath(new URL("../../", import.meta.url));
 const folder = temporaryFolder();
 const passes = `test("passes", () => {});`;
 const fails = `test("fails", () => { throw new Error("it is broken"); });`;
-/** The first run leaves a file behind, by which the second one knows. */
+/** The first run leaves a marker file, so that the second run passes. */
 const failsOnce = `
   import { existsSync, writeFileSync } from "node:fs";
   test("fails once", () => {
@@ -68,7 +68,7 @@ test("a process that a test leaves behind ends with its file", { timeout }, () =
   const leaves = `
     import { spawn } from "node:child_process";
     test("leaves a process", () => spawn("sleep", ["600"], { stdio: "inherit" }).unref());`;
-  // The process has the runner's pipe: with it the run would last as long.
+  // The process inherits the runner's pipe, and would keep the run alive.
   const { lastLine } = run("left", { a: leaves });
   assert.equal(lastLine, "1 passed, 0 failed");
 });

@@ -31,5 +31,5 @@ const others = [
   "-a",
 ];
 for (const text of [...others, "a".repeat(64), `${"a.".repeat(127)}ab`]) {
-  test(`"${text.slice(0, 20)}" is no host`, () => assert.equal(readHost(text), undefined));
+  test(`"${text.slice(0, 20)}" is not a host`, () => assert.equal(readHost(text), undefined));
 }

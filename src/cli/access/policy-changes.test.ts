@@ -43,7 +43,7 @@ describe("withPermission()", () => {
     test(name, () => assert.deepEqual(withPermission(policyOf(invoices, other), added), policyOf(...rules)));
   }
 
-  test("changes nothing if a rule has it", () => {
+  test("changes nothing if a rule already has the permission", () => {
     const policy = policyOf(invoices);
     assert.equal(withPermission(policy, { subject: "cert:a", allow: ["read"], streams: ["prices"] }), policy);
   });
@@ -81,7 +81,7 @@ describe("withoutPermission()", () => {
     });
   }
 
-  test("changes nothing if no rule names it", () => {
+  test("changes nothing if no rule has the permission", () => {
     const policy = policyOf(invoices, status, other);
     for (const removal of [
       { subject: "cert:c", ...all },

@@ -16,7 +16,7 @@ function hintsOfRules(roles: Roles, rules: readonly object[]) {
   return policyHints(parsePolicy(JSON.stringify({ roles, rules })));
 }
 
-test("a policy whose rules can reach callers has no hints", () => {
+test("a policy whose rules can all match callers has no hints", () => {
   const subjects = [
     "role:ops",
     "cert:billing",
@@ -53,7 +53,7 @@ const hints = {
   "spaces around a name": { hints: hintsOf({}, "cert: ana"), says: /^"cert: ana" has spaces/ },
 };
 for (const [name, { hints: found, says }] of Object.entries(hints))
-  test(`${name} is named`, () => {
+  test(`${name} causes a warning`, () => {
     assert.equal(found.length, 1);
     assert.match(found[0] ?? "", says);
   });

@@ -13,7 +13,7 @@ test("a node without certificates needs nothing", () => {
   assert.deepEqual(clientFiles({}), { variables: [], curlFlags: [] });
 });
 
-test("files that lie beside the certificate of the node are named, and others stand out", () => {
+test("files next to the node's certificate are used, and missing ones get placeholders", () => {
   const flags = { tlsCert: file("server.crt"), clientCa: "other/ca.crt" };
   assert.deepEqual(clientFiles(flags).variables, ["TAILRACE_CERT=YOUR.crt", "TAILRACE_KEY=YOUR.key"]);
   for (const name of ["ca.crt", "client-admin.crt", "client-admin.key"]) fs.writeFileSync(file(name), "");
@@ -24,6 +24,6 @@ test("files that lie beside the certificate of the node are named, and others st
   });
 });
 
-test("a node that takes only tokens is called with one", () => {
+test("a node that accepts only tokens is called with a token", () => {
   assert.deepEqual(clientFiles({ jwtKeys: "keys.json" }).variables, ["TAILRACE_TOKEN_FILE=YOUR-TOKEN"]);
 });

@@ -7,7 +7,7 @@ import { clusterOptions, clusterWarnings } from "./cluster-flags.ts";
 import { checkCombination } from "./combination.ts";
 import { addSettingFlags, settingsOf } from "./flags.ts";
 
-/** The options that these words of a command line set. */
+/** The cluster options for these flags. */
 async function optionsOf(line: string): Promise<ClusterOptions | undefined> {
   const command = new Command().exitOverride();
   addSettingFlags(command);
@@ -20,7 +20,7 @@ async function optionsOf(line: string): Promise<ClusterOptions | undefined> {
 const peerListen = { host: "10.0.0.1", port: 8401 };
 const plain = { peerListen, seeds: [], region: "default", role: "voter", votersWanted: 3 };
 
-describe("what the flags come to", () => {
+describe("flags are converted to cluster options", () => {
   const cases = [
     { line: "", options: undefined },
     { line: "--peer-listen 10.0.0.1:8401", options: plain },
@@ -54,11 +54,11 @@ describe("what the flags come to", () => {
     },
   ];
   for (const { line, options } of cases) {
-    test(line === "" ? "no flags: alone" : line, async () => assert.deepEqual(await optionsOf(line), options));
+    test(line === "" ? "no flags: standalone" : line, async () => assert.deepEqual(await optionsOf(line), options));
   }
 });
 
-describe("flags that don't go together are refused, and it is said what to do", () => {
+describe("conflicting flags are rejected with a hint", () => {
   const cases = [
     { line: "--seeds a:8401", said: "--seeds is only for a node of a cluster: add --peer-listen HOST:PORT." },
     {
@@ -92,7 +92,7 @@ describe("flags that don't go together are refused, and it is said what to do", 
   }
 });
 
-describe("a value that is none is refused", () => {
+describe("an invalid value is rejected", () => {
   const cases = [
     "--peer-listen 10.0.0.1",
     "--seeds ::1",
@@ -119,7 +119,7 @@ describe("a value that is none is refused", () => {
   }
 });
 
-test("an even number of voters is warned of", async () => {
+test("an even number of voters causes a warning", async () => {
   const warnings = async (line: string) => {
     const options = await optionsOf(`--peer-listen 10.0.0.1:8401 ${line}`);
     assert.ok(options);

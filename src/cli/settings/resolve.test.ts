@@ -31,7 +31,7 @@ test("the default limits are those of createNode", async () => {
   assert.deepEqual({ ...values, ...defaultLimits }, values);
 });
 
-describe("a file has the same meaning", () => {
+describe("every file format yields the same settings", () => {
   const plain = "log-level: debug\nseeds: [a, b]\nstreams-max: 5000\njwt-roles-claim: rôles\n";
   const meaning = { logLevel: "debug", seeds: ["a", "b"], streamsMax: 5000, jwtRolesClaim: "rôles" };
   const json = { "log-level": "debug", seeds: ["a", "b"], streams_max: 5000, "jwt-roles-claim": "rôles" };
@@ -85,7 +85,7 @@ describe("values in a file", () => {
   }
 });
 
-describe("a mistake in a file is named with its place", () => {
+describe("a mistake in a file is reported with its line and column", () => {
   const cases: [string | Buffer, string][] = [
     ["data: d\nlog-levle: debug", "2:1: there is no setting 'log-levle'. Did you mean log-level?"],
     ["logLevel: debug", "1:1: there is no setting 'logLevel'. Did you mean log-level?"],

@@ -14,7 +14,7 @@ test("tracing has no default address", async () => {
   assert.deepEqual(await resolved({ OTEL_TRACES_EXPORTER: "otlp", OTEL_EXPORTER_OTLP_ENDPOINT: " " }), off);
 });
 
-test("the endpoint comes from our variable, else from that for traces, else from that for all signals", async () => {
+test("the endpoint comes from our variable, then from the standard one for traces, then from the general one", async () => {
   const traces = { ...base, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: "http://traces/in" };
   assert.equal((await resolved(base)).endpoint, "http://collector:4318/otlp/v1/traces");
   assert.equal((await resolved(traces)).endpoint, "http://traces/in");

@@ -12,7 +12,7 @@ import { bundlePage, createWebApp } from "../../support/web-app.ts";
 const executablePath = spawnSync("which", ["chromium"], { encoding: "utf8" }).stdout?.trim() ?? "";
 export const ifChromium = unless(executablePath !== "", "Chromium is not installed");
 
-/** Only the browser knows these names, for this machine. */
+/** Only the browser resolves these names, to this machine. */
 const hosts = ["app.example", "other.example", "log.example.com"] as const;
 
 const code = 'import * as tailrace from "tailrace/client";\nObject.assign(globalThis, { tailrace });\n';
@@ -20,7 +20,7 @@ const html = '<!doctype html><link rel="icon" href="data:,"><script type="module
 
 /** A browser, and the web server of its pages. */
 export interface Pages {
-  /** What all pages load. By default it makes the client library available as `tailrace`. */
+  /** The script that all pages load. By default it exposes the client library as `tailrace`. */
   script: string;
   /** Origin of the pages of `app.example`. */
   readonly origin: string;
@@ -44,7 +44,7 @@ export async function startPages(options: { script?: string; token?: () => strin
     chromiumSandbox: process.getuid?.() !== 0,
     args: [`--host-resolver-rules=${hosts.map((host) => `MAP ${host} 127.0.0.1`).join()}`, "--disable-quic"],
   });
-  // The certificates of the nodes are of an authority that the browser doesn't know.
+  // The browser doesn't know the authority of the nodes' certificates.
   const context = await browser.newContext({ ignoreHTTPSErrors: true });
   const pages: Pages = {
     script,

@@ -37,7 +37,7 @@ async function readMissing(baseUrl: string) {
   return await Promise.all(calls.map((call) => call.then(() => "no error", shown)));
 }
 
-/** Calls an RPC that doesn't exist, whose error comes in headers alone. */
+/** Calls an RPC that doesn't exist, whose error comes in a trailers-only response. */
 async function callUnknown(baseUrl: string) {
   const method = { ...read, name: "Unknown" };
   const transport = createGrpcWebTransport({ baseUrl });

@@ -1,4 +1,7 @@
-/** A program that gives up its appends, a batch by `fetch` and a pipeline by `http2()`. Its node takes calls, and never answers. */
+/**
+ * A program that gives up its appends, a batch by `fetch` and a pipeline by `http2()`. Its node takes calls, and never
+ * answers.
+ */
 import * as net from "node:net";
 import { http2 } from "../../../src/client/http2.ts";
 import { connect } from "../../../src/client/index.ts";

@@ -1,6 +1,6 @@
 /**
- * A program that appends numbers to two streams and prints what it reads there, until SIGTERM: by `fetch`, and by `http2()`.
- * Any failed append ends it with an error.
+ * A program that appends numbers to two streams and prints what it reads there, until SIGTERM: by `fetch`, and by
+ * `http2()`. Any failed append ends it with an error.
  */
 import { http2 } from "../../../src/client/http2.ts";
 import { connect, json } from "../../../src/client/index.ts";

@@ -4,7 +4,7 @@ import { connect } from "../../../src/client/index.ts";
 const [url = "", times = "0"] = process.argv.slice(2);
 const stream = connect(url).stream("large");
 for (let i = 0; i < Number(times); i++) for await (const _ of stream.read());
-// What one collection finds may take another one to be freed.
+// Freeing the memory may take a second collection.
 for (let i = 0; i < 4; i++) {
   await new Promise((resolve) => setTimeout(resolve, 50));
   (globalThis as { gc?: () => void }).gc?.();

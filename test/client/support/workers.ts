@@ -1,5 +1,6 @@
 /**
- * Five producers and five consumers of one stream, in this process or in a page, while its leader is killed again and again.
+ * Five producers and five consumers of one stream, in this process or in a page, while its leader is killed again and
+ * again.
  * @module
  */
 import assert from "node:assert/strict";
@@ -49,8 +50,8 @@ export function startWorkers({ connect, json }: ClientLibrary, urls: readonly st
 }
 
 /**
- * Kills the stream's leader so many times, each time when all producers have gone on.
- * @param appended Tells what each producer has appended.
+ * Kills the stream's leader the given number of times, each time after all producers have made progress.
+ * @param appended Reports the progress of each producer.
  */
 export async function killLeaders(
   cluster: Cluster,

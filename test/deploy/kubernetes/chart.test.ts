@@ -184,7 +184,7 @@ describe("the Helm chart", { ...unless(whyNoHelm === undefined, whyNoHelm ?? "")
     }
   });
 
-  test("wrong values are rejected by their names", { timeout }, () => {
+  test("invalid values are rejected, and named in the error", { timeout }, () => {
     const cases: [Values, RegExp][] = [
       [{ replicas: 4 }, /replicas/],
       [{ replica: 5 }, /replica/],

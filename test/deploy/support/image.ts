@@ -47,7 +47,7 @@ export class Image {
   #user = "0:0";
   #command: readonly string[] = [];
 
-  /** @param executable Stands for the result of the stage `build`, which image-build.test.ts runs. */
+  /** @param executable Stands in for the result of the stage `build`, which image-build.test.ts runs. */
   constructor(folder: string, executable: string) {
     this.#root = folder;
     for (const name of ["etc", "proc", "dev", "sys"]) fs.mkdirSync(path.join(folder, name), { recursive: true });
@@ -88,7 +88,9 @@ export class Image {
     return container;
   }
 
-  /** Kills what a failed test has left. `--kill-child` doesn't, because a change of the user turns it off. */
+  /**
+   * Kills the processes that a failed test has left. `--kill-child` doesn't, because a change of the user turns it off.
+   */
   async killContainers(): Promise<void> {
     for (const container of this.#containers.splice(0)) {
       if (container.ending === undefined) process.kill(initOf(container), "SIGKILL");

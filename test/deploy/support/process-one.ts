@@ -1,5 +1,5 @@
 /**
- * What a node must do as process 1 of a container, on every runtime.
+ * Checks for a node that runs as process 1 of a container, on every runtime.
  * @module
  */
 import assert from "node:assert/strict";
@@ -24,7 +24,10 @@ export function lastLine(node: ServerProcess): string {
   return node.output().trimEnd().split("\n").at(-1) ?? "";
 }
 
-/** Stops a node under load, and the next one by two signals. @param start Starts a node on the same data folder each time. */
+/**
+ * Stops a node under load, and the next one by two signals.
+ * @param start Starts a node on the same data folder each time.
+ */
 export async function checkStops(start: () => ServerProcess): Promise<void> {
   const first = start();
   const url = await readyUrl(first);
@@ -60,7 +63,7 @@ export async function checkStops(start: () => ServerProcess): Promise<void> {
     [],
   );
 
-  // A request whose body never ends holds the stop up.
+  // A request whose body never ends delays the stop.
   const socket = net.connect(Number(next.port), next.hostname).on("error", () => {});
   socket.write(
     `POST /v1/streams/s/records HTTP/1.1\r\nhost: ${next.host}\r\ncontent-type: text/plain\r\ncontent-length: 9\r\n\r\nx`,

@@ -1,6 +1,6 @@
 /**
- * Tests an example of `examples/`: the commands of its README as typed, then its program while leaders are stopped. Both with a
- * cluster of three processes.
+ * Tests an example of `examples/`: the commands of its README as typed, then its program while leaders are stopped.
+ * Both with a cluster of three processes.
  * @module
  */
 import assert from "node:assert/strict";

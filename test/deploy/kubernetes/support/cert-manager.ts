@@ -1,5 +1,6 @@
 /**
- * Stands for cert-manager: OpenSSL issues what the rendered Certificates ask for, so nodes get certificates that tailrace didn't make.
+ * Stands in for cert-manager: OpenSSL issues what the rendered Certificates ask for, so nodes get certificates that
+ * tailrace didn't make.
  * @module
  */
 import { execFileSync } from "node:child_process";

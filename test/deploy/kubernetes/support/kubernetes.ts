@@ -1,7 +1,7 @@
 /**
- * As much of Kubernetes as the rendered chart needs, in network namespaces: the StatefulSet controller, volumes, the names of
- * Services at a real name server, and a proxy for the clients' Service. Each new pod has a new address.
- * It has no scheduler, and enforces neither NetworkPolicies nor resources: docs/deploy-checklist.md covers those.
+ * As much of Kubernetes as the rendered chart needs, in network namespaces: the StatefulSet controller, volumes, the
+ * names of Services at a real name server, and a proxy for the clients' Service. Each new pod has a new address. It has
+ * no scheduler, and enforces neither NetworkPolicies nor resources: docs/deploy-checklist.md covers those.
  * @module
  */
 import assert from "node:assert/strict";
@@ -29,7 +29,7 @@ export interface KubernetesOptions {
   readonly copiesZoneLabel?: boolean;
 }
 
-/** A Service still sends new connections to a deleted pod for so long. */
+/** A Service still sends new connections to a deleted pod for this long. */
 const endpointLagMs = 1000;
 const zones = ["zone-a", "zone-b", "zone-c"];
 
@@ -42,7 +42,7 @@ export class Kubernetes {
   readonly folder: string;
   readonly bin: string;
   readonly hosts: Hosts;
-  /** The test's own address in the pods' network. It is that of the clients' Service, too. */
+  /** The test's own address in the pods' network. It is also the address of the clients' Service. */
   readonly address: string;
   readonly secrets: Secrets = new Map();
   /** Variables of all containers. */
@@ -231,7 +231,7 @@ export class Kubernetes {
   async #create(name: string, { template, volumeClaimTemplates }: Specs["StatefulSet"]): Promise<void> {
     const claims = volumeClaimTemplates.map(({ metadata }) => {
       const folder = path.join(this.volumesOf(name), metadata.name);
-      // A new volume of a cloud has an ext4 file system.
+      // A new cloud volume has an ext4 file system.
       fs.mkdirSync(path.join(folder, "lost+found"), { recursive: true, mode: 0o700 });
       return [metadata.name, folder];
     });

@@ -20,7 +20,9 @@ export function commandWith(text: string): string {
   return present(found, `docs/kubernetes.md has a command with "${text}"`);
 }
 
-/** Runs the commands that make certificates, and puts these into secrets as the page's `kubectl create secret` would. */
+/**
+ * Runs the commands that make certificates, and puts these into secrets as the page's `kubectl create secret` would.
+ */
 export function createSecrets({ folder, bin, secrets }: Kubernetes): void {
   const env = { ...process.env, PATH: `${bin}:${process.env["PATH"]}` };
   execFileSync("sh", ["-ec", commandWith("tailrace certs init")], { cwd: folder, env, stdio: "pipe" });

@@ -1,6 +1,7 @@
 /**
- * A pod, run from its template as a kubelet would: init containers, variables, volumes, user, probes, preStop and grace period.
- * A container is process 1 of its own namespace, in the pod's network and with its own root. This machine's programs stand for the image.
+ * A pod, run from its template as a kubelet would: init containers, variables, volumes, user, probes, preStop and grace
+ * period. A container is process 1 of its own namespace, in the pod's network and with its own root. This machine's
+ * programs stand in for the image.
  * @module
  */
 import assert from "node:assert/strict";
@@ -26,12 +27,12 @@ export interface PodOptions {
   readonly nodeName: string;
   readonly host: Host;
   readonly address: string;
-  /** For its ephemeral volumes. */
+  /** Folder for its ephemeral volumes. */
   readonly folder: string;
   /** The folders of its persistent volumes, by name. */
   readonly claims: Labels;
   readonly secrets: Secrets;
-  /** Has the command `tailrace`. */
+  /** Folder that contains the command `tailrace`. */
   readonly bin: string;
   /** Variables that Kubernetes gives to each container. */
   readonly environment: Labels;
@@ -233,7 +234,7 @@ export class Pod {
     });
   }
 
-  /** A kubelet shows no certificate, and doesn't verify that of the pod. */
+  /** A kubelet presents no certificate, and doesn't verify the pod's. */
   async #repeat(probe: Probe, on: (status: number | undefined, hasFailed: boolean) => "done" | "again"): Promise<void> {
     const { httpGet, periodSeconds, timeoutSeconds, failureThreshold } = probe;
     const url = `${httpGet.scheme.toLowerCase()}://${this.endpoint(httpGet.port).authority}${httpGet.path}`;

@@ -34,7 +34,7 @@ class FakeCluster {
   isObservable = true;
   /** Whether the transport can send requests one by one. */
   canStream = true;
-  /** The consistency of the last read. */
+  /** Whether the last read was linearizable. */
   isLinearizable = false;
   /** Nodes that were called, or tried. */
   readonly asked = new Set<string>();

@@ -96,7 +96,8 @@ describe("the published package", () => {
        import { createClient } from "tailrace/client";
        export { http2 } from "tailrace/client/http2";
        export const all: [typeof createNode, typeof createClient] = [createNode, createClient];
-       // A type missing from the package would be `any`, and these lines would compile.
+       // A type missing from the package would be any, and these lines would compile.
+       // @ts-expect-error A limit is a number.
        export const limits: Parameters<typeof createNode>[0]["limits"] = { batchMaxBytes: "much" };
        // @ts-expect-error A name is a string.
        export const read = (client: ReturnType<typeof createClient>) => client.log.read({ stream: 1 });\n`,

@@ -34,7 +34,7 @@ const hints = {
   "a role without a rule": { hints: hintsOf({ ops: ["cert:ana"] }), says: /^No rule names role:ops/ },
   "a role without members": { hints: hintsOf({}, "role:ops"), says: /^The policy lists no members of role:ops/ },
   "a token without its issuer": { hints: hintsOf({}, "jwt:ana"), says: /^jwt:ana has no issuer.* jwt:ISSUER:SUBJECT/ },
-  "a distinguished name": { hints: hintsOf({}, "cert:CN=ana"), says: /^cert:CN=ana is .* such as cert:ana\.$/ },
+  "a distinguished name": { hints: hintsOf({}, "cert:CN=ana"), says: /^cert:CN=ana probably .* such as cert:ana\.$/ },
   "the name of a file": { hints: hintsOf({}, "cert:client-ana.crt"), says: /such as cert:ana\.$/ },
   "an anonymous administrator": {
     hints: hintsOfRules({}, [{ subject: "anonymous", allow: ["administer"] }]),

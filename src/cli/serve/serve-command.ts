@@ -15,7 +15,7 @@ export function addServe(program: Command, ended: Ended): void {
 const description = [
   "Runs a node. It stores streams in a data folder and serves gRPC, gRPC-Web, Connect and REST on one port.",
   "",
-  "SIGINT or SIGTERM stops the node cleanly. A second signal, a second or more later, ends it immediately; " +
+  "SIGINT or SIGTERM stops the node cleanly. Another signal, at least a second later, ends it immediately; " +
     "acknowledged records are still safe. SIGUSR2 announces a stop: the node reports that it is not ready and " +
     "transfers its leadership, but keeps serving. SIGHUP reloads the --config file and applies its log level.",
   "",

@@ -1,11 +1,12 @@
 import { present } from "../base/assert.ts";
-import { BatchKind, type StoredBatch } from "../base/batch.ts";
+import type { StoredBatch } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { checkpointPrefix, digestFollows } from "./batch-reader.ts";
+import { type ChainEnd, predecessorOf, whyNotAfter } from "./batch-chain.ts";
 import type { LogContext } from "./context.ts";
 import type { LogReader } from "./log-reader.ts";
 import type { LogState } from "./log-state.ts";
 import { isCorruption } from "./segment.ts";
+import { positionAfter } from "./stored-batch.ts";
 
 /** Bytes that are read at once. */
 const pieceBytes = 1 << 20;
@@ -18,19 +19,19 @@ export async function firstCorruptBatch(
   { state, reader, context }: { state: LogState; reader: LogReader; context: LogContext },
   checkpointIndex: number,
 ): Promise<number | undefined> {
-  const { index: end, digest: endDigest } = state.durable;
-  let before: Uint8Array | undefined;
-  for (let next = checkpointIndex; next < end; ) {
-    const batches = await readOrNothing(reader, next, end);
-    if (batches.length === 0) return next;
+  const { durable } = state;
+  let end: ChainEnd = { index: checkpointIndex, offset: 0, term: 0, appendTimeMicros: 0, digest: undefined };
+  while (end.index < durable.index) {
+    const batches = await readOrNothing(reader, end.index, durable.index);
+    if (batches.length === 0) return end.index;
     for (const batch of batches) {
-      const previous = before ?? previousDigest(batch);
-      if (batch.index !== next || !previous || !digestFollows(batch, previous, context.hash)) return next;
-      before = batch.digest.slice();
-      next += 1;
+      // The first batch can be verified only if it is the checkpoint, which contains the previous digest.
+      const isAnchored = end.digest !== undefined || (batch.index === end.index && predecessorOf(batch) !== undefined);
+      if (!isAnchored || whyNotAfter(end, batch, context.hash) !== undefined) return end.index;
+      end = positionAfter(batch);
     }
   }
-  return sameBytes(present(before, "a log without a batch"), endDigest) ? undefined : end - 1;
+  return sameBytes(present(end.digest, "the log has no batch"), durable.digest) ? undefined : durable.index - 1;
 }
 
 /** Reads batches from `index` on; empty if the first one is corrupt. */
@@ -41,9 +42,4 @@ async function readOrNothing(reader: LogReader, index: number, belowIndex: numbe
     if (!isCorruption(error)) throw error;
     return [];
   }
-}
-
-/** Digest of the previous batch according to a checkpoint. */
-function previousDigest({ kind, payload }: StoredBatch): Uint8Array | undefined {
-  return kind === BatchKind.checkpoint ? checkpointPrefix(payload)?.digest : undefined;
 }

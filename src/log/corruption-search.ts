@@ -1,15 +1,16 @@
 /**
  * Distinguishes corruption from a torn write in a segment.
  *
- * After a crash, the log ends at the first invalid batch above the flushed position, whatever bytes follow. But a valid
- * batch of the log more than two flushes further on proves that there was a sync in between. Then the invalid batch is
- * corrupt.
+ * After a crash, the log ends at the first invalid batch above the flushed position, whatever bytes follow. The invalid
+ * batch is corrupt only if there is proof that it was synced:
+ * - a valid batch of the log more than two flushes further on, or
+ * - a later segment, with batches missing in between.
  * @module
  */
-import type { DiskFile } from "../host/disk.ts";
-import type { Hash } from "../host/hash.ts";
+import type { OpenSegment } from "./batch-chain.ts";
 import { batchBytes, readBatch, readHeader } from "./batch-reader.ts";
 import { batchHeader, batchMaxBytes, formatVersion } from "./format.ts";
+import type { SegmentFile } from "./segment-files.ts";
 import type { LogPosition } from "./types.ts";
 
 // rule torn-flushes-limit: a crash can tear two flushes of the largest size
@@ -20,51 +21,61 @@ const windowBytes = 4 << 20;
 const [first, second] = [batchHeader.magic & 0xff, batchHeader.magic >>> 8];
 
 /** The end of the valid batches in a segment. */
-export interface BrokenOff {
-  readonly group: number;
+export interface ChainBreak {
   readonly end: Pick<LogPosition, "index" | "term">;
   readonly position: number;
-  readonly sizeBytes: number;
 }
 
-/** Position of a valid batch more than two flushes beyond the end of the log; `undefined` if there is none. */
-export async function batchFarBeyond(file: DiskFile, hash: Hash, log: BrokenOff): Promise<number | undefined> {
-  return await batchBeyond(file, hash, log, log.position + tornMaxBytes);
+/**
+ * Describes the proof that a segment was synced beyond its valid batches; `undefined` if a crash explains the break.
+ * @param files The segment files of the log.
+ */
+export async function proofOfCorruption(
+  segment: OpenSegment,
+  broken: ChainBreak,
+  files: readonly SegmentFile[],
+): Promise<string | undefined> {
+  const far = await findBatch(segment, broken, broken.position + tornMaxBytes);
+  if (far !== undefined) return `a whole batch stands at byte ${far}`;
+  const { index } = broken.end;
+  const later = files.filter(({ firstIndex }) => firstIndex > segment.firstIndex);
+  // rule sealed-segments-are-whole: a segment is synced before the next one begins
+  if (later.some(({ firstIndex }) => firstIndex === index)) return undefined;
+  const next = later.find(({ firstIndex, hasValidStart }) => hasValidStart && firstIndex > index);
+  if (next === undefined) return undefined;
+  // The journal has the missing batches.
+  if ((await segment.journaled(index)).length > 0) return undefined;
+  return `the next segment begins with batch ${next.firstIndex}, not ${index}`;
 }
 
 /** Position of the first valid batch at or after `from` that may belong to the log. */
-export async function batchBeyond(
-  file: DiskFile,
-  hash: Hash,
-  log: BrokenOff,
-  from: number,
-): Promise<number | undefined> {
+export async function findBatch(segment: OpenSegment, broken: ChainBreak, from: number): Promise<number | undefined> {
+  const { file, sizeBytes } = segment;
   // Windows overlap, so that no header is missed at a boundary.
-  for (let at = from; at < log.sizeBytes; at += windowBytes - batchHeader.bytes) {
-    const window = new Uint8Array(Math.min(windowBytes, log.sizeBytes - at));
+  for (let at = from; at < sizeBytes; at += windowBytes - batchHeader.bytes) {
+    const window = new Uint8Array(Math.min(windowBytes, sizeBytes - at));
     await file.read(window, at);
     for (let found = window.indexOf(first); found >= 0; found = window.indexOf(first, found + 1)) {
       const start = found - batchHeader.magicAt;
       if (window[found + 1] !== second || window[found + 2] !== formatVersion) continue;
-      if (start >= 0 && (await isBatch(file, hash, log, at + start, window.subarray(start)))) return at + start;
+      if (start >= 0 && (await isBatch(segment, broken, at + start, window.subarray(start)))) return at + start;
     }
   }
   return undefined;
 }
 
 async function isBatch(
-  file: DiskFile,
-  hash: Hash,
-  log: BrokenOff,
+  { file, group, sizeBytes, hash }: OpenSegment,
+  broken: ChainBreak,
   position: number,
   bytes: Uint8Array,
 ): Promise<boolean> {
-  const header = readHeader(bytes, log.group, hash);
-  if (!header || position + batchBytes(header) > log.sizeBytes) return false;
-  const mostBetween = Math.floor((position - log.position) / batchHeader.bytes);
+  const header = readHeader(bytes, group, hash);
+  if (!header || position + batchBytes(header) > sizeBytes) return false;
+  const mostBetween = Math.floor((position - broken.position) / batchHeader.bytes);
   const { index, term } = header;
-  if (index <= log.end.index || index > log.end.index + mostBetween || term < log.end.term) return false;
-  const whole = new Uint8Array(batchBytes(header));
-  await file.read(whole, position);
-  return readBatch(whole, log.group, hash) !== undefined;
+  if (index <= broken.end.index || index > broken.end.index + mostBetween || term < broken.end.term) return false;
+  const batch = new Uint8Array(batchBytes(header));
+  await file.read(batch, position);
+  return readBatch(batch, group, hash) !== undefined;
 }

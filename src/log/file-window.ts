@@ -14,7 +14,7 @@ export class FileWindow {
     this.#windowBytes = windowBytes;
   }
 
-  /** A view of the bytes, valid until the next call; `undefined` beyond the end of the file. */
+  /** A view of the bytes, which later calls don't overwrite; `undefined` beyond the end of the file. */
   async bytesAt(position: number, length: number): Promise<Uint8Array | undefined> {
     if (position + length > this.#fileBytes) return undefined;
     const end = this.#windowAt + this.#window.length;

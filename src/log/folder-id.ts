@@ -3,7 +3,7 @@
  * folder.
  * @module
  */
-import { putU32, viewOf } from "../base/bytes.ts";
+import { putU32, readU32, viewOf } from "../base/bytes.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
@@ -67,11 +67,7 @@ export async function loadId(disk: DiskReads, path: string, hash: Hash): Promise
 /** @throws {DataFolderError} The file is corrupt, or of a newer version. */
 export function readId(file: Uint8Array, path: string, hash: Hash): FolderId {
   const view = viewOf(file);
-  const whole =
-    file.length === at.bytes &&
-    view.getUint32(at.magicAt, true) === at.magic &&
-    view.getUint32(at.crcAt, true) === hash.crc32(file.subarray(at.magicAt));
-  if (!whole) {
+  if (!isValidId(file, hash)) {
     throw new DataFolderError(
       `${path} is damaged. It identifies this data folder, and the journal can't be read without it`,
       "Restore this file from a backup of the same folder",
@@ -84,4 +80,13 @@ export function readId(file: Uint8Array, path: string, hash: Hash): FolderId {
     diskId: file.slice(at.diskIdAt, at.diskIdAt + 16),
     nodeId: new TextDecoder().decode(file.subarray(at.nodeIdAt, at.nodeIdAt + nameBytes)),
   };
+}
+
+/** Whether the bytes of an `id` file have the right length, magic and checksum. */
+export function isValidId(file: Uint8Array, hash: Hash): boolean {
+  return (
+    file.length === at.bytes &&
+    readU32(file, at.magicAt) === at.magic &&
+    readU32(file, at.crcAt) === hash.crc32(file.subarray(at.magicAt))
+  );
 }

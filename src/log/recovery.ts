@@ -8,19 +8,15 @@ import type { Hash } from "../host/hash.ts";
 import { batchHeader, digestBytes, inDataFolder, segmentName } from "./format.ts";
 import type { JournalReplay, ReplayedGroup } from "./journal-replay.ts";
 import { type LogState, logStateOf, unflushedFrom } from "./log-state.ts";
-import {
-  firstSegment,
-  type ListedSegments,
-  listSegments,
-  recoverSegments,
-  removeLeftovers,
-} from "./segment-recovery.ts";
+import { firstSegment, type ListedSegments, listSegments, type SegmentSize } from "./segment-files.ts";
+import { recoverSegments, removeLeftovers } from "./segment-recovery.ts";
+import { scanSegments } from "./segment-scan.ts";
 import { truncateFiles } from "./segment-truncation.ts";
 
 /** A recovered log. */
 export interface FoundLog {
   readonly state: LogState;
-  readonly segments: readonly { firstIndex: number; sizeBytes: number }[];
+  readonly segments: readonly SegmentSize[];
   /** Whether more batches were flushed than the journal has recorded. */
   readonly moved: boolean;
   /** Journaled batches that were dropped because their predecessor was missing. */
@@ -136,12 +132,14 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
   const { state, unflushed, logNumber } = replayed;
   const folder = `${input.groupsFolder}/${group}/${logNumber}`;
   const hasSegments = state.flushed.end.index > state.base.index;
+  const files = { group, folder, flushed: state.flushed, baseIndex: state.base.index };
   // rule clean-stop-saves-reading
   const isKnown = !state.openTruncation && (clean || !(hasFolder || state.hasFiles || hasSegments));
   if (isKnown) {
-    const of = { group, folder, flushed: state.flushed, baseIndex: state.base.index, endIndex: replayed.end.index };
     const { segments, corruption, leftovers, beyond } =
-      hasSegments || hasFolder ? await listSegments(disk, hash, of) : noSegments;
+      hasSegments || hasFolder
+        ? await listSegments(disk, hash, { ...files, endIndex: replayed.end.index })
+        : noSegments;
     const log = setEnd(logStateOf(group, logNumber, state, unflushed), replayed);
     log.corruption ??= corruption;
     const found = { state: log, segments, moved: false, dropped: countOrphans(log, replayed) };
@@ -149,22 +147,22 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
     return { found, keptBytes: 0, truncatedBytes: 0, syncs: 0, stopped };
   }
   const journaled = async (index: number) => {
-    if (index < unflushed.startIndex || index >= unflushed.endIndex) return undefined;
+    if (index < unflushed.startIndex || index >= unflushed.endIndex) return [];
     const header = await input.read(unflushed.entry(index).ringPosition, batchHeader.bytes);
-    return header.slice(batchHeader.digestAt, batchHeader.digestAt + digestBytes);
+    return [header.slice(batchHeader.digestAt, batchHeader.digestAt + digestBytes)];
   };
   await removeOtherLogs(disk, `${input.groupsFolder}/${group}`, logNumber);
-  // rule finish-truncation: a crash may have left none or some of the files truncated, and truncating twice is harmless.
-  // A missing file is found below.
+  // rule finish-truncation: a crash may have interrupted it, and truncating twice is harmless.
+  // The scan below reports a missing file.
   if (state.openTruncation) await truncateFiles(disk, folder, state.openTruncation);
-  const { flushed, base } = state;
-  const recovered = await recoverSegments(disk, hash, { group, folder, flushed, baseIndex: base.index, journaled });
+  const recovered = await scanSegments(disk, hash, { ...files, journaled });
+  const syncs = await recoverSegments(disk, files, recovered);
   const log = logStateOf(group, logNumber, { ...state, flushed: recovered.flushed }, unflushed);
   log.corruption = recovered.corruption;
   const moved = recovered.flushed.end.index > state.flushed.end.index;
   // rule recovered-batches-leave-tail: they are in segments. If the unflushed batches begin later, some are lost.
   if (moved) unflushed.removeBefore(recovered.flushed.end.index);
-  const { keptBytes, truncatedBytes, syncs, segments } = recovered;
+  const { keptBytes, truncatedBytes, segments } = recovered;
   setEnd(log, replayed);
   const found = { state: log, segments, moved, dropped: countOrphans(log, replayed) };
   return { found, keptBytes, truncatedBytes, syncs };

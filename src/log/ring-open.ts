@@ -15,7 +15,7 @@ import { FrameBuilder } from "./frame-writer.ts";
 import { readJournalIndex } from "./journal-index.ts";
 import { JournalReplay } from "./journal-replay.ts";
 import type { RingState } from "./ring.ts";
-import { endOf, type JournalFile, openJournalFiles, replayJournal, writeAgain } from "./ring-scan.ts";
+import { endOf, type FoundJournal, type JournalFile, openJournalFiles, replayJournal } from "./ring-scan.ts";
 import { type LogOptions, type LogSettings, logSettings } from "./settings.ts";
 import type { SyncCounts } from "./types.ts";
 import { isVolumeEntry } from "./volume-entries.ts";
@@ -122,7 +122,7 @@ async function findRing(around: RingOptions, id: FolderId): Promise<OpenedRing> 
   const { newest, firstFrames, replayed } = found;
   const clean = newest.lastKind === FrameKind.clean;
   // Also after a clean stop, because its frame may be in the page cache only.
-  await writeAgain(found);
+  await rewriteNewestFrame(found);
   // rule sync-found-names: the names of the id file and of the newest journal file may be in the page cache only, too
   for (const folder of [path, place.folder]) await disk.syncFolder(folder);
   syncs.other += 1;
@@ -145,6 +145,16 @@ async function findRing(around: RingOptions, id: FolderId): Promise<OpenedRing> 
     incarnation: newest.incarnation + 1,
   };
   return { id, ring, settings, replayed, kind: clean ? "clean" : "recovered", isIndexed: indexed !== undefined };
+}
+
+/** Writes the newest frame again and syncs it: it may be in the page cache only. */
+async function rewriteNewestFrame({ newest }: FoundJournal): Promise<void> {
+  const { file, lastPosition, lastBytes } = newest;
+  const bytes = new Uint8Array(lastBytes);
+  await file.read(bytes, lastPosition);
+  // rule rewrite-last-frame
+  await file.write([bytes], lastPosition);
+  await file.sync();
 }
 
 /** Without an `id` file, the folder may contain only files of the volume, and those of an interrupted first start. */

@@ -1,5 +1,5 @@
 /**
- * Finds the end of the journal at a start, and distinguishes a torn write from corruption.
+ * Finds the end of the journal at a start, and distinguishes a torn write from corruption. Nothing here writes.
  *
  * - The files are in the order of the numbers of their first valid frames.
  * - Every frame above `freed` must exist. An invalid one is the torn end of the journal if no later frame is valid,
@@ -191,23 +191,17 @@ function gapsIn(live: readonly Run[]): RingCorruption[] {
   return corruptions;
 }
 
-/** All frames above `freed` in order, with ring positions. */
-export async function* replay(place: RingPlace, ring: ScannedRing, fileBytes: number): AsyncGenerator<Frame> {
+/** The frames of all live files in order, with ring positions. */
+export async function* replay(
+  place: RingPlace,
+  ring: Pick<ScannedRing, "live">,
+  fileBytes: number,
+): AsyncGenerator<Frame> {
   for (const run of ring.live) {
     for await (const frame of reader(place, run.file).frames()) {
       yield { ...frame, position: run.slot * fileBytes + frame.position };
     }
   }
-}
-
-/** Writes the newest frame again and syncs it: it may be in the page cache only. */
-export async function writeAgain(ring: Pick<FoundJournal, "newest">): Promise<void> {
-  const { file, lastPosition, lastBytes } = ring.newest;
-  const bytes = new Uint8Array(lastBytes);
-  await file.read(bytes, lastPosition);
-  // rule rewrite-last-frame
-  await file.write([bytes], lastPosition);
-  await file.sync();
 }
 
 /** Position after the newest frame of a file. */

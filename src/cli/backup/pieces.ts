@@ -5,11 +5,11 @@
  */
 import type { StoredBatch } from "../../base/batch.ts";
 import { systemHash } from "../../host/hash.ts";
+import { predecessorOf } from "../../log/batch-chain.ts";
 import { readBatch } from "../../log/batch-reader.ts";
 import { verifyStored } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import { CommandError } from "../exit.ts";
-import { beforeOf } from "../offline/standing.ts";
 import type { Store } from "./store.ts";
 
 export interface Piece {
@@ -100,7 +100,7 @@ export async function readPiece(store: Store, piece: Piece, after: LogPosition |
 
 /** The position before a checkpoint. */
 function startOf(first: StoredBatch | undefined): LogPosition | undefined {
-  const before = first && beforeOf(first);
+  const before = first && predecessorOf(first);
   return (
     before && {
       ...before,

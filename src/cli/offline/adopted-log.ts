@@ -1,7 +1,7 @@
 import type { Hash } from "../../host/hash.ts";
 import { readHeader } from "../../log/batch-reader.ts";
-import { batchHeader } from "../../log/format.ts";
 import { logBeginning } from "../../log/group-state.ts";
+import { readFileStart } from "../../log/segment-files.ts";
 import type { KnownLog } from "./known-log.ts";
 import type { ReadFolder } from "./open-folder.ts";
 import type { SegmentPlaces } from "./segment-places.ts";
@@ -21,11 +21,8 @@ export async function adoptedLog(
   const [found] = [...places.segmentsOf({ group, logNumber })].filter(([, { named }]) => named !== undefined);
   if (!found) return undefined;
   const [first, { file: name }] = found;
-  const file = await disk.open(`${path}/${name}`, { create: false });
-  const bytes = new Uint8Array(batchHeader.bytes);
-  const read = (await file?.read(bytes, 0)) ?? 0;
-  await file?.close();
-  const header = readHeader(bytes.subarray(0, read), group, hash);
+  const start = await readFileStart(disk, `${path}/${name}`);
+  const header = start && readHeader(start.header, group, hash);
   if (!header) return undefined;
   const base = { index: first, offset: header.baseOffset };
   const flushed = {

@@ -1,11 +1,11 @@
 import { BatchKind, type StoredBatch } from "../../base/batch.ts";
 import { allZero, getU64, viewOf } from "../../base/bytes.ts";
+import { predecessorOf } from "../../log/batch-chain.ts";
 import { batchHeader } from "../../log/format.ts";
 import { toBatchMessage } from "../../wire/batch-message.ts";
 import { metaChangesJson } from "../../wire/control-payload.ts";
 import { JsonPrinter } from "../read/json-printer.ts";
 import type { BatchPlace } from "./log-findings.ts";
-import { beforeOf } from "./standing.ts";
 import { kindName, messageOf, timeOf } from "./stream-facts.ts";
 import { metaGroup } from "./streams-seen.ts";
 
@@ -13,7 +13,7 @@ import { metaGroup } from "./streams-seen.ts";
 export function batchView(batch: StoredBatch, { file, position }: BatchPlace): object {
   const view = viewOf(batch.header);
   const producerId = batch.header.subarray(batchHeader.producerIdAt, batchHeader.sequenceAt);
-  const before = beforeOf(batch);
+  const before = predecessorOf(batch);
   return {
     ...{ file, position, bytes: batch.header.length + batch.payload.length },
     kind: kindName(batch.kind),

@@ -1,7 +1,7 @@
-import { RecordKind } from "../../log/format.ts";
-import { frameKindName, type PlacedFrame } from "./journal-frames.ts";
+import { FrameKind, RecordKind } from "../../log/format.ts";
+import type { PlacedFrame } from "./journal-frames.ts";
 
-/** A frame as it is told of. */
+/** A frame as `inspect --frames` prints it. */
 export interface FrameFacts {
   readonly number: number;
   readonly kind: string;
@@ -14,7 +14,8 @@ export interface FrameFacts {
   readonly records: string;
 }
 
-const kindNames = new Map<number, string>(Object.entries(RecordKind).map(([name, kind]) => [kind, name]));
+const recordKindNames = namesOf(RecordKind);
+const frameKindNames = namesOf(FrameKind);
 
 /** Summarizes the frames of a journal, one after the other. */
 export class JournalFacts {
@@ -22,17 +23,26 @@ export class JournalFacts {
   /** How many records of each kind. */
   readonly records: Record<string, number> = {};
 
-  visit({ frame, slot, records }: PlacedFrame): void {
+  visit({ frame, file, position, records }: PlacedFrame): void {
     const counts = new Map<string, number>();
     for (const { kind } of records) {
-      const name = kindNames.get(kind) ?? String(kind);
+      const name = recordKindNames.get(kind) ?? String(kind);
       counts.set(name, (counts.get(name) ?? 0) + 1);
       this.records[name] = (this.records[name] ?? 0) + 1;
     }
-    const { number, position, incarnation, freed } = frame;
     this.frames.push({
-      ...{ number, kind: frameKindName(frame.kind), file: `journal/${slot}`, position, bytes: frame.bytes.length },
-      ...{ incarnation, freed, records: [...counts].map(([name, count]) => `${name} ${count}`).join(", ") },
+      number: frame.number,
+      kind: frameKindNames.get(frame.kind) ?? String(frame.kind),
+      file,
+      position,
+      bytes: frame.bytes.length,
+      incarnation: frame.incarnation,
+      freed: frame.freed,
+      records: [...counts].map(([name, count]) => `${name} ${count}`).join(", "),
     });
   }
+}
+
+function namesOf(kinds: Record<string, number>): ReadonlyMap<number, string> {
+  return new Map(Object.entries(kinds).map(([name, kind]) => [kind, name]));
 }

@@ -1,7 +1,7 @@
 import { DataFolderError } from "../../base/disk-errors.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
-import { type FolderId, readId } from "../../log/folder-id.ts";
+import { type FolderId, isValidId, readId } from "../../log/folder-id.ts";
 import { idFile } from "../../log/format.ts";
 import type { Finding } from "./finding.ts";
 
@@ -30,7 +30,7 @@ export async function checkId(disk: DiskReads, path: string, hash: Hash): Promis
   const read = await file.read(bytes, 0);
   await file.close();
   const found = bytes.subarray(0, read);
-  if (isWhole(found, hash)) return { id: readId(found, `${path}/id`, hash), finding: undefined, bytes: found };
+  if (isValidId(found, hash)) return { id: readId(found, `${path}/id`, hash), finding: undefined, bytes: found };
   const position = found.length === idFile.bytes ? wrongByte(found, hash) : undefined;
   const damage = (at: number, what: string): Finding => ({ kind: "damage", file: "id", position: at, what });
   if (position === undefined) {
@@ -45,16 +45,9 @@ export async function checkId(disk: DiskReads, path: string, hash: Hash): Promis
   return { id: readId(mended, `${path}/id`, hash), finding, bytes: mended };
 }
 
-/** Whether an id file is what was written; readId says the same with an error. */
-function isWhole(file: Uint8Array, hash: Hash): boolean {
-  if (file.length !== idFile.bytes) return false;
-  const stored = new DataView(file.buffer, file.byteOffset).getUint32(idFile.crcAt, true);
-  return stored === hash.crc32(file.subarray(idFile.magicAt));
-}
-
 /** Where the one byte stands that is wrong; `undefined`: more are. */
 function wrongByte(file: Uint8Array, hash: Hash): number | undefined {
-  for (let at = 0; at < file.length; at++) if (isWhole(mend(file, at, hash), hash)) return at;
+  for (let at = 0; at < file.length; at++) if (isValidId(mend(file, at, hash), hash)) return at;
   return undefined;
 }
 
@@ -63,7 +56,7 @@ function mend(file: Uint8Array, at: number, hash: Hash): Uint8Array {
   const changed = file.slice();
   for (let value = 0; value < 256; value++) {
     changed[at] = value;
-    if (isWhole(changed, hash)) return changed;
+    if (isValidId(changed, hash)) return changed;
   }
   return file.slice();
 }

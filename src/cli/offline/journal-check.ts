@@ -6,14 +6,15 @@ import { present } from "../../base/assert.ts";
 import type { StoredBatch } from "../../base/batch.ts";
 import { batchBytes, readBatch } from "../../log/batch-reader.ts";
 import { FrameKind, RecordKind } from "../../log/format.ts";
+import { type FrameRecord, recordsOf } from "../../log/frame-reader.ts";
 import { JournalReplay, type ReplayedGroup } from "../../log/journal-replay.ts";
 import { type RingPlace, type Run, type SurveyedRing, surveyRing } from "../../log/ring-scan.ts";
 import type { Finding } from "./finding.ts";
 import {
-  countedFrames,
-  hasSoundRecords,
+  framesToReplay,
+  hasValidLayout,
+  locate,
   type PlacedFrame,
-  type PlacedRecord,
   ringFileBytes,
   tornFrameAt,
 } from "./journal-frames.ts";
@@ -54,21 +55,20 @@ export async function checkJournal(
   const isDamaged = findings.length > 0;
   const copies = isDamaged ? new JournaledCopies(place) : undefined;
   let frames = 0;
-  for await (const placed of countedFrames(place, ring)) {
-    const { frame, slot, records } = placed;
-    const bad = records.find((record) => !isSound(place, record));
-    if (bad || !hasSoundRecords(frame)) {
-      const position = bad?.position ?? frame.position;
-      const what = `frame ${frame.number} is whole, but has impossible content`;
-      findings.push({ kind: "damage", file: `journal/${slot}`, position, what });
+  const fileBytes = ringFileBytes(ring.runs);
+  for await (const frame of framesToReplay(place, ring, fileBytes)) {
+    const isReadable = hasValidLayout(frame);
+    const records = isReadable ? [...recordsOf(frame)] : [];
+    const invalid = records.find((record) => !isValid(place, record));
+    if (invalid || !isReadable) {
+      const { file, position } = locate((invalid ?? frame).position, fileBytes);
+      const what = `frame ${frame.number} has a valid checksum, but invalid content`;
+      findings.push({ kind: "damage", file, position, what });
     }
-    const sound = bad ? records.filter((record) => isSound(place, record)) : records;
-    replayed.apply(
-      frame,
-      sound.map((record) => ({ ...record, position: record.ringPosition })),
-    );
-    copies?.apply(sound);
-    visit(placed);
+    const valid = invalid ? records.filter((record) => isValid(place, record)) : records;
+    replayed.apply(frame, valid);
+    copies?.apply(valid);
+    visit({ frame, records, ...locate(frame.position, fileBytes) });
     frames += 1;
   }
   replayed.finish();
@@ -94,7 +94,7 @@ export async function checkJournal(
 }
 
 /** Whether a record that carries a batch has a whole one of its group. */
-function isSound(place: RingPlace, { kind, body, group }: PlacedRecord): boolean {
+function isValid(place: RingPlace, { kind, body, group }: FrameRecord): boolean {
   if (kind !== RecordKind.batch && kind !== RecordKind.made) return true;
   return readBatch(body, group, place.hash) !== undefined;
 }
@@ -117,8 +117,7 @@ class RingBatches {
   }
 
   async read(group: number, at: { ringPosition: number; bytes: number }): Promise<JournaledBatch> {
-    const slot = Math.floor(at.ringPosition / this.#fileBytes);
-    const position = at.ringPosition - slot * this.#fileBytes;
+    const { slot, file, position } = locate(at.ringPosition, this.#fileBytes);
     const run = present(
       this.#runs.find((candidate) => candidate.slot === slot),
       `journal file ${slot} is missing`,
@@ -126,7 +125,7 @@ class RingBatches {
     const bytes = new Uint8Array(at.bytes);
     await run.file.readRecent(bytes, position);
     const batch = present(readBatch(bytes, group, this.#place.hash), "a batch of a whole frame was read before");
-    return { batch, file: `journal/${slot}`, position };
+    return { batch, file, position };
   }
 }
 
@@ -158,8 +157,8 @@ class JournaledCopies {
     this.#place = place;
   }
 
-  apply(records: readonly PlacedRecord[]): void {
-    for (const { kind, group, logNumber, body, ringPosition } of records) {
+  apply(records: readonly FrameRecord[]): void {
+    for (const { kind, group, logNumber, body, position: ringPosition } of records) {
       if (kind !== RecordKind.batch && kind !== RecordKind.made) continue;
       const batch: StoredBatch = present(readBatch(body, group, this.#place.hash), "a sound record has a batch");
       const log = `${group}/${logNumber}`;

@@ -1,49 +1,62 @@
 /**
- * The frames of a journal that count, whether all are there or not.
+ * Reads the frames of a journal for a check. An intact journal is read as a start reads it. From a corrupt one, which a
+ * start rejects, all surviving frames are salvaged.
  * @module
  */
-import { present } from "../../base/assert.ts";
 import { getU64, roundUp, viewOf } from "../../base/bytes.ts";
-import { FrameKind, frameHeader, recordHeader } from "../../log/format.ts";
-import { type Frame, FrameReader, type FrameRecord, recordsOf } from "../../log/frame-reader.ts";
-import { endOf, type RingPlace, type Run, type SurveyedRing } from "../../log/ring-scan.ts";
+import { frameHeader, recordHeader } from "../../log/format.ts";
+import { type Frame, FrameReader, type FrameRecord } from "../../log/frame-reader.ts";
+import { endOf, type RingPlace, type Run, replay, type SurveyedRing } from "../../log/ring-scan.ts";
 
-/** A record, with its place in the ring. */
-export type PlacedRecord = FrameRecord & { readonly ringPosition: number };
-
-/** A frame, the file that it is in, and its records. Good until the next one is asked for. */
+/** A frame with its location and its records. */
 export interface PlacedFrame {
   readonly frame: Frame;
-  readonly slot: number;
-  readonly records: readonly PlacedRecord[];
+  /** Path within the data folder. */
+  readonly file: string;
+  readonly position: number;
+  readonly records: readonly FrameRecord[];
 }
 
-/** Length of a ring's files: of the largest, to the next MiB. */
+/** The file size for ring positions: that of the largest file, rounded up to a MiB. */
 export function ringFileBytes(runs: readonly Run[]): number {
   return roundUp(Math.max(1, ...runs.map(({ sizeBytes }) => sizeBytes)), 1 << 20);
 }
 
+/** Converts a ring position to a file, by its number and its path within the data folder, and a position there. */
+export function locate(ringPosition: number, fileBytes: number): { slot: number; file: string; position: number } {
+  const slot = Math.floor(ringPosition / fileBytes);
+  return { slot, file: `journal/${slot}`, position: ringPosition % fileBytes };
+}
+
 /**
- * The frames that count, in order. Where the ring is damaged, these are all that stand anywhere and are not freed.
- * @throws {DataFolderError} One holds what only a newer tailrace knows.
+ * The frames to replay in order, with ring positions.
+ * @throws {DataFolderError} A frame was written by a newer version.
  */
-export async function* countedFrames(place: RingPlace, ring: SurveyedRing): AsyncGenerator<PlacedFrame> {
-  const fileBytes = ringFileBytes(ring.runs);
-  if (ring.corruptions.length === 0) {
-    for (const { file, slot } of ring.live) {
-      for await (const frame of reader(place, file).frames()) yield placed(frame, slot, fileBytes);
+export function framesToReplay(place: RingPlace, ring: SurveyedRing, fileBytes: number): AsyncGenerator<Frame> {
+  return ring.corruptions.length === 0 ? replay(place, ring, fileBytes) : salvage(place, ring, fileBytes);
+}
+
+/** Every valid frame that was not freed, wherever it is in its file. */
+async function* salvage({ owner, hash }: RingPlace, ring: SurveyedRing, fileBytes: number): AsyncGenerator<Frame> {
+  const found: { reader: FrameReader; slot: number; position: number; number: number; freed: number }[] = [];
+  for (const { file, slot } of ring.runs) {
+    const reader = new FrameReader(file, owner, hash);
+    for await (const { position, number, freed } of reader.framesBeyond(0)) {
+      found.push({ reader, slot, position, number, freed });
     }
-    return;
   }
-  for (const { run, position } of await standingFrames(place, ring)) {
-    for await (const frame of reader(place, run.file).framesBeyond(position)) {
-      yield placed(frame, run.slot, fileBytes);
-      break;
-    }
+  found.sort((a, b) => a.number - b.number);
+  const freed = found.at(-1)?.freed ?? 0;
+  // A file's first frame is a snapshot, so a replay that begins there needs no older frame.
+  const first = ring.runs.filter(({ last }) => last > freed).map((run) => run.first);
+  const from = Math.min(freed + 1, ...first);
+  for (const { reader, slot, position, number } of found) {
+    const frame = number >= from ? await reader.frameAt(position) : undefined;
+    if (frame) yield { ...frame, position: slot * fileBytes + position };
   }
 }
 
-/** Whether something of the frame after the newest one is there: a write that was cut short. */
+/** Position of a torn frame after the newest valid one; `undefined` if there is none. */
 export async function tornFrameAt({ newest }: SurveyedRing): Promise<number | undefined> {
   if (!newest) return undefined;
   const position = endOf(newest);
@@ -54,34 +67,8 @@ export async function tornFrameAt({ newest }: SurveyedRing): Promise<number | un
   return isFrame && getU64(view, frameHeader.numberAt) > newest.last ? position : undefined;
 }
 
-/** Every frame that stands at a border and may count, in the order of their numbers. */
-async function standingFrames(place: RingPlace, ring: SurveyedRing): Promise<{ run: Run; position: number }[]> {
-  const found: { run: Run; position: number; number: number; freed: number }[] = [];
-  for (const run of ring.runs) {
-    for await (const { position, number, freed } of reader(place, run.file).framesBeyond(0)) {
-      found.push({ run, position, number, freed });
-    }
-  }
-  found.sort((a, b) => a.number - b.number);
-  const freed = found.at(-1)?.freed ?? 0;
-  // A file's first frame is a snapshot: from there on nothing older is needed.
-  const first = ring.runs.filter(({ last }) => last > freed).map((run) => run.first);
-  const from = Math.min(freed + 1, ...first);
-  return found.filter(({ number }) => number >= from);
-}
-
-function placed(frame: Frame, slot: number, fileBytes: number): PlacedFrame {
-  const records: PlacedRecord[] = [];
-  if (hasSoundRecords(frame)) {
-    for (const record of recordsOf(frame)) {
-      records.push({ ...record, ringPosition: slot * fileBytes + record.position });
-    }
-  }
-  return { frame, slot, records };
-}
-
-/** Whether a frame's records fill it as its header says. Its checksum is right, so nothing but a writer's fault can be. */
-export function hasSoundRecords({ bytes }: Frame): boolean {
+/** Whether a frame's records match its length and count. Its checksum is valid, so a mismatch is a bug of the writer. */
+export function hasValidLayout({ bytes }: Frame): boolean {
   const view = viewOf(bytes);
   let [at, count] = [frameHeader.bytes as number, 0];
   while (at < bytes.length) {
@@ -92,17 +79,4 @@ export function hasSoundRecords({ bytes }: Frame): boolean {
     count += 1;
   }
   return at === bytes.length && count === view.getUint32(frameHeader.recordsAt, true);
-}
-
-function reader({ owner, hash }: RingPlace, file: Run["file"]): FrameReader {
-  return new FrameReader(file, owner, hash);
-}
-
-/** Where a frame's kind is named. */
-export function frameKindName(kind: FrameKind): string {
-  const [name] = present(
-    Object.entries(FrameKind).find(([, value]) => value === kind),
-    "a frame is of a known kind",
-  );
-  return name;
 }

@@ -3,7 +3,8 @@
  * @module
  */
 import type { DiskReads } from "../../host/disk.ts";
-import { indexName, isSegmentFile, segmentName } from "../../log/format.ts";
+import { isSegmentFile } from "../../log/format.ts";
+import { leftoversIn } from "../../log/segment-files.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
 import type { Finding } from "./finding.ts";
 import type { CheckedLog } from "./log-check.ts";
@@ -48,12 +49,14 @@ export async function uncalledFiles(
     .sort()
     .map((name) => left(`${groupFolder}/${name}`, "from a log that was replaced. The next start removes it"));
   const folder = `${groupFolder}/${logNumber}`;
-  const called = new Set(log.segments.flatMap(({ firstIndex }) => [segmentName(firstIndex), indexName(firstIndex)]));
-  for (const { file } of log.excess) called.add(file.slice(folder.length + 1));
-  for (const name of ((await disk.list(`${path}/${folder}`)) ?? []).sort()) {
-    if (called.has(name) || isVolumeEntry(name) || misplaced.has(`${folder}/${name}`)) continue;
-    if (isSegmentFile(name)) found.push(left(`${folder}/${name}`, "left over from a crash. The next start removes it"));
-    else found.push({ ...left(`${folder}/${name}`, "not part of the data folder"), kind: "note" });
+  const names = ((await disk.list(`${path}/${folder}`)) ?? []).sort();
+  const leftovers = new Set(leftoversIn(names, log.segments));
+  const excess = new Set(log.excess.map(({ file }) => file));
+  for (const name of names) {
+    const file = `${folder}/${name}`;
+    if (isVolumeEntry(name) || excess.has(file) || misplaced.has(file)) continue;
+    if (leftovers.has(name)) found.push(left(file, "left over from a crash. The next start removes it"));
+    else if (!isSegmentFile(name)) found.push({ ...left(file, "not part of the data folder"), kind: "note" });
   }
   return found;
 }

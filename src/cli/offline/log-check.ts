@@ -6,15 +6,15 @@
  * - Then come the batches that only the journal has.
  * @module
  */
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
+import { type BatchHeader, BatchKind } from "../../base/batch.ts";
 import { sameBytes } from "../../base/bytes.ts";
-import type { DiskFile, DiskReads } from "../../host/disk.ts";
+import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
+import { ChainReader, type NextBatch, type OpenSegment, whyNotAfter } from "../../log/batch-chain.ts";
 import { batchBytes, whyMisnamed } from "../../log/batch-reader.ts";
-import { batchBeyond, batchFarBeyond } from "../../log/corruption-search.ts";
-import { FileWindow } from "../../log/file-window.ts";
-import { batchHeader } from "../../log/format.ts";
+import { findBatch, proofOfCorruption } from "../../log/corruption-search.ts";
 import type { SegmentPosition } from "../../log/group-state.ts";
+import { firstHeader, type SegmentFile } from "../../log/segment-files.ts";
 import { SegmentIndex } from "../../log/segment-index.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
@@ -22,11 +22,7 @@ import type { Finding } from "./finding.ts";
 import { findingOfIndex } from "./index-check.ts";
 import type { KnownLog } from "./known-log.ts";
 import { type BatchVisitor, type Excess, LogFindings } from "./log-findings.ts";
-import { type PlacedFile, type SegmentPlaces, segmentPath } from "./segment-places.ts";
-import { type Standing, standingAt, whyNotAfter } from "./standing.ts";
-
-/** Segments are read in pieces of this. */
-const pieceBytes = 1 << 20;
+import { asSegmentFile, type PlacedFile, type SegmentPlaces, segmentPath } from "./segment-places.ts";
 
 /** Dependencies of a check. */
 export interface CheckContext extends BatchVisitor {
@@ -78,6 +74,8 @@ class LogCheck {
   readonly #segments: { firstIndex: number; sizeBytes: number; file: string }[] = [];
   readonly #found: LogFindings;
   readonly #files: ReadonlyMap<number, PlacedFile>;
+  /** The same files, for `proofOfCorruption`. */
+  readonly #segmentFiles: readonly SegmentFile[];
   #wholeInSegments: SegmentPosition | undefined;
   #tailBatches = 0;
   /** Something that was synced above the mark is corrupt, so that no later gap is below it. */
@@ -88,6 +86,7 @@ class LogCheck {
     this.#known = known;
     this.#context = context;
     this.#files = context.places.segmentsOf(known);
+    this.#segmentFiles = [...this.#files].map(([firstIndex, file]) => asSegmentFile(firstIndex, file));
     const start = { index: base.index, offset: base.offset, appendTimeMicros: 0, term: 0 };
     // The first checkpoint says what came before it; before batch 0 nothing did.
     const digest = base.index === 0 ? new Uint8Array(32) : undefined;
@@ -109,7 +108,8 @@ class LogCheck {
 
   /** Looks at the segment that begins at `first`; gives the next one's first index, `undefined`: segments end. */
   async #segment(first: number): Promise<number | undefined> {
-    const { disk, path } = this.#context;
+    const { disk, path, hash } = this.#context;
+    const { group } = this.#known;
     const ownName = segmentPath(this.#known, first);
     const placed = this.#files.get(first);
     const name = placed?.file ?? ownName;
@@ -121,14 +121,14 @@ class LogCheck {
     }
     try {
       const sizeBytes = await file.size();
-      if (placed && name !== ownName && this.#isAboveMark && !(await this.#continuesIn(file, placed))) return undefined;
+      const journaled = async (index: number) =>
+        (await this.#known.journaled.at(index)).map(({ batch }) => batch.digest);
       const index = new SegmentIndex();
-      const next = await this.#batches({ file, name, first, sizeBytes, index });
-      const finding = await findingOfIndex(
-        this.#context,
-        { name: ownName, group: this.#known.group, first, sizeBytes },
-        index,
-      );
+      const segment = { file, group, firstIndex: first, sizeBytes, hash, journaled, name, index };
+      if (placed && name !== ownName && this.#isAboveMark && !(await this.#continuesIn(segment, placed)))
+        return undefined;
+      const next = await this.#batches(segment);
+      const finding = await findingOfIndex(this.#context, { name: ownName, group, first, sizeBytes }, index);
       if (finding) this.#found.all.push(finding);
       return next;
     } finally {
@@ -136,17 +136,17 @@ class LogCheck {
     }
   }
 
-  async #batches(segment: SegmentFile): Promise<number | undefined> {
+  async #batches(segment: CheckedFile): Promise<number | undefined> {
     const { hash, isClean } = this.#context;
-    const { file, name, first, sizeBytes, index } = segment;
+    const { file, name, firstIndex: first, sizeBytes, index } = segment;
     const { flushed, group, isCutOpen } = this.#known;
-    const misnamed = await this.#whyMisnamed(file, first);
+    const misnamed = whyMisnamed(await firstHeader(file), { group, firstIndex: first }, hash);
     if (misnamed !== undefined && this.#isAboveMark) return undefined;
-    const window = new FileWindow(file, sizeBytes, pieceBytes);
+    const reader = new ChainReader(segment);
     const listed = { firstIndex: first, sizeBytes: 0, file: name };
     this.#segments.push(listed);
     if (misnamed !== undefined) {
-      this.#found.damage(name, 0, misnamed);
+      this.#found.damage(name, 0, `the file ${misnamed}`);
       return this.#fileAfter(first);
     }
     for (let position = 0; ; ) {
@@ -157,10 +157,9 @@ class LogCheck {
         this.#found.note(isCutOpen ? "crash" : "note", name, position, what);
         return undefined;
       }
-      const standing = await standingAt(window, position, { group, sizeBytes, hash });
-      const why = standing.batch ? await this.#whyNot(standing.batch, position) : standing.why;
-      if (standing.batch && why === undefined) {
-        const { batch } = standing;
+      const next = await this.#next(reader, position);
+      if (next.batch) {
+        const { batch } = next;
         const { baseOffset, appendTimeMicros } = batch;
         const isControl = batch.kind !== BatchKind.records;
         index.add({ baseOffset, index: batch.index, appendTimeMicros, position, isControl });
@@ -179,40 +178,39 @@ class LogCheck {
       }
       let limit = first === flushed.segment ? Math.min(flushed.position, sizeBytes) : sizeBytes;
       if (this.#isAboveMark) {
-        const isCorrupt = (await this.#isFarFromEnd(segment, position)) || (await this.#isSealed(first));
-        if (!isCorrupt) return this.#torn(segment, position, why ?? "");
+        if (!(await this.#wasSynced(segment, position))) return this.#torn(segment, position, next.why);
         this.#isCorruptAboveMark = true;
         limit = sizeBytes;
       }
-      this.#found.damage(name, position, why ?? "");
-      const on = await this.#placeBehind(segment.file, { position, limit }, standing);
+      this.#found.damage(name, position, next.why);
+      const on = await this.#placeBehind(segment, { position, limit }, next.header);
       if (on === undefined) return this.#isCorruptAboveMark ? this.#laterFile(first) : this.#fileAfter(first);
       position = on;
     }
   }
 
   /** Whether the log goes on above its mark in a file that is in another one's place: any other one was never its end. */
-  async #continuesIn(file: DiskFile, { named, sizeBytes }: PlacedFile): Promise<boolean> {
+  async #continuesIn(segment: CheckedFile, { named }: PlacedFile): Promise<boolean> {
     if (this.#context.isClean || this.#known.isCutOpen || named === undefined) return false;
-    const of = { group: this.#known.group, sizeBytes, hash: this.#context.hash };
-    const { batch } = await standingAt(new FileWindow(file, sizeBytes, pieceBytes), 0, of);
-    return batch !== undefined && (await this.#whyNot(batch, 0)) === undefined;
+    return (await this.#next(new ChainReader(segment), 0)).batch !== undefined;
   }
 
-  /** Why a file is not the segment that its name says. */
-  async #whyMisnamed(file: DiskFile, firstIndex: number): Promise<string | undefined> {
-    const bytes = new Uint8Array(batchHeader.bytes);
-    const read = await file.read(bytes, 0);
-    const segment = { group: this.#known.group, firstIndex };
-    const why = whyMisnamed(bytes.subarray(0, read), segment, this.#context.hash);
-    return why && `the file ${why}`;
+  /** Reads the next batch as recovery does, and also checks the offset at which the log starts. */
+  async #next(reader: ChainReader, position: number): Promise<NextBatch> {
+    const next = await reader.next(position, this.#found.end, this.#isAboveMark);
+    const { batch } = next;
+    const { base } = this.#known;
+    if (batch?.index !== base.index || batch.baseOffset === base.offset) return next;
+    const why = `the log starts at offset ${batch.baseOffset}, but the journal says ${base.offset}`;
+    return { batch: undefined, why, header: batch };
   }
 
   /** All bytes of a segment were looked at. */
-  async #ended({ name, first, sizeBytes }: SegmentFile): Promise<number | undefined> {
+  async #ended(segment: CheckedFile): Promise<number | undefined> {
+    const { name, firstIndex: first, sizeBytes } = segment;
     const { flushed } = this.#known;
     if (this.#isAboveMark) {
-      if (await this.#isSealed(first)) {
+      if (await this.#wasSynced(segment, sizeBytes)) {
         this.#isCorruptAboveMark = true;
         this.#found.damage(name, sizeBytes, "the file ends here, but a later segment exists");
         return this.#laterFile(first);
@@ -233,24 +231,13 @@ class LogCheck {
     return this.#fileAfter(first);
   }
 
-  /** Whether a whole batch stands further behind a bad one than a crash explains. */
-  async #isFarFromEnd({ file, sizeBytes }: SegmentFile, position: number): Promise<boolean> {
-    const { index, term } = this.#found.end;
-    const broken = { group: this.#known.group, end: { index, term }, position, sizeBytes };
-    return (await batchFarBeyond(file, this.#context.hash, broken)) !== undefined;
-  }
-
-  /** Whether batches are missing between this segment and a later one, which began after this one was synced. */
-  async #isSealed(first: number): Promise<boolean> {
-    const { index: end } = this.#found.end;
-    const later = [...this.#files].filter(([firstIndex]) => firstIndex > first && firstIndex >= end);
-    if (later.some(([firstIndex]) => firstIndex === end)) return false;
-    if (!later.some(([, { segment, misnamed }]) => segment !== undefined && misnamed === undefined)) return false;
-    return (await this.#known.journaled.at(end)).length === 0;
+  /** Whether bytes at `position`, above the flushed position, are known to have been synced. */
+  async #wasSynced(segment: CheckedFile, position: number): Promise<boolean> {
+    return (await proofOfCorruption(segment, { end: this.#found.end, position }, this.#segmentFiles)) !== undefined;
   }
 
   /** Above the mark the first batch that does not follow ends the file; gives the first index of the next one. */
-  #torn({ name, first, sizeBytes }: SegmentFile, position: number, why: string): number | undefined {
+  #torn({ name, firstIndex: first, sizeBytes }: CheckedFile, position: number, why: string): number | undefined {
     const what = `${sizeBytes - position} bytes of an interrupted write: ${why}`;
     this.#found.note("crash", name, position, what);
     return this.#found.end.index > first ? this.#found.end.index : undefined;
@@ -258,12 +245,10 @@ class LogCheck {
 
   /** Where something whole goes on behind a bad place; `undefined`: nowhere below `limit` in this file. */
   async #placeBehind(
-    file: DiskFile,
+    segment: CheckedFile,
     { position, limit }: { position: number; limit: number },
-    standing: Standing,
+    header: BatchHeader | undefined,
   ): Promise<number | undefined> {
-    const { group } = this.#known;
-    const header = standing.batch ?? standing.header;
     const end = this.#found.end;
     if (header && header.index === end.index && header.baseOffset === end.offset && header.term >= end.term) {
       const next = position + batchBytes(header);
@@ -273,8 +258,7 @@ class LogCheck {
         return next;
       }
     }
-    const broken = { group, end: { index: end.index, term: end.term }, position, sizeBytes: limit };
-    const found = await batchBeyond(file, this.#context.hash, broken, position + 1);
+    const found = await findBatch({ ...segment, sizeBytes: limit }, { end, position }, position + 1);
     if (found !== undefined) this.#found.end = { ...end, digest: undefined };
     return found;
   }
@@ -337,25 +321,6 @@ class LogCheck {
     this.#found.end = { ...this.#found.end, index: journaled.endIndex, digest: undefined };
   }
 
-  /** Why a batch of a segment is not the next one. */
-  async #whyNot(batch: StoredBatch, position: number): Promise<string | undefined> {
-    const isCheckpoint = batch.kind === BatchKind.checkpoint;
-    if (isCheckpoint !== (position === 0)) {
-      return isCheckpoint
-        ? "a checkpoint is in the middle of the segment"
-        : "the segment does not begin with a checkpoint";
-    }
-    const { base } = this.#known;
-    if (batch.index === base.index && batch.baseOffset !== base.offset) {
-      return `the log starts at offset ${batch.baseOffset}, but the journal says ${base.offset}`;
-    }
-    const why = whyNotAfter(this.#found.end, batch, this.#context.hash);
-    if (why !== undefined || !this.#isAboveMark) return why;
-    const journaled = await this.#known.journaled.at(batch.index);
-    const isOther = journaled.length > 0 && journaled.every((other) => !sameBytes(other.batch.digest, batch.digest));
-    return isOther ? `the journal has another batch ${batch.index}` : undefined;
-  }
-
   #checkMark(file: string, position: number): void {
     const { flushed } = this.#known;
     const { end } = flushed;
@@ -380,11 +345,9 @@ class LogCheck {
   }
 }
 
-interface SegmentFile {
-  readonly file: DiskFile;
+interface CheckedFile extends OpenSegment {
   /** Path within the data folder. */
   readonly name: string;
-  readonly first: number;
-  readonly sizeBytes: number;
+  /** Built from the valid batches, for comparison with the index file. */
   readonly index: SegmentIndex;
 }

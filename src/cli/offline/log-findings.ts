@@ -4,11 +4,11 @@
  * @module
  */
 import type { StoredBatch } from "../../base/batch.ts";
+import type { ChainEnd } from "../../log/batch-chain.ts";
 import { batchBytes } from "../../log/batch-reader.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import type { Finding, Lost } from "./finding.ts";
-import type { ChainEnd } from "./standing.ts";
 
 /** Where a whole batch stands: a path within the data folder, and a position. */
 export interface BatchPlace {

@@ -3,9 +3,9 @@
  * of them. The segments have everything that it lacks, so it counts as corrupt, and a repair rebuilds it from them.
  * @module
  */
-import type { ReplayedGroup } from "../../log/journal-replay.ts";
+import { whyIncomplete } from "../../log/segment-files.ts";
 import type { CheckedJournal } from "./journal-check.ts";
-import type { PlacedFile, SegmentPlaces } from "./segment-places.ts";
+import { asSegmentFile, logFolderPath, type PlacedFile, type SegmentPlaces } from "./segment-places.ts";
 import { metaGroup } from "./streams-seen.ts";
 
 /** The journal as it is, or as a corrupt one if it is older than a segment. */
@@ -22,20 +22,15 @@ function isNewer(journal: CheckedJournal, { folder, segment, misnamed }: PlacedF
   const log = journal.groups.get(folder.group);
   if (log) {
     if (folder.logNumber !== log.logNumber || segment.firstIndex <= log.end.index) return false;
-    // Where a log is damaged, a start leaves what is behind that place as it is.
-    return isComplete(log.state, places.namedIn(folder));
+    const { base, flushed } = log.state;
+    const files = places
+      .namedIn(folder)
+      .flatMap((file) => (file.named === undefined ? [] : asSegmentFile(file.named, file)));
+    const expected = { group: folder.group, folder: logFolderPath(folder), baseIndex: base.index, flushed };
+    // A start leaves the later segments of a corrupt log in place, so they prove nothing about the journal.
+    return whyIncomplete(files, expected) === undefined;
   }
   // A stream's id is the index of the batch that created it.
   const catalogue = journal.groups.get(metaGroup);
   return catalogue !== undefined && folder.group >= catalogue.end.index;
-}
-
-/** Whether a log has the segments that the journal knows, as far as their names and sizes tell. */
-function isComplete({ base, flushed }: ReplayedGroup["state"], files: readonly PlacedFile[]): boolean {
-  if (files.some(({ misnamed }) => misnamed !== undefined)) return false;
-  if (flushed.end.index <= base.index) return true;
-  const active = files.find(({ named }) => named === flushed.segment);
-  return (
-    files.some(({ named }) => named === base.index) && active !== undefined && active.sizeBytes >= flushed.position
-  );
 }

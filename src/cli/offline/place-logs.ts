@@ -4,6 +4,7 @@ import type { Hash } from "../../host/hash.ts";
 import { readBatch } from "../../log/batch-reader.ts";
 import { segmentName } from "../../log/format.ts";
 import type { GroupState } from "../../log/group-state.ts";
+import { syncNames } from "../../log/segment-recovery.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
 import type { PlacedLog } from "./new-journal.ts";
@@ -63,9 +64,7 @@ export async function placeCatalogue(
   await file.truncate(checkpoint.length);
   await file.sync();
   await file.close();
-  for (const name of [folder, `${dataFolder}/groups/${metaGroup}`, `${dataFolder}/groups`]) {
-    await disk.syncFolder(name);
-  }
+  await syncNames(disk, folder);
   const end = positionAfter(batch);
   const flushed = { end, segment: batch.index, position: checkpoint.length, commitIndex: end.index };
   const { voters } = decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));

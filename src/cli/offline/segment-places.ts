@@ -7,7 +7,8 @@ import { DiskError } from "../../base/disk-errors.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { segmentIn, whyMisnamed } from "../../log/batch-reader.ts";
-import { batchHeader, isSegmentFile, parseSegmentName, segmentName } from "../../log/format.ts";
+import { isSegmentFile, parseSegmentName, segmentName } from "../../log/format.ts";
+import { readFileStart, type SegmentFile } from "../../log/segment-files.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
 
 /** A log, by the folder of its files. */
@@ -92,6 +93,11 @@ export class SegmentPlaces {
   }
 }
 
+/** A file as recovery would see it under the name of the segment that begins at `firstIndex`. */
+export function asSegmentFile(firstIndex: number, { sizeBytes, segment, misnamed }: PlacedFile): SegmentFile {
+  return { firstIndex, sizeBytes, misnamed, hasValidStart: segment !== undefined && misnamed === undefined };
+}
+
 function addTo<K>(map: Map<K, PlacedFile[]>, key: K, file: PlacedFile): void {
   const files = map.get(key);
   if (files) files.push(file);
@@ -117,32 +123,20 @@ async function filesIn(
     const named = parseSegmentName(name);
     if (isVolumeEntry(name) || (named === undefined && isSegmentFile(name))) continue;
     const file = `${logFolderPath(folder)}/${name}`;
-    let start: { bytes: Uint8Array; sizeBytes: number } | undefined;
+    let start: { header: Uint8Array; sizeBytes: number } | undefined;
     try {
-      start = await startOf(disk, `${path}/${file}`);
+      start = await readFileStart(disk, `${path}/${file}`);
     } catch (error) {
       // Anything may have another name, a folder too.
       if (named !== undefined || !(error instanceof DiskError)) throw error;
     }
     if (!start) continue;
-    const { bytes, sizeBytes } = start;
+    const { header, sizeBytes } = start;
     const misnamed =
-      named === undefined ? undefined : whyMisnamed(bytes, { group: folder.group, firstIndex: named }, hash);
-    files.push({ file, folder, sizeBytes, named, segment: segmentIn(bytes, hash), misnamed });
+      named === undefined ? undefined : whyMisnamed(header, { group: folder.group, firstIndex: named }, hash);
+    files.push({ file, folder, sizeBytes, named, segment: segmentIn(header, hash), misnamed });
   }
   return files;
-}
-
-async function startOf(disk: DiskReads, path: string): Promise<{ bytes: Uint8Array; sizeBytes: number } | undefined> {
-  const file = await disk.open(path, { create: false });
-  if (!file) return undefined;
-  try {
-    const bytes = new Uint8Array(batchHeader.bytes);
-    const read = await file.read(bytes, 0);
-    return { bytes: bytes.subarray(0, read), sizeBytes: await file.size() };
-  } finally {
-    await file.close();
-  }
 }
 
 function isNumber(name: string): boolean {

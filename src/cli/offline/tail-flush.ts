@@ -6,13 +6,14 @@ import { present } from "../../base/assert.ts";
 import { BatchKind } from "../../base/batch.ts";
 import type { Disk, DiskFile } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
+import { whyNotAfter } from "../../log/batch-chain.ts";
 import { batchBytes } from "../../log/batch-reader.ts";
 import { segmentName } from "../../log/format.ts";
 import type { SegmentPosition } from "../../log/group-state.ts";
+import { syncNames } from "../../log/segment-recovery.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { JournaledBatch } from "./known-log.ts";
 import type { LogPlan } from "./repair-plan.ts";
-import { whyNotAfter } from "./standing.ts";
 
 /** Bytes that are written by one call. */
 const roundBytes = 1 << 20;
@@ -63,7 +64,7 @@ export async function flushTail(
     if (parts.reduce((sum, part) => sum + part.length, 0) >= roundBytes) await write();
   }
   await seal();
-  for (const name of [folder, `${path}/groups/${group}`, `${path}/groups`]) await disk.syncFolder(name);
+  await syncNames(disk, folder);
   return place;
 }
 

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { present } from "../../base/assert.ts";
-import { BatchKind, type StoredBatch } from "../../base/batch.ts";
-import { systemHash } from "../../host/hash.ts";
-import { readBatch } from "../../log/batch-reader.ts";
-import { type BatchFields, checkpointPayload, writeBatchHeader } from "../../log/batch-writer.ts";
-import { positionAfter } from "../../log/stored-batch.ts";
-import { type ChainEnd, whyNotAfter } from "./standing.ts";
+import { present } from "../base/assert.ts";
+import { BatchKind, type StoredBatch } from "../base/batch.ts";
+import { systemHash } from "../host/hash.ts";
+import { type ChainEnd, whyNotAfter } from "./batch-chain.ts";
+import { readBatch } from "./batch-reader.ts";
+import { type BatchFields, checkpointPayload, writeBatchHeader } from "./batch-writer.ts";
+import { positionAfter } from "./stored-batch.ts";
 
 const group = 3;
 const zeros = new Uint8Array(32);

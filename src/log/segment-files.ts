@@ -1,0 +1,175 @@
+/**
+ * Lists the segment files of a log, and checks them by name, size and first header. Nothing here writes.
+ * @module
+ */
+import { present } from "../base/assert.ts";
+import type { DiskFile, DiskReads } from "../host/disk.ts";
+import type { Hash } from "../host/hash.ts";
+import { segmentIn, whyMisnamed } from "./batch-reader.ts";
+import { batchHeader, inDataFolder, indexName, isSegmentFile, parseSegmentName, segmentName } from "./format.ts";
+import type { SegmentPosition } from "./group-state.ts";
+
+/** The folder with a log's segments. */
+export interface SegmentFolder {
+  readonly group: number;
+  readonly folder: string;
+}
+
+/** The range of a log's segments according to the journal. */
+export interface FlushedLog extends SegmentFolder {
+  /** Segments below it are leftovers. */
+  readonly baseIndex: number;
+  readonly flushed: SegmentPosition;
+}
+
+/** A segment of a log, and the length of its valid batches. */
+export interface SegmentSize {
+  readonly firstIndex: number;
+  readonly sizeBytes: number;
+}
+
+/** A file with the name of a segment. */
+export interface SegmentFile extends SegmentSize {
+  /**
+   * Set if it holds another segment than its name says. Such a file is never changed or removed, because it may be the
+   * only copy.
+   */
+  readonly misnamed: string | undefined;
+  /** Whether it begins with a valid header of the right checkpoint. */
+  readonly hasValidStart: boolean;
+}
+
+/** The segments of a log after a clean stop. */
+export interface ListedSegments {
+  readonly segments: readonly SegmentSize[];
+  readonly corruption: string | undefined;
+  /** Files that were removed earlier, and reappeared after a power failure. */
+  readonly leftovers: readonly string[];
+  /** First index of a segment beyond the end of the log. Then the journal is older than the segments. */
+  readonly beyond: number | undefined;
+}
+
+/** Lists the segments after a clean stop. Only the first header of each file is read. */
+export async function listSegments(
+  disk: DiskReads,
+  hash: Hash,
+  log: FlushedLog & { readonly endIndex: number },
+): Promise<ListedSegments> {
+  const { flushed, folder, baseIndex } = log;
+  const names = (await disk.list(folder)) ?? [];
+  const files = await readSegmentFiles(disk, hash, log, segmentIndexes(names));
+  const beyond = files.find(({ firstIndex, hasValidStart }) => hasValidStart && firstIndex > log.endIndex)?.firstIndex;
+  if (flushed.end.index <= baseIndex) return { segments: [], corruption: undefined, leftovers: [], beyond };
+  const segments = [...sealedSegments(files, log), { firstIndex: flushed.segment, sizeBytes: flushed.position }];
+  const corruption = whyIncomplete(files, log);
+  // Nothing is removed from a corrupt log: a repair may need the files.
+  if (corruption !== undefined) return { segments, corruption, leftovers: [], beyond: undefined };
+  return { segments, corruption, leftovers: leftoversIn(names, segments), beyond };
+}
+
+/** Name of the first file in a folder that is a segment of the group. */
+export async function firstSegment(disk: DiskReads, hash: Hash, log: SegmentFolder): Promise<string | undefined> {
+  const files = await readSegmentFiles(disk, hash, log, segmentIndexes((await disk.list(log.folder)) ?? []));
+  const found = files.find(({ hasValidStart }) => hasValidStart);
+  return found && segmentName(found.firstIndex);
+}
+
+/** First indexes of the segments among the names of a folder, ascending. */
+export function segmentIndexes(names: readonly string[]): number[] {
+  const indexes = names.map(parseSegmentName).filter((index) => index !== undefined);
+  return indexes.sort((a, b) => a - b);
+}
+
+export async function readSegmentFiles(
+  disk: DiskReads,
+  hash: Hash,
+  log: SegmentFolder,
+  indexes: readonly number[],
+): Promise<SegmentFile[]> {
+  const files: SegmentFile[] = [];
+  for (const firstIndex of indexes) {
+    const path = `${log.folder}/${segmentName(firstIndex)}`;
+    const { header, sizeBytes } = present(await readFileStart(disk, path), `${path} has disappeared`);
+    const misnamed = whyNotSegment(header, hash, { ...log, firstIndex });
+    const hasValidStart = misnamed === undefined && segmentIn(header, hash) !== undefined;
+    files.push({ firstIndex, sizeBytes, misnamed, hasValidStart });
+  }
+  return files;
+}
+
+/** The size of a file, and the bytes of its first batch header; `undefined` if the file doesn't exist. */
+export async function readFileStart(
+  disk: DiskReads,
+  path: string,
+): Promise<{ header: Uint8Array; sizeBytes: number } | undefined> {
+  const file = await disk.open(path, { create: false });
+  if (!file) return undefined;
+  try {
+    return { sizeBytes: await file.size(), header: await firstHeader(file) };
+  } finally {
+    await file.close();
+  }
+}
+
+/** The bytes of a file's first batch header, or fewer if the file is shorter. */
+export async function firstHeader(file: DiskFile): Promise<Uint8Array> {
+  const bytes = new Uint8Array(batchHeader.bytes);
+  return bytes.subarray(0, await file.read(bytes, 0));
+}
+
+/** Describes a file that holds another segment than its name says; `undefined` if the name is right. */
+export function whyNotSegment(
+  header: Uint8Array,
+  hash: Hash,
+  { group, folder, firstIndex }: SegmentFolder & { readonly firstIndex: number },
+): string | undefined {
+  const why = whyMisnamed(header, { group, firstIndex }, hash);
+  return why === undefined ? undefined : `${inDataFolder(folder)}/${segmentName(firstIndex)} ${why}`;
+}
+
+/** Why the files don't reach from the base to the flushed position, judged by their names and sizes. */
+export function whyIncomplete(files: readonly SegmentFile[], log: FlushedLog): string | undefined {
+  const { folder, flushed, baseIndex } = log;
+  if (flushed.end.index <= baseIndex) return misnamedIn(files);
+  const active = files.find(({ firstIndex }) => firstIndex === flushed.segment);
+  const path = `${folder}/${segmentName(flushed.segment)}`;
+  return whyWrongFiles(files, log) ?? whyShort(path, active?.sizeBytes, flushed.position);
+}
+
+/** Describes misnamed files, or a missing file at the base; `undefined` if there is neither. */
+export function whyWrongFiles(files: readonly SegmentFile[], log: FlushedLog): string | undefined {
+  const { folder, flushed, baseIndex } = log;
+  const firstIndex = sealedSegments(files, log)[0]?.firstIndex ?? flushed.segment;
+  const missing = firstIndex === baseIndex ? undefined : `${inDataFolder(folder)}/${segmentName(baseIndex)} is missing`;
+  return misnamedIn(files) ?? missing;
+}
+
+function misnamedIn(files: readonly SegmentFile[]): string | undefined {
+  const [first, ...more] = files.flatMap(({ misnamed }) => misnamed ?? []);
+  return more.length === 0 ? first : `${first}; ${more.length} more of its files are misplaced`;
+}
+
+/** The error if the file with the flushed position is missing or too short. */
+export function whyShort(path: string, sizeBytes: number | undefined, position: number): string | undefined {
+  if (sizeBytes === undefined) return `${inDataFolder(path)} is missing`;
+  // rule find-lost-batches
+  return sizeBytes < position ? `${inDataFolder(path)} has ${sizeBytes} bytes, and ${position} were synced` : undefined;
+}
+
+/** The segments before the one with the flushed position. */
+export function sealedSegments(files: readonly SegmentFile[], { baseIndex, flushed }: FlushedLog): SegmentSize[] {
+  return files
+    .filter(({ firstIndex, misnamed }) => {
+      return misnamed === undefined && firstIndex >= baseIndex && firstIndex < flushed.segment;
+    })
+    .map(({ firstIndex, sizeBytes }) => ({ firstIndex, sizeBytes }));
+}
+
+/**
+ * Files beyond the end of the log, from a segment that was never completed, or below its base, from a trim. An index
+ * and its segment are listed separately, because a crash may have left only one of them.
+ */
+export function leftoversIn(names: readonly string[], kept: readonly { firstIndex: number }[]): string[] {
+  const needed = new Set(kept.flatMap(({ firstIndex }) => [segmentName(firstIndex), indexName(firstIndex)]));
+  return names.filter((name) => isSegmentFile(name) && !needed.has(name));
+}

@@ -1,0 +1,123 @@
+/**
+ * Finds the end of a log's segments after an unclean stop, by reading them from the flushed position on. Nothing here
+ * writes: `segment-recovery.ts` applies the result.
+ * @module
+ */
+import type { DiskReads } from "../host/disk.ts";
+import type { Hash } from "../host/hash.ts";
+import { ChainReader, type OpenSegment } from "./batch-chain.ts";
+import { batchBytes } from "./batch-reader.ts";
+import { proofOfCorruption } from "./corruption-search.ts";
+import { inDataFolder, segmentName } from "./format.ts";
+import type { SegmentPosition } from "./group-state.ts";
+import {
+  type FlushedLog,
+  firstHeader,
+  leftoversIn,
+  readSegmentFiles,
+  type SegmentSize,
+  sealedSegments,
+  segmentIndexes,
+  whyNotSegment,
+  whyShort,
+  whyWrongFiles,
+} from "./segment-files.ts";
+import { positionAfter } from "./stored-batch.ts";
+import type { LogPosition } from "./types.ts";
+
+/** The state of a log's segments after an unclean stop. */
+export interface ScannedSegments {
+  /** End of the valid batches. It becomes the flushed position once they are synced. */
+  readonly flushed: SegmentPosition;
+  readonly segments: readonly SegmentSize[];
+  /** Segments of the log that have bytes above the old flushed position. */
+  readonly unsynced: readonly UnsyncedSegment[];
+  /** Names of the files to remove. */
+  readonly leftovers: readonly string[];
+  readonly keptBytes: number;
+  readonly truncatedBytes: number;
+  /** Set if data below the flushed position is missing or corrupt, or corruption was found above it. */
+  readonly corruption: string | undefined;
+}
+
+/** A file with valid batches from `from` to `read.position`, and possibly a torn write after them. */
+export interface UnsyncedSegment {
+  readonly path: string;
+  readonly from: number;
+  readonly read: ValidEnd;
+  readonly sizeBytes: number;
+}
+
+interface ValidEnd {
+  readonly position: number;
+  readonly end: LogPosition;
+}
+
+/** @throws {DataFolderError} A batch was written by a newer version. */
+export async function scanSegments(
+  disk: DiskReads,
+  hash: Hash,
+  log: FlushedLog & Pick<OpenSegment, "journaled">,
+): Promise<ScannedSegments> {
+  const { group, folder, flushed, journaled } = log;
+  const names = (await disk.list(folder)) ?? [];
+  // The file with the flushed position is opened below. Faults in other files don't prevent finding the log's end.
+  const others = segmentIndexes(names).filter((firstIndex) => firstIndex !== flushed.segment);
+  const files = await readSegmentFiles(disk, hash, log, others);
+  const segments = sealedSegments(files, log);
+  const unsynced: UnsyncedSegment[] = [];
+  let corruption = whyWrongFiles(files, log);
+  let current = flushed;
+  let [keptBytes, truncatedBytes] = [0, 0];
+  for (let firstIndex = flushed.segment; ; firstIndex = current.end.index) {
+    const from = firstIndex === flushed.segment ? flushed.position : 0;
+    const path = `${folder}/${segmentName(firstIndex)}`;
+    const file = await disk.open(path, { create: false });
+    if (!file) {
+      if (from > 0) corruption = whyShort(path, undefined, from);
+      break;
+    }
+    try {
+      const sizeBytes = await file.size();
+      const misnamed = whyNotSegment(await firstHeader(file), hash, { group, folder, firstIndex });
+      if (misnamed !== undefined && firstIndex > flushed.segment) break;
+      const unusable = misnamed ?? whyShort(path, sizeBytes, from);
+      if (unusable !== undefined) {
+        corruption ??= unusable;
+        break;
+      }
+      const segment = { file, group, firstIndex, sizeBytes, hash, journaled };
+      // rule read-from-flushed-position
+      const read = await readValid(segment, { position: from, end: current.end });
+      const proof = await proofOfCorruption(segment, read, files);
+      // rule find-corrupt-batches: this segment and later ones stay as they are, because a repair may need them
+      if (proof !== undefined) {
+        corruption = `${inDataFolder(path)} is bad at byte ${read.position}, and ${proof}`;
+        break;
+      }
+      truncatedBytes += sizeBytes - read.position;
+      // Its first batch was never written completely, so the segment does not exist.
+      if (read.position === 0) break;
+      if (sizeBytes > from) unsynced.push({ path, from, read, sizeBytes });
+      keptBytes += read.position - from;
+      if (current.segment < firstIndex) segments.push({ firstIndex: current.segment, sizeBytes: current.position });
+      current = { end: read.end, segment: firstIndex, position: read.position, commitIndex: flushed.commitIndex };
+    } finally {
+      await file.close();
+    }
+  }
+  if (current.position > 0) segments.push({ firstIndex: current.segment, sizeBytes: current.position });
+  const leftovers = corruption === undefined ? leftoversIn(names, segments) : [];
+  return { flushed: current, segments, unsynced, leftovers, keptBytes, truncatedBytes, corruption };
+}
+
+/** Reads batches as long as each one continues the log. */
+async function readValid(segment: OpenSegment, { position, end }: ValidEnd): Promise<ValidEnd> {
+  const reader = new ChainReader(segment);
+  for (;;) {
+    const { batch } = await reader.next(position, end, true);
+    if (!batch) return { position, end };
+    position += batchBytes(batch);
+    end = positionAfter(batch);
+  }
+}

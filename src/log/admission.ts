@@ -36,16 +36,16 @@ export function appendRejection(
   return context.rejection(batch.reserveUsable);
 }
 
-/** Largest batch that can be journaled: a frame without the other records that may belong to the batch. */
+/** Size of the largest batch that can be journaled: one frame, minus the other records that may accompany the batch. */
 function frameRoom({ frameMaxBytes }: LogSettings): number {
-  const beside = [markBody.bytes, voteBody.bytes, noteBody.noteAt + noteMaxBytes, 0].map(recordBytes);
-  return beside.reduce((room, bytes) => room - bytes, frameMaxBytes - frameHeader.bytes);
+  const overheads = [markBody.bytes, voteBody.bytes, noteBody.noteAt + noteMaxBytes, 0].map(recordBytes);
+  return overheads.reduce((room, bytes) => room - bytes, frameMaxBytes - frameHeader.bytes);
 }
 
 /** The error for an operation that a corrupt log doesn't allow. */
-export function corruptLog({ group, durable }: LogState, act: string, why: string): TailraceError {
-  const what = `Cannot ${act} the log of stream ${group}`;
+export function corruptLog({ group, durable }: LogState, action: string, why: string): TailraceError {
+  const what = `Cannot ${action} the log of stream ${group}`;
   const todo =
-    'Undamaged records can still be read. To append again, stop the node and run "tailrace repair" on its data folder';
+    'Intact records can still be read. To append again, stop the node and run "tailrace repair" on its data folder';
   return new TailraceError("damaged", { what, why, todo }, { streamId: group, nextOffset: durable.offset });
 }

@@ -1,6 +1,6 @@
 /**
- * Lets changes of a log other than appends run one at a time, while nothing is being written. Reads see the log before
- * or after a change, never a mix of both.
+ * Serializes the operations that change a log other than by appending, and keeps writes out while one runs. A read sees
+ * the log before or after a change, never a mix of both.
  * @module
  */
 import { DiskError } from "../base/disk-errors.ts";
@@ -15,9 +15,9 @@ export class ChangeLock {
   readonly #context: LogContext;
   readonly #events: { changing(): void; corrupted(error: TailraceError): void };
   #changes: Promise<void> = Promise.resolve();
-  /** Running and waiting changes. */
+  /** Number of running and waiting changes. */
   #changing = 0;
-  /** Changes since the log was opened. */
+  /** Number of changes started since the log was opened. */
   #changesBegun = 0;
 
   /** @param events Called before a change begins, and when a read finds corruption. */
@@ -42,10 +42,10 @@ export class ChangeLock {
    */
   creating(made: Promise<unknown>): void {
     this.#changing += 1;
-    const over = () => {
+    const done = () => {
       this.#changing -= 1;
     };
-    this.#changes = made.then(over, over);
+    this.#changes = made.then(done, done);
   }
 
   /** Waits for all requested changes. */
@@ -54,7 +54,7 @@ export class ChangeLock {
   }
 
   /**
-   * Runs a read, and repeats it if a change began during it. If the log was removed, the error says so, whatever the
+   * Runs a read, and repeats it if a change began during it. If the log was removed, throws that error, whatever the
    * read found in the files.
    */
   async read<T>(read: () => Promise<T>): Promise<T> {
@@ -67,7 +67,7 @@ export class ChangeLock {
         if (this.#queue.closedBy) throw this.#queue.closedBy;
         if (changesBegun === this.#changesBegun) return found;
       } catch (error) {
-        // If the folder is closing, the error says that instead.
+        // Report a removed log or a closing folder instead of the read error that it caused.
         const rejection = this.#queue.closedBy ?? this.#context.rejection(1);
         if (rejection) throw rejection;
         if (changesBegun === this.#changesBegun) {

@@ -1,16 +1,16 @@
 /**
- * Moves a log's commit index. Readers by offset need the offset at the commit index, too. If only segments hold that batch, its
- * offset is read from there before the commit index moves.
+ * Advances a log's commit index. Readers also need the offset at that index. If the batch is only in a segment, its
+ * offset is read from disk before the commit index advances.
  * @module
  */
 import { assert } from "../base/assert.ts";
 import type { LogState } from "./log-state.ts";
 
-/** The log of a commit index. */
+/** The log that owns a commit index. */
 interface CommitOwner {
   /** Reads the offset at an index. */
   offsetAt(index: number): Promise<number>;
-  /** Called after each change. */
+  /** Called whenever the commit index advances. */
   commitMoved(): void;
 }
 
@@ -28,11 +28,11 @@ export class CommitIndex {
   /** All batches below `index` are committed. */
   set(index: number): void {
     const log = this.#log;
-    assert(index <= log.durable.index, `commit ${index} is beyond what is durable, ${log.durable.index}`);
+    assert(index <= log.durable.index, `commit ${index} is beyond the durable end ${log.durable.index}`);
     log.committed = Math.max(log.committed, index);
     if (index <= log.commit.index) return;
     log.machine.committed(index);
-    const offset = this.#known(index);
+    const offset = this.#offsetInMemory(index);
     if (offset !== undefined) this.#move(index, offset);
     else this.#reading ??= this.#readOffset(index);
   }
@@ -42,7 +42,7 @@ export class CommitIndex {
     while (this.#reading) await this.#reading;
   }
 
-  #known(index: number): number | undefined {
+  #offsetInMemory(index: number): number | undefined {
     const { durable, flushed, unflushed } = this.#log;
     if (index === durable.index) return durable.offset;
     if (index === flushed.end.index) return flushed.end.offset;

@@ -10,7 +10,7 @@ import type { SegmentContext } from "./segment.ts";
 import type { LogSettings } from "./settings.ts";
 import type { SyncCounts } from "./types.ts";
 
-/** Counters of all logs in a data folder since its start. */
+/** Counters of all logs in a data folder since it was opened. */
 export interface LogCounters {
   readonly syncs: SyncCounts;
   flushes: number;
@@ -40,18 +40,18 @@ export interface LogContext extends SegmentContext {
   readonly groupsFolder: string;
   /**
    * The error that rejects an append now; `undefined` accepts it.
-   * @param reserveUsable Part of the reserved disk space that the append may use, from 0 to 1.
+   * @param reserveUsable Fraction of the reserved disk space that the append may use, from 0 to 1.
    */
   rejection(reserveUsable: number): Error | undefined;
   /** The disk had no room for appends that `rejection` had accepted. */
   rejected(error: NoRoomError): void;
   /** A flushed position has advanced. It is written with one of the next frames. */
   flushedPositionMoved(group: number): void;
-  /** A flushed position that is not written yet is obsolete. */
+  /** Discards a group's unwritten flushed position, which has become obsolete. */
   dropFlushedPosition(group: number): void;
   /**
-   * Adds a log's flushed position to a frame if it is not written yet. Returns false if it doesn't fit. It must precede
-   * batches that follow it.
+   * Adds a log's flushed position to a frame if it is not written yet. Returns false if it doesn't fit. In the journal,
+   * the position must precede the batches that continue from it.
    */
   writeFlushedPosition(group: number, frame: FrameBuilder): boolean;
   /** The log's part of the snapshot grew, or shrank if `bytes` is negative. */
@@ -60,6 +60,6 @@ export interface LogContext extends SegmentContext {
   corrupted(group: number, why: string): void;
   /** A write or sync has failed permanently. */
   failed(error: Error): void;
-  /** The permanent failure. Nothing is written after it. */
+  /** The permanent failure, if any. Nothing is written after it. */
   failure(): Error | undefined;
 }

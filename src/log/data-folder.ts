@@ -49,11 +49,11 @@ export interface DataFolderOptions {
   readonly hash: Hash;
   readonly random: Random;
   readonly settings?: LogOptions;
-  /** Id of the node that owns the folder. Left out: the id in the folder, or a random one for a new folder. */
+  /** Id of the node that owns the folder. Defaults to the id stored in the folder, or a random one for a new folder. */
   readonly nodeId?: string;
   /** The group whose batches create the other groups. The id of a group is the index of its batch there. */
   readonly idsFrom?: number;
-  /** Called during recovery with the number of recovered groups, and of all groups. */
+  /** Called during recovery with the number of groups recovered so far and the total. */
   readonly progress?: (done: number, all: number) => void;
   /** Called when a read finds that a log is corrupt. The log rejects appends from then on. */
   readonly onCorruption?: (group: number, why: string) => void;
@@ -61,7 +61,7 @@ export interface DataFolderOptions {
 
 /** A data folder with the operations of `tailrace repair`. */
 export interface RepairableFolder extends DataFolder {
-  /** Ends a corrupt log at `to`, a position in its segments above the base. All batches before it are valid. */
+  /** Truncates a corrupt log at `to`, a position in its segments above the base. All batches before it are valid. */
   truncateCorrupt(group: number, to: SegmentPosition): Promise<void>;
 }
 
@@ -129,7 +129,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     this.failed = new Promise((resolve) => {
       this.#fail = resolve;
     });
-    const failed = (error: Error) => this.#failedForGood(error);
+    const failed = (error: Error) => this.#failPermanently(error);
     const { syncs } = counters;
     this.#journal = new Journal(
       {
@@ -152,7 +152,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       ...{ disk, clock, hash, settings, counters, failed },
       handles: new FileHandles(disk, settings.segmentHandles),
       indexes: new IndexMemory(settings.indexMemoryBytes),
-      // rule flushes-at-once: two sync at the same time, however many wait
+      // rule flushes-at-once: at most two flushes sync concurrently, however many are waiting
       flushSlots: new Slots(2),
       folderSyncs: new FolderSyncs(disk, syncs),
       journal: this.#journal,
@@ -241,7 +241,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       ...{ vote: { term: 0 }, life: 0, floor: noFloor, base, hasFiles: false, flushed },
       ...{ end: start, note: group.note, openTruncation: undefined },
     };
-    this.#checkSnapshotRoom(recordBytes(stateBytes(groupState)));
+    this.#checkSnapshotLimit(recordBytes(stateBytes(groupState)));
     const state = logStateOf(group.group, firstLogNumber, groupState, new UnflushedBatches(0));
     const log = this.#add(state, []);
     const payload = checkpointPayload(0, new Uint8Array(digestBytes), group.checkpointState);
@@ -272,14 +272,14 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const folder = `${this.#context.groupsFolder}/${group}`;
     await this.#context.handles.closeBelow(folder);
     await removeGroup(this.#options.disk, this.#options.path, group);
-    // A file that was opened in between would keep its disk space in use.
+    // A read may have reopened a file during the removal, and its handle would pin the disk space.
     await this.#context.handles.closeBelow(folder);
   }
 
   async rebuild(group: NewGroup, why = "it was lost on this node and is being rebuilt"): Promise<GroupLog> {
     const old = present(this.#logs.get(group.group), `group ${group.group} does not exist`);
     const what = `The log of the stream with id ${group.group}`;
-    const words = { what, why, todo: "Ask again" };
+    const words = { what, why, todo: "Try again" };
     let log: GroupLog;
     try {
       await old.close(new TailraceError("not_ready", words, { fate: "nothing_written" }));
@@ -292,7 +292,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const folder = `${this.#context.groupsFolder}/${group.group}/${logNumber}`;
     await this.#context.handles.closeBelow(folder);
     await removeLog(this.#options.disk, this.#options.path, group.group, logNumber);
-    // A file that was opened in between would keep its disk space in use.
+    // A read may have reopened a file during the removal, and its handle would pin the disk space.
     await this.#context.handles.closeBelow(folder);
     return log;
   }
@@ -314,8 +314,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   writeSnapshot(frame: FrameBuilder): void {
     for (const { state } of this.#logs.values()) {
-      // rule snapshot-has-unflushed-groups: only the journal knows them
-      if (!isMade(state)) continue;
+      // rule snapshot-has-unflushed-groups: they exist only in the journal
+      if (!isJournaled(state)) continue;
       const group = groupStateOf(state);
       const at = frame.add(RecordKind.state, state.group, state.logNumber, stateBytes(group));
       writeState(frame.bytes, at, group);
@@ -344,11 +344,11 @@ class OpenFolder implements RepairableFolder, JournalHost {
     });
     counts.other += recovered.syncs;
     for (const found of recovered.logs) this.#add(found.state, found.segments);
-    // The logs have taken what they need of it.
+    // The logs have taken what they need from the replay.
     replayed.groups.clear();
-    // rule remove-index-before-writing: if the next frame were lost, the index would hide all frames behind it
+    // rule remove-index-before-writing: if the next frame were lost, the index would hide all later frames
     counts.folder += await removeJournalIndex(disk, `${path}/journal`);
-    // rule start-with-a-frame: after a clean stop, too, or the next crash could lose what was written after it
+    // rule start-with-a-frame: needed even after a clean stop, or the next crash could lose later writes
     await this.#journal.open(new StartRecords(recovered.logs, kind === "recovered"));
     this.report = {
       ...this.report,
@@ -379,7 +379,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   /** Limits the number of groups: the journal's snapshot must fit into a quarter of a file. */
-  #checkSnapshotRoom(bytes: number): void {
+  #checkSnapshotLimit(bytes: number): void {
     const value = Math.floor(this.#context.settings.journalFileBytes / 4) - frameHeader.bytes;
     const actual = this.#snapshotBytes + bytes;
     if (actual <= value) return;
@@ -415,20 +415,20 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   async #writeRebuiltLog(old: JournaledLog, group: NewGroup): Promise<GroupLog> {
     const { hash } = this.#options;
-    const settled = new Promise<GroupLog>((resolve, refused) => {
+    const settled = new Promise<GroupLog>((resolve, rejected) => {
       // The log is replaced before any other code runs, or the next snapshot would contain the old one.
-      const begun = (state: LogState) => {
+      const created = (state: LogState) => {
         this.#drop(old);
         resolve(this.#add(state, []));
       };
-      this.#journal.submit(new RebuiltLog(old.state, group, { journal: this.#journal, hash }, { begun, refused }));
+      this.#journal.submit(new RebuiltLog(old.state, group, { journal: this.#journal, hash }, { created, rejected }));
     });
     // If the journal has failed, `settled` never settles.
     return await Promise.race([settled, this.#journal.idle().then(() => settled)]);
   }
 
   /**
-   * Space that segments will need: for batches that were unflushed at the last check, and at most for everything
+   * Upper bound on the space that future flushes need: the unflushed bytes at the last check, plus everything queued or
    * appended since.
    */
   #unflushedBytes(): number {
@@ -448,7 +448,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     return count;
   }
 
-  #failedForGood(error: Error): void {
+  #failPermanently(error: Error): void {
     if (this.#failure) return;
     this.#failure = error;
     this.#fail(error);
@@ -463,13 +463,13 @@ class OpenFolder implements RepairableFolder, JournalHost {
       await this.#reclamation.stop();
       for (const log of logs) await log.idle();
       for (const log of logs) await log.segments.close();
-      // rule corruption-is-no-clean-stop: only a start that reads the segments finds corruption beyond the flushed position
+      // rule corruption-is-no-clean-stop: corruption beyond the flushed position is found only if the next start reads
+      // the segments
       const isClean = !logs.some(({ isIncomplete }) => isIncomplete);
       // rule failure-is-no-clean-stop: after a failure the next start must read the segments
       if (!this.#failure) await this.#writeIndex(await this.#journal.close({ isClean }));
     } catch (error) {
-      // A stop that isn't clean loses nothing: the next start only has more to read. A permanent failure was already
-      // reported.
+      // An unclean stop loses nothing: the next start only has more to read. A permanent failure was already reported.
       const isKnown = error instanceof NoRoomError || (error instanceof DiskError && this.#failure !== undefined);
       if (!isKnown) throw error;
     } finally {
@@ -477,7 +477,10 @@ class OpenFolder implements RepairableFolder, JournalHost {
     }
   }
 
-  /** Saves the next start the replay. But corruption may be in the journal, where only a replay finds all of it. */
+  /**
+   * Writes the index that lets the next start skip the replay. Skipped if a log is corrupt: the corruption may be in
+   * the journal, where only a replay finds all of it.
+   */
   async #writeIndex(stopped: StoppedJournal | undefined): Promise<void> {
     // rule no-index-with-corruption
     if (!stopped || this.#countCorruptLogs() > 0) return;
@@ -511,6 +514,6 @@ function needsFiles(log: JournaledLog | undefined): boolean {
 }
 
 /** Whether the group is in the journal: its batch 0 is durable. */
-function isMade(state: LogState): boolean {
+function isJournaled(state: LogState): boolean {
   return state.durable.index > 0;
 }

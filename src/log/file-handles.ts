@@ -9,7 +9,7 @@ interface Entry {
   readonly path: string;
   readonly file: Promise<DiskFile | undefined>;
   uses: number;
-  /** Called when the last use is over. */
+  /** Called when the last use ends. */
   onUnused: () => void;
 }
 

@@ -1,5 +1,5 @@
 /**
- * The contents of one flush, and the facts about them that its batch headers have.
+ * Assembles the contents of one flush, and derives its index entries and flushed position from the batch headers.
  * @module
  */
 import { assert, present } from "../base/assert.ts";
@@ -18,9 +18,9 @@ export interface DirectWrite {
   readonly parts: readonly Uint8Array[];
   readonly bytes: number;
   readonly batches: number;
-  /** The batches are durable. */
+  /** Called when the batches are durable. */
   written(): void;
-  /** The batches are written, and their sync begins. */
+  /** Called when the batches are written and their sync begins. */
   syncing(): void;
 }
 
@@ -49,7 +49,7 @@ function* headersIn(bytes: Uint8Array): Generator<{ view: DataView; header: Uint
 /** Headers of a direct write. */
 function* directHeaders(direct: DirectWrite | undefined): Generator<{ view: DataView; header: Uint8Array }> {
   for (let i = 0; direct && i < direct.parts.length; i += 2) {
-    const header = present(direct.parts[i], "a round's part is missing");
+    const header = present(direct.parts[i], "a direct write lacks a header");
     yield { view: viewOf(header), header };
   }
 }

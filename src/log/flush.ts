@@ -31,14 +31,14 @@ export interface DirectWriteLimit {
   readonly alone: boolean;
 }
 
-/** Source of large appends, with callbacks for the outcome of flushes. */
+/** Supplies large appends, and has callbacks for the outcome of flushes. */
 export interface FlushSource {
   /** Takes queued appends within the limits, and assigns their positions. */
   takeDirectWrite(limit: DirectWriteLimit): DirectWrite | undefined;
   /** Whether the next batch is a checkpoint. The answer remains valid until the batch is taken. */
   nextIsCheckpoint(): boolean;
-  /** A flush is over. `well` is true if it succeeded. */
-  flushed(well: boolean): void;
+  /** Called when a flush has ended. */
+  flushed(succeeded: boolean): void;
   /** The disk is full. All batches that are not durable lose their positions. */
   flushRejected(error: NoRoomError): void;
 }
@@ -69,7 +69,7 @@ const flushesAtOnce = 2;
 /** Delay before a rollback is tried again. It fails while the process has too many open files. */
 const rollBackRetryMs = 100;
 
-/** Most unflushed batches of one flush. They are listed synchronously, which blocks all other work. */
+/** Maximum number of unflushed batches in one flush. They are listed synchronously, which blocks all other work. */
 const flushMaxBatches = 2_000;
 
 /** Runs the flushes of one log. */
@@ -81,11 +81,11 @@ export class Flusher {
   /** Running flushes, in order. */
   #flushes: readonly Flush[] = none;
   #rejection: NoRoomError | undefined;
-  /** Error code of the system for the last rejected flush. */
+  /** System error code of the last rejected flush. */
   #lastRejectionCode: string | undefined;
   /** Whether a direct write was rejected. Rejected flushes from the journal lose nothing. */
   #rejectsDirectWrite = false;
-  /** Removes the bytes of rejected flushes. */
+  /** The running rollback, which removes the bytes of rejected flushes. */
   #rollingBack: Promise<void> | undefined;
   /** A running change of the log. No flush begins during it. */
   #held: Promise<unknown> | undefined;
@@ -196,12 +196,12 @@ export class Flusher {
     this.#broken ??= this.#context.failure();
     const slot = new Slot(this.#context.flushSlots);
     try {
-      const taken = await this.#takeInTurn(flush, before, { slot, isTaken });
+      const taken = await this.#takeInOrder(flush, before, { slot, isTaken });
       if (!taken) return;
       if (flush.begins) await this.#writer.begin(taken.startIndex);
       const segment = present(this.#segments.active, "a flush has no segment");
       // rule flushed-position-after-sync: the position advances when this write has been synced
-      if (!(await this.#writer.write(segment.path, taken, flush.begins, () => this.#syncTurn(before, slot)))) return;
+      if (!(await this.#writer.write(segment.path, taken, flush.begins, () => this.#waitToSync(before, slot)))) return;
       segment.grow(taken.index, flush.endPosition);
       this.#count(taken);
       this.#log.flushed = taken.flushed;
@@ -218,7 +218,7 @@ export class Flusher {
    * Waits for a slot and for earlier flushes to take their batches, then takes batches. Holds no slot while waiting for
    * another flush.
    */
-  async #takeInTurn(
+  async #takeInOrder(
     flush: Flush,
     before: readonly Flush[],
     { slot, isTaken }: { slot: Slot; isTaken: () => void },
@@ -245,9 +245,11 @@ export class Flusher {
     }
   }
 
-  /** Waits until earlier flushes have been synced. False if they failed: then this one must not be synced. */
-  async #syncTurn(before: readonly Flush[], slot: Slot): Promise<boolean> {
-    // rule one-sync-at-a-time: of one file, so that a failed sync is known before the next one begins
+  /**
+   * Waits until earlier flushes have been synced. Returns false if one failed, in which case this flush must not sync.
+   */
+  async #waitToSync(before: readonly Flush[], slot: Slot): Promise<boolean> {
+    // rule one-sync-at-a-time: a failed sync of a file must be known before the next one begins
     if (this.#unsettled(before).length > 0) {
       slot.release();
       await Promise.all(before.map(({ settled }) => settled));
@@ -302,7 +304,7 @@ export class Flusher {
     const limit = { roomBytes: batchMaxBytes - bytes, begins: mayBegin && flush.begins, alone: bytes === 0 };
     const direct = flush.direct && isAllUnflushed ? this.#source.takeDirectWrite(limit) : undefined;
     if (entries.length === 0 && !direct) {
-      // The next flush may check this before the current one is over.
+      // The next flush may check this before the current one has ended.
       flush.begins = false;
       flush.endPosition = start;
       return undefined;
@@ -321,7 +323,7 @@ export class Flusher {
   }
 
   /**
-   * The flushed position and the index are taken from these headers, which no start may have checked. Payloads keep
+   * The flushed position and the index are taken from these headers, which recovery may not have checked. Payloads keep
    * their checksums, and are checked when they are read.
    * @throws {DiskError} A header is corrupt.
    */
@@ -359,15 +361,15 @@ export class Flusher {
     this.#context.failed(this.#broken);
   }
 
-  /** After the last of the flushes that found the disk full: removes their bytes, then reports the rejection. */
+  /** Runs after the last flush that found the disk full. Rolls back their bytes, then reports the rejection. */
   #endRejection(rejection: NoRoomError): void {
     this.#rollingBack ??= this.#rollBack()
       .then(() => {
         this.#rejection = undefined;
         this.#rollingBack = undefined;
-        const refusesRound = this.#rejectsDirectWrite;
+        const rejectsDirectWrite = this.#rejectsDirectWrite;
         this.#rejectsDirectWrite = false;
-        if (refusesRound) this.#source.flushRejected(rejection);
+        if (rejectsDirectWrite) this.#source.flushRejected(rejection);
         this.#source.flushed(false);
       })
       .catch((error: unknown) => {

@@ -13,16 +13,17 @@ export class FlushedPositions {
   readonly #stateOf: (group: number) => LogState | undefined;
   /** Groups whose flushed position has advanced since it was written. */
   readonly #waiting = new Set<number>();
-  /** Groups with a flushed position, or a record of their first file, in the frame that is being written. */
+  /** Groups whose flushed position is in the frame being written. */
   #inFrame: number[] = [];
-  #placesInFrame: number[] = [];
+  /** Groups for which that frame records that their first segment exists. */
+  #placedInFrame: number[] = [];
 
   constructor(stateOf: (group: number) => LogState | undefined) {
     this.#stateOf = stateOf;
   }
 
   /** Whether there are positions to write. */
-  get wait(): boolean {
+  get hasWaiting(): boolean {
     return this.#waiting.size > 0;
   }
 
@@ -37,25 +38,25 @@ export class FlushedPositions {
     this.#inFrame = this.#inFrame.filter((waiting) => waiting !== group);
   }
 
-  /** A log was removed. Nothing of it may be applied to a new log of the same group. */
+  /** A log was removed. None of its state may carry over to a new log of the same group. */
   forget(group: number): void {
     this.drop(group);
-    this.#placesInFrame = this.#placesInFrame.filter((placed) => placed !== group);
+    this.#placedInFrame = this.#placedInFrame.filter((placed) => placed !== group);
   }
 
   /** Adds as many positions as fit. */
   write(frame: FrameBuilder): void {
-    this.#placesInFrame = [];
+    this.#placedInFrame = [];
     for (const group of this.#waiting) {
       const state = this.#stateOf(group);
       if (!state || state.hasFiles || !isFlushed(state)) continue;
       if (!frame.fits(0)) return;
       frame.add(RecordKind.placed, group, state.logNumber, 0);
-      this.#placesInFrame.push(group);
+      this.#placedInFrame.push(group);
     }
     for (const group of this.#waiting) {
-      // A flushed position that doesn't fit can be recorded later. Until then, recovery reads the segments from the previous one
-      // on.
+      // A flushed position that doesn't fit can be recorded later. Until then, recovery reads the segments from the
+      // previous one on.
       if (!this.writeOne(group, frame)) return;
     }
   }
@@ -76,7 +77,7 @@ export class FlushedPositions {
 
   /** The frame is durable. */
   written(): void {
-    for (const group of this.#placesInFrame) {
+    for (const group of this.#placedInFrame) {
       const state = this.#stateOf(group);
       if (state) state.hasFiles = true;
     }
@@ -88,6 +89,6 @@ export class FlushedPositions {
     // The positions must still precede batches that are journaled later.
     for (const group of this.#inFrame) this.#waiting.add(group);
     this.#inFrame = [];
-    this.#placesInFrame = [];
+    this.#placedInFrame = [];
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The binary formats of a data folder: positions and constants of docs/format.md, with the same names. Readers and
- * writers share nothing else.
+ * The binary formats of a data folder: byte positions and constants, named as in docs/format.md. Readers and writers
+ * share nothing else.
  * @module
  */
 import { batchHeaderBytes } from "../base/batch.ts";
@@ -33,7 +33,7 @@ export const batchHeader = {
   digestAt: 96,
   /** "TR". */
   magic: 0x5254,
-  /** A reader may ignore flags 0 to 7 that it doesn't know, but not 8 to 15. */
+  /** A reader may ignore unknown flags in bits 0 to 7, but not in bits 8 to 15. */
   flagsToKnow: 0xff00,
 } as const;
 
@@ -84,7 +84,7 @@ export const recordHeader = {
   groupAt: 8,
   /** Flag: a copy of a batch that an older frame holds. */
   carried: 1,
-  /** Flag of a cut: segments are truncated, too. */
+  /** Flag of a `cut` record: the truncation reaches into the segments. */
   cutsSegments: 2,
 } as const;
 
@@ -107,10 +107,13 @@ export const RecordKind = {
 } as const;
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind];
 
-/** Body of a vote record: term, then disk id and life of the replica that got the vote. Zeros: none yet. */
+/** Body of a vote record: term, then disk id and generation of the replica voted for, or zeros if none. */
 export const voteBody = { bytes: 32, termAt: 0, diskIdAt: 8, lifeAt: 24 } as const;
 
-/** Body of mark and cut records: a position in the segments, with facts about the batch before it. */
+/**
+ * Body of `mark` (flushed position) and `cut` (truncation) records: a position in the segments, with the term, time and
+ * digest of the preceding batch.
+ */
 export const markBody = {
   bytes: 88,
   endAt: 0,
@@ -129,7 +132,7 @@ export const baseBody = { bytes: 16, indexAt: 0, offsetAt: 8 } as const;
 /** Body of a log record: base and end of the new log. The record has the new log number. */
 export const logBody = { bytes: 104, baseAt: 0, markAt: 16 } as const;
 
-/** Body of life records. */
+/** Body of `life` records: the replica generation. */
 export const lifeBody = { bytes: 8, lifeAt: 0 } as const;
 
 /** Body of floor records. */
@@ -157,7 +160,7 @@ export const stateBody = {
   openCut: 2,
 } as const;
 
-/** A position in a log, with facts about the batch before it. */
+/** A position in a log, with the term, time and digest of the preceding batch. */
 export const positionBody = { bytes: 64, indexAt: 0, offsetAt: 8, timeAt: 16, termAt: 24, digestAt: 32 } as const;
 
 /** Largest note of a group. */
@@ -187,15 +190,17 @@ export const indexFile = {
   entryPositionAt: 24,
   /** Smallest distance between two entries, in bytes of the segment. */
   interval: 4096,
-  /** Behind the entries, the index of each control batch. */
+  /** The entries are followed by the index of each control batch. */
   controlBytes: 8,
 } as const;
 
-/** The journal's index: a header, an entry for each journal file, then the unflushed batches of each log that has any. */
+/**
+ * The journal's index: a header, an entry for each journal file, then the unflushed batches of each log that has any.
+ */
 export const journalIndexFile = {
-  /** In the folder of the journal. */
+  /** File name within the journal's folder. */
   name: "unflushed.index",
-  /** A journal of 4 GiB needs less than 20 bytes for each 144 of its own. */
+  /** Enough for a journal of 4 GiB: the index takes less than 20 bytes per 144 bytes of journal. */
   maxBytes: 1 << 30,
   headerBytes: 32,
   crcAt: 0,
@@ -209,12 +214,12 @@ export const journalIndexFile = {
   /** "TRJX". */
   magic: 0x584a5254,
   version: 1,
-  /** The entry of a file: its number, then that of its first frame. */
+  /** Entry for a journal file: the file's number, then the number of its first frame. */
   fileBytes: 16,
   firstFrameAt: 8,
-  /** The group precedes its unflushed batches. */
+  /** The group id precedes its unflushed batches. */
   groupBytes: 8,
-  /** Bytes behind the clean frame that the fingerprint covers. */
+  /** Bytes after the clean frame that the fingerprint covers. */
   behindBytes: 64 << 10,
 } as const;
 
@@ -227,7 +232,7 @@ export const unflushedList = {
   countAt: 24,
   controlsAt: 28,
   entryBytes: 16,
-  /** Twice the number of the entry, plus 1 for a checkpoint. */
+  /** A control batch is stored as twice its entry number, plus 1 for a checkpoint. */
   controlBytes: 4,
 } as const;
 
@@ -261,7 +266,7 @@ export function indexName(firstIndex: number): string {
   return `${String(firstIndex).padStart(20, "0")}.index`;
 }
 
-/** First index according to a segment's file name; `undefined` for other names. */
+/** Parses the first index from a segment's file name; `undefined` for other names. */
 export function parseSegmentName(name: string): number | undefined {
   const digits = /^(\d{20})\.log$/.exec(name)?.[1];
   if (digits === undefined) return undefined;
@@ -269,10 +274,10 @@ export function parseSegmentName(name: string): number | undefined {
   return Number.isSafeInteger(index) ? index : undefined;
 }
 
-/** Whether a file of this name is a segment or the index of one. */
+/** Whether this is the name of a segment or of a segment's index. */
 export function isSegmentFile(name: string): boolean {
   return /^\d{20}\.(log|index)$/.test(name);
 }
 
-/** The folder in which `tailrace restore` writes a data folder, until that is complete. */
+/** Name of the staging folder in which `tailrace restore` builds a data folder. */
 export const restoreDraftName = "restore.new";

@@ -1,5 +1,5 @@
 /**
- * Builds journal frames. They stay in memory for a while, where unflushed batches can be read without the disk.
+ * Builds journal frames. Recent frames stay in memory, so that their unflushed batches can be read without disk I/O.
  * @module
  */
 import { putU16, putU32, putU64, roundUp } from "../base/bytes.ts";
@@ -90,7 +90,7 @@ export function recordBytes(bodyBytes: number): number {
  * Circular memory for the newest frames.
  *
  * A frame that begins at logical position p is at p modulo the capacity, in one piece. If it reaches beyond the
- * capacity, the rest is in the slack behind it.
+ * capacity, the rest is in the slack area that follows.
  */
 export class FrameArena {
   readonly #memory: Uint8Array;
@@ -123,7 +123,7 @@ export class FrameArena {
     return new FrameBuilder(this.#memory.subarray(start, start + Math.min(maxBytes, this.#frameMaxBytes)));
   }
 
-  /** The frame that was begun last is written, and has this length. */
+  /** Records the length of the most recent frame, once it is written. */
   end(bytes: number): void {
     const border = (Math.floor(this.#head / this.#capacity) + 1) * this.#capacity;
     if (this.#head + bytes <= border) return;
@@ -136,7 +136,8 @@ export class FrameArena {
    * memory.
    */
   bytesAt(position: number, length: number): Uint8Array | undefined {
-    // Two frames less than the capacity: the frame being built, and one whose part in the slack may be overwritten.
+    // The readable window is two frames smaller than the capacity: the frame being built, and one whose part in the
+    // slack may be overwritten.
     if (position < this.#first || position < this.#head - this.#capacity + 2 * this.#frameMaxBytes) return undefined;
     const inSlack = position >= this.#slackStart && position < this.#slackEnd;
     const start = (position % this.#capacity) + (inSlack ? this.#capacity : 0);

@@ -1,6 +1,6 @@
 /**
- * Reports when a node begins to reject appends because its disk is full, and when it accepts them again. Otherwise only the
- * clients would know.
+ * Reports when a node begins to reject appends because its disk is full, and when it accepts them again. Otherwise only
+ * the clients would know.
  * @module
  */
 import type { NoRoomError } from "../base/disk-errors.ts";
@@ -8,7 +8,7 @@ import type { Clock, Timer } from "../host/clock.ts";
 
 export interface FullDiskWatchOptions {
   readonly clock: Clock;
-  /** Why appends are rejected for want of space; undefined: they are accepted. */
+  /** The error if appends are rejected for lack of space, otherwise undefined. */
   readonly noRoom: () => NoRoomError | undefined;
   readonly becameFull: (why: NoRoomError) => void;
   readonly hasRoomAgain: () => void;
@@ -16,7 +16,7 @@ export interface FullDiskWatchOptions {
 
 const checkEveryMs = 5_000;
 
-/** Checks until it is stopped, every 5 seconds: so a disk that is full again and again doesn't fill the log. */
+/** Checks every 5 seconds until stopped. Polling keeps a disk that hovers around full from flooding the log output. */
 export class FullDiskWatch {
   readonly #options: FullDiskWatchOptions;
   #reported: NoRoomError | undefined;

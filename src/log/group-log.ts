@@ -41,8 +41,8 @@ import type {
 import { UnflushedBatches } from "./unflushed.ts";
 import { WriteQueue } from "./write-queue.ts";
 
-/** The parts of a log that is in use. */
-interface LogWork {
+/** The components that a log needs only once it is used. */
+interface ActiveParts {
   readonly queue: WriteQueue;
   readonly reader: LogReader;
   readonly termStarts: TermStarts;
@@ -56,12 +56,12 @@ export class JournaledLog implements GroupLog {
   readonly segments: Segments;
   readonly #context: LogContext;
   readonly #commit: CommitIndex;
-  #working: LogWork | undefined;
-  /** Corruption that a read found. It can be repaired while the node runs, unlike one that was found at the start. */
-  #corruptionRead: string | undefined;
-  /** Resolves when a removal that has begun succeeded or failed. */
+  #activeParts: ActiveParts | undefined;
+  /** Corruption found by a read. Unlike corruption found by recovery, it can be repaired while the node runs. */
+  #corruptionFromRead: string | undefined;
+  /** Resolves when the pending removal has succeeded or failed. */
   #removal: Promise<void> | undefined;
-  #removalOver: (() => void) | undefined;
+  #endRemoval: (() => void) | undefined;
   #durableListeners: Listeners | undefined;
   #rolledBackListeners: Listeners | undefined;
   #commitListeners: Listeners | undefined;
@@ -73,13 +73,13 @@ export class JournaledLog implements GroupLog {
     this.#commit = new CommitIndex(state, this);
   }
 
-  /** Created on first use: a node opens thousands of logs at its start, and soon uses only a few. */
-  get #work(): LogWork {
-    this.#working ??= this.#makeWork();
-    return this.#working;
+  /** Created on first use: a node opens thousands of logs at startup, and most of them stay idle. */
+  get #active(): ActiveParts {
+    this.#activeParts ??= this.#createParts();
+    return this.#activeParts;
   }
 
-  #makeWork(): LogWork {
+  #createParts(): ActiveParts {
     const { state, segments } = this;
     const context = this.#context;
     const queue = new WriteQueue(state, segments, context, this);
@@ -91,9 +91,9 @@ export class JournaledLog implements GroupLog {
   }
 
   /** Runs a read before or after a change of the log, never during one. */
-  #read<T>(read: (work: LogWork) => Promise<T>): Promise<T> {
-    const work = this.#work;
-    return work.changeLock.read(() => read(work));
+  #read<T>(read: (parts: ActiveParts) => Promise<T>): Promise<T> {
+    const parts = this.#active;
+    return parts.changeLock.read(() => read(parts));
   }
 
   get group(): number {
@@ -109,7 +109,7 @@ export class JournaledLog implements GroupLog {
   }
 
   get end(): LogPosition {
-    return this.#work.queue.end;
+    return this.#active.queue.end;
   }
 
   get appliedEnd(): number {
@@ -144,9 +144,9 @@ export class JournaledLog implements GroupLog {
     return this.state.corruption;
   }
 
-  /** Whether the start of the node found corruption that is not repaired. */
+  /** Whether recovery found corruption that is still unrepaired. */
   get isIncomplete(): boolean {
-    return this.state.corruption !== undefined && this.state.corruption !== this.#corruptionRead;
+    return this.state.corruption !== undefined && this.state.corruption !== this.#corruptionFromRead;
   }
 
   attach(machine: StateMachine): void {
@@ -154,31 +154,31 @@ export class JournaledLog implements GroupLog {
   }
 
   setSegmentLimits(limits: SegmentLimits | undefined): void {
-    this.#work.queue.rolling.limits = limits;
+    this.#active.queue.rolling.limits = limits;
   }
 
   append(proposal: Proposal): Promise<AppendedBatch> {
-    return this.#work.queue.append(proposal);
+    return this.#active.queue.append(proposal);
   }
 
   appendStored(batch: VerifiedBatch, options: StoredAppendOptions = {}): Promise<AppendedBatch> {
-    return this.#work.queue.appendStored(batch, options);
+    return this.#active.queue.appendStored(batch, options);
   }
 
   whenDurable(index: number): Promise<void> {
-    return this.#work.queue.whenDurable(index);
+    return this.#active.queue.whenDurable(index);
   }
 
   /** Creates the log by writing batch 0. Its record adds the group to the journal. */
   make(batch0: Proposal, appendTimeMicros: number): Promise<AppendedBatch> {
-    const { queue, changeLock } = this.#work;
+    const { queue, changeLock } = this.#active;
     const made = queue.make(batch0, appendTimeMicros);
     changeLock.creating(made);
     return made;
   }
 
   async save(hardState: HardState): Promise<void> {
-    const rejection = this.#work.queue.closedBy ?? this.#context.rejection(1);
+    const rejection = this.#active.queue.closedBy ?? this.#context.rejection(1);
     if (rejection) throw rejection;
     await saveHardState(this.state, this.#context, hardState);
   }
@@ -212,7 +212,7 @@ export class JournaledLog implements GroupLog {
 
   async lastCheckpoint(): Promise<StoredBatch> {
     const checkpoint = await this.#read(({ reader }) => reader.lastCheckpoint());
-    this.#work.queue.rolling.read(checkpoint);
+    this.#active.queue.rolling.read(checkpoint);
     return checkpoint;
   }
 
@@ -249,51 +249,48 @@ export class JournaledLog implements GroupLog {
   }
 
   truncateSuffix(index: number, note?: Uint8Array): Promise<void> {
-    const { changeLock, queue } = this.#work;
+    const { changeLock, queue } = this.#active;
     return changeLock.change(async () => {
       await truncateSuffix(this.#parts, index, note);
-      // rule truncate-queued-batches: they would follow the new end, too
+      // rule truncate-queued-batches: otherwise they would be appended at the new end
       queue.truncate(index);
     });
   }
 
-  /** Ends a corrupt log at `to`, a position in its segments above the base. All batches before it are valid. */
+  /** Truncates a corrupt log at `to`, a position in its segments above the base. All batches before it are valid. */
   truncateCorrupt(to: SegmentPosition): Promise<void> {
-    return this.#work.changeLock.change(() => truncateCorrupt(this.#parts, to));
+    return this.#active.changeLock.change(() => truncateCorrupt(this.#parts, to));
   }
 
   async selfCheck(checkpointIndex?: number): Promise<{ index: number } | undefined> {
     const index = await this.#read(() => firstCorruptBatch(this.#parts, checkpointIndex ?? this.base.index));
     if (index !== undefined) return { index };
     // The corruption that a read found was trimmed, or the read error was temporary.
-    if (checkpointIndex === undefined && this.state.corruption === this.#corruptionRead) this.ignoreCorruption();
+    if (checkpointIndex === undefined && this.state.corruption === this.#corruptionFromRead) this.ignoreCorruption();
     return undefined;
   }
 
   async repair(index: number, bytes: Uint8Array): Promise<{ belowIndex: number }> {
     let belowIndex = index;
-    await this.#work.changeLock.change(async () => {
+    await this.#active.changeLock.change(async () => {
       this.#rejectIfIncomplete("repair");
       belowIndex = await repairLog(this.#parts, index, bytes);
-      // If there is more, the next read meets it.
+      // If there is more corruption, the next read finds it.
       this.ignoreCorruption();
     });
     return { belowIndex };
   }
 
   ignoreCorruption(): void {
-    this.#rejectIfIncomplete("go on with");
+    this.#rejectIfIncomplete("resume appends to");
     this.state.corruption = undefined;
-    this.#corruptionRead = undefined;
+    this.#corruptionFromRead = undefined;
   }
 
-  /**
-   * @throws {TailraceError} `damaged`: the log was incomplete at the start of the node, so more is missing than a few
-   * bytes.
-   */
-  #rejectIfIncomplete(act: string): void {
+  /** @throws {TailraceError} `damaged`: recovery found the log incomplete, so more than a few bytes are missing. */
+  #rejectIfIncomplete(action: string): void {
     const { state } = this;
-    if (state.corruption !== this.#corruptionRead) throw corruptLog(state, act, state.corruption ?? "");
+    if (state.corruption !== this.#corruptionFromRead) throw corruptLog(state, action, state.corruption ?? "");
   }
 
   async segmentBelow(offset: number): Promise<number> {
@@ -307,21 +304,31 @@ export class JournaledLog implements GroupLog {
     return segmentSizes(this.state, this.segments);
   }
 
-  truncatePrefix(checkpointIndex: number): Promise<void> {
-    return this.#truncatePrefix(checkpointIndex);
+  /** Flushes first if the checkpoint is only in the journal: a segment must begin with it. */
+  async truncatePrefix(checkpointIndex: number): Promise<void> {
+    const { unflushed, corruption } = this.state;
+    if (checkpointIndex >= unflushed.startIndex) {
+      if (corruption !== undefined) throw corruptLog(this.state, "trim", corruption);
+      await this.flushAll();
+    }
+    await this.#active.changeLock.change(async () => {
+      const rejection = this.#context.rejection(1);
+      if (rejection) throw rejection;
+      await truncatePrefix(this.#parts, checkpointIndex);
+    });
   }
 
   install(checkpoint: Uint8Array): Promise<void> {
-    return this.#work.changeLock.change(() => installLog(this.#parts, checkpoint));
+    return this.#active.changeLock.change(() => installLog(this.#parts, checkpoint));
   }
 
   /** Rejects queued and future appends with `reason`. Resolves when nothing is being written. */
   async close(reason: TailraceError): Promise<void> {
     const removal = new Promise<void>((resolve) => {
-      this.#removalOver = resolve;
+      this.#endRemoval = resolve;
     });
     this.#removal = removal;
-    const { changeLock, queue } = this.#work;
+    const { changeLock, queue } = this.#active;
     queue.close(reason);
     await changeLock.idle();
     while (queue.isWriting) await queue.writesDone();
@@ -329,22 +336,22 @@ export class JournaledLog implements GroupLog {
     void queue.flusher.hold(() => removal);
   }
 
-  /** Continues after a removal that was rejected. */
+  /** Accepts appends again after a removal was rejected. */
   reopen(): void {
-    this.#work.queue.reopen();
-    this.#removalOver?.();
+    this.#active.queue.reopen();
+    this.#endRemoval?.();
   }
 
   /** The journal no longer has the log. */
   removed(): void {
     this.state.unflushed = new UnflushedBatches(this.state.durable.index);
     this.segments.leave();
-    this.#removalOver?.();
+    this.#endRemoval?.();
   }
 
   /** Whether batches are being written to a segment. */
   get isFlushing(): boolean {
-    return this.#work.queue.flusher.isBusy;
+    return this.#active.queue.flusher.isBusy;
   }
 
   /**
@@ -353,7 +360,7 @@ export class JournaledLog implements GroupLog {
    */
   async flushAll(): Promise<void> {
     await this.#removal;
-    const { queue } = this.#work;
+    const { queue } = this.#active;
     await queue.flusher.flushAll(() => queue.closedBy === undefined);
   }
 
@@ -362,8 +369,8 @@ export class JournaledLog implements GroupLog {
    * @throws {Error} The data folder failed.
    */
   async idle(): Promise<void> {
-    if (this.#working === undefined) return;
-    const { changeLock, queue } = this.#working;
+    if (this.#activeParts === undefined) return;
+    const { changeLock, queue } = this.#activeParts;
     await changeLock.idle();
     while (changeLock.isChanging || queue.hasQueued || queue.isWriting) {
       // Appends that arrive during a change are queued but not written.
@@ -375,13 +382,13 @@ export class JournaledLog implements GroupLog {
 
   /** Rejects all appends after a permanent failure of the data folder. */
   fail(error: Error): void {
-    this.#working?.queue.fail(error);
+    this.#activeParts?.queue.fail(error);
   }
 
-  // Calls of its parts. They are methods, because closures would take memory for each log.
+  // Callbacks for the log's components. They are methods because closures would cost memory for each log.
 
   durable(batches: readonly PendingAppend[]): void {
-    const { termStarts } = this.#work;
+    const { termStarts } = this.#active;
     for (const { batch, appended } of batches) if (appended) termStarts.durable(batch, appended);
     this.#durableListeners?.call();
   }
@@ -391,7 +398,7 @@ export class JournaledLog implements GroupLog {
   }
 
   changing(): void {
-    this.#work.termStarts.forget();
+    this.#active.termStarts.forget();
   }
 
   corrupted({ why }: TailraceError): void {
@@ -399,7 +406,7 @@ export class JournaledLog implements GroupLog {
     if (state.corruption !== undefined) return;
     // Rejects further appends.
     state.corruption = why;
-    this.#corruptionRead = why;
+    this.#corruptionFromRead = why;
     this.#context.corrupted(state.group, why);
   }
 
@@ -412,20 +419,6 @@ export class JournaledLog implements GroupLog {
   }
 
   get #parts() {
-    return { state: this.state, segments: this.segments, reader: this.#work.reader, context: this.#context };
-  }
-
-  /** Flushes first if the checkpoint is only in the journal: a segment must begin with it. */
-  async #truncatePrefix(checkpointIndex: number): Promise<void> {
-    const { unflushed, corruption } = this.state;
-    if (checkpointIndex >= unflushed.startIndex) {
-      if (corruption !== undefined) throw corruptLog(this.state, "trim", corruption);
-      await this.flushAll();
-    }
-    await this.#work.changeLock.change(async () => {
-      const rejection = this.#context.rejection(1);
-      if (rejection) throw rejection;
-      await truncatePrefix(this.#parts, checkpointIndex);
-    });
+    return { state: this.state, segments: this.segments, reader: this.#active.reader, context: this.#context };
   }
 }

@@ -1,6 +1,6 @@
 /**
- * State of a group in the journal beside its batches, and its encoding in records (docs/format.md, "Journal records").
- * The format calls a segment position a *mark*, and a truncation a *cut*.
+ * The state that the journal keeps for a group besides its batches, and its encoding in records (docs/format.md,
+ * "Journal records"). The format calls a segment position a *mark*, and a truncation a *cut*.
  * @module
  */
 import { allZero, getU64, putU32, putU64, roundUp, viewOf } from "../base/bytes.ts";
@@ -53,7 +53,7 @@ export function logBeginning(startOffset: number): LogPosition {
 
 const noDigest = new Uint8Array(digestBytes);
 
-/** The floor of most logs. */
+/** The floor of a replica that never discarded batches. */
 export const noFloor: Floor = { term: 0, index: 0 };
 
 export function writeSegmentPosition(into: Uint8Array, at: number, position: SegmentPosition): void {
@@ -67,7 +67,7 @@ export function writeSegmentPosition(into: Uint8Array, at: number, position: Seg
   into.set(position.end.digest, at + markBody.digestAt);
 }
 
-// A start reads thousands of states, so their parts are read in place, through one view.
+// Recovery reads thousands of states, so their fields are decoded in place through a single view.
 
 export function readSegmentPosition(body: Uint8Array, at = 0, view = viewOf(body)): SegmentPosition {
   const index = getU64(view, at + markBody.endAt);

@@ -42,7 +42,7 @@ export function setNote(state: LogState, context: LogContext, note: Uint8Array):
 
 /** Asserts that the term doesn't decrease, and that the vote in a term doesn't change. */
 function checkVote({ group, vote: known }: LogState, vote: Vote): void {
-  assert(vote.term >= known.term, `group ${group} votes in term ${vote.term}, and was in term ${known.term}`);
+  assert(vote.term >= known.term, `group ${group} votes in term ${vote.term}, below its current term ${known.term}`);
   // rule one-vote-on-disk
   const isOther = vote.term === known.term && known.votedFor !== undefined && !sameVote(known, vote);
   assert(!isOther, `group ${group} votes twice in term ${vote.term}`);

@@ -6,14 +6,14 @@ interface IndexedSegment {
 }
 
 /**
- * Limits the memory for the indexes of segments. Drops the least recently used ones, but none that its file lacks: the next read
- * would scan the segment.
+ * Limits the memory used by segment indexes. Evicts the least recently used ones, but never an index that is ahead of
+ * its file: the next read would have to scan the segment.
  */
 export class IndexMemory {
   readonly #maxBytes: number;
-  /** Memory of each index that its file has, too, least recently used first. */
+  /** Memory used by each index that is saved in its file, least recently used first. */
   readonly #written = new Map<IndexedSegment, number>();
-  /** Memory of the others, which belong to active segments. */
+  /** Memory used by the unsaved indexes, which belong to active segments. */
   readonly #changed = new Map<IndexedSegment, number>();
   #writtenBytes = 0;
   #changedBytes = 0;
@@ -22,7 +22,7 @@ export class IndexMemory {
     this.#maxBytes = maxBytes;
   }
 
-  /** Whether flushes must write the index files of active segments, so that their indexes can be dropped. */
+  /** Whether flushes must write the index files of active segments, so that their indexes can be evicted. */
   get mustWrite(): boolean {
     return this.#changedBytes > this.#maxBytes / 2;
   }

@@ -42,7 +42,7 @@ interface FileReclamation {
 }
 
 const flushesAtOnce = 2;
-/** All flushes must have begun when this part of the journal's remaining space is used. */
+/** All flushes must have begun by the time this fraction of the journal's remaining space is used. */
 const doneBy = 0.7;
 const retryMs = 1000;
 
@@ -83,13 +83,14 @@ export class JournalReclamation {
     await this.#relocateCorrupt(slot);
     for (let pinned = this.#pinning(slot); pinned.length > 0; pinned = this.#pinning(slot)) {
       const outcomes = await Promise.allSettled(pinned.map((log) => log.flushAll()));
-      // Throws only after all flushes are over, because they read from the journal.
+      // Throws only after all flushes have ended, because they read from the journal.
       for (const outcome of outcomes) if (outcome.status === "rejected") throw outcome.reason;
     }
   }
 
   /**
-   * The unflushed batches of corrupt logs can't go to a segment. They are relocated within the journal, using its reserved space.
+   * The unflushed batches of corrupt logs can't go to a segment. They are relocated within the journal, using its
+   * reserved space.
    */
   async #relocateCorrupt(slot: number): Promise<void> {
     const { journal, settings, writeFlushedPosition, hash } = this.#context;
@@ -100,15 +101,15 @@ export class JournalReclamation {
     await new Relocation(corrupt, slot, journal, { writeFlushedPosition, hash, urgent: true }).run();
   }
 
-  /** Begins nothing more. Resolves when nothing is running. */
+  /** Starts no new work. Resolves when nothing is running. */
   async stop(): Promise<void> {
     this.#stopped = true;
     await Promise.all(this.#running);
   }
 
-  #track(work: Promise<void>, over: () => void): void {
+  #track(work: Promise<void>, onDone: () => void): void {
     const settled = work
-      .then(() => over())
+      .then(() => onDone())
       .catch((error: unknown) => this.#failed(error))
       .finally(() => this.#running.delete(settled));
     this.#running.add(settled);
@@ -161,8 +162,8 @@ export class JournalReclamation {
 
   #continue(reclamation: FileReclamation): void {
     const { journal } = this.#context;
-    const usedPart = 1 - journal.roomBytes / reclamation.roomBytes;
-    const dueBytes = reclamation.allBytes * Math.min(usedPart / doneBy, 1);
+    const usedFraction = 1 - journal.roomBytes / reclamation.roomBytes;
+    const dueBytes = reclamation.allBytes * Math.min(usedFraction / doneBy, 1);
     while (reclamation.running < flushesAtOnce && reclamation.allBytes - reclamation.leftBytes <= dueBytes) {
       const log = reclamation.toFlush.shift();
       if (!log) break;

@@ -30,11 +30,11 @@ export interface Contributor {
   readonly repeats?: boolean;
   /** Adds as many records as fit. Returns false if some are left: then it is called again for the next frame. */
   contribute(frame: FrameBuilder): boolean;
-  /** The records that were added last are written, and their sync begins. */
+  /** Called when the most recently added records are written and their sync begins. */
   syncing?(): void;
-  /** The records that were added last are durable. */
+  /** Called when the most recently added records are durable. */
   written(): void;
-  /** The disk or the journal is full. The records that were added last, or that wait, are not written. */
+  /** The disk or the journal is full. The most recently added records, or the waiting ones, were not written. */
   rejected(error: NoRoomError): void;
 }
 
@@ -49,7 +49,7 @@ export interface JournalHost {
    */
   reclaimFile(slot: number): Promise<void>;
   frameWritten(): void;
-  /** Written with the frames. */
+  /** Pending flushed positions, which the journal adds to its frames. */
   readonly flushedPositions: FlushedPositions;
 }
 
@@ -115,13 +115,13 @@ export class Journal {
   submit(contributor: Contributor): void {
     this.#ready.add(contributor);
     if (contributor.urgent) this.#onUrgent?.();
-    this.#kick();
+    this.#scheduleWrite();
   }
 
   /** As `submit`, but before all other contributors. */
   submitFirst(contributor: Contributor): void {
     this.#readyFirst.add(contributor);
-    this.#kick();
+    this.#scheduleWrite();
   }
 
   /** The file to reclaim next. `undefined` if there is only one file, or the last reclaimed one is not reused yet. */
@@ -135,7 +135,7 @@ export class Journal {
     return this.#ring.roomBytes;
   }
 
-  /** Number of the file with a ring position. */
+  /** Number of the file that contains a ring position. */
   slotOf(ringPosition: number): number {
     return this.#ring.slotOf(ringPosition);
   }
@@ -147,10 +147,10 @@ export class Journal {
     this.#freed = next.firstFrame - 1;
   }
 
-  /** Writes the records of a start before all others, in one frame or more. They may use the reserved space. */
+  /** Writes the startup records before all others, in one frame or more. They may use the reserved space. */
   async open(contributor: Contributor): Promise<void> {
     const opening = this.#writeStart(contributor);
-    // rule start-writes-alone: flushes that make room have positions to journal, which must wait
+    // rule start-writes-alone: flushes that make room produce flushed positions, which must wait for these records
     this.#run(() => opening.catch(() => {}));
     await opening;
   }
@@ -169,14 +169,14 @@ export class Journal {
     await this.#restoreRoom();
   }
 
-  /** Writes flushed positions after a delay, unless a frame takes them along earlier. */
+  /** Writes flushed positions after a delay, unless an earlier frame includes them. */
   writeFlushedPositionsSoon(): void {
     if (this.#positionsTimer) return;
     this.#positionsTimer = true;
     this.#context.clock.after(this.#context.settings.flushedPositionDelayMs, () => {
       this.#positionsTimer = false;
-      this.#positionsDue = this.#context.host.flushedPositions.wait;
-      if (this.#positionsDue) this.#kick();
+      this.#positionsDue = this.#context.host.flushedPositions.hasWaiting;
+      if (this.#positionsDue) this.#scheduleWrite();
     });
   }
 
@@ -207,7 +207,10 @@ export class Journal {
     if (this.#failure) throw this.#failure;
   }
 
-  /** Waits until everything is written. If `isClean`, also writes the frame that records a clean stop, and says where. */
+  /**
+   * Waits until everything is written. If `isClean`, also writes the frame that records a clean stop, and returns its
+   * location.
+   */
   async close({ isClean }: { isClean: boolean }): Promise<StoppedJournal | undefined> {
     await this.idle();
     this.#stopped = true;
@@ -232,7 +235,7 @@ export class Journal {
     await this.#ring.close();
   }
 
-  #kick(): void {
+  #scheduleWrite(): void {
     if (this.#running || this.#stopped) return;
     // Deferred, so that further appends of the same callback share the frame.
     this.#run(() => Promise.resolve().then(() => this.#writeAll()));
@@ -248,7 +251,7 @@ export class Journal {
       })
       .finally(() => {
         this.#running = undefined;
-        if (this.#isReady || this.#positionsDue) this.#kick();
+        if (this.#isReady || this.#positionsDue) this.#scheduleWrite();
       });
   }
 
@@ -268,7 +271,7 @@ export class Journal {
         this.#positionsDue = false;
         this.#context.host.flushedPositions.rejected();
         // rule write-records-once: urgent records may have been written while a file was reclaimed
-        const again = this.#rejectLost([...this.#unsettled], error);
+        const again = this.#rejectOrRequeue([...this.#unsettled], error);
         if (!(await this.#writeUrgent(again))) this.#reject(again, error);
       }
     }
@@ -278,7 +281,7 @@ export class Journal {
    * After a rejected frame, rejects the contributors that can't add their records again. Returns the others, which wait
    * for the next frame.
    */
-  #rejectLost(contributors: readonly Contributor[], error: NoRoomError): Contributor[] {
+  #rejectOrRequeue(contributors: readonly Contributor[], error: NoRoomError): Contributor[] {
     this.#reject(
       contributors.filter(({ repeats }) => !repeats),
       error,
@@ -323,7 +326,7 @@ export class Journal {
   #positionsWritten(): void {
     const { flushedPositions } = this.#context.host;
     flushedPositions.written();
-    if (flushedPositions.wait) this.writeFlushedPositionsSoon();
+    if (flushedPositions.hasWaiting) this.writeFlushedPositionsSoon();
   }
 
   /**
@@ -341,7 +344,7 @@ export class Journal {
     } catch (error) {
       if (!(error instanceof NoRoomError)) throw error;
       this.#context.host.flushedPositions.rejected();
-      this.#rejectLost(contributors, error);
+      this.#rejectOrRequeue(contributors, error);
       return false;
     }
     for (const contributor of contributors) {
@@ -412,7 +415,10 @@ export class Journal {
     return roundUp(frameHeader.bytes + this.#context.host.snapshotBytes(), frameHeader.border);
   }
 
-  /** A start uses reserved space. Continues in the next file if possible, so that repeated starts don't use it up. */
+  /**
+   * Startup records use reserved space. Continues in the next file if possible, so that repeated starts don't use it
+   * up.
+   */
   async #restoreRoom(): Promise<void> {
     if (this.#ring.freeFile || this.#ring.room(this.#context.settings.reservedBytes) >= frameHeader.border) return;
     try {
@@ -451,7 +457,7 @@ export class Journal {
 
   /**
    * Creates another file, if the limit allows it. A frame in the current file records the new number of files: without
-   * it, nobody would notice if the new file were lost.
+   * it, recovery could not detect the loss of the new file.
    */
   async #makeFile(beyondMax = 0): Promise<RingFile | undefined> {
     const { reservedBytes } = this.#context.settings;
@@ -467,20 +473,20 @@ export class Journal {
     const slot = this.oldestSlot;
     if (slot !== undefined) {
       this.timesWaited += 1;
-      await this.#writingUrgentMeanwhile(host.reclaimFile(slot));
+      await this.#writeUrgentUntil(host.reclaimFile(slot));
       if (this.oldestSlot === slot) this.free(slot);
     }
     // Writing a frame for each rejected append would use up the space that is reserved for reclamation.
-    if (this.#ring.live.length === 1) throw new NoRoomError("the journal has one file only, and no room for another");
+    if (this.#ring.live.length === 1) throw new NoRoomError("the journal has only one file, and no room for another");
     const frame = this.#begin(0);
-    if (!frame) throw new NoRoomError("the room that the journal holds back is used up");
+    if (!frame) throw new NoRoomError("the journal's reserved space is used up");
     // Positions that don't fit are in the snapshot that follows. Until then, recovery finds them in the segments.
     host.flushedPositions.write(frame);
     // rule record-freed-file-before-reuse: recovery would miss the frames that were in it
     await this.#write(frame, 0);
     this.#positionsWritten();
     const { freeFile } = this.#ring;
-    if (!freeFile) throw new NoRoomError("no file of the journal could be freed");
+    if (!freeFile) throw new NoRoomError("no journal file could be reclaimed");
     return freeFile;
   }
 
@@ -488,23 +494,23 @@ export class Journal {
    * Writes urgent records while a file is reclaimed. Reclamation may depend on them: a log can be flushed only after
    * its truncation was recorded.
    */
-  async #writingUrgentMeanwhile(emptied: Promise<void>): Promise<void> {
-    let over = false;
-    const end = emptied.finally(() => {
-      over = true;
+  async #writeUrgentUntil(reclaimed: Promise<void>): Promise<void> {
+    let isDone = false;
+    const end = reclaimed.finally(() => {
+      isDone = true;
     });
     end.catch(() => {});
-    while (!over) {
+    while (!isDone) {
       if (await this.#writeUrgent([...this.#ready])) continue;
       // No space is left for urgent records. They can't wait for reclamation, which may depend on them.
       this.#reject(
         [...this.#ready].filter(({ urgent }) => urgent),
         new NoRoomError("the journal is full"),
       );
-      const came = new Promise<void>((resolve) => {
+      const arrived = new Promise<void>((resolve) => {
         this.#onUrgent = resolve;
       });
-      await Promise.race([end, came]);
+      await Promise.race([end, arrived]);
     }
     this.#onUrgent = undefined;
     await end;

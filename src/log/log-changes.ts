@@ -40,7 +40,8 @@ export interface ChangedLog {
 
 /**
  * Removes all batches from `index` on. Unflushed batches take one record. For segments, the record is synced first.
- * Then the files are shortened and synced, and a second record says so. Nothing is written to the segments before that.
+ * Then the files are shortened and synced, and a second record marks the truncation as complete. Nothing is written to
+ * the segments before that.
  */
 export async function truncateSuffix(log: ChangedLog, index: number, note?: Uint8Array): Promise<void> {
   const { state, segments, reader, context } = log;
@@ -60,7 +61,7 @@ export async function truncateSuffix(log: ChangedLog, index: number, note?: Uint
     : { ...(await segments.placeAfter(index - 1)), commitIndex: state.committed };
   const to: SegmentPosition = { ...place, end };
   await writeRecord(context, state.group, {
-    // The note is in the same frame: alone, it could be missing after a crash, or replace a later one.
+    // The note goes into the same frame. Written separately, it could be lost in a crash or overwrite a later note.
     fits: (frame) => frame.fits(markBody.bytes, ...(note ? [noteBytes(note)] : [])),
     add: (frame) => {
       if (note) writeNote(frame.bytes, frame.add(RecordKind.note, state.group, state.logNumber, noteBytes(note)), note);
@@ -98,8 +99,8 @@ export async function truncateSuffix(log: ChangedLog, index: number, note?: Uint
 }
 
 /**
- * Ends a corrupt log at `to`, where its valid batches end. This may remove committed batches: the operator has accepted
- * the loss.
+ * Truncates a corrupt log at `to`, where its valid batches end. This may remove committed batches: the operator has
+ * accepted the loss.
  */
 export async function truncateCorrupt(
   { state, segments, context }: Omit<ChangedLog, "reader">,
@@ -108,29 +109,29 @@ export async function truncateCorrupt(
   const { end } = to;
   assert(
     end.index > state.base.index,
-    `group ${state.group} is cut to ${end.index}, and begins at ${state.base.index}`,
+    `group ${state.group} is truncated to ${end.index}, at or below its base ${state.base.index}`,
   );
-  const mark: SegmentPosition = { ...to, commitIndex: Math.min(end.index, state.committed) };
+  const position: SegmentPosition = { ...to, commitIndex: Math.min(end.index, state.committed) };
   await writeRecord(context, state.group, {
     fits: (frame) => frame.fits(markBody.bytes),
     add: (frame) => {
       const at = frame.add(RecordKind.cut, state.group, state.logNumber, markBody.bytes, recordHeader.cutsSegments);
-      writeSegmentPosition(frame.bytes, at, mark);
+      writeSegmentPosition(frame.bytes, at, position);
     },
     written: () => {
       state.durable = end;
       state.assigned = end;
       state.machine.truncate(end.index);
       state.unflushed = new UnflushedBatches(end.index);
-      state.flushed = mark;
-      state.openTruncation = mark;
-      state.committed = mark.commitIndex;
+      state.flushed = position;
+      state.openTruncation = position;
+      state.committed = position.commitIndex;
       if (state.commit.index > end.index) state.commit = { index: end.index, offset: end.offset };
       state.corruption = undefined;
       context.dropFlushedPosition(state.group);
     },
   });
-  await segments.truncateTo(mark);
+  await segments.truncateTo(position);
   await finishTruncation({ state, segments, context });
 }
 
@@ -141,11 +142,12 @@ export async function truncateCorrupt(
 export async function finishTruncation({ state, segments, context }: Omit<ChangedLog, "reader">): Promise<void> {
   const place = state.openTruncation;
   if (!place) return;
-  const isThere = await truncateFiles(context.disk, segments.folder, place);
-  // rule close-truncated-segments: a read may have opened a file just before its removal, and writes through that handle would be lost
+  const hasSegment = await truncateFiles(context.disk, segments.folder, place);
+  // rule close-truncated-segments: a read may have opened a file just before its removal, and writes through that
+  // handle would be lost
   await context.handles.closeBelow(segments.folder);
-  if (!isThere)
-    throw new DiskError(`${segments.folder} has no file that begins at ${place.segment}, where a truncation ends`);
+  if (!hasSegment)
+    throw new DiskError(`Cannot truncate the log in ${segments.folder}: segment ${place.segment} is missing`);
   context.counters.syncs.other += 1;
   context.counters.syncs.folder += 1;
   await writeRecord(context, state.group, {
@@ -203,7 +205,7 @@ export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promi
     digest: batch.digest.slice(),
   };
   const base = { index: batch.index, offset: batch.baseOffset };
-  const mark: SegmentPosition = { end, segment: batch.index, position: checkpoint.length, commitIndex: end.index };
+  const position: SegmentPosition = { end, segment: batch.index, position: checkpoint.length, commitIndex: end.index };
   const oldFolder = segments.folder;
   // An interrupted installation may have left a file.
   await disk.remove(folder);
@@ -218,12 +220,12 @@ export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promi
     await writeRecord(context, state.group, {
       fits: (frame) => frame.fits(logBody.bytes),
       add: (frame) => {
-        writeLogBegin(frame.bytes, frame.add(RecordKind.log, state.group, logNumber, logBody.bytes), base, mark);
+        writeLogBegin(frame.bytes, frame.add(RecordKind.log, state.group, logNumber, logBody.bytes), base, position);
       },
       written: () => {
         state.logNumber = logNumber;
         state.base = base;
-        state.flushed = mark;
+        state.flushed = position;
         state.openTruncation = undefined;
         state.hasFiles = true;
         state.unflushed = new UnflushedBatches(end.index);
@@ -243,7 +245,7 @@ export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promi
   }
   await context.handles.closeBelow(oldFolder);
   await disk.remove(oldFolder);
-  // A file that was opened in between would keep its disk space in use.
+  // A read may have reopened a file during the removal, and its handle would pin the disk space.
   await context.handles.closeBelow(oldFolder);
 }
 
@@ -252,7 +254,7 @@ export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promi
  * @throws {NoRoomError}
  */
 async function writeFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
-  const file = present(await disk.open(path, { create: true }), `${path} could not be made`);
+  const file = present(await disk.open(path, { create: true }), `${path} could not be created`);
   try {
     await file.write([bytes], 0);
     await file.truncate(bytes.length);
@@ -263,7 +265,7 @@ async function writeFile(disk: Disk, path: string, bytes: Uint8Array): Promise<v
   }
 }
 
-/** End of the log if it ended before `index`. */
+/** The end of the log after a truncation to `index`. */
 async function positionBefore(reader: LogReader, index: number): Promise<LogPosition> {
   const [before] = await reader.read({ from: { index: index - 1 }, belowIndex: index, maxBytes: 1 });
   const batch = present(before, `batch ${index - 1} does not exist`);

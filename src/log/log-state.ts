@@ -30,7 +30,7 @@ export interface LogState {
   /** End of the batches with a position. Those after `durable` are being written. */
   assigned: LogPosition;
   /**
-   * End of the batches known to be committed, and the offset there. After a start this is the base, until the commit
+   * End of the batches known to be committed, and the offset there. After a restart this is the base, until the commit
    * index is known again.
    */
   commit: { index: number; offset: number };
@@ -69,7 +69,7 @@ export function logStateOf(
     base: state.base,
     note: state.note,
     hasFiles: state.hasFiles,
-    flushed: flushed,
+    flushed,
     unflushed,
     openTruncation: state.openTruncation,
     durable: flushed.end,
@@ -81,7 +81,7 @@ export function logStateOf(
   };
 }
 
-/** The part of a snapshot for this log. */
+/** This log's entry in a journal snapshot. */
 export function groupStateOf(log: LogState): GroupState {
   return {
     vote: log.vote,

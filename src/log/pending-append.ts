@@ -8,7 +8,7 @@ export interface RequestedAppend {
   /** Set for a batch from the leader. It has a position, and its header is copied. */
   readonly stored: VerifiedBatch | undefined;
   readonly bytes: number;
-  /** Must be written to the journal whatever the size of the write, because other records belong to it. */
+  /** The batch must go through the journal whatever the size of the write, because other records accompany it. */
   readonly journaled: boolean;
   /** Set for batch 0, which creates the group. All replicas give it the same append time. */
   readonly made: { readonly appendTimeMicros: number } | undefined;
@@ -26,21 +26,21 @@ export class PendingAppend implements RequestedAppend {
   readonly isDueCheckpoint: boolean;
   readonly resolve: (appended: AppendedBatch) => void;
   readonly reject: (error: Error) => void;
-  /** The answer, once the position is assigned. */
+  /** The result, once the position is assigned. */
   appended: AppendedBatch | undefined = undefined;
   /** The batch as it is stored, once it has a position. */
   positioned: StoredBatch | undefined;
   /** Position of the batch in the journal. */
   ringPosition = 0;
 
-  constructor(known: RequestedAppend, resolve: PendingAppend["resolve"], reject: PendingAppend["reject"]) {
-    this.batch = known.batch;
-    this.stored = known.stored;
-    this.positioned = known.stored?.batch;
-    this.bytes = known.bytes;
-    this.journaled = known.journaled;
-    this.made = known.made;
-    this.isDueCheckpoint = known.isDueCheckpoint;
+  constructor(requested: RequestedAppend, resolve: PendingAppend["resolve"], reject: PendingAppend["reject"]) {
+    this.batch = requested.batch;
+    this.stored = requested.stored;
+    this.positioned = requested.stored?.batch;
+    this.bytes = requested.bytes;
+    this.journaled = requested.journaled;
+    this.made = requested.made;
+    this.isDueCheckpoint = requested.isDueCheckpoint;
     this.resolve = resolve;
     this.reject = reject;
   }

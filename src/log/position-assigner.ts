@@ -35,7 +35,7 @@ export class PositionAssigner {
     this.#rolling = rolling;
   }
 
-  /** The error that rejects a batch for the next position; `undefined` if it may have it. */
+  /** The error that rejects a batch for the next position; `undefined` if the batch is accepted. */
   errorOf({ batch, stored, made }: PendingAppend): Error | undefined {
     const { assigned, machine } = this.#state;
     if (stored) return this.mismatch(stored, assigned);
@@ -47,7 +47,10 @@ export class PositionAssigner {
     // rule stored-batch-fits-end
     if (stored.fits(end)) return undefined;
     const { index } = stored.batch;
-    const why = end.index === index ? "the batch before it is another" : `the log ends at ${end.index}`;
+    const why =
+      end.index === index
+        ? "it follows a different batch than the last one in this log"
+        : `the log ends at ${end.index}`;
     return new BatchRejectedError(this.#state.group, { index, why });
   }
 
@@ -111,7 +114,7 @@ export class PositionAssigner {
     const nowMicros = made?.appendTimeMicros ?? clock.nowMicros();
     const appendTimeMicros = Math.max(nowMicros, assigned.appendTimeMicros);
     const term = batch.begins?.term ?? assigned.term;
-    assert(term >= assigned.term, `group ${group} begins term ${term}, and is in ${assigned.term}`);
+    assert(term >= assigned.term, `group ${group} begins term ${term}, below its current term ${assigned.term}`);
     const { index, offset: baseOffset } = assigned;
     const { kind, recordCount, producer } = batch;
     const fields = {

@@ -55,13 +55,13 @@ export class QueuedAppends {
     return first;
   }
 
-  /** Takes out the log's own checkpoint, if it is queued. It is always first. */
+  /** Removes and returns the log's own checkpoint, if it is queued. It is always first. */
   takeDueCheckpoint(): PendingAppend | undefined {
     const { first } = this;
     return first?.isDueCheckpoint ? this.takeFirst(first) : undefined;
   }
 
-  /** Takes out the batches from the leader, from an index on. */
+  /** Removes and returns the replicated batches from `fromIndex` on. */
   takeStored(fromIndex: number): PositionedAppend[] {
     const isTaken = (pending: PendingAppend) => isPositioned(pending) && pending.stored.batch.index >= fromIndex;
     const stored = this.#waiting.filter(isPositioned).filter(isTaken);

@@ -1,6 +1,6 @@
 /**
  * Rebuilds a replica whose log was lost on this disk. It gets an empty log with a new batch 0, and the next generation
- * (`life`). Term, vote and floor stay in force, because the old replica may have reported them to others.
+ * (`life`). Term, vote and floor are kept, because the old replica may have reported them to others.
  * @module
  */
 import { assert } from "../base/assert.ts";
@@ -26,25 +26,25 @@ export class RebuiltLog implements Contributor {
   readonly #life: number;
   readonly #group: NewGroup;
   readonly #journal: Journal;
-  readonly #settle: { begun(state: LogState): void; refused(error: NoRoomError): void };
+  readonly #settle: { created(state: LogState): void; rejected(error: NoRoomError): void };
   readonly #batch0: Uint8Array;
   readonly #end: LogPosition;
   #ringPosition = 0;
 
   /**
    * @param old The lost log.
-   * @param settle `begun` is called as soon as the new log is durable, before the next snapshot.
+   * @param settle `created` is called as soon as the new log is durable, before the next snapshot.
    */
   constructor(
     old: LogState,
     group: NewGroup,
     on: { journal: Journal; hash: Hash },
-    settle: { begun(state: LogState): void; refused(error: NoRoomError): void },
+    settle: { created(state: LogState): void; rejected(error: NoRoomError): void },
   ) {
     assert(group.note.length <= noteMaxBytes, `the note of group ${group.group} is too long`);
     this.#old = old;
-    // rule new-log-number: the files of the lost log, and its records in the journal, must not pass for this one's. The
-    // next number is taken, too: an installation that was interrupted or rejected may have left files there.
+    // rule new-log-number: the lost log's files and journal records must not be mistaken for this log's. One number is
+    // skipped, because an interrupted or rejected installation may have left files under it.
     this.#logNumber = old.logNumber + 2;
     // rule new-replica-generation
     this.#life = old.life + 1;
@@ -86,11 +86,11 @@ export class RebuiltLog implements Contributor {
     unflushed.push({ ringPosition, bytes, baseOffset: startOffset, appendTimeMicros, kind: BatchKind.checkpoint });
     state.durable = this.#end;
     state.assigned = this.#end;
-    this.#settle.begun(state);
+    this.#settle.created(state);
   }
 
   rejected(error: NoRoomError): void {
-    this.#settle.refused(error);
+    this.#settle.rejected(error);
   }
 }
 

@@ -24,12 +24,12 @@ interface Copy {
   readonly startIndex: number;
   readonly ringPositions: number[];
   /** False if more batches follow in the next frame. */
-  isWhole: boolean;
+  isComplete: boolean;
 }
 
 /** Relocates the unflushed batches of some logs from one file. */
 export class Relocation implements Contributor {
-  /** Appends are waiting for the file. */
+  /** Whether appends are waiting for the file. */
   readonly urgent: boolean;
   readonly #logs: JournaledLog[];
   readonly #slot: number;
@@ -45,18 +45,18 @@ export class Relocation implements Contributor {
     logs: readonly JournaledLog[],
     slot: number,
     journal: Journal,
-    how: { writeFlushedPosition: FlushedPositionWriter; hash: Hash; urgent: boolean },
+    options: { writeFlushedPosition: FlushedPositionWriter; hash: Hash; urgent: boolean },
   ) {
-    this.urgent = how.urgent;
-    this.#hash = how.hash;
+    this.urgent = options.urgent;
+    this.#hash = options.hash;
     this.#logs = [...logs];
     this.#slot = slot;
     this.#journal = journal;
-    this.#writeFlushedPosition = how.writeFlushedPosition;
+    this.#writeFlushedPosition = options.writeFlushedPosition;
   }
 
   /**
-   * Resolves when everything that can be relocated is.
+   * Resolves when all batches that can be relocated have been.
    * @throws {NoRoomError}
    */
   async run(): Promise<void> {
@@ -86,14 +86,14 @@ export class Relocation implements Contributor {
 
   written(): void {
     // The positions of a log change together: a file is free when the first unflushed batch of each log has left it.
-    for (const { log, startIndex, ringPositions } of this.#copies.filter(({ isWhole }) => isWhole)) {
+    for (const { log, startIndex, ringPositions } of this.#copies.filter(({ isComplete }) => isComplete)) {
       const { unflushed } = log.state;
       ringPositions.forEach((ringPosition, i) => {
         const index = startIndex + i;
         if (index >= unflushed.startIndex && index < unflushed.endIndex) unflushed.move(index, ringPosition);
       });
     }
-    this.#copies = this.#copies.filter(({ isWhole }) => !isWhole);
+    this.#copies = this.#copies.filter(({ isComplete }) => !isComplete);
     if (this.#logs.length === 0) this.#settle?.resolve();
   }
 
@@ -145,7 +145,7 @@ export class Relocation implements Contributor {
     if (!this.#writeFlushedPosition(group, frame)) return false;
     const begun = this.#copies.find((copy) => copy.log === log);
     if (!begun && corruption === undefined && !frame.fits(...batches.map(({ length }) => length))) return false;
-    const copy = begun ?? { log, startIndex: unflushed.startIndex, ringPositions: [], isWhole: false };
+    const copy = begun ?? { log, startIndex: unflushed.startIndex, ringPositions: [], isComplete: false };
     if (!begun) this.#copies.push(copy);
     for (const batch of batches.slice(copy.ringPositions.length)) {
       if (!frame.fits(batch.length)) return false;
@@ -153,13 +153,13 @@ export class Relocation implements Contributor {
       frame.bytes.set(batch, at);
       copy.ringPositions.push(this.#journal.ringPosition(at));
     }
-    copy.isWhole = true;
+    copy.isComplete = true;
     return true;
   }
 }
 
 /**
- * Whether a log has unflushed batches in a file. They are in ring order, so the first one is enough to know. But a
+ * Whether a log has unflushed batches in a file. They are in ring order, so checking the first one is enough. But a
  * crash may have interrupted the relocation of a corrupt log, so all its batches are checked.
  */
 export function isPinning({ state: { unflushed, corruption } }: JournaledLog, slot: number, journal: Journal): boolean {

@@ -28,10 +28,10 @@ export interface RingFile {
    * written before.
    */
   logicalPosition: number;
-  /** Running reads. */
+  /** Number of running reads. */
   readers: number;
-  /** Called when the last read is over. */
-  onUnread: () => void;
+  /** Called when the last read ends. */
+  onReadsDone: () => void;
 }
 
 /** The journal's files as recovery found them. */
@@ -53,7 +53,7 @@ export interface RingContext {
   readonly syncs: SyncCounts;
 }
 
-/** Zeros that are written ahead with one frame. Few, because the frame's sync covers them. */
+/** Zeros that are written ahead with one frame. Kept small, because the frame's sync must flush them too. */
 const zeros = new Uint8Array(256 << 10);
 
 /** The journal's files, and the position of the next frame. */
@@ -72,7 +72,7 @@ export class Ring {
       ...file,
       logicalPosition: file.slot === found.slot ? 0 : -(file.slot + 1) * journalFileBytes,
       readers: 0,
-      onUnread: () => {},
+      onReadsDone: () => {},
     }));
     this.#live = this.#files.filter(({ firstFrame }) => firstFrame > 0).sort((a, b) => a.firstFrame - b.firstFrame);
     this.#current = present(
@@ -134,12 +134,12 @@ export class Ring {
   /** Space for frames before the oldest file must be reused. */
   get roomBytes(): number {
     const { journalFiles, journalFileBytes, reservedBytes } = this.#context.settings;
-    const unmade = Math.max(journalFiles - this.#files.length, 0);
-    const free = unmade + this.#files.length - this.#live.length;
+    const uncreated = Math.max(journalFiles - this.#files.length, 0);
+    const free = uncreated + this.#files.length - this.#live.length;
     return (free + 1) * journalFileBytes - this.#head - reservedBytes;
   }
 
-  /** Number of the file with a ring position. */
+  /** Number of the file that contains a ring position. */
   slotOf(ringPosition: number): number {
     return Math.floor(ringPosition / this.#context.settings.journalFileBytes);
   }
@@ -169,16 +169,16 @@ export class Ring {
       await file.file.readRecent(bytes, position);
     } finally {
       file.readers -= 1;
-      if (file.readers === 0) file.onUnread();
+      if (file.readers === 0) file.onReadsDone();
     }
     return bytes;
   }
 
   /**
    * Writes and syncs the next frame.
-   * @param reserveBytes So many bytes after the frame are allocated, too. This lets a start write its records even if
-   * the disk is full.
-   * @throws {NoRoomError} The frame doesn't count.
+   * @param reserveBytes Bytes to allocate after the frame, so that the next start can write its records even if the
+   * disk is full.
+   * @throws {NoRoomError} The frame was not written, or was rolled back.
    */
   async append(frame: Uint8Array, reserveBytes: number, onSync?: () => void): Promise<void> {
     const end = this.#head + frame.length;
@@ -193,10 +193,10 @@ export class Ring {
    * @throws {NoRoomError} The current file doesn't change.
    */
   async continueIn(file: RingFile, frame: Uint8Array, number: number): Promise<void> {
-    // rule wait-for-readers: the batches are in segments by now, but a read that began earlier goes on here
+    // rule wait-for-readers: the batches are in segments by now, but an earlier read may still be using this file
     if (file.readers > 0) {
       await new Promise<void>((resolve) => {
-        file.onUnread = resolve;
+        file.onReadsDone = resolve;
       });
     }
     await this.#fill(file, frame.length);
@@ -216,7 +216,7 @@ export class Ring {
     const { folder, disk, settings, syncs } = this.#context;
     if (this.#files.length >= settings.journalFiles + beyondMax) return undefined;
     const slot = this.#freeSlot();
-    const opened = await disk.open(`${folder}/${slot}`, { create: true }).catch(noneWithoutRoom);
+    const opened = await disk.open(`${folder}/${slot}`, { create: true }).catch(ignoreNoRoom);
     if (!opened) return undefined;
     const made = {
       slot,
@@ -225,7 +225,7 @@ export class Ring {
       firstFrame: 0,
       logicalPosition: 0,
       readers: 0,
-      onUnread: () => {},
+      onReadsDone: () => {},
     };
     try {
       await this.#fill(made, filledBytes);
@@ -234,7 +234,7 @@ export class Ring {
       await disk.syncFolder(folder);
     } catch (error) {
       await opened.close();
-      return noneWithoutRoom(error);
+      return ignoreNoRoom(error);
     }
     this.#files.push(made);
     return made;
@@ -316,11 +316,11 @@ export class Ring {
 }
 
 /** Returns `undefined` if the disk is full: the journal continues with its existing files. */
-function noneWithoutRoom(error: unknown): undefined {
+function ignoreNoRoom(error: unknown): undefined {
   if (!(error instanceof NoRoomError)) throw error;
 }
 
-/** So many zeros, in parts that share their memory. */
+/** `bytes` zeros, as views of one shared buffer. */
 function zeroParts(bytes: number): Uint8Array[] {
   const parts: Uint8Array[] = [];
   for (let left = bytes; left > 0; left -= zeros.length) parts.push(zeros.subarray(0, left));

@@ -1,7 +1,7 @@
 import { NoRoomError } from "../base/disk-errors.ts";
 import type { AppendedBatch } from "./types.ts";
 
-/** The disk was full, and a batch lost the position that it had. A leader may have sent it to followers already. */
+/** The disk was full, and a batch lost its assigned position. A leader may have sent it to followers already. */
 export class RolledBackError extends NoRoomError {
   override readonly name = "RolledBackError";
   readonly batch: AppendedBatch;

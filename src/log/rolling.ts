@@ -14,7 +14,7 @@ export class Rolling {
   readonly #log: LogState;
   readonly #segments: Segments;
   readonly #clock: Clock;
-  /** `undefined`: segments don't end by themselves. */
+  /** Without limits, segments roll only on request. */
   limits: SegmentLimits | undefined;
   /** Index of the segment's checkpoint. */
   #firstIndex = 0;
@@ -54,30 +54,30 @@ export class Rolling {
     return { kind: BatchKind.checkpoint, payload, recordCount: 0 };
   }
 
-  /** The state is too large for a checkpoint: the segment continues for as long again. */
+  /** The state is too large for a checkpoint: lets the segment grow by its limits once more. */
   postpone(): void {
     this.#bytes = 0;
     this.#sinceMicros = this.#clock.nowMicros();
   }
 
-  /** A batch of `bytes` has got its position. */
+  /** A batch of `bytes` was assigned its position. */
   assigned(batch: BatchHeader, bytes: number): void {
     if (batch.kind === BatchKind.checkpoint) {
       this.#firstIndex = batch.index;
       this.#bytes = 0;
-      this.#sinceMicros = this.#notAhead(batch.appendTimeMicros);
+      this.#sinceMicros = this.#clampToNow(batch.appendTimeMicros);
     }
     this.#bytes += bytes;
   }
 
   /** A batch is durable. */
   durable(kind: BatchKind, appendTimeMicros: number): void {
-    if (kind === BatchKind.checkpoint) this.#durableSinceMicros = this.#notAhead(appendTimeMicros);
+    if (kind === BatchKind.checkpoint) this.#durableSinceMicros = this.#clampToNow(appendTimeMicros);
   }
 
-  /** The newest checkpoint was read. After a start, this is how its append time becomes known. */
+  /** The newest checkpoint was read. After a restart, this is how its append time becomes known. */
   read(checkpoint: { appendTimeMicros: number }): void {
-    const sinceMicros = this.#notAhead(checkpoint.appendTimeMicros);
+    const sinceMicros = this.#clampToNow(checkpoint.appendTimeMicros);
     this.#durableSinceMicros ??= sinceMicros;
     this.#sinceMicros ??= sinceMicros;
   }
@@ -86,11 +86,11 @@ export class Rolling {
    * Append times never decrease, even if the clock is set back. With a time in the future, the segment would never
    * reach its age limit.
    */
-  #notAhead(appendTimeMicros: number): number {
+  #clampToNow(appendTimeMicros: number): number {
     return Math.min(appendTimeMicros, this.#clock.nowMicros());
   }
 
-  /** The log was truncated or replaced. If the newest checkpoint is another one now, its append time is unknown. */
+  /** The log was truncated or replaced. If that changed which checkpoint is the newest, its append time is unknown. */
   changed(): void {
     const before = this.#firstIndex;
     this.rolledBack();
@@ -102,11 +102,11 @@ export class Rolling {
   /** All batches that are not durable lost their positions. */
   rolledBack(): void {
     const { unflushed } = this.#log;
-    const inTail = unflushed.lastCheckpoint;
+    const checkpoint = unflushed.lastCheckpoint;
     const active = this.#segments.active;
-    this.#firstIndex = inTail ?? active?.firstIndex ?? this.#log.base.index;
-    this.#bytes = inTail === undefined ? (active?.sizeBytes ?? 0) : 0;
-    for (let index = inTail ?? unflushed.startIndex; index < unflushed.endIndex; index++)
+    this.#firstIndex = checkpoint ?? active?.firstIndex ?? this.#log.base.index;
+    this.#bytes = checkpoint === undefined ? (active?.sizeBytes ?? 0) : 0;
+    for (let index = checkpoint ?? unflushed.startIndex; index < unflushed.endIndex; index++)
       this.#bytes += unflushed.entry(index).bytes;
     this.#sinceMicros = this.#durableSinceMicros;
   }

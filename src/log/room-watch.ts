@@ -15,7 +15,7 @@ const gibibyte = 1 << 30;
  */
 const rejectedForMs = 30_000;
 
-/** Knows whether there is space for appends, at most half a second late. */
+/** Tracks whether there is space for appends. Its view is at most half a second old. */
 export class RoomWatch {
   readonly #disk: Disk;
   readonly #clock: Clock;
@@ -41,7 +41,7 @@ export class RoomWatch {
   /**
    * The error that rejects appends now; `undefined` accepts them.
    * @param unflushedBytes Space that segments will need for batches that are only in the journal.
-   * @param reserveUsable Part of the reserve that they may use, from 0 to 1.
+   * @param reserveUsable Fraction of the reserve that the appends may use, from 0 to 1.
    */
   rejection(unflushedBytes: number, reserveUsable = 0): NoRoomError | undefined {
     if (this.#clock.monotonicMs() - this.#checkedMs >= checkEveryMs && !this.#isChecking) {
@@ -53,8 +53,8 @@ export class RoomWatch {
     if (freeBytes - unflushedBytes >= reserveBytes) return undefined;
     const kept = Math.ceil(reserveBytes);
     return new NoRoomError(
-      `the volume of ${this.#path} has ${freeBytes} bytes free. ${unflushedBytes} of them are needed for batches that only ` +
-        `the journal has yet, and the limit free_space_reserve keeps ${kept} free`,
+      `the volume of ${this.#path} has ${freeBytes} bytes free. ${unflushedBytes} of them are needed for ` +
+        `unflushed batches, and the limit free_space_reserve keeps ${kept} free`,
       freeSpaceReserve,
     );
   }
@@ -72,7 +72,9 @@ export class RoomWatch {
     this.#newestRejection = { error, atMs: this.#clock.monotonicMs() };
   }
 
-  /** Why some or all appends are rejected now. Some may need a new file, for example. */
+  /**
+   * Why some or all appends are rejected now. Without free inodes, for example, only those that need a new file fail.
+   */
   lack(unflushedBytes: number): NoRoomError | undefined {
     const rejection = this.rejection(unflushedBytes);
     if (rejection) return rejection;
@@ -95,7 +97,7 @@ export class RoomWatch {
   }
 }
 
-/** The limit `free_space_reserve` of a volume. @param reserve Part of the volume, from 0 to 1. */
+/** The limit `free_space_reserve` of a volume. @param reserve Fraction of the volume, from 0 to 1. */
 export function reserveBytesOf(totalBytes: number, reserve: number): number {
   return Math.max(totalBytes * reserve, totalBytes >= gibibyte ? gibibyte / 16 : 0);
 }

@@ -2,7 +2,7 @@
  * The sparse index of a segment. It locates about one batch in every 4 KiB, and lists the control batches. If it is
  * lost, it is rebuilt by a scan.
  *
- * Its memory has the layout of the index file.
+ * The entries have the same layout in memory as in the index file.
  * @module
  */
 import { getU64, putU32, putU64, sameBytes, viewOf } from "../base/bytes.ts";
@@ -47,7 +47,7 @@ export class SegmentIndex {
     return this.#count;
   }
 
-  /** Whether it was read from a file, which may describe other batches than the segment has. */
+  /** Whether it was read from a file, which may be out of date with the segment. */
   get isFromFile(): boolean {
     return this.#isFromFile;
   }
@@ -140,7 +140,7 @@ export class SegmentIndex {
   }
 
   /**
-   * Reads the contents of an index file. Returns `undefined` if it is invalid or of another segment.
+   * Reads the contents of an index file. Returns `undefined` if it is invalid or belongs to another segment.
    * @param storeBytes Length of the segment. No entry may be beyond it.
    */
   static fromFile(
@@ -153,14 +153,14 @@ export class SegmentIndex {
     const count = getU64(view, at.countAt);
     const controls = view.getUint32(at.controlsAt, true);
     const controlsAt = at.headerBytes + count * at.entryBytes;
-    const whole =
+    const isValid =
       view.getUint32(at.magicAt, true) === at.magic &&
       view.getUint32(at.versionAt, true) === at.version &&
       getU64(view, at.groupAt) === of.group &&
       getU64(view, at.segmentAt) === of.segment &&
       file.length === controlsAt + controls * at.controlBytes &&
       view.getUint32(at.crcAt, true) === hash.crc32(file.subarray(at.magicAt));
-    if (!whole) return undefined;
+    if (!isValid) return undefined;
     const index = new SegmentIndex();
     index.#isFromFile = true;
     index.#bytes = new Uint8Array(Math.max(count, 4) * at.entryBytes);

@@ -20,7 +20,7 @@ export async function truncateFiles(
     // rule remove-truncated-segments
     if (firstIndex > place.segment) await disk.remove(`${folder}/${name}`);
   }
-  // rule sync-truncated-folder: if a removed segment came back, its first batch would follow the batches that are kept
+  // rule sync-truncated-folder: if a removed segment reappeared, its first batch would follow the batches that are kept
   await disk.syncFolder(folder);
   const file = await disk.open(`${folder}/${segmentName(place.segment)}`, { create: false });
   if (!file) return false;

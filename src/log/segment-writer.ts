@@ -45,7 +45,7 @@ export class SegmentWriter {
         // rule sync-sealed-segment
         await file?.sync();
       });
-      // An index that was dropped is completed by the next read. Here, that scan would hold a slot for flushes.
+      // An evicted index is left for the next read to complete. Scanning the segment here would hold a flush slot.
       if (sealed.indexChanged) await sealed.writeIndexFile();
     }
     if (!this.#foldersMade) await disk.makeFolder(this.#segments.folder);
@@ -54,9 +54,15 @@ export class SegmentWriter {
 
   /**
    * Writes and syncs batches through one file handle.
-   * @param syncTurn Resolves when the file may be synced. False: an earlier flush failed, so this one fails, too.
+   * @param waitToSync Resolves when the file may be synced. Resolves with false if an earlier flush failed, which fails
+   * this one too.
    */
-  async write(path: string, taken: FlushContents, isNew: boolean, syncTurn: () => Promise<boolean>): Promise<boolean> {
+  async write(
+    path: string,
+    taken: FlushContents,
+    isNew: boolean,
+    waitToSync: () => Promise<boolean>,
+  ): Promise<boolean> {
     const { handles, counters } = this.#context;
     let isOpened = false;
     try {
@@ -64,7 +70,7 @@ export class SegmentWriter {
         isOpened = true;
         if (!isNew) this.#unsynced += 1;
         await existing(file, path).write(taken.parts, taken.position);
-        if (!(await syncTurn())) return false;
+        if (!(await waitToSync())) return false;
         counters.syncs.flush += 1;
         taken.direct?.syncing();
         // rule acknowledge-after-flush-sync
@@ -124,6 +130,6 @@ export class SegmentWriter {
 
 /** The file of a segment, which must exist. */
 function existing(file: DiskFile | undefined, path: string): DiskFile {
-  if (!file) throw new DiskError(`${path} is gone, and batches are to be written to it`, "ENOENT");
+  if (!file) throw new DiskError(`Cannot write batches to ${path}: the file is missing`, "ENOENT");
   return file;
 }

@@ -98,7 +98,7 @@ export class Segments {
     return { segment: segment.firstIndex, position: await segment.endOf(index) };
   }
 
-  /** Ends the log at a position. The caller truncates the files; their handles are closed for that. */
+  /** Truncates the segment list at a position, and closes the handles so that the caller can truncate the files. */
   async truncateTo(place: { segment: number; position: number }): Promise<void> {
     for (const segment of this.#segments) if (segment.firstIndex > place.segment) segment.leave();
     this.#segments = this.#segments.filter(({ firstIndex }) => firstIndex <= place.segment);
@@ -116,10 +116,10 @@ export class Segments {
 
   /** Reads batches from the first one wanted on, up to the end of its segment. */
   async read(from: Wanted, limit: { belowIndex: number; maxBytes: number }): Promise<StoredBatch[]> {
-    // Removed segments are removed from a new array. This one doesn't change during the read.
+    // Removing segments replaces the array, so this one loses none during the read.
     const segments = this.#segments;
-    for (let at = await lastBelow(segments, from); at < begun(segments); ) {
-      const segment = present(segments[at], "a segment that was found is gone");
+    for (let at = await lastBelow(segments, from); at < countNonEmpty(segments); ) {
+      const segment = present(segments[at], "the segment found by the search is missing");
       const next = segments[at + 1];
       try {
         const { batches, end } = await segment.read(from, from.wanted, limit);
@@ -130,9 +130,9 @@ export class Segments {
         if (next && end.nextIndex !== next.firstIndex) throw this.#missing(end.nextIndex);
         at += 1;
       } catch (error) {
-        const behind = isCorruption(error) ? await nextBefore(segments, at, from) : undefined;
-        if (behind === undefined) throw error;
-        at = behind;
+        const following = isCorruption(error) ? await skipCorrupt(segments, at, from) : undefined;
+        if (following === undefined) throw error;
+        at = following;
       }
     }
     return [];
@@ -159,10 +159,10 @@ export class Segments {
    * @param endTerm Term at the end of the last segment.
    */
   async controlsWhereTermsChange(endTerm: number): Promise<number[]> {
-    const segments = this.#segments.slice(0, begun(this.#segments));
+    const segments = this.#segments.slice(0, countNonEmpty(this.#segments));
     const termAt = async (at: number) => (at < segments.length ? (await segments[at]?.first())?.term : endTerm);
     const found: number[] = [];
-    const look = async (from: number, to: number, term: number | undefined): Promise<void> => {
+    const search = async (from: number, to: number, term: number | undefined): Promise<void> => {
       const next = await termAt(to);
       if (from >= to || term === next) return;
       if (to - from === 1) {
@@ -170,10 +170,10 @@ export class Segments {
         return;
       }
       const middle = (from + to) >>> 1;
-      await look(from, middle, term);
-      await look(middle, to, await termAt(middle));
+      await search(from, middle, term);
+      await search(middle, to, await termAt(middle));
     };
-    await look(0, segments.length, await termAt(0));
+    await search(0, segments.length, await termAt(0));
     return found;
   }
 
@@ -200,36 +200,36 @@ export class Segments {
 }
 
 /** Number of segments with batches. The first batches of the last segment may still be being written. */
-function begun(segments: readonly Segment[]): number {
+function countNonEmpty(segments: readonly Segment[]): number {
   return segments.length - (segments.at(-1)?.sizeBytes === 0 ? 1 : 0);
 }
 
 /** Number of the last segment whose first batch has a smaller key, or 0. Unreadable segments are skipped. */
 async function lastBelow(segments: readonly Segment[], { key, value }: Pick<Wanted, "key" | "value">): Promise<number> {
   let low = 0;
-  let high = begun(segments);
+  let high = countNonEmpty(segments);
   while (low < high) {
     const middle = (low + high) >>> 1;
-    let asked = middle;
+    let probe = middle;
     let found: number | undefined;
-    for (; asked < high && found === undefined; asked++) found = await firstKey(segments[asked], key);
-    if (found !== undefined && found < value) low = asked;
+    for (; probe < high && found === undefined; probe++) found = await firstKey(segments[probe], key);
+    if (found !== undefined && found < value) low = probe;
     else high = middle;
   }
   return Math.max(low - 1, 0);
 }
 
 /**
- * Number of the next readable segment, unless the first batch wanted may come before it. Then the corrupt batches in
- * between were not asked for. Not for append times, which two segments may share.
+ * Number of the next readable segment, if the wanted batch can't come before it: the read then doesn't need the corrupt
+ * batches in between. Doesn't apply to append times, which two segments may share.
  */
-async function nextBefore(
+async function skipCorrupt(
   segments: readonly Segment[],
   after: number,
   { key, value }: Pick<Wanted, "key" | "value">,
 ): Promise<number | undefined> {
   if (key === "appendTimeMicros") return undefined;
-  for (let at = after + 1; at < begun(segments); at++) {
+  for (let at = after + 1; at < countNonEmpty(segments); at++) {
     const first = await firstKey(segments[at], key);
     if (first !== undefined) return first <= value ? at : undefined;
   }

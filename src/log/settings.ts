@@ -5,7 +5,7 @@
 
 /** Sizes in bytes, times in milliseconds. */
 export interface LogSettings {
-  /** Most files of the journal. */
+  /** Maximum number of journal files. */
   readonly journalFiles: number;
   readonly journalFileBytes: number;
   /** The size of journal files is a multiple of this: 1 MiB, or less in the simulator. */
@@ -16,7 +16,7 @@ export interface LogSettings {
   readonly frameMaxBytes: number;
   /** Journal space that is reserved for records that free space. */
   readonly reservedBytes: number;
-  /** Appends that are written together go directly to the segment from this size on. */
+  /** A group commit of at least this size bypasses the journal and goes directly to the segment. */
   readonly flushBytes: number;
   /** A log is flushed in the background when it has this many unflushed bytes. */
   readonly unflushedMaxBytes: number;
@@ -26,13 +26,13 @@ export interface LogSettings {
   readonly arenaBytes: number;
   /** Longest delay before flushed positions are written to the journal. */
   readonly flushedPositionDelayMs: number;
-  /** Most open segment and index files. */
+  /** Maximum number of open segment and index files. */
   readonly segmentHandles: number;
   /** Memory for the indexes of segments. */
   readonly indexMemoryBytes: number;
-  /** Most bytes of queued appends: the limit `append_queue_max_bytes`. */
+  /** Maximum bytes of queued appends: the limit `append_queue_max_bytes`. */
   readonly appendQueueMaxBytes: number;
-  /** Part of the volume that appends leave free; at least 64 MiB on volumes of 1 GiB or more. */
+  /** Fraction of the volume that appends leave free; at least 64 MiB on volumes of 1 GiB or more. */
   readonly freeSpaceReserve: number;
 }
 
@@ -52,7 +52,7 @@ export function logSettings(options: LogOptions = {}): LogSettings {
   const journalFiles = options.journalFiles ?? 4;
   const journalUnitBytes = options.journalUnitBytes ?? mebibyte;
   if (journalFileBytes % journalUnitBytes !== 0 || journalFiles < 2 || journalFiles * journalFileBytes > 2 ** 32) {
-    throw new RangeError("the journal needs 2 files or more of whole MiB, at most 4 GiB in all");
+    throw new RangeError("the journal needs at least 2 files, each a multiple of 1 MiB, and at most 4 GiB in total");
   }
   const frameMaxBytes = Math.min(4 * mebibyte, journalFileBytes / 4);
   return {

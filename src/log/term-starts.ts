@@ -43,7 +43,7 @@ export class TermStarts {
   }
 
   /**
-   * Reads the terms, unless they are known.
+   * Reads the terms, unless they are cached.
    * @throws {TailraceError} `damaged`
    */
   async load(): Promise<void> {
@@ -75,12 +75,12 @@ export class TermStarts {
   async #read(): Promise<TermStart[]> {
     const { unflushed, base, flushed, durable } = this.#log;
     // Unflushed batches are listed first: a batch that is flushed meanwhile appears in both lists, and none is missed.
-    const inTail = [...unflushed.controls];
+    const inJournal = [...unflushed.controls];
     const hasSegments = unflushed.startIndex > base.index;
     const inSegments = hasSegments ? await this.#segments.controlsWhereTermsChange(flushed.end.term) : [];
     const first = await this.#reader.headerAt(base.index);
     const starts: TermStart[] = [{ term: first.term, index: base.index }];
-    for (const index of [...new Set([...inSegments, ...inTail])].sort((a, b) => a - b)) {
+    for (const index of [...new Set([...inSegments, ...inJournal])].sort((a, b) => a - b)) {
       if (index <= base.index || index >= durable.index) continue;
       const { kind, term } = await this.#reader.headerAt(index);
       if (kind === BatchKind.leaderChange && term > (starts.at(-1)?.term ?? 0)) starts.push({ term, index });

@@ -18,7 +18,7 @@ export interface Replica {
   readonly life: number;
 }
 
-/** A position between two batches, with facts about the batch before it. */
+/** A position between two batches, with the term, time and digest of the preceding batch. */
 export interface LogPosition {
   /** Index of the next batch. */
   readonly index: number;
@@ -39,7 +39,7 @@ export interface Vote {
 }
 
 /**
- * The last batch of a log that this replica discarded on purpose. The replica must not campaign until its log reaches
+ * The last batch of a log that this replica deliberately discarded. The replica must not campaign until its log reaches
  * this batch again.
  */
 export interface Floor {
@@ -53,7 +53,7 @@ export interface HardState {
   readonly vote?: Vote;
   readonly floor?: Floor;
   /**
-   * The group's voters, opaque to the log, at most 512 bytes. Saved when a truncation brings back an earlier voter set.
+   * The group's voters, opaque to the log, at most 512 bytes. Saved when a truncation restores an earlier voter set.
    */
   readonly note?: Uint8Array;
 }
@@ -75,7 +75,10 @@ export interface Proposal {
   readonly begins?: Required<Vote>;
   /** The group's voters from this batch on, written in the same frame: opaque to the log, at most 512 bytes. */
   readonly note?: Uint8Array;
-  /** Called at once if the log rejects the append before it is queued. The promise tells that only after later appends. */
+  /**
+   * Called synchronously if the log rejects the append without queueing it. The promise rejects too late for a caller
+   * that must hold back its later appends.
+   */
   readonly notQueued?: () => void;
   /** Set if the append is traced. */
   readonly trace?: WriteTrace | undefined;
@@ -93,7 +96,7 @@ export interface StateMachine {
    */
   admit(proposal: Proposal, at: LogPosition): Error | undefined;
   /**
-   * A batch has got its position. It may still be truncated.
+   * Called when a batch is assigned its position. It may still be truncated.
    * @param isProposed True if the batch was proposed on this node, false if it was replicated from a leader.
    */
   apply(batch: BatchHeader, payload: Uint8Array, isProposed: boolean): void;
@@ -187,8 +190,8 @@ export interface GroupLog {
   /** Bytes of all batches, headers included, in segments and in the journal. */
   readonly storedBytes: number;
   /**
-   * Description of the corruption if the log's files are corrupt. Appends are rejected then, and reads end at the
-   * corrupt batch.
+   * Describes the corruption in the log's files, if any. A corrupt log rejects appends, and reads stop at the corrupt
+   * batch.
    */
   readonly corruption: string | undefined;
   /** Attaches the state machine. Without one, the log accepts every proposal, and its checkpoints are empty. */
@@ -208,8 +211,8 @@ export interface GroupLog {
    * Appends a batch from the leader, byte for byte, and resolves when it is durable. The log adds no checkpoints of its
    * own. Calls may be mixed with `append`: all batches are written in the order of the calls.
    * @param batch Verified by `verifyStored` for the position where it will be appended, usually `end`.
-   * @throws {BatchRejectedError} When the batch was next, the log ended elsewhere. Replicated batches queued behind it
-   * are rejected, too.
+   * @throws {BatchRejectedError} The batch did not continue the log when its turn came. Replicated batches queued after
+   * it are rejected too.
    * @throws {NoRoomError} As `append`.
    * @throws {TailraceError} As `append`.
    */
@@ -220,7 +223,7 @@ export interface GroupLog {
    */
   whenDurable(index: number): Promise<void>;
   /**
-   * Resolves when the state is durable and in force.
+   * Resolves when the state is durable and applied.
    * @throws {NoRoomError} The disk is full. Nothing was saved.
    */
   save(state: HardState): Promise<void>;
@@ -252,23 +255,23 @@ export interface GroupLog {
   selfCheck(checkpointIndex?: number): Promise<{ readonly index: number } | undefined>;
   /**
    * Repairs corrupt bytes in segments with batches from another replica. They are accepted only if the digest chain of
-   * this log, before and behind them, proves that they are the lost ones. This clears a corruption that was found by a
-   * read.
+   * this log, on both sides of the corruption, proves that they are the lost ones. Clears `corruption` if a read set
+   * it.
    * @param bytes Stored batches, beginning with the one at `index`. Only as many as needed are used.
    * @returns End of the repaired batches.
    * @throws {BatchRejectedError} The batches don't fit, or there are too few. Nothing was written.
-   * @throws {TailraceError} `damaged`: batches before `index` are corrupt, too, or the log was incomplete at the start
-   * of the node.
+   * @throws {TailraceError} `damaged`: batches before `index` are corrupt, too, or recovery found the log incomplete.
    */
   repair(index: number, bytes: Uint8Array): Promise<{ readonly belowIndex: number }>;
   /**
    * Accepts appends again after a read found corrupt bytes that no longer matter. The next read that finds corruption
    * sets `corruption` again.
-   * @throws {TailraceError} `damaged`: the log was incomplete at the start of the node.
+   * @throws {TailraceError} `damaged`: recovery found the log incomplete.
    */
   ignoreCorruption(): void;
   /**
-   * Removes all batches from `index` on, and saves `note` with that. `index` must be above the base and not below the commit index.
+   * Removes all batches from `index` on, and saves `note` in the same frame. `index` must be above the base and not
+   * below the commit index.
    * @throws {NoRoomError} Nothing was changed.
    */
   truncateSuffix(index: number, note?: Uint8Array): Promise<void>;
@@ -316,7 +319,6 @@ export interface GroupLog {
   controlBatches(index: number): AsyncIterable<StoredBatch>;
 }
 
-/** Describes a new group. */
 export interface NewGroup {
   readonly group: number;
   /** State for batch 0, a checkpoint in term 0: its payload after the first 40 bytes. */
@@ -329,7 +331,7 @@ export interface NewGroup {
   readonly note: Uint8Array;
 }
 
-/** Findings and changes of a recovery, for the node's own log. */
+/** Summary of a recovery, for the node's log output. */
 export interface RecoveryReport {
   /** Whether the folder is new, was closed cleanly, or had to be recovered. */
   readonly kind: "created" | "clean" | "recovered";
@@ -338,7 +340,7 @@ export interface RecoveryReport {
   readonly groups: number;
   /** Batches that are only in the journal. */
   readonly unflushedBatches: number;
-  /** Bytes above the flushed positions that were valid. They were written again and synced. */
+  /** Bytes above the flushed positions that were valid. They were rewritten and synced. */
   readonly keptBytes: number;
   /** Bytes of torn writes that were removed. */
   readonly truncatedBytes: number;
@@ -357,13 +359,13 @@ export interface SyncCounts {
   flush: number;
   /** Sealing of segments. */
   seal: number;
-  /** Folders. */
+  /** Syncs of folders. */
   folder: number;
   /** Recovery, and the folder's own small files. */
   other: number;
 }
 
-/** Counters of a data folder since its start. */
+/** Counters of a data folder since it was opened. */
 export interface LogMetrics {
   readonly syncs: SyncCounts;
   readonly frames: number;
@@ -384,7 +386,7 @@ export interface LogMetrics {
   readonly ringWaits: number;
   /** Whether the disk has no space for some or all appends. */
   readonly isFull: boolean;
-  /** Logs in which corruption was found, and is not repaired. */
+  /** Logs with unrepaired corruption. */
   readonly corruptLogs: number;
   /** Size of the volume. */
   readonly volumeBytes: number;
@@ -425,7 +427,7 @@ export interface DataFolder {
    * Replaces a group's log with an empty one, as a new replica (`life` is one higher), for example if the log is
    * corrupt and other replicas have the data. Term, vote and floor are kept. Resolves when the new log is durable and
    * the old files are removed. Calls on the old `GroupLog` are rejected from then on.
-   * @param why Reason for the errors of the old log. By default, that it was lost.
+   * @param why The cause given in the errors of the old log. The default says that the log was lost.
    * @throws {NoRoomError} The disk is full. The old log is unchanged.
    */
   rebuild(group: NewGroup, why?: string): Promise<GroupLog>;

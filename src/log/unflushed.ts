@@ -46,7 +46,7 @@ export class UnflushedBatches {
     this.#startIndex = startIndex;
   }
 
-  /** Reads what `encode` wrote. */
+  /** Decodes the output of `encode`. */
   static decode(bytes: Uint8Array, at: number): UnflushedBatches {
     const batches = new UnflushedBatches(readU64(bytes, at + list.startIndexAt));
     batches.#originOffset = readU64(bytes, at + list.originOffsetAt);
@@ -70,7 +70,7 @@ export class UnflushedBatches {
     return list.headerBytes + this.#count * list.entryBytes + this.#controls.length * list.controlBytes;
   }
 
-  /** Writes the list as the journal's index has it. */
+  /** Writes the list in the format of the journal's index. */
   encode(into: Uint8Array, at: number): void {
     putU64(into, at + list.startIndexAt, this.#startIndex);
     putU64(into, at + list.originOffsetAt, this.#originOffset);
@@ -116,7 +116,10 @@ export class UnflushedBatches {
       this.#originMs = Math.floor(batch.appendTimeMicros / 1000);
     }
     if (batch.baseOffset - this.#originOffset > saturated) this.#moveOrigin();
-    assert(batch.baseOffset - this.#originOffset <= saturated, "the journal can't hold so many offsets of one log");
+    assert(
+      batch.baseOffset - this.#originOffset <= saturated,
+      "the unflushed batches of a log span more than 2^32 offsets",
+    );
     this.#reserve();
     const at = (this.#first + this.#count) * fields;
     const { baseOffset, appendTimeMicros } = batch;
@@ -202,7 +205,7 @@ export class UnflushedBatches {
   truncateTo(index: number): void {
     assert(
       index >= this.#startIndex,
-      `the unflushed batches begin at ${this.#startIndex}, and can't be truncated to ${index}`,
+      `the unflushed batches begin at ${this.#startIndex}, so they can't be truncated to ${index}`,
     );
     for (let i = index; i < this.endIndex; i++) this.#bytes -= this.entry(i).bytes;
     this.#count = Math.min(this.#count, index - this.#startIndex);
@@ -230,9 +233,9 @@ export class UnflushedBatches {
     if ((this.#first + this.#count + 1) * fields <= this.#entries.length) return;
     const live = this.#entries.subarray(this.#first * fields, (this.#first + this.#count) * fields);
     // If the front half is free, moving the entries there is enough. Otherwise the capacity doubles.
-    const roomy = this.#first >= this.#count && this.#first > 0;
-    const entries = roomy ? this.#entries : new Uint32Array(Math.max(8 * fields, this.#entries.length * 2));
-    if (roomy) entries.copyWithin(0, this.#first * fields, (this.#first + this.#count) * fields);
+    const canCompact = this.#first >= this.#count && this.#first > 0;
+    const entries = canCompact ? this.#entries : new Uint32Array(Math.max(8 * fields, this.#entries.length * 2));
+    if (canCompact) entries.copyWithin(0, this.#first * fields, (this.#first + this.#count) * fields);
     else entries.set(live, 0);
     this.#entries = entries;
     this.#first = 0;

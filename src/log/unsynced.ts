@@ -7,8 +7,8 @@ import { joinBytes } from "../base/bytes.ts";
 import { batchHeader as at } from "./format.ts";
 
 /**
- * The batches from `fromIndex` on that are not durable at the moment, in order. Their memory may be reused when they are
- * durable: whoever keeps them needs a copy.
+ * The batches from `fromIndex` on that are not durable at the moment, in order. Their memory may be reused once they
+ * are durable, so a caller that keeps them must copy them.
  */
 export interface Unsynced {
   unsynced(fromIndex: number): Iterable<StoredBatch>;

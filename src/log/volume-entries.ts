@@ -1,6 +1,6 @@
 /**
- * Names that a new volume has, or that a system, a file server or a file manager puts into any folder. They hold nothing of
- * ours and nothing that a user wrote, so a folder with nothing else in it is empty.
+ * Names of entries that file systems, file servers and file managers create on their own. They hold no data of tailrace
+ * or of a user, so a folder with only such entries counts as empty.
  * @module
  */
 
@@ -20,17 +20,20 @@ const names = new Set(
     // Windows, and Azure's temporary disks.
     ["System Volume Information", "$RECYCLE.BIN", "RECYCLER", "RECYCLED", "Thumbs.db", "ehthumbs.db", "desktop.ini"],
     ["DATALOSS_WARNING_README.txt"],
-    // Linux desktops, and storage boxes.
+    // Linux desktops, and NAS devices.
     [".Trash", ".directory", ".hidden", ".xdg-volume-info", "@eaDir", "#recycle", "@Recycle", "@__thumb", ".@__thumb"],
     // Placeholders that keep an empty folder in a repository.
     [".gitkeep", ".keep", ".gitignore"],
   ].flatMap((group) => group.map((name) => name.toLowerCase())),
 );
 
-/** Wastebaskets by user id, macOS metadata beside a file, files that NFS and FUSE keep while somebody has them open, chkdsk. */
+/**
+ * Per-user trash folders, macOS metadata files, deleted files that NFS and FUSE keep while they are open, and chkdsk
+ * output.
+ */
 const patterns = [/^\.trash-\d+$/i, /^\._/, /^\.nfs[0-9a-f]+$/i, /^\.fuse_hidden/, /^found\.\d{3}$/i];
 
-/** Whether a name in a folder is the volume's or a file manager's, not a user's. */
+/** Whether a folder entry was created by the file system or a file manager rather than by a user. */
 export function isVolumeEntry(name: string): boolean {
   return names.has(name.toLowerCase()) || patterns.some((pattern) => pattern.test(name));
 }

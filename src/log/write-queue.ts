@@ -32,7 +32,7 @@ import type { Segments } from "./segments.ts";
 import { BatchRejectedError, type VerifiedBatch } from "./stored-batch.ts";
 import type { AppendedBatch, LogPosition, Proposal, StoredAppendOptions } from "./types.ts";
 
-/** Called before the appends are answered. */
+/** Callbacks that run before the appends resolve or reject. */
 interface WriteQueueEvents {
   /** These batches are durable now. */
   durable(batches: readonly PendingAppend[]): void;
@@ -46,13 +46,13 @@ interface Waiter {
   readonly reject: (error: Error) => void;
 }
 
-/** Part of the reserved disk space that replicated batches may use. The rest is for operations that free space. */
+/** Fraction of the reserved disk space that replicated batches may use. The rest is for operations that free space. */
 const followerReserve = 0.5;
 
-/** For checkpoints that the log adds itself. */
-const nobody = () => {};
+/** No caller waits for a checkpoint that the log adds itself. */
+const ignore = () => {};
 
-/** The appends of one log, from the call to the answer. */
+/** The appends of one log, from the call until they are durable or rejected. */
 export class WriteQueue implements Contributor, FlushSource {
   readonly flusher: Flusher;
   readonly rolling: Rolling;
@@ -67,9 +67,9 @@ export class WriteQueue implements Contributor, FlushSource {
   #onJournaled: readonly (() => void)[] = none;
   /** Batches that are being written directly to a segment. */
   #flushing: readonly PendingAppend[] = none;
-  /** Calls of `whenDurable`. */
+  /** Pending calls of `whenDurable`. */
   #waiters: readonly Waiter[] = none;
-  /** Running and waiting changes of the log, such as truncations. No write begins while there are any. */
+  /** Number of running and waiting changes of the log, such as truncations. No write begins while there are any. */
   #holds = 0;
   /** Why appends are rejected: the log was removed, or could not be created. */
   #closedBy: Error | undefined;
@@ -155,14 +155,14 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#reject(this.#takeAll(), error);
   }
 
-  /** Begins no write until `release`. */
+  /** Pauses writing until `release` is called. */
   hold(): void {
     this.#holds += 1;
   }
 
   /**
-   * Continues after a change. The log may end elsewhere now, so a checkpoint that was prepared for the old end is
-   * dropped.
+   * Resumes writing after a change. The end of the log may have moved, so a checkpoint that was prepared for the old
+   * end is dropped.
    */
   release(): void {
     // rule drop-prepared-checkpoint
@@ -284,8 +284,8 @@ export class WriteQueue implements Contributor, FlushSource {
     return this.#queued.first?.batch.kind === BatchKind.checkpoint;
   }
 
-  flushed(well: boolean): void {
-    if (well) this.#flushIfLarge();
+  flushed(succeeded: boolean): void {
+    if (succeeded) this.#flushIfLarge();
     this.#schedule();
   }
 
@@ -337,7 +337,7 @@ export class WriteQueue implements Contributor, FlushSource {
     for (const settled of waiting) settled();
   }
 
-  /** Takes out all appends that are not durable, in order. */
+  /** Removes and returns all appends that are not durable, in order. */
   #takeAll(): PendingAppend[] {
     const all = [...this.#journaling, ...this.#flushing, ...this.#queued.takeAll()];
     this.#journaling = none;
@@ -414,8 +414,8 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   /**
-   * Puts a checkpoint before the next append if a new segment is due. It then stays there, whatever the clock says
-   * later. Followers add none: the leader's checkpoints are replicated.
+   * Puts a checkpoint before the next append if a new segment is due. Once queued, it stays there even if the clock is
+   * set back. Followers add none: the leader's checkpoints are replicated.
    */
   #enqueueDueCheckpoint(): void {
     for (;;) {
@@ -429,11 +429,11 @@ export class WriteQueue implements Contributor, FlushSource {
     }
     const due = { ...proposedAppend(this.rolling.checkpoint()), isDueCheckpoint: true };
     if (due.bytes > batchMaxBytes) {
-      // The log must still take changes that make the state smaller.
+      // The log must still accept changes that make the state smaller.
       this.rolling.postpone();
       return;
     }
-    this.#queued.putFirst(new PendingAppend(due, nobody, nobody));
+    this.#queued.putFirst(new PendingAppend(due, ignore, ignore));
     this.#context.counters.queuedBytes += due.bytes;
   }
 
@@ -453,7 +453,7 @@ export class WriteQueue implements Contributor, FlushSource {
     return false;
   }
 
-  /** Rejects queued batches from the leader, because the log ends elsewhere than the first of them expects. */
+  /** Rejects queued batches from the leader, because the first of them doesn't continue the log. */
   #rejectStored(fromIndex = 0): void {
     const rejected = this.#queued.takeStored(fromIndex);
     if (rejected.length === 0) return;
@@ -461,8 +461,8 @@ export class WriteQueue implements Contributor, FlushSource {
     for (const pending of rejected) {
       const { group, assigned } = this.#state;
       const { index } = pending.stored.batch;
-      const behind = new BatchRejectedError(group, { index, why: "a batch before it was rejected" });
-      this.#reject([pending], this.#positions.mismatch(pending.stored, assigned) ?? behind);
+      const cascaded = new BatchRejectedError(group, { index, why: "a batch before it was rejected" });
+      this.#reject([pending], this.#positions.mismatch(pending.stored, assigned) ?? cascaded);
     }
   }
 }

@@ -1,4 +1,4 @@
-/** Checkpoints as replicas write and read them. */
+/** Helpers for reading checkpoints and creating the first one of a stream. */
 import type { StoredBatch } from "../base/batch.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { SegmentLimits } from "../log/types.ts";
@@ -13,19 +13,19 @@ import {
 } from "../wire/checkpoint.ts";
 import type { GroupState } from "./types.ts";
 
-/** Shortest age of a segment that retention asks for, in seconds: also the lowest `segment_max_age_s`. */
+/** Lower bound, in seconds, on the segment age limit derived from retention. Equals the minimum `segment_max_age_s`. */
 const retainedSegmentMinAgeS = 60;
 
 /**
- * When segments end. Retention drops a segment when its newest record is old enough. So a segment that grew for longer than
- * records are kept would keep its first ones for too long.
+ * The size and age at which segments roll. Retention removes a segment only when its newest record has expired, so a
+ * segment that stayed active for longer than the retention age would keep its first records too long.
  */
 export function segmentLimitsOf({ segmentMaxBytes, segmentMaxAgeS, retentionAgeS }: VersionedSettings): SegmentLimits {
   const keptS = retentionAgeS === 0 ? segmentMaxAgeS : Math.max(retentionAgeS, retainedSegmentMinAgeS);
   return { maxBytes: segmentMaxBytes, maxAgeMicros: Math.min(segmentMaxAgeS, keptS) * 1e6 };
 }
 
-/** The state in a stored checkpoint, behind its first 40 bytes. */
+/** Decodes the state in a stored checkpoint, which follows a 40-byte prefix. */
 export function decodeStoredCheckpoint(batch: StoredBatch): CheckpointState {
   return decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
 }
@@ -39,7 +39,7 @@ export function creationOf(state: GroupState, startOffset: number, voters: reado
   return { name: state.name, startOffset, checkpoint };
 }
 
-/** The voters that a stream began with. A standalone node names itself by its disk only. */
+/** The initial voters of a stream. A standalone node is identified by its disk id only. */
 export function firstVotersOf(creation: StoredCreation): readonly StoredReplica[] {
   return decodeCheckpoint(createdStateBytes(creation)).voters;
 }

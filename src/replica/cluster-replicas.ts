@@ -1,7 +1,7 @@
 /**
- * Replicas of a node with a peer port. The catalogue says which groups it has. Each takes part in replication as soon as its log is
- * durable and the core knows its state.
- * Elsewhere: one replica (`replica.ts`), terms and votes (`raft-driver.ts`), standalone nodes (`standalone.ts`).
+ * The replicas of a cluster node. The catalogue determines which groups the node hosts. A group joins replication as
+ * soon as its log is durable and the Raft core has loaded its state.
+ * See also: one replica (`replica.ts`), terms and votes (`raft-driver.ts`), standalone nodes (`standalone.ts`).
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -30,37 +30,37 @@ export interface ClusterReplicasOptions {
   /** An observer has a replica of every stream. */
   readonly isObserver: boolean;
   readonly shared: SharedLimits;
-  /** Chooses nodes for a new stream among the voters of `_meta`, the one that is to lead first. */
+  /** Chooses nodes for a new stream among the voters of `_meta`. The first one is the preferred leader. */
   readonly place: (settings: VersionedSettings) => readonly NodeId[];
-  /** Ends a log, whichever node leads it. @param replica The one on this node, if any. */
+  /** Closes a log to appends, whichever node leads it. @param replica The local replica, if any. */
   readonly endLog: (group: number, replica: Replica | undefined) => Promise<void>;
-  /** A group's log was corrupt, and is rebuilt. */
+  /** Called when a corrupt log has been replaced by an empty one. */
   readonly rebuilt: (group: number) => void;
-  /** A group's log is corrupt, and the other voters couldn't repair it. */
+  /** Called when the other voters couldn't repair a corrupt log. */
   readonly repairFailed: (group: number, failed: FailedRepair) => void;
-  /** The stream was moved to other nodes, and its log here is removed. */
+  /** Called when the local log of a stream that moved to other nodes has been removed. */
   readonly left: (stream: StoredStream) => void;
 }
 
-/** Groups that are opened at the same time. */
+/** Maximum number of groups that are opened concurrently. */
 const openingsAtOnce = 8;
-/** Pause before a group is opened again for which there were too few file handles, in milliseconds. */
-const openAgainMs = 100;
-/** How long a group exists before its first voter campaigns, in milliseconds. */
+/** Delay before retrying to open a group after running out of file handles. */
+const openRetryMs = 100;
+/** Delay between the creation of a group and the campaign of its first voter. */
 const firstElectionMs = 25;
-/** The group of `_meta`, whose voters are the cluster's. */
+/** The group of `_meta`, whose voters are the voters of the cluster. */
 const metaGroup = 0;
 
 export class ClusterReplicas implements Replicas {
   readonly isStandalone = false;
   readonly #options: ClusterReplicasOptions;
   readonly #replicas = new Map<number, Replica>();
-  /** Groups whose logs are here, and that don't take part yet. */
+  /** Groups that have a local log but don't take part in replication yet. */
   readonly #opening = new Set<number>();
   readonly #removing = new Map<number, Promise<void>>();
-  /** Groups whose logs are being removed or rebuilt, or get other voters: they must not be opened. */
+  /** Groups that must not be opened, because their log is being removed, rebuilt or given new voters. */
   readonly #leaving = new Map<number, Promise<void>>();
-  /** Groups whose logs can't be repaired in place, and are to be rebuilt. */
+  /** Groups whose logs can't be repaired in place and must be rebuilt. */
   readonly #beyondRepair = new Set<number>();
   readonly #slots = new Slots(openingsAtOnce);
   #known = 0;
@@ -147,7 +147,7 @@ export class ClusterReplicas implements Replicas {
     const { group, replica } = this.#add(created, machine, { created: state, isComplete });
     const opened = this.#start(group, made);
     opened.then(
-      () => this.#lead(group),
+      () => this.#campaignIfFirst(group),
       () => {
         if (this.#replicas.get(log.group) !== replica) return;
         this.#replicas.delete(log.group);
@@ -158,7 +158,7 @@ export class ClusterReplicas implements Replicas {
   }
 
   /** A new group has no leader: its first voter campaigns as soon as the others had time to create their logs. */
-  #lead({ group, self, state }: ReplicaGroup): void {
+  #campaignIfFirst({ group, self, state }: ReplicaGroup): void {
     const { driver } = this.#options;
     if (state?.term !== 0 || state.log.voters[0] !== self || state.log.voters.length === 1) return;
     driver.options.clock.after(firstElectionMs, () =>
@@ -171,8 +171,8 @@ export class ClusterReplicas implements Replicas {
   }
 
   remove(group: number): Promise<void> {
-    const begun = this.#removing.get(group);
-    if (begun) return begun;
+    const running = this.#removing.get(group);
+    if (running) return running;
     const removing = this.#remove(group).finally(() => this.#removing.delete(group));
     this.#removing.set(group, removing);
     return removing;
@@ -186,14 +186,14 @@ export class ClusterReplicas implements Replicas {
     const { driver, folder } = this.#options;
     const log = present(folder.log(id), `group ${id} is here`);
     const term = driver.core.group(id)?.term;
-    const why = "the stream continues with this copy alone";
+    const why = "this replica is becoming the only voter of the stream";
     await this.#whileClosed(id, why, () => becomeSoleVoter(log, replicaOf(this.#self(log)), term));
   }
 
-  /** Works on a log whose group is closed. */
+  /** Closes a group, and keeps it from being reopened while `work` runs on its log. */
   async #whileClosed(group: number, why: string, work: () => Promise<void>): Promise<void> {
-    const begun = this.#leaving.get(group);
-    if (begun) return await begun;
+    const running = this.#leaving.get(group);
+    if (running) return await running;
     this.#replicas.delete(group);
     this.#options.driver.closeGroup(group, why);
     const working = work().finally(() => this.#leaving.delete(group));
@@ -204,12 +204,12 @@ export class ClusterReplicas implements Replicas {
   known(belowIndex: number): void {
     this.#known = Math.max(this.#known, belowIndex);
     this.#isCatalogueKnown();
-    this.#tellKnown();
+    this.#reportKnown();
   }
 
-  #add(log: GroupLog, machine: GroupMachine, how: Pick<ReplicaOptions, "created" | "isComplete">) {
+  #add(log: GroupLog, machine: GroupMachine, options: Pick<ReplicaOptions, "created" | "isComplete">) {
     const group = this.#options.driver.add(log, this.#self(log));
-    const replica = new Replica({ consensus: group, machine, shared: this.#options.shared, ...how });
+    const replica = new Replica({ consensus: group, machine, shared: this.#options.shared, ...options });
     this.#replicas.set(log.group, replica);
     group.repairFailed = (failed) => {
       this.#options.repairFailed(log.group, failed);
@@ -227,11 +227,13 @@ export class ClusterReplicas implements Replicas {
     return firstVotersOf(creation).some(({ diskId }) => sameBytes(diskId, this.#options.folder.diskId));
   }
 
-  /** The log of a sole voter exists only once, so it is never rebuilt. The same is true while a stream has only one node. */
+  /**
+   * The log of a sole voter is the only copy, so it is never rebuilt. The same holds while a stream has only one node.
+   */
   #needsRebuild({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const log = this.#options.folder.log(id);
-    const isGoing = this.#leaving.has(id) || this.#removing.has(id);
-    if (log === undefined || isGoing || this.#isSoleVoter(log)) return false;
+    const isLeaving = this.#leaving.has(id) || this.#removing.has(id);
+    if (log === undefined || isLeaving || this.#isSoleVoter(log)) return false;
     return this.#beyondRepair.has(id) || (nodes.length > 1 && log.corruption !== undefined);
   }
 
@@ -247,9 +249,9 @@ export class ClusterReplicas implements Replicas {
   }
 
   /**
-   * Whether only the generation of a stream's replica is left here, which batch 0 keeps in the journal: the log was given up, or is
-   * rebuilt. Batch 0 names replicas of the first generation as voters, and this is a later one. So it takes no part until the stream
-   * is known to be placed here.
+   * Whether the local log only preserves the replica's generation, in batch 0: the log was given up or is being
+   * rebuilt. Batch 0 lists first-generation replicas as voters, and this replica is of a later generation. So it stays
+   * out of replication until the stream is known to be placed on this node.
    */
   #isPlaceholder({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const log = this.#options.folder.log(id);
@@ -257,7 +259,7 @@ export class ClusterReplicas implements Replicas {
     return !this.#isCatalogueKnown() || (nodes.length > 0 && !this.#isPlacedHere(nodes));
   }
 
-  /** Whether this node has caught up with the catalogue since its start. Until then, placements may be outdated. */
+  /** Whether this node has caught up with the catalogue since it started. Until then, placements may be outdated. */
   #isCatalogueKnown(): boolean {
     const meta = this.#options.driver.core.group(metaGroup);
     this.#wasCatalogueKnown ||= meta?.commitIsCurrent === true && this.#known >= meta.log.commit;
@@ -269,29 +271,32 @@ export class ClusterReplicas implements Replicas {
     return replicaId(driver.options.node, hexOf(folder.diskId), life);
   }
 
-  /** Opens the group when its log is there. */
+  /** Opens the group once its log is durable. */
   async #start(replica: ReplicaGroup, made: Promise<void>): Promise<void> {
     const { group } = replica;
     this.#opening.add(group);
     try {
       await made;
-      await this.#takePart(replica);
+      await this.#openWithRetry(replica);
     } finally {
       this.#opening.delete(group);
-      this.#tellKnown();
+      this.#reportKnown();
     }
   }
 
-  /** A log that can't be opened can't be repaired by others either: its group takes no part. So it is rebuilt. */
+  /**
+   * Closes a group until its log is rebuilt. A log that can't be opened takes no part in replication, so the other
+   * voters can't repair it.
+   */
   #awaitRebuild({ group }: Replica): void {
     this.#replicas.delete(group);
-    this.#options.driver.closeGroup(group, "its log is damaged");
+    this.#options.driver.closeGroup(group, "its log is corrupt");
     this.#opening.add(group);
-    this.#tellKnown();
+    this.#reportKnown();
   }
 
-  /** Opens the group, again and again while there are too few file handles. */
-  async #takePart(replica: ReplicaGroup): Promise<void> {
+  /** Opens the group, retrying while the process is out of file handles. */
+  async #openWithRetry(replica: ReplicaGroup): Promise<void> {
     const { driver } = this.#options;
     for (;;) {
       await this.#slots.acquire();
@@ -303,11 +308,14 @@ export class ClusterReplicas implements Replicas {
       } finally {
         this.#slots.release();
       }
-      await new Promise<void>((resolve) => driver.options.clock.after(openAgainMs, resolve));
+      await new Promise<void>((resolve) => driver.options.clock.after(openRetryMs, resolve));
     }
   }
 
-  /** The replica's name is never used again: under the same name, a new log would have forgotten its votes. */
+  /**
+   * Moves to a new generation, so that the replica id is never reused: a new log under the same id would have forgotten
+   * its votes.
+   */
   async #leave(stream: StoredStream): Promise<void> {
     const { folder, left } = this.#options;
     await folder.rebuild(groupOf(stream), "its stream was moved away from this node");
@@ -318,23 +326,25 @@ export class ClusterReplicas implements Replicas {
     const { driver, folder } = this.#options;
     this.#replicas.delete(group);
     driver.closeGroup(group);
-    // It may have waited to be rebuilt.
+    // The group may have been waiting for a rebuild.
     this.#opening.delete(group);
     this.#beyondRepair.delete(group);
-    this.#tellKnown();
+    this.#reportKnown();
     // A removal may succeed even if the disk was too full for the other work.
     await this.#leaving.get(group)?.catch(() => {});
     if (folder.log(group) !== undefined) await folder.remove(group);
   }
 
-  /** Tells the core which groups exist. One that is not open yet is not gone. */
-  #tellKnown(): void {
+  /** Tells the core which groups exist. A group that is not open yet must not count as deleted. */
+  #reportKnown(): void {
     let below = this.#known;
     for (const group of this.#opening) below = Math.min(below, group);
     this.#options.driver.feed({ kind: "known", below });
   }
 
-  /** A corrupt or closing log takes no part. The data folder reports errors of the disk. */
+  /**
+   * Reports bugs only. A corrupt or closing log just stays out of replication, and the data folder reports disk errors.
+   */
   #unexpected(error: unknown): void {
     if (error instanceof TailraceError || error instanceof DiskError || error instanceof NoRoomError) return;
     this.#options.driver.broken(error);

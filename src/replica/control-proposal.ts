@@ -2,7 +2,7 @@ import { BatchKind } from "../base/batch.ts";
 import type { HardState, Proposal, Vote } from "../log/types.ts";
 import { encodeLeaderChange, encodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
 
-/** A batch of the consensus itself. It belongs to a term, and goes into the log only while this replica leads that. */
+/** A Raft control batch. It belongs to one term, and is appended only while this replica leads that term. */
 export class ControlProposal implements Proposal {
   readonly kind: BatchKind;
   readonly payload: Uint8Array;
@@ -21,7 +21,7 @@ export class ControlProposal implements Proposal {
     if (more.note) this.note = more.note;
   }
 
-  /** Begins a term with `self` as its leader, who votes for itself in the same frame. */
+  /** Begins a term with `self` as its leader. The leader's vote for itself is written in the same frame. */
   static leaderChange(term: number, self: StoredReplica): ControlProposal {
     const begins = { term, votedFor: self };
     return new ControlProposal(term, BatchKind.leaderChange, encodeLeaderChange(self), { begins });

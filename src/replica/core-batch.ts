@@ -1,5 +1,5 @@
 /**
- * Stored batches as the Raft core sees them, and names of replicas.
+ * Converts stored batches and replicas to the types of the Raft core, and back.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
@@ -11,7 +11,7 @@ import { type Batch, type BatchInfo, type ReplicaId, replicaId } from "../raft/t
 import { decodeTrim, decodeVoters, type StoredReplica } from "../wire/checkpoint.ts";
 import { decodeStoredCheckpoint } from "./checkpoints.ts";
 
-/** A batch from another node that follows the end of this log. */
+/** A batch from another node that was verified to continue the local log. */
 export interface ReceivedBatch extends Batch {
   readonly verified: VerifiedBatch;
 }
@@ -31,11 +31,11 @@ export function coreBatch(batch: StoredBatch): Batch {
   return { ...infoOf(batch), bytes: wholeOf(batch) };
 }
 
-/** Header and payload in one array: a view, as they stand together wherever they were read from. */
+/** Header and payload as one array. Copies them only if they are not contiguous in memory. */
 function wholeOf({ header, payload }: StoredBatch): Uint8Array {
   const end = header.byteOffset + header.length;
-  const areTogether = header.buffer === payload.buffer && end === payload.byteOffset;
-  if (!areTogether) return joinBytes([header, payload]);
+  const areContiguous = header.buffer === payload.buffer && end === payload.byteOffset;
+  if (!areContiguous) return joinBytes([header, payload]);
   return new Uint8Array(header.buffer, header.byteOffset, header.length + payload.length);
 }
 
@@ -55,7 +55,7 @@ export function unverifiedBatch(bytes: Uint8Array, group: number, hash: Hash): B
   }
 }
 
-/** The voters from a batch on, if it names any. */
+/** The voters listed in a batch, if it is of a kind that lists them. */
 export function votersIn(batch: StoredBatch): ReplicaId[] | undefined {
   if (batch.kind === BatchKind.voters) return decodeVoters(batch.payload).map(nameOf);
   return batch.kind === BatchKind.checkpoint ? decodeStoredCheckpoint(batch).voters.map(nameOf) : undefined;
@@ -75,7 +75,7 @@ export function replicaOf(name: ReplicaId): StoredReplica {
   return { nodeId: node.reverse().join("/"), diskId: bytesOf(disk), life: Number(life) };
 }
 
-/** In lower case. */
+/** Encodes bytes as lowercase hexadecimal. */
 export function hexOf(bytes: Uint8Array): string {
   let hex = "";
   for (const byte of bytes) hex += hexDigits[byte];

@@ -1,5 +1,5 @@
 /**
- * Reads what the Raft core must know of a log before its group votes and fetches.
+ * Reads the log state that the Raft core needs before the group can vote or fetch.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -13,7 +13,7 @@ import { beforeOf, hexOf, votersIn } from "./core-batch.ts";
 
 export interface LoadedGroup {
   readonly opened: OpenedGroup;
-  /** Trims, each with the index at which it lets the files begin. */
+  /** The log's trim batches, each with the base that the prefix may be truncated to. */
   readonly trims: readonly { readonly index: number; readonly baseIndex: number }[];
 }
 
@@ -49,12 +49,12 @@ export async function loadGroup(log: GroupLog, self: ReplicaId): Promise<LoadedG
   return { opened, trims };
 }
 
-/** A standalone node names its voter by the disk only. On that disk, it is this replica. */
+/** A standalone node identifies its voter by disk id only. On that disk, the voter is this replica. */
 function isUnnamed(voter: ReplicaId, self: ReplicaId): boolean {
   return voter.startsWith("/") && self.endsWith(voter);
 }
 
-/** The journal has the disk and the generation of the replica that got the vote. The sets of voters name its node. */
+/** The journal stores only the disk id and generation of the replica voted for. The voter sets supply its node id. */
 function votedFor(vote: { readonly diskId: Uint8Array; readonly life: number }, sets: readonly VoterSet[]): ReplicaId {
   const end = `/${hexOf(vote.diskId)}/${vote.life}`;
   for (const { voters } of sets) for (const voter of voters) if (voter.endsWith(end)) return voter;

@@ -22,7 +22,7 @@ import type { RaftDriver } from "./raft-driver.ts";
 import { isDamaged, NotLeaderError } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
 
-type Promised = Pick<Extract<Effect, { kind: "save" }>, "term" | "votedFor" | "floor">;
+type PromisedState = Pick<Extract<Effect, { kind: "save" }>, "term" | "votedFor" | "floor">;
 
 type Batches = Extract<LeaderMessage, { kind: "batches" }>;
 
@@ -31,10 +31,10 @@ export type LogEffect = Extract<
   { kind: "save" | "append" | "write" | "truncate" | "install" | "read" | "verifyLog" | "repair" }
 >;
 
-/** Pause before an effect is tried again for which the disk was full, in milliseconds. */
+/** Delay before retrying an effect that found the disk full. */
 const retryMs = 100;
 
-/** Runs an effect. The core hears of the result as an input. */
+/** Runs an effect. The result is fed back to the core as an input. */
 export function runLogEffect(driver: RaftDriver, replica: ReplicaGroup, effect: LogEffect): void {
   const { log } = replica;
   switch (effect.kind) {
@@ -52,7 +52,8 @@ export function runLogEffect(driver: RaftDriver, replica: ReplicaGroup, effect: 
       return;
     case "install":
       change(driver, replica, async () => {
-        // The floor remembers how far the discarded log went. Otherwise a log without its batches could get this replica's vote.
+        // The floor records how far the discarded log reached. Without it, this replica could vote for a candidate that
+        // lacks those batches.
         await saveFloor(log, driver.core.group(effect.group)?.floor);
         await log.install(effect.checkpoint.bytes);
         await log.save({ note: encodeVoters((effect.checkpoint.voters ?? []).map(replicaOf)) });
@@ -70,12 +71,12 @@ export function runLogEffect(driver: RaftDriver, replica: ReplicaGroup, effect: 
   }
 }
 
-/** Verifies a message's batches. The ones that don't follow the end of the log are reported as bad. */
+/** Verifies a message's batches. The first one that doesn't continue the log is reported as bad. */
 export function receive({ log, state }: ReplicaGroup, message: Batches, hash: Hash): Batches {
   const restartAt = state && upstreamOf(state)?.restartAt;
   if (restartAt !== undefined) return receiveBase(message, restartAt, hash);
   const [first] = message.batches;
-  if (!first) return namedAt(message, log.end.index);
+  if (!first) return withBadIndex(message, log.end.index);
   if (first.index !== log.end.index) return message;
   const { group } = message;
   const batches: ReceivedBatch[] = [];
@@ -90,32 +91,32 @@ export function receive({ log, state }: ReplicaGroup, message: Batches, hash: Ha
   return { ...message, batches };
 }
 
-/** An unreadable batch has no index: it stands where the next one is due. */
-function namedAt(message: Batches, due: number): Batches {
-  return message.bad === undefined ? message : { ...message, bad: due };
+/** An unreadable batch has no index of its own, so it is reported at the expected index. */
+function withBadIndex(message: Batches, expected: number): Batches {
+  return message.bad === undefined ? message : { ...message, bad: expected };
 }
 
-/** The checkpoint that replaces a log need not follow that log. It must be consistent in itself. */
+/** A checkpoint that replaces a log need not continue that log. It only has to be self-consistent. */
 function receiveBase(message: Batches, restartAt: number, hash: Hash): Batches {
   const [first] = message.batches;
-  if (!first) return namedAt(message, restartAt);
+  if (!first) return withBadIndex(message, restartAt);
   const batch = readBatch(first.bytes, message.group, hash);
   const before = batch && checkpointPrefix(batch.payload);
-  const isMeant = batch?.kind === BatchKind.checkpoint && batch.index === restartAt;
-  if (!isMeant || !before || !digestFollows(batch, before.digest, hash)) {
+  const isRequested = batch?.kind === BatchKind.checkpoint && batch.index === restartAt;
+  if (!isRequested || !before || !digestFollows(batch, before.digest, hash)) {
     return { ...message, batches: [], bad: restartAt };
   }
   return { ...message, batches: [{ ...infoOf(batch), bytes: first.bytes }] };
 }
 
-/** Saves votes and floors, however long that takes: messages that depend on them wait. */
-function save(driver: RaftDriver, replica: ReplicaGroup, promised: Promised): void {
+/** Saves the vote and floor, retrying for as long as it takes. Messages that depend on them wait. */
+function save(driver: RaftDriver, replica: ReplicaGroup, promised: PromisedState): void {
   const { group, log } = replica;
   const { term, votedFor, floor } = promised;
   const vote = votedFor === null ? { term } : { term, votedFor: replicaOf(votedFor) };
   log.save({ vote, ...(isAbove(floor, log.floor) ? { floor } : {}) }).then(
     () => driver.feed({ kind: "group", group, input: { kind: "saved" } }),
-    // Later promises may have been saved meanwhile. The newest state includes this one.
+    // A later state may have been saved meanwhile, so retry with the newest one, which supersedes this one.
     (error: unknown) => retryOrFail(driver, error, () => save(driver, replica, driver.core.group(group) ?? promised)),
   );
 }
@@ -136,7 +137,7 @@ function appendControl(
   const { group, log, self } = replica;
   log.append(proposalOf(effect, self)).catch((error: unknown) => {
     // A term without its leader change commits nothing. Another leader may have space.
-    if (!(error instanceof NotLeaderError)) notTaken(driver, group, error, { kind: "cannotWrite" });
+    if (!(error instanceof NotLeaderError)) batchRejected(driver, group, error, { kind: "cannotWrite" });
   });
 }
 
@@ -154,24 +155,25 @@ function write(driver: RaftDriver, replica: ReplicaGroup, effect: Extract<LogEff
       driver.feedLater(group, { kind: "writeRejected", generation });
       return;
     }
-    // A checkpoint names the same voters as the batches before it, and may be too large for a frame, which a note requires.
+    // A checkpoint names the same voters as the batches before it, and may be too large for a frame, which a note
+    // requires.
     const changes = batch.kind === BatchKind.voters ? batch.voters : undefined;
     const note = changes ? { note: encodeVoters(changes.map(replicaOf)) } : {};
     const trace = driver.options.traces?.take(group, batch.index);
     log
       .appendStored(batch.verified, trace ? { ...note, trace } : note)
-      .catch((error: unknown) => notTaken(driver, group, error, { kind: "writeRejected", generation }));
+      .catch((error: unknown) => batchRejected(driver, group, error, { kind: "writeRejected", generation }));
   }
 }
 
-/** The log rejected a batch. A failed disk has ended the folder already; any other error is a bug. */
-function notTaken(driver: RaftDriver, group: number, error: unknown, refusal: GroupInput): void {
-  if (isRefusal(error)) driver.feed({ kind: "group", group, input: refusal });
+/** Reports a rejected append to the core. A disk error has already failed the folder; other errors are bugs. */
+function batchRejected(driver: RaftDriver, group: number, error: unknown, rejection: GroupInput): void {
+  if (isRejection(error)) driver.feed({ kind: "group", group, input: rejection });
   else if (!(error instanceof DiskError)) driver.broken(error);
   if (isDamaged(error)) driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
 }
 
-/** Truncates or replaces the log. If that finds corruption, it is tried again while the log is repaired. */
+/** Truncates or replaces the log. If that finds corruption, it is retried while the log is repaired. */
 function change(driver: RaftDriver, replica: ReplicaGroup, work: () => Promise<void>): void {
   replica.changing += 1;
   const run = () => {
@@ -192,21 +194,21 @@ function change(driver: RaftDriver, replica: ReplicaGroup, work: () => Promise<v
 function read(driver: RaftDriver, replica: ReplicaGroup, effect: Extract<LogEffect, { kind: "read" }>): void {
   const { group, log } = replica;
   const { to, id, generation, from, below, maxBytes } = effect;
-  const tell = (batches: readonly Batch[]) =>
+  const report = (batches: readonly Batch[]) =>
     driver.feed({ kind: "group", group, input: { kind: "read", to, id, generation, batches } });
   log.read({ from: { index: from }, belowIndex: below, maxBytes, unsynced: true }).then(
-    (batches) => tell(batches.map(coreBatch)),
+    (batches) => report(batches.map(coreBatch)),
     (error: unknown) => {
       if (error instanceof NoRoomError) driver.options.clock.after(retryMs, () => read(driver, replica, effect));
       // The batches were truncated or trimmed. The core knows what to send instead.
-      else tell([]);
+      else report([]);
       if (isBug(error)) driver.broken(error);
       if (isDamaged(error)) driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
     },
   );
 }
 
-/** Verifies the log's chain of digests, again if there were too few file handles. */
+/** Verifies the log's chain of digests, retrying if the process is out of file handles. */
 async function selfCheck(driver: RaftDriver, replica: ReplicaGroup): Promise<void> {
   const { group, log } = replica;
   try {
@@ -217,7 +219,7 @@ async function selfCheck(driver: RaftDriver, replica: ReplicaGroup): Promise<voi
   }
 }
 
-/** Repairs the log, and reports its digests to the core when everything in it is on disk. Ends when the group is closed. */
+/** Repairs the log, and reports its digests to the core once all of it is durable. Stops if the group is closed. */
 async function repair(driver: RaftDriver, replica: ReplicaGroup, index: number): Promise<void> {
   const { group, log } = replica;
   const pause = () => new Promise<void>((resolve) => driver.options.clock.after(retryMs, resolve));
@@ -228,20 +230,20 @@ async function repair(driver: RaftDriver, replica: ReplicaGroup, index: number):
     if (!(error instanceof DiskError)) driver.broken(error);
     return;
   }
-  // A truncation that found the corruption is tried again first: the core has dropped those batches already.
+  // A truncation that found the corruption is retried first: the core has dropped those batches already.
   while (replica.changing > 0 && driver.isOpen(replica)) await pause();
-  const tell = async () => {
+  const report = async () => {
     while (driver.isOpen(replica)) {
       const known = await digestsOf(driver, group, log);
       if (known.from + known.digests.length === driver.core.group(group)?.log.end) {
         driver.feed({ kind: "group", group, input: { kind: "repaired", isWhole, ...known } });
         return;
       }
-      // A batch that came before the repair is still on its way to the disk.
+      // A batch that arrived before the repair is not durable yet.
       await pause();
     }
   };
-  const run = () => void tell().catch((error: unknown) => retryOrFail(driver, error, run));
+  const run = () => void report().catch((error: unknown) => retryOrFail(driver, error, run));
   run();
 }
 
@@ -260,13 +262,13 @@ async function digestsOf(driver: RaftDriver, group: number, log: GroupLog) {
   return { from, digests };
 }
 
-/** A full disk may get space again. Any other error of the disk has ended the node. */
-function retryOrFail(driver: RaftDriver, error: unknown, again: () => void): void {
-  if (error instanceof NoRoomError) driver.options.clock.after(retryMs, again);
+/** Retries if the disk was full. Any other disk error has already stopped the node. */
+function retryOrFail(driver: RaftDriver, error: unknown, retry: () => void): void {
+  if (error instanceof NoRoomError) driver.options.clock.after(retryMs, retry);
   // Errors of a removed, corrupt or closing log are expected. Anything else is a bug.
   else if (!(error instanceof DiskError) && !(error instanceof TailraceError)) driver.broken(error);
 }
 
-function isRefusal(error: unknown): boolean {
+function isRejection(error: unknown): boolean {
   return error instanceof NoRoomError || error instanceof BatchRejectedError || error instanceof TailraceError;
 }

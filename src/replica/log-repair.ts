@@ -1,5 +1,6 @@
 /**
- * Repairs a corrupt log with batches of the other voters. If they don't fit into the log, the replica can only be rebuilt.
+ * Repairs a corrupt log with batches from the other voters. If those don't match the log's digest chain, the replica
+ * can only be rebuilt.
  * @module
  */
 import { AssertionError } from "../base/assert.ts";
@@ -9,10 +10,10 @@ import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "./raft-driver.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
 
-/** Bytes that another replica is asked for at a time. A longer corrupt part can't be repaired in place. */
+/** Maximum bytes requested from another replica at a time. A longer corrupt range can't be repaired in place. */
 const rangeMaxBytes = 8 << 20;
 
-/** Pause after a voter that couldn't help, in milliseconds. It doubles when all of them were asked. */
+/** Delay after a voter couldn't help. It doubles after each pass over all voters. */
 const retryMinMs = 100;
 const retryMaxMs = 10_000;
 
@@ -21,30 +22,34 @@ export interface FailedRepair {
   /** The first corrupt offset. */
   readonly offset: number;
   readonly why: string;
-  /** Whether a majority of the voters has committed everything in this log without this replica. So it can be rebuilt from them. */
+  /**
+   * Whether a majority of the voters has committed everything in this log without this replica, so that the replica can
+   * safely be rebuilt.
+   */
   readonly isElsewhere: boolean;
 }
 
 /**
- * Repairs a log from `index` on until its chain is valid. Asks one voter after the other, again and again: maybe none of them can
- * answer now.
- * @returns False if the other voters have trimmed the corrupt part. Here a trim or a replacement of the log will drop it, too.
+ * Repairs a log from `index` on until its chain is valid. Keeps asking the voters in turn, because all of them may be
+ * unavailable for a while.
+ * @returns False if the other voters have trimmed the corrupt range. A trim or a replacement of the local log will then
+ * drop it too.
  */
 export async function repairFromOthers(driver: RaftDriver, replica: ReplicaGroup, index: number): Promise<boolean> {
   const { group, log } = replica;
   const { clock, net, node: self } = driver.options;
   let from: number | undefined = index;
   let retryMs = retryMinMs;
-  /** Voters whose batches didn't fit since the last round. */
-  const unfit = new Set<NodeId>();
+  /** Voters whose batches didn't match the log in this pass. */
+  const mismatched = new Set<NodeId>();
   let isElsewhere = false;
   let reported: "late" | "hopeless" | undefined;
-  for (let time = 1; from !== undefined && driver.isOpen(replica); time++) {
+  for (let attempt = 1; from !== undefined && driver.isOpen(replica); attempt++) {
     const bad: number = from;
     const voters = (driver.core.group(group)?.log.voters ?? []).map(nodeOf);
     const others = voters.filter((node) => node !== self);
     const isMajority = (nodes: number) => nodes > voters.length / 2;
-    const node = others[time % Math.max(others.length, 1)];
+    const node = others[attempt % Math.max(others.length, 1)];
     let why = "no other node is a voter";
     try {
       if (node !== undefined) {
@@ -53,29 +58,30 @@ export async function repairFromOthers(driver: RaftDriver, replica: ReplicaGroup
           log.ignoreCorruption();
           return false;
         }
-        if (batches.length > 0) unfit.add(node);
+        if (batches.length > 0) mismatched.add(node);
         await log.repair(bad, batches);
         from = (await log.selfCheck())?.index;
-        unfit.clear();
+        mismatched.clear();
         isElsewhere = false;
         retryMs = retryMinMs;
         continue;
       }
     } catch (error) {
-      // Other nodes may send anything: only an assertion is a bug of this one.
+      // Other nodes may send anything, so only a failed assertion counts as a local bug.
       if (error instanceof AssertionError || error instanceof DiskError) throw error;
       why = `${node}: ${error instanceof Error ? error.message : String(error)}`;
     }
-    if (time % Math.max(others.length, 1) === 0) {
-      // Voters that were still catching up may have sent too little. So they are asked once more when they have everything.
-      const isHopeless = isElsewhere && isMajority(unfit.size);
+    if (attempt % Math.max(others.length, 1) === 0) {
+      // Voters that were still catching up may have sent too little. So they are asked once more when they have
+      // everything.
+      const isHopeless = isElsewhere && isMajority(mismatched.size);
       if (isHopeless ? reported !== "hopeless" : retryMs === retryMaxMs && reported === undefined) {
         reported = isHopeless ? "hopeless" : "late";
         const offset = await offsetOf(log, bad).catch(() => log.base.offset);
         replica.repairFailed({ offset, why, isElsewhere: isHopeless });
       }
-      isElsewhere = isMajority(await countComplete(driver, log, unfit));
-      unfit.clear();
+      isElsewhere = isMajority(await countComplete(driver, log, mismatched));
+      mismatched.clear();
       retryMs = Math.min(2 * retryMs, retryMaxMs);
     }
     await new Promise<void>((resolve) => clock.after(retryMs, resolve));
@@ -95,7 +101,7 @@ async function countComplete(
   return answers.filter((isComplete) => isComplete).length;
 }
 
-/** The offset at which the batch at `index` begins, which is corrupt itself. */
+/** Base offset of the corrupt batch at `index`, derived from the batch before it. */
 async function offsetOf(log: GroupLog, index: number): Promise<number> {
   if (index <= log.base.index) return log.base.offset;
   const [before] = await log.read({ from: { index: index - 1 }, belowIndex: index, maxBytes: 1 });

@@ -1,8 +1,8 @@
 /**
- * Keeps a group's state machine at the end of its log: loads it when it is first needed, then applies each batch as it comes.
- * - A start reads no log. The machine of an unused stream costs nothing.
- * - Loading begins at a committed checkpoint, and reads control batches only, unless the machine is made of all batches.
- * - Batches that come meanwhile are read, too, until the machine has caught up with the log.
+ * Keeps a group's state machine up to date with its log: loads it on first use, then applies each new batch.
+ * - No log is read at startup, so the state machine of an unused stream costs nothing.
+ * - Loading starts from a committed checkpoint and reads only control batches, unless the machine needs records.
+ * - Batches appended during loading are read too, until the machine has caught up.
  * @module
  */
 
@@ -19,7 +19,7 @@ import type { GroupMachine } from "./types.ts";
 const readBytes = 1 << 20;
 
 export class MachineLoader {
-  /** The part of a log's state that concerns the group itself. */
+  /** Raft state that checkpoints store next to the state of the machine. */
   voters: readonly StoredReplica[] = none;
   termStarts: readonly TermStart[] = none;
   /** Index of the batch that ends the stream. */
@@ -31,15 +31,15 @@ export class MachineLoader {
   readonly #slots: Slots;
   /** The machine has all batches below this index; undefined while it has no state. */
   #next: number | undefined;
-  /** It has all batches of the log, and knows which are committed. */
+  /** The machine has applied all batches of the log, and knows which are committed. */
   #isLoaded = false;
-  /** Index of the checkpoint that it was restored from. */
+  /** Index of the checkpoint that the machine was restored from. */
   #from = 0;
   #committed = 0;
-  /** How often the log was truncated: earlier reads are outdated. */
+  /** Number of truncations so far. A truncation invalidates the reads in progress. */
   #truncations = 0;
 
-  /** @param slots For replicas that load at the same time. */
+  /** @param slots Limits how many replicas load concurrently. */
   constructor(log: GroupLog, machine: GroupMachine, slots: Slots) {
     this.#log = log;
     this.#machine = machine;
@@ -58,7 +58,7 @@ export class MachineLoader {
         if (this.#next === undefined) await this.#restoreNewest();
         else await this.#readFrom(this.#next);
       }
-      // Not before: a machine that lacks some of the committed batches would take itself for up to date.
+      // Report the commit index only now. A machine that lacks committed batches would consider itself up to date.
       this.#isLoaded = true;
       this.#machine.committed(Math.max(this.#committed, this.#log.commit.index));
     } finally {
@@ -66,7 +66,7 @@ export class MachineLoader {
     }
   }
 
-  /** The log is new: batch 0 will hold this state. */
+  /** Initializes the machine for a new log, whose batch 0 will hold this state. */
   begin(state: CheckpointState): void {
     this.#restore(state, 0);
     this.#next = this.#log.appliedEnd;
@@ -77,7 +77,7 @@ export class MachineLoader {
 
   apply(batch: BatchHeader, payload: Uint8Array): void {
     if (this.#next !== batch.index) return;
-    this.#take(batch, payload);
+    this.#applyBatch(batch, payload);
   }
 
   truncate(index: number): void {
@@ -100,8 +100,8 @@ export class MachineLoader {
   }
 
   /**
-   * Loads the producers, which only a leader needs: that takes every header since the last checkpoint. All batches must be durable,
-   * and no records may come meanwhile.
+   * Loads the producers, which only a leader needs. This reads every header since the last checkpoint. All batches must
+   * be durable, and no records may be appended meanwhile.
    * @param check Throws when this replica has stopped leading.
    */
   async loadProducers(check: () => void): Promise<void> {
@@ -115,7 +115,8 @@ export class MachineLoader {
         check();
         // rule restore-producers
         if (header.producer) this.#machine.addProduced(header);
-        // The machine keeps how to undo each uncommitted change, and a segment may have millions of batches.
+        // Commit along the way: the machine keeps an undo entry for each uncommitted change, and a segment may have
+        // millions of batches.
         this.committed(this.#log.commit.index);
       }
       this.hasProducers = true;
@@ -129,7 +130,10 @@ export class MachineLoader {
     this.#machine.forgetProducers();
   }
 
-  /** Only a committed checkpoint says what readers may see. The base is one. */
+  /**
+   * Restores the newest checkpoint if it is committed, otherwise the base, which always is. Readers may see only
+   * committed state.
+   */
   async #restoreNewest(): Promise<void> {
     const truncations = this.#truncations;
     const newest = await this.#log.lastCheckpoint();
@@ -160,7 +164,7 @@ export class MachineLoader {
     if (index < durableEnd.index && !this.#machine.needsRecords) {
       for await (const control of this.#log.controlBatches(index)) {
         if (truncations !== this.#truncations) return;
-        this.#take(control, control.payload);
+        this.#applyBatch(control, control.payload);
       }
       if (truncations === this.#truncations) this.#next = Math.max(present(this.#next, "restored"), durableEnd.index);
       return;
@@ -168,12 +172,12 @@ export class MachineLoader {
     const request = { from: { index }, belowIndex: appliedEnd, maxBytes: readBytes, unsynced: true };
     const batches = await this.#log.read(request);
     if (truncations !== this.#truncations) return;
-    for (const batch of batches) this.#take(batch, batch.payload);
-    // Nothing can be read of a batch that a failed disk has not confirmed.
+    for (const batch of batches) this.#applyBatch(batch, batch.payload);
+    // After a disk failure, a batch that isn't durable can't be read. `whenDurable` then throws the failure.
     if (batches.length === 0) await this.#log.whenDurable(index);
   }
 
-  #take(batch: BatchHeader, payload: Uint8Array): void {
+  #applyBatch(batch: BatchHeader, payload: Uint8Array): void {
     const { kind, index, term } = batch;
     this.#next = index + 1;
     if (kind === BatchKind.leaderChange) this.termStarts = [...this.termStarts, { term, index }];

@@ -1,5 +1,5 @@
 /**
- * The network between nodes, as a node uses it. Incoming messages go to the driver (`raft-driver.ts`).
+ * The interface through which a node sends to its peers. Incoming messages go to the driver (`raft-driver.ts`).
  * @module
  */
 import type { Hello } from "../raft/inputs.ts";
@@ -7,7 +7,7 @@ import type { Call, FollowerMessage, LeaderMessage, NodeId } from "../raft/types
 
 /** Batches of another node's log. */
 export interface StoredRange {
-  /** The stored batches in one array. Empty if the node doesn't have them. */
+  /** The stored batches, concatenated. Empty if the node doesn't have them. */
   readonly batches: Uint8Array;
   /** First index of that node's log. A committed trim has dropped the batches below. */
   readonly baseIndex: number;

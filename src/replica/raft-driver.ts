@@ -1,6 +1,7 @@
 /**
- * Runs the Raft core of one node: executes its effects on logs and the network, and feeds it the results, one input at a time.
- * Elsewhere: the core (`raft/`), the requests of one group (`replica-group.ts`), effects on its log (`log-effects.ts`).
+ * Runs the Raft core of one node: executes its effects on logs and the network, and feeds it the results, one input at
+ * a time.
+ * See also: the core (`raft/`), the requests of one group (`replica-group.ts`), effects on its log (`log-effects.ts`).
  * @module
  */
 
@@ -43,9 +44,9 @@ export interface RaftDriverOptions {
   readonly settings: RaftSettings;
   /** Called after each step, before its effects run: for logs and metrics. */
   readonly stepped?: (input: Input, effects: readonly Effect[]) => void;
-  /** Left out: tracing is off. */
+  /** Undefined if tracing is off. */
   readonly traces?: Pick<ReplicationTraces, "take"> | undefined;
-  /** Gets bugs, with which the process must end. By default they are thrown, and end it. */
+  /** Called with a bug, after which the process must exit. By default the error is thrown as an uncaught exception. */
   readonly broken?: (error: unknown) => void;
 }
 
@@ -62,8 +63,8 @@ export class RaftDriver {
   #isRunning = false;
   #isScheduled = false;
   #timer: Timer | undefined;
-  /** Ends the subscriptions to a group's log. */
-  readonly #listening = new Map<number, (() => void)[]>();
+  /** The functions that unsubscribe from each group's log. */
+  readonly #subscriptions = new Map<number, (() => void)[]>();
   #isStopped = false;
 
   constructor(options: RaftDriverOptions) {
@@ -71,7 +72,7 @@ export class RaftDriver {
     this.core = new RaftNode({ settings: options.settings, random: options.random });
   }
 
-  /** Adds a group whose log is here. It takes part from `open` on. */
+  /** Adds a group with a local log. It takes part in replication once `open` has run. */
   add(log: GroupLog, self: ReplicaId): ReplicaGroup {
     const { group } = log;
     const core = {
@@ -84,7 +85,7 @@ export class RaftDriver {
     };
     const replica = new ReplicaGroup(log, self, core);
     this.#groups.set(group, replica);
-    this.#listening.set(group, [
+    this.#subscriptions.set(group, [
       log.onDurable(() => this.#durable(group)),
       log.onRolledBack(() => this.feedLater(group, { kind: "rolledBack", end: log.end.index })),
     ]);
@@ -101,11 +102,11 @@ export class RaftDriver {
     this.#followTrims(replica);
   }
 
-  /** Closes a group. @param why The answer to requests that still wait. */
+  /** Closes a group. @param why The error message for requests that are still waiting. */
   closeGroup(group: number, why = "the stream was deleted"): void {
     const replica = this.#groups.get(group);
     if (!replica) return;
-    this.#ignore(group);
+    this.#unsubscribe(group);
     this.feed({ kind: "close", group });
     this.#groups.delete(group);
     replica.end(why);
@@ -119,17 +120,17 @@ export class RaftDriver {
     return this.#isStopped;
   }
 
-  /** Whether a replica still takes part. */
+  /** Whether a replica still takes part in replication. */
   isOpen(replica: ReplicaGroup): boolean {
     return this.#groups.get(replica.group) === replica && !this.#isStopped;
   }
 
-  /** Stops taking inputs. The outcome of waiting requests is unknown. */
+  /** Stops accepting inputs. The outcome of waiting requests is unknown. */
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
     for (const [group, replica] of this.#groups) {
-      this.#ignore(group);
+      this.#unsubscribe(group);
       replica.end("the node stopped");
     }
   }
@@ -198,7 +199,7 @@ export class RaftDriver {
     });
   }
 
-  /** The batches that a frame has of one group are one input. */
+  /** Merges the batches that a group adds to one frame into a single input. */
   #appended(group: number, batch: BatchInfo): void {
     const last = this.#inputs.at(-1);
     const isSame = last?.kind === "group" && last.group === group && last.input.kind === "appended";
@@ -206,7 +207,7 @@ export class RaftDriver {
     else this.feedLater(group, { kind: "appended", batches: [batch] });
   }
 
-  /** Reports a bug where no caller could. */
+  /** Reports a bug that has no caller to throw it to. */
   broken(error: unknown): void {
     const { broken } = this.options;
     if (broken) broken(error);
@@ -216,7 +217,7 @@ export class RaftDriver {
       });
   }
 
-  /** A group's log was truncated or replaced: what waited for that continues. */
+  /** Called when a group's log has been truncated or replaced. Resumes the work that waited for it. */
   changed(replica: ReplicaGroup): void {
     replica.changing -= 1;
     if (replica.changing > 0) return;
@@ -225,9 +226,9 @@ export class RaftDriver {
     for (const { node, number, message } of replica.held.splice(0)) this.#batches(node, number, message);
   }
 
-  #ignore(group: number): void {
-    for (const end of this.#listening.get(group) ?? []) end();
-    this.#listening.delete(group);
+  #unsubscribe(group: number): void {
+    for (const end of this.#subscriptions.get(group) ?? []) end();
+    this.#subscriptions.delete(group);
   }
 
   #run(): void {
@@ -236,10 +237,11 @@ export class RaftDriver {
       for (let next = this.#inputs.shift(); next && !this.#isStopped; next = this.#inputs.shift()) {
         const effects = this.core.step(next, this.options.clock.monotonicMs());
         this.options.stepped?.(next, effects);
-        for (const effect of effects) this.#do(effect);
+        for (const effect of effects) this.#execute(effect);
       }
     } catch (error) {
-      // Only a part of the step's effects ran, so no further step is safe. The caller may take the error for that of its own call.
+      // Only a part of the step's effects ran, so no further step is safe. Don't rethrow: the caller could mistake the
+      // error for a failure of its own call.
       this.#isStopped = true;
       this.#timer?.cancel();
       this.broken(error);
@@ -248,7 +250,7 @@ export class RaftDriver {
     }
   }
 
-  #do(effect: Effect): void {
+  #execute(effect: Effect): void {
     const { net, node: from, disk, incarnation } = this.options;
     switch (effect.kind) {
       case "openSession":
@@ -276,11 +278,11 @@ export class RaftDriver {
         this.#groups.get(effect.group)?.notifyRole();
         return;
       default:
-        this.#doInGroup(effect);
+        this.#executeInGroup(effect);
     }
   }
 
-  #doInGroup(effect: GroupEffect): void {
+  #executeInGroup(effect: GroupEffect): void {
     const replica = this.#groups.get(effect.group);
     if (!replica) return;
     switch (effect.kind) {
@@ -305,7 +307,7 @@ export class RaftDriver {
     }
   }
 
-  /** Drops the files that committed trims allow to drop. If that fails for now, the next commit tries it again. */
+  /** Truncates the prefix as far as committed trims allow. After a temporary failure, the next commit retries. */
   #followTrims(replica: ReplicaGroup): void {
     const baseIndex = replica.takeDueBase();
     if (baseIndex <= replica.log.base.index) return;
@@ -326,7 +328,9 @@ export class RaftDriver {
     });
   }
 
-  /** More of a log is durable. While the log is being truncated or replaced, that is about the old one. */
+  /**
+   * Reports a log's durable end to the core, except during a truncation or replacement, when it refers to the old log.
+   */
   #durable(group: number): void {
     const replica = this.#groups.get(group);
     const state = this.core.group(group);
@@ -337,7 +341,7 @@ export class RaftDriver {
   #batches(node: NodeId, number: number, message: Extract<LeaderMessage, { kind: "batches" }>): void {
     const replica = this.#groups.get(message.group);
     if (replica && replica.changing > 0) {
-      // The core drops answers to older fetches anyway.
+      // The core drops responses to older fetches anyway.
       if (replica.held[0]?.message.id !== message.id) replica.held.length = 0;
       replica.held.push({ node, number, message });
       return;

@@ -24,17 +24,17 @@ export class NotLeaderError extends Error {
   }
 }
 
-/** An append may be in the log, or still get there. */
+/** The request may have taken effect, or may still do so. */
 export class OutcomeUnknownError extends Error {
   override readonly name = "OutcomeUnknownError";
 }
 
-/** The request had no effect, and will have none. */
+/** The request had no effect, and never will. */
 export class RejectedError extends Error {
   override readonly name = "RejectedError";
 }
 
-/** The stream has ended. That is certain once everything below `end` is committed. */
+/** The stream's log is closed. That is final once everything below `end` is committed. */
 export class ClosedError extends Error {
   override readonly name = "ClosedError";
   readonly end: number;
@@ -45,7 +45,9 @@ export class ClosedError extends Error {
   }
 }
 
-/** Whether a request failed because of the leadership or the end of a group, not because of an error on this node. */
+/**
+ * Whether a request failed because leadership changed or the group was closed, rather than because of a local error.
+ */
 export function isLeadershipError(error: unknown): boolean {
   return [NotLeaderError, OutcomeUnknownError, RejectedError, ClosedError].some((kind) => error instanceof kind);
 }

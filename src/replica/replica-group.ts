@@ -1,6 +1,6 @@
 /**
- * The consensus of one group of a cluster: connects the Raft core, the group's log, and the requests that wait for either. Only the
- * leader serves them. Another replica rejects them, and names the leader if it knows it.
+ * The consensus of one Raft group: connects the Raft core, the group's log and the pending requests. Only the leader
+ * serves requests. Other replicas reject them, and name the leader if they know it.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -35,27 +35,27 @@ export interface CoreOfGroup {
   readonly settings: RaftSettings;
   /** Undefined while the group is not open. */
   state(): Group | undefined;
-  /** How long ago this replica had everything that was committed; undefined if no leader tells it. */
+  /** Time since this replica last had all committed batches; undefined without a leader. */
   lagMs(): number | undefined;
   feed(input: GroupInput): void;
   /** Steps the core in a later microtask. */
   feedLater(input: GroupInput): void;
-  /** The same for a batch that the log appended: all batches of a frame make one step. */
+  /** Like `feedLater`, for a batch that the log appended. All batches of a frame share one step. */
   appended(batch: BatchInfo): void;
 }
 
-/** How a request is answered. */
-interface Answer<T> {
+/** Settles a pending request. */
+interface Pending<T> {
   readonly resolve: (value: T) => void;
   readonly reject: (error: Error) => void;
 }
 
-/** An append that is on this replica's disk, and waits to be committed. */
-interface WaitingAppend extends Answer<AppendedBatch> {
+/** An append that is durable on this replica and waits to be committed. */
+interface WaitingAppend extends Pending<AppendedBatch> {
   readonly appended: AppendedBatch;
 }
 
-/** Batches from the leader that came while the log was being truncated or replaced. */
+/** Batches from the leader that arrived while the log was being truncated or replaced. */
 export interface HeldBatches {
   readonly node: NodeId;
   readonly number: number;
@@ -65,30 +65,34 @@ export interface HeldBatches {
 export class ReplicaGroup implements StateMachine, Consensus {
   readonly self: ReplicaId;
   readonly log: GroupLog;
-  /** Truncations and replacements of the log that are not done. Until then, what the disk reports is about the old log. */
+  /**
+   * Number of truncations and replacements in progress. Until they finish, the log's positions refer to the old log.
+   */
   changing = 0;
-  /** Batches that came in the meantime, in order. */
+  /** Batches that arrived in the meantime, in order. */
   readonly held: HeldBatches[] = [];
-  /** Called when the other voters couldn't repair the log. It is tried again, unless this closes the group. */
+  /**
+   * Called when the other voters couldn't repair the log. The repair is retried unless the callback closes the group.
+   */
   repairFailed: (failed: FailedRepair) => void = () => {};
-  /** Undefined while nothing but the core needs the group. */
+  /** Undefined while only the core uses the group. */
   #replica: ReplicaMachine | undefined;
-  /** Voters of the newest batch that names any, which the core may not have heard of yet. */
+  /** The newest voter set that this replica appended. The core may not know of it yet. */
   #appendedVoters: { readonly index: number; readonly voters: readonly ReplicaId[] } | undefined;
   readonly #core: CoreOfGroup;
-  /** Trims in log order, each with the index at which it lets the files begin. */
+  /** Trim batches in log order, each with the base that the prefix may be truncated to. */
   readonly #trims: { readonly index: number; readonly baseIndex: number }[] = [];
   readonly #listeners = new Set<() => void>();
   #waiting: WaitingAppend[] = [];
-  /** Lowest term of those that wait. */
+  /** Lowest term among the waiting appends. */
   #lowestTerm = Number.POSITIVE_INFINITY;
-  readonly #reads = new Map<number, Answer<number>>();
+  readonly #reads = new Map<number, Pending<number>>();
   #lastRead = 0;
-  /** Something was to be appended before the group was open. */
+  /** A leader was requested before the group was open. */
   #isLeaderRequested = false;
-  #change: Answer<void> | undefined;
-  #transfer: Answer<void> | undefined;
-  /** Why requests are rejected since this group ended. */
+  #change: Pending<void> | undefined;
+  #transfer: Pending<void> | undefined;
+  /** Set when the group has ended: the reason for rejecting requests. */
   #ended: string | undefined;
 
   constructor(log: GroupLog, self: ReplicaId, core: CoreOfGroup) {
@@ -145,23 +149,23 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** The core appends the leader change when a leader is requested. */
   begin(): undefined {}
 
-  /** Committed trims are followed by the driver. */
+  /** Nothing to do: the driver applies committed trims. */
   async loaded(): Promise<void> {}
 
   get lagMs(): number | undefined {
     return this.#core.lagMs();
   }
 
-  /** Something will be appended: a leader begins its term, and a sole voter campaigns. */
+  /** Prepares for an append: a leader begins its term, and a sole voter campaigns. */
   requestLeader(): void {
     const { state } = this;
-    // The term has begun in the log, as for most appends. They need no step of the core.
+    // The common case: the term has already begun in the log, so the core needs no step.
     if (state?.role.kind === "leader" && this.log.end.term === state.term) return;
     if (state) this.#core.feed({ kind: "leaderNeeded" });
     else this.#isLeaderRequested = true;
   }
 
-  /** The group takes part from now on. */
+  /** Called when the group joins replication. */
   opened(): void {
     // A sole voter campaigns only if a leader was requested.
     if (this.#isLeaderRequested) this.requestLeader();
@@ -170,43 +174,46 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /**
    * Appends a batch; resolves when it is committed.
-   * @throws {NotLeaderError} Nothing was written. @throws {OutcomeUnknownError}
-   * @throws {TailraceError} `limit`: too much waits to be committed. @throws {Error} As `GroupLog.append`.
+   * @throws {NotLeaderError} Nothing was written.
+   * @throws {OutcomeUnknownError}
+   * @throws {TailraceError} `limit`: too many batches are uncommitted.
+   * @throws {Error} As `GroupLog.append`.
    */
   async append(proposal: Proposal): Promise<AppendedBatch> {
     const state = this.#core.state();
     if (!state || !takesAppends(state) || this.#ended !== undefined) throw this.notLeader();
     this.requestLeader();
-    const appended = await this.appendHere(proposal);
+    const appended = await this.#appendLocally(proposal);
     if (this.#ended !== undefined) throw new OutcomeUnknownError(this.#ended);
     return new Promise((resolve, reject) => {
-      // Some that another leader cut off may wait still: their places are taken by what comes now.
-      const behind = this.#waiting.findLastIndex((other) => other.appended.index <= appended.index);
-      this.#waiting.splice(behind + 1, 0, { appended, resolve, reject });
+      // Keep the list in index order. Appends that another leader truncated may still be waiting, and their indexes are
+      // being reused.
+      const before = this.#waiting.findLastIndex((other) => other.appended.index <= appended.index);
+      this.#waiting.splice(before + 1, 0, { appended, resolve, reject });
       this.#lowestTerm = Math.min(this.#lowestTerm, appended.term);
       this.answerCommitted();
     });
   }
 
   /**
-   * Decides whether this replica may append a batch now: as leader, and behind the leader change of its term. Before that nothing
-   * of an earlier term can be committed, and the term could not be told from the batch.
+   * Admits a batch only on the leader, and only after the leader change of its term. Before that, nothing from an
+   * earlier term can be committed, and the batch would get the wrong term.
    */
   admit(proposal: Proposal, at: LogPosition): Error | undefined {
     const state = this.#core.state();
     const term = proposal instanceof ControlProposal ? proposal.term : state?.term;
     if (state?.role.kind !== "leader" || state.term !== term) return this.notLeader();
-    const isBehindLeaderChange = at.term === term || proposal.begins !== undefined;
-    if (!isBehindLeaderChange) return this.notLeader();
+    const isAfterLeaderChange = at.term === term || proposal.begins !== undefined;
+    if (!isAfterLeaderChange) return this.notLeader();
     if (proposal.begins !== undefined && this.changing > 0) {
-      // The disk may have rejected the truncation, which is then tried again.
+      // The disk may have rejected the truncation, which is then retried.
       const { end } = state.log;
       const isTruncated = at.index === end && at.term === (state.log.termAt(end - 1) ?? at.term);
       if (!isTruncated) return new NoRoomError(`the log of group ${this.group} could not be truncated yet`);
     }
     if (proposal instanceof ControlProposal) return undefined;
     if (!takesAppends(state)) return this.notLeader();
-    return this.#checkUncommitted(at.index - state.log.commit) ?? this.#replica?.admit(proposal, at);
+    return this.#uncommittedLimitError(at.index - state.log.commit) ?? this.#replica?.admit(proposal, at);
   }
 
   apply(batch: BatchHeader, payload: Uint8Array, isProposed: boolean): void {
@@ -234,7 +241,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return encodeCheckpoint({ ...state, voters: this.#votersAt(at.index).map(replicaOf), termStarts });
   }
 
-  /** Reports an own batch to the core in a later microtask. */
+  /** Reports a locally proposed batch to the core in a later microtask. */
   #appended({ kind, index, term, digest }: BatchHeader, payload: Uint8Array): void {
     if (kind === BatchKind.voters) this.#appendedVoters = { index, voters: decodeVoters(payload).map(nameOf) };
     const isCheckpoint = kind === BatchKind.checkpoint;
@@ -251,7 +258,10 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return isNewer ? appended.voters : (log?.voters ?? []);
   }
 
-  /** Drops the files below a committed checkpoint. A follower that needs them starts again from there. @throws {NoRoomError} */
+  /**
+   * Drops the files below a committed checkpoint. A follower that needs them restarts from that checkpoint.
+   * @throws {NoRoomError}
+   */
   async truncatePrefix(baseIndex: number): Promise<void> {
     const { log } = this;
     if (baseIndex <= log.base.index) return;
@@ -261,7 +271,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     if (base?.index === index) this.#core.feed({ kind: "baseMoved", index, before: beforeOf(base.payload) });
   }
 
-  /** Resolves with an index: everything that was acknowledged before the call is below it. @throws {NotLeaderError} */
+  /** Resolves with a read index, which is above every batch acknowledged before the call. @throws {NotLeaderError} */
   linearize(): Promise<number> {
     // The core doesn't answer for a group that it doesn't know.
     if (this.#ended !== undefined || !this.state) return Promise.reject(this.notLeader());
@@ -289,7 +299,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     });
   }
 
-  /** Transfers leadership, by default to the voter that has caught up most. @throws {RejectedError} */
+  /** Transfers leadership, by default to the most up-to-date voter. @throws {RejectedError} */
   transfer(to?: ReplicaId): Promise<void> {
     const why = this.#rejection;
     if (why !== undefined) return Promise.reject(new RejectedError(why));
@@ -300,7 +310,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     });
   }
 
-  /** Reading the log failed. If it is corrupt, another replica repairs it. */
+  /** Called when an operation on the log failed. Starts a repair if the log is corrupt. */
   logFailed(error: unknown): void {
     if (isDamaged(error)) this.#core.feedLater({ kind: "corruptionFound" });
   }
@@ -322,7 +332,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     else change?.reject(outcomeUnknown ? new OutcomeUnknownError(rejection) : new RejectedError(rejection));
   }
 
-  /** Leadership was transferred, or not. */
+  /** A leadership transfer succeeded or was rejected. */
   transferred({ rejection }: Extract<Effect, { kind: "transferred" }>): void {
     const transfer = this.#transfer;
     this.#transfer = undefined;
@@ -330,12 +340,15 @@ export class ReplicaGroup implements StateMachine, Consensus {
     else transfer?.reject(new RejectedError(rejection));
   }
 
-  /** Something happened in the core: its role may have changed. */
+  /** Notifies the listeners that the role may have changed. */
   notifyRole(): void {
     for (const listener of [...this.#listeners]) listener();
   }
 
-  /** Calls `listener` when the role may have changed, and when the group has ended, until the returned function is called. */
+  /**
+   * Calls `listener` when the role may have changed, and when the group has ended, until the returned function is
+   * called.
+   */
   onRole(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
@@ -351,7 +364,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     this.#trims.unshift({ index: 0, baseIndex });
   }
 
-  /** Where committed trims let the files begin. Each is returned once. */
+  /** The highest base that newly committed trims allow, or 0. Each trim is consumed by the call. */
   takeDueBase(): number {
     const commit = this.log.commit.index;
     let due = 0;
@@ -359,7 +372,10 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return due;
   }
 
-  /** Answers the appends below the commit index. In the term in which they were appended, they are what is committed there. */
+  /**
+   * Settles the appends below the commit index. If this replica still leads the term of an append, the committed batch
+   * must be that append. Otherwise their digests are compared.
+   */
   answerCommitted(): void {
     const state = this.#core.state();
     // While the log is being replaced, it still has the old batches.
@@ -376,7 +392,10 @@ export class ReplicaGroup implements StateMachine, Consensus {
     if (term > this.#lowestTerm) this.#rejectBelow(term);
   }
 
-  /** A batch of this term is committed before the positions of those that wait. Terms only rise in a log: it has none of a lower one. */
+  /**
+   * Rejects waiting appends of lower terms. A batch of `term` is committed below their indexes, and terms never
+   * decrease along a log, so they can't be committed.
+   */
   #rejectBelow(term: number): void {
     const waiting = this.#waiting;
     this.#lowestTerm = term;
@@ -384,7 +403,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     for (const { appended, reject } of waiting) if (appended.term < term) reject(replacedError());
   }
 
-  /** Ends the group, and answers every request that waits. */
+  /** Ends the group, and rejects all pending requests. */
   end(why: string): void {
     this.#ended = why;
     const unknown = new OutcomeUnknownError(why);
@@ -396,21 +415,21 @@ export class ReplicaGroup implements StateMachine, Consensus {
     for (const listener of [...this.#listeners]) listener();
   }
 
-  /** Appends a batch, and waits until this replica's disk has it. */
-  async appendHere(proposal: Proposal): Promise<AppendedBatch> {
+  /** Appends a batch, and waits until it is durable on this replica. */
+  async #appendLocally(proposal: Proposal): Promise<AppendedBatch> {
     try {
       return await this.log.append(proposal);
     } catch (error) {
-      // Nothing is appended to a corrupt log: this replica can't lead until it is repaired.
+      // A corrupt log rejects appends, so this replica can't lead until it is repaired.
       this.logFailed(error);
-      // Appends of producers are judged here once more, and may be known. Then their caller transfers leadership.
+      // A producer's append may be a duplicate, so its caller checks it here once more before it transfers leadership.
       if (error instanceof NoRoomError && proposal.producer === undefined) this.transferAway();
       if (!(error instanceof RolledBackError)) throw error;
-      // Followers may have been sent it before the disk refused it, and may keep it.
+      // The batch may have been sent to followers before the disk rejected it, and they may keep it.
       const { index, term } = error.batch;
       const state = this.#core.state();
-      const isHere = state?.role.kind === "leader" && state.term === term && state.role.sentEnd <= index;
-      throw isHere ? error : new OutcomeUnknownError(String(error));
+      const isUnsent = state?.role.kind === "leader" && state.term === term && state.role.sentEnd <= index;
+      throw isUnsent ? error : new OutcomeUnknownError(String(error));
     }
   }
 
@@ -422,7 +441,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   /** @param waiting How many batches wait to be committed. */
-  #checkUncommitted(waiting: number): Error | undefined {
+  #uncommittedLimitError(waiting: number): Error | undefined {
     const { uncommittedMaxBatches: value } = this.#core.settings;
     if (waiting < value) return undefined;
     const limit = { name: "uncommitted_max_batches", value };
@@ -431,7 +450,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return limitPassed(`Cannot append to group ${this.group}`, limit, todo, facts);
   }
 
-  /** Compares an append with what is committed at its index: another leader may have replaced it. */
+  /** Compares an append with the committed batch at its index: another leader may have replaced it. */
   async #compare({ appended, resolve, reject }: WaitingAppend): Promise<void> {
     const { index, digest } = appended;
     try {

@@ -1,9 +1,9 @@
 /**
- * One replica of a group: the handle that `stream/` has of a log.
- * - Only the leader appends. Before the first append of a term it loads the state of the log, uncommitted batches included:
- *   all of them will be committed with it.
- * - Readers see what is committed.
- * Elsewhere: terms and commits of a cluster (`replica-group.ts`) and of a standalone node (`standalone.ts`).
+ * One replica of a group: the log handle that `stream/` uses.
+ * - Only the leader appends. Before the first append of a term, it loads the state of the log. This includes
+ *   uncommitted batches, because they will all be committed with that append.
+ * - Readers see only committed batches.
+ * See also: terms and commits in a cluster (`replica-group.ts`) and on a standalone node (`standalone.ts`).
  * @module
  */
 
@@ -24,14 +24,14 @@ import type { Consensus, GroupMachine, Leadership, ReplicaMachine } from "./type
 
 /** Shared by the replicas of a node. */
 export interface SharedLimits {
-  /** For replicas that load their state: after a start many may have to at once. */
+  /** Limits how many replicas load their state concurrently. After a restart, many may need to. */
   readonly loading: Slots;
   readonly waitingMaxBytes: number;
   /** Bytes of appends that wait until their replica is ready. */
   waitingBytes: number;
 }
 
-/** Replicas that load their state at the same time. */
+/** Maximum number of replicas that load their state concurrently. */
 const loadingMax = 4;
 
 export function sharedLimits({ appendQueueMaxBytes }: Limits): SharedLimits {
@@ -48,7 +48,7 @@ export interface ReplicaOptions {
   readonly isComplete?: boolean;
 }
 
-/** An append that came before this replica was ready for it. */
+/** An append that arrived before this replica was ready for it. */
 interface WaitingAppend {
   readonly term: number;
   readonly proposal: Proposal;
@@ -64,15 +64,15 @@ export class Replica implements ReplicaMachine {
   readonly #loader: MachineLoader;
   #isComplete: boolean;
   #loading: Promise<void> | undefined;
-  /** The log can't be read to its end, and no other node can repair it: the state is what could be read. */
+  /** The log can't be read to its end, and no other node can repair it: the state covers only the readable part. */
   #isCorrupt = false;
-  /** The term in which appends are judged; undefined while this replica doesn't lead. */
+  /** The term for which the leader's state is loaded; undefined while this replica doesn't lead. */
   #loadedTerm: number | undefined;
   /** The term in which appends go straight to the log. */
   #readyTerm: number | undefined;
   #isPreparing = false;
   #waiting: readonly WaitingAppend[] = none;
-  /** Settings by which segments end now. */
+  /** The settings from which the current segment limits were derived. */
   #settings: VersionedSettings | undefined;
   #wakers: Listeners | undefined;
   #leadershipListeners: Listeners | undefined;
@@ -92,7 +92,7 @@ export class Replica implements ReplicaMachine {
     return this.#log.group;
   }
 
-  /** The node that takes appends, as far as this node knows. */
+  /** The node that accepts appends, as far as this node knows. */
   get leadership(): Leadership {
     return this.#consensus.leadership;
   }
@@ -108,18 +108,18 @@ export class Replica implements ReplicaMachine {
     this.#consensus.requestLeader();
   }
 
-  /** Time since this replica had everything that the leader reported as committed, in milliseconds. Undefined without a leader. */
+  /** Time since this replica last had all batches that the leader reported as committed. Undefined without a leader. */
   get lagMs(): number | undefined {
     return this.#consensus.lagMs;
   }
 
-  /** Where the committed part ends. The base is always committed, even if nothing else is known to be. */
+  /** End of the committed batches. The base is always committed, even if nothing else is known to be. */
   get commit(): { readonly index: number; readonly offset: number } {
     const { commit, base } = this.#log;
     return commit.index > base.index ? commit : { index: base.index + 1, offset: base.offset };
   }
 
-  /** The same, with the digest of everything up to there. */
+  /** The commit index, with the digest of the log up to there. */
   async commitPosition(): Promise<{ readonly index: number; readonly digest: Uint8Array }> {
     for (;;) {
       const { index } = this.commit;
@@ -128,7 +128,7 @@ export class Replica implements ReplicaMachine {
       const digest = await this.#log.digestAt(index - 1);
       if (digest) return { index, digest };
       // The log was replaced meanwhile, or its base has moved.
-      assert(index !== this.commit.index, `batch ${index - 1} is not there`);
+      assert(index !== this.commit.index, `batch ${index - 1} is missing`);
     }
   }
 
@@ -136,12 +136,12 @@ export class Replica implements ReplicaMachine {
     return this.#log.storedBytes;
   }
 
-  /** Its files are corrupt: it takes no appends, and reads end at the corruption. */
+  /** Whether the log is corrupt. It then rejects appends, and reads stop at the corruption. */
   get isDamaged(): boolean {
     return this.#log.corruption !== undefined;
   }
 
-  /** Other nodes may know more of what is committed: it has not caught up since it was opened. */
+  /** Whether this replica has yet to catch up since it was opened. Other nodes may then know a higher commit index. */
   get isIncomplete(): boolean {
     if (this.#isComplete) return false;
     const { committedEnd } = this.#consensus;
@@ -150,17 +150,17 @@ export class Replica implements ReplicaMachine {
     return !this.#isComplete;
   }
 
-  /** Index and offset of the checkpoint that its files begin with. */
+  /** Index and offset of the checkpoint at the start of the stored log. */
   get base(): { readonly index: number; readonly offset: number } {
     return this.#log.base;
   }
 
-  /** Whether the state machine has everything that is in the log. */
+  /** Whether the state machine has applied the whole log. */
   get isLoaded(): boolean {
     return this.#isCorrupt || this.#loader.isLoaded;
   }
 
-  /** Loads the state machine, so that readers see what is committed. Undefined if it is loaded. */
+  /** Loads the state machine, so that readers see the committed state. Returns undefined if it is already loaded. */
   ready(): Promise<void> | undefined {
     if (this.isLoaded) return undefined;
     if (this.#loading === undefined) {
@@ -175,9 +175,10 @@ export class Replica implements ReplicaMachine {
 
   /**
    * Appends a batch; resolves when it is committed. Batches are appended in the order of the calls.
-   * @throws {NoRoomError} Nothing was written. @throws {NotLeaderError} Nothing was written.
-   * @throws {OutcomeUnknownError} It may be in the log, or still get there.
-   * @throws {TailraceError} `limit`: too much waits already. `not_built`: this node can't lead the log.
+   * @throws {NoRoomError} Nothing was written.
+   * @throws {NotLeaderError} Nothing was written.
+   * @throws {OutcomeUnknownError} The batch may be in the log, or may still be committed.
+   * @throws {TailraceError} `limit`: too many appends are waiting. `not_built`: this node can't lead the log.
    */
   append(proposal: Proposal): Promise<AppendedBatch> {
     const consensus = this.#consensus;
@@ -188,7 +189,7 @@ export class Replica implements ReplicaMachine {
     return new Promise((resolve, reject) => this.#wait({ term, proposal, resolve, reject }));
   }
 
-  /** Ends the stream: when this resolves, nothing more is appended, whichever node leads. */
+  /** Closes the stream's log. Once this resolves, nothing more can be appended, whichever node leads. */
   async end(): Promise<void> {
     try {
       await this.append({ kind: BatchKind.closed, payload: new Uint8Array(0), recordCount: 0, freesSpace: true });
@@ -201,7 +202,7 @@ export class Replica implements ReplicaMachine {
   /**
    * Resolves once the batch at `index` is committed.
    * @throws {NotLeaderError} This node has stopped leading: another batch may get the position.
-   * @throws {NoRoomError} The disk refused the batch.
+   * @throws {NoRoomError} The disk rejected the batch.
    */
   async whenCommitted(index: number): Promise<void> {
     const term = this.#consensus.leadingTerm;
@@ -217,7 +218,7 @@ export class Replica implements ReplicaMachine {
     await this.#until(() => this.commit.index >= index);
   }
 
-  /** Reads whole batches in order, which must be committed. */
+  /** Reads whole batches in order. The requested range must be committed. */
   async read(request: LogReadRequest): Promise<StoredBatch[]> {
     try {
       return await this.#log.read(request);
@@ -235,23 +236,23 @@ export class Replica implements ReplicaMachine {
     return found.index < end.index ? found : end;
   }
 
-  /** The newest checkpoint that the files may begin with if nothing below `logStart` is needed. */
+  /** Index of the newest checkpoint that can become the base if nothing below `logStart` is needed. */
   baseIndexFor(logStart: number): Promise<number> {
     // rule trim-only-committed
     return this.#log.segmentBelow(Math.min(logStart, this.commit.offset));
   }
 
-  /** Its segments in order. Batches that are only in the journal count as they will in files. */
+  /** The segments in order. Unflushed batches count towards the segment they will be flushed to. */
   segmentSizes(): SegmentSize[] {
     return this.#log.segmentSizes();
   }
 
-  /** This disk is full. Another voter may have space, and should lead. */
+  /** Transfers leadership because the local disk is full. Another voter may have space. */
   transferAway(): void {
     this.#consensus.transferAway();
   }
 
-  /** Drops the files below a committed checkpoint. @throws {NoRoomError} They stay. */
+  /** Drops the files below a committed checkpoint. @throws {NoRoomError} The files are kept. */
   truncatePrefix(baseIndex: number): Promise<void> {
     return this.#consensus.truncatePrefix(baseIndex);
   }
@@ -262,18 +263,18 @@ export class Replica implements ReplicaMachine {
     return { index: batch.index, offset: batch.baseOffset, state: decodeStoredCheckpoint(batch) };
   }
 
-  /** Calls `listener` after each move of `commit`, until the returned function is called. */
+  /** Calls `listener` whenever `commit` advances, until the returned function is called. */
   onCommit(listener: () => void): () => void {
     return this.#log.onCommit(listener);
   }
 
-  // Calls of the consensus.
+  // Callbacks from the consensus.
 
   admit(proposal: Proposal, at: LogPosition): Error | undefined {
     if (this.#loadedTerm !== this.#consensus.leadingTerm) return this.#consensus.notLeader();
     const { closedAt } = this.#loader;
     if (closedAt !== undefined) return new ClosedError(this.group, closedAt + 1);
-    return this.#judgeTrim(proposal) ?? this.#machine.admit(proposal, at);
+    return this.#checkTrim(proposal) ?? this.#machine.admit(proposal, at);
   }
 
   apply(batch: BatchHeader, payload: Uint8Array): void {
@@ -300,7 +301,7 @@ export class Replica implements ReplicaMachine {
     if (term === undefined || (this.#loadedTerm !== undefined && this.#loadedTerm !== term)) {
       this.#loadedTerm = undefined;
       this.#readyTerm = undefined;
-      // Followers hold none, or 10,000 streams could take gigabytes.
+      // Followers keep no producer state. With 10,000 streams it could take gigabytes.
       this.#loader.forgetProducers();
       this.#limitSegments();
     }
@@ -309,18 +310,21 @@ export class Replica implements ReplicaMachine {
   }
 
   /**
-   * Every replica drops its files up to the checkpoint that a trim names. The leader looked it up earlier: it may have been truncated
-   * since, if another node led meanwhile.
+   * Rejects a trim whose checkpoint no longer exists, because every replica truncates its prefix to that checkpoint.
+   * The leader looked it up earlier, and another leader may have truncated it since.
    */
-  #judgeTrim({ kind, payload }: Proposal): Error | undefined {
+  #checkTrim({ kind, payload }: Proposal): Error | undefined {
     if (kind !== BatchKind.trim) return undefined;
     const { baseIndex } = decodeTrim(payload);
-    const isThere = () => this.#log.segmentSizes().some(({ firstIndex }) => firstIndex === baseIndex);
-    if (baseIndex <= this.#log.base.index || isThere()) return undefined;
+    const hasSegment = () => this.#log.segmentSizes().some(({ firstIndex }) => firstIndex === baseIndex);
+    if (baseIndex <= this.#log.base.index || hasSegment()) return undefined;
     return new RejectedError(`no segment begins at index ${baseIndex} any more`);
   }
 
-  /** Segments end by the settings at the end of the log. Only a leader begins any, and none behind the end of the stream. */
+  /**
+   * Derives the segment limits from the latest settings. Only a leader rolls segments, and never after the log is
+   * closed.
+   */
   #limitSegments(): void {
     const mayBegin = this.#loadedTerm !== undefined && this.#loader.closedAt === undefined;
     const settings = mayBegin ? this.#machine.settings : undefined;
@@ -356,7 +360,7 @@ export class Replica implements ReplicaMachine {
     if (!this.#isPreparing) void this.#prepare();
   }
 
-  /** Appends what waits, in order, as soon as this replica is ready for it. */
+  /** Submits the waiting appends in order, as soon as this replica is ready for them. */
   async #prepare(): Promise<void> {
     this.#isPreparing = true;
     for (let next = this.#waiting[0]; next; next = this.#waiting[0]) {
@@ -374,14 +378,14 @@ export class Replica implements ReplicaMachine {
   async #begin(term: number): Promise<void> {
     if (this.#loadedTerm !== term) {
       const isLoaded = this.#consensus.isTermDurable && this.isLoaded && this.#loader.hasProducers;
-      // Without an await for a new stream: its first batch shares the frame that creates it.
+      // Don't await for a new stream, so that its first batch shares the frame that creates it.
       if (!isLoaded) await this.#loadFor(term);
       this.#loadedTerm = term;
       this.#limitSegments();
     }
     const begin = () => this.#consensus.begin(this.#loader.voters);
     for (let begun = begin(); begun; begun = begin()) {
-      // They share the frame of the leader change.
+      // The waiting appends share the frame of the leader change.
       this.#appendWaiting(term);
       const isBegun = await begun.then(
         () => true,
@@ -422,7 +426,11 @@ export class Replica implements ReplicaMachine {
     if (this.#consensus.leadingTerm !== term) throw this.#consensus.notLeader();
   }
 
-  /** Waits until a condition holds. @param term If given, this replica must lead it meanwhile. @throws {NotLeaderError} */
+  /**
+   * Waits until a condition holds.
+   * @param term If given, this replica must lead it meanwhile.
+   * @throws {NotLeaderError}
+   */
   async #until(holds: () => boolean, term?: number): Promise<void> {
     const log = this.#log;
     while (!holds()) {

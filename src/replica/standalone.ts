@@ -1,8 +1,8 @@
 /**
  * Replicas of a standalone node, the only voter of all its groups.
  * - Batches are committed once they are on its disk.
- * - A group begins a new term with its first append after a start. The leader change shares the frame of that append, so a start
- *   writes nothing for groups that nobody appends to.
+ * - A group begins a new term with its first append after a restart. The leader change shares the frame of that append,
+ *   so a restart writes nothing for idle groups.
  * @module
  */
 import { type BatchHeader, BatchKind } from "../base/batch.ts";
@@ -62,7 +62,7 @@ export class StandaloneReplicas implements Replicas {
     return new Replica({ consensus, machine, shared: this.#shared, isComplete: true });
   }
 
-  /** Voters of a standalone node are named by their disk only: the folder may become part of a cluster. */
+  /** The voter is identified by its disk id only, because the folder may later become part of a cluster. */
   describeNew(state: GroupState, startOffset: number): NewStream {
     const voters = [{ diskId: this.#folder.diskId, life: 0 }];
     return { creation: creationOf(state, startOffset, voters), nodes: [] };
@@ -82,7 +82,7 @@ export class StandaloneReplicas implements Replicas {
     return { replica: new Replica({ consensus, machine, shared: this.#shared, created, isComplete: true }), made };
   }
 
-  /** No other node appends: the end of the stream in the catalogue is enough. */
+  /** No other node can append, so the deletion in the catalogue is enough. */
   async close(): Promise<void> {}
 
   remove(group: number): Promise<void> {
@@ -94,23 +94,23 @@ export class StandaloneReplicas implements Replicas {
   }
 
   continueAlone({ id }: Pick<StoredStream, "id">): Promise<void> {
-    return Promise.reject(new Error(`group ${id} has no other voter than this node`));
+    return Promise.reject(new Error(`this node is already the only voter of group ${id}`));
   }
 
   known(): void {}
 }
 
-const leadsAlways: Leadership = { kind: "here" };
+const alwaysHere: Leadership = { kind: "here" };
 
 /** The consensus of a group whose only voter is this node. */
 class SoleVoter implements Consensus, StateMachine {
   readonly log: GroupLog;
-  readonly leadership = leadsAlways;
+  readonly leadership = alwaysHere;
   readonly isTermDurable = true;
   readonly lagMs = 0;
   readonly hasEnded = false;
   readonly canRepair = false;
-  /** No replica leads the term in which it starts. */
+  /** Always a new term: a replica never leads the term in which it starts. */
   readonly leadingTerm: number;
   readonly #diskId: Uint8Array;
   #replica: ReplicaMachine | undefined;
@@ -147,7 +147,7 @@ class SoleVoter implements Consensus, StateMachine {
     return this.log.append(proposal);
   }
 
-  /** No other node acknowledges anything, unless it has a vote. */
+  /** The local log is up to date unless other nodes are voters: only voters acknowledge appends. */
   async linearize(): Promise<number> {
     if (hasOtherVoters(this.log, this.#diskId)) throw foreignLog(this.log.group, "confirm what is committed in");
     return 0;
@@ -157,7 +157,7 @@ class SoleVoter implements Consensus, StateMachine {
     return this.log.truncatePrefix(baseIndex);
   }
 
-  /** A kill between a trim and the removal of its files leaves them. */
+  /** Removes the files left by a crash between a trim and its prefix truncation. */
   async loaded(logStart: number): Promise<void> {
     const { log } = this;
     if (log.corruption !== undefined) return;
@@ -165,7 +165,7 @@ class SoleVoter implements Consensus, StateMachine {
       const baseIndex = await log.segmentBelow(logStart);
       if (baseIndex > log.base.index) await log.truncatePrefix(baseIndex);
     } catch (error) {
-      // Without room they stay until the next start.
+      // On a full disk, the files stay until the next start.
       if (!(error instanceof NoRoomError)) throw error;
     }
   }
@@ -206,7 +206,7 @@ class SoleVoter implements Consensus, StateMachine {
   }
 }
 
-/** Whether a log may continue on other nodes. */
+/** Whether the log has voters on other disks, where it may have advanced. */
 export function hasOtherVoters({ note }: GroupLog, diskId: Uint8Array): boolean {
   return note.length > 0 && decodeVoters(note).some((voter) => !sameBytes(voter.diskId, diskId));
 }

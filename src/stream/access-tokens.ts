@@ -1,5 +1,5 @@
 /**
- * The access tokens in the catalogue, and changes of them.
+ * The access tokens in the catalogue, and their creation and revocation.
  * @module
  */
 import { limitPassed, TailraceError } from "../base/errors.ts";
@@ -8,26 +8,26 @@ import type { MetaLog } from "./meta-log.ts";
 import { explainNoRoom } from "./stream-errors.ts";
 
 /**
- * Limits of access tokens, by the names that errors quote. All tokens must fit into a checkpoint of the catalogue, beside 10,000
- * streams with long names and the largest policy.
+ * Limits on access tokens, keyed by the names that errors quote. All tokens must fit into one checkpoint of the
+ * catalogue, together with 10,000 streams with long names and the largest policy.
  */
 export const tokenLimits = {
   /**
-   * One token, as it is stored, without the roles of its creator: identity providers may name hundreds. Nodes also send its limits
-   * with each request that they forward.
+   * Stored size of one token, not counting its creator's roles, of which identity providers may list hundreds. Nodes
+   * also send the token's restrictions with each request that they forward.
    */
   token_max_bytes: 4 << 10,
-  /** Names and patterns of streams in one token. Each is checked with each operation. */
+  /** Stream names and patterns in one token. Every operation is checked against each of them. */
   token_streams_max: 100,
   /** All tokens together. */
   tokens_max_bytes: 384 << 10,
-  /** Valid tokens of one creator. */
+  /** Unexpired tokens per creator. */
   tokens_of_creator_max: 1000,
 } as const;
 
-/** The changes that are possible. Only the catalogue's leader can make them: otherwise each throws `NotLeaderError`. */
+/** Creates and revokes tokens. Both methods throw `NotLeaderError` unless this node leads the catalogue. */
 export interface TokenChanges {
-  /** The committed ones. */
+  /** The committed tokens. */
   readonly all: StoredTokens | undefined;
   /** @throws {TailraceError} `limit`. */
   create(token: StoredToken): Promise<void>;
@@ -39,7 +39,7 @@ const creating = "Cannot create an access token";
 
 export class CatalogueTokens implements TokenChanges {
   readonly #meta: MetaLog;
-  /** They count before they are committed. */
+  /** Tokens being created. They count towards the limits before they are committed. */
   readonly #creations = new Set<StoredToken>();
 
   constructor(meta: MetaLog) {
@@ -74,7 +74,7 @@ export class CatalogueTokens implements TokenChanges {
   #checkLimits(token: StoredToken): void {
     const ownBytes = tokenBytes({ ...token, creator: { ...token.creator, roles: [] } });
     check("token_max_bytes", ownBytes, "Name fewer streams, for example by a pattern such as orders/*");
-    // The creation removes the expired ones.
+    // Expired tokens don't count, because this creation removes them.
     const valid = [...(this.all?.values() ?? [])].filter(({ expiresMicros }) => expiresMicros > token.createdMicros);
     const others = [...valid, ...this.#creations];
     const own = others.filter(({ creator }) => creator.name === token.creator.name);
@@ -88,7 +88,7 @@ export class CatalogueTokens implements TokenChanges {
   }
 }
 
-/** Creations ask for the sizes of all tokens. */
+/** Caches token sizes, because each creation needs the sizes of all tokens. */
 const sizes = new WeakMap<StoredToken, number>();
 
 function sizeOf(token: StoredToken): number {
@@ -102,7 +102,7 @@ function check(name: keyof typeof tokenLimits, actual: number, todo: string): vo
   if (actual > value) throw limitPassed(creating, { name, value, actual }, todo);
 }
 
-/** It may exist, and the caller may not see it. */
+/** Also used for a token that exists but that the caller is not allowed to see. */
 export function noSuchToken(id: string): TailraceError {
   const why = `there is no access token ${JSON.stringify(id.slice(0, 80))}`;
   const todo = "See tailrace tokens ls. Tokens that were revoked or have expired are not listed";

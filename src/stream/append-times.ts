@@ -1,6 +1,6 @@
 /**
- * Append times of records, cached for frequent requests: a listing needs the first and the last record of each stream, retention the
- * last one of the oldest segment.
+ * Caches the append times that are requested often. A listing needs those of each stream's first and last record, and
+ * retention needs that of the last record in the oldest segment.
  * @module
  */
 import { none } from "../base/lists.ts";
@@ -15,25 +15,25 @@ interface KnownTime {
 export class AppendTimes {
   readonly #log: StreamLog;
   #newest: KnownTime | undefined;
-  /** Usually of the first record, and of the last one in the oldest segment. */
+  /** The last two lookups: usually the first record, and the last record of the oldest segment. */
   #lookedUp: readonly KnownTime[] = none;
 
   constructor(log: StreamLog) {
     this.#log = log;
   }
 
-  /** The record before `nextOffset` was appended, after all others. */
+  /** Records the append time of the newest record, which precedes `nextOffset`. */
   appended(nextOffset: number, micros: number): void {
     this.#newest = { offset: nextOffset - 1, micros };
   }
 
-  /** Undefined if it must be read. */
+  /** The cached time of the record at `offset`, if any. */
   known(offset: number): number | undefined {
     if (this.#newest?.offset === offset) return this.#newest.micros;
     return this.#lookedUp.find((time) => time.offset === offset)?.micros;
   }
 
-  /** The time of the committed record at `offset`. @throws {TailraceError} It was removed. */
+  /** The time of the committed record at `offset`. @throws {TailraceError} The record was removed. */
   async of(offset: number): Promise<number> {
     const known = this.known(offset);
     if (known !== undefined) return known;

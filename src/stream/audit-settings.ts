@@ -1,7 +1,7 @@
 import type { StreamSettings } from "../base/stream-settings.ts";
 import { builtInSettings } from "./settings.ts";
 
-/** Name of the stream with the audit's entries. Only the system appends to it. */
+/** Name of the audit stream. Only the system appends to it. */
 export const auditName = "_audit";
 
 /** How long entries are kept, unless an operator changes the settings. */

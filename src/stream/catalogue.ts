@@ -1,7 +1,8 @@
 /**
- * The streams of a cluster, as the records of `_meta` determine them. All nodes apply the same changes in the same order, and so get the
- * same streams. A change that is not valid at its position, such as the creation of a name that exists, has no effect on any node.
- * Elsewhere: what a node does about a change (`streams.ts`).
+ * The streams of a cluster, derived from the records of `_meta`. All nodes apply the same changes in the same order,
+ * and so reach the same state. A change that is invalid at its position, such as creating a name that already exists,
+ * has no effect on any node.
+ * See also: how a node reacts to a change (`streams.ts`).
  * @module
  */
 import { DataFolderError } from "../base/disk-errors.ts";
@@ -15,25 +16,26 @@ import type {
 } from "../wire/catalogue.ts";
 
 /**
- * Most bytes of all streams in a checkpoint of `_meta`, which is a batch of at most 8 MiB. The access policy and the tokens have their
- * own limits, and 32 KB are left for the chosen voters and for streams that move to nodes with longer names.
+ * Maximum size of all stream entries in a checkpoint of `_meta`, which is a batch of at most 8 MiB. The access policy
+ * and the tokens have their own limits, and 32 KB are left for the chosen voters and for streams that move to nodes
+ * with longer names.
  */
 export const catalogueMaxBytes = 7_700_000;
 
 /** A change with its position in `_meta`. */
-interface PlacedChange {
+interface PositionedChange {
   readonly index: number;
   readonly micros: number;
   readonly change: MetaChange;
 }
 
 /** `change` is undefined if only a newer version knows it. */
-type ReadChange = Omit<PlacedChange, "change"> & { readonly change: MetaChange | undefined };
+type ReadChange = Omit<PositionedChange, "change"> & { readonly change: MetaChange | undefined };
 
 /** The effect of a change. */
 export type CatalogueEvent =
   | { readonly kind: "created"; readonly stream: StoredStream }
-  /** It has other nodes, or its deletion began. */
+  /** The stream's nodes changed, or its deletion began. */
   | { readonly kind: "changed"; readonly stream: StoredStream }
   | { readonly kind: "deleted"; readonly stream: StoredStream };
 
@@ -64,7 +66,7 @@ export class Catalogue {
     return this.#state.byId.get(id);
   }
 
-  /** Bytes that its streams take in a checkpoint once they have all their replicas, or slightly more. */
+  /** Bytes that the streams take in a checkpoint once they have all their replicas, or slightly more. */
   get streamBytes(): number {
     return this.#state.streamBytes;
   }
@@ -74,7 +76,7 @@ export class Catalogue {
     return this.#state.chosen;
   }
 
-  /** The same at the end of the log: a new leader may have yet to learn that the last change is committed. */
+  /** Like `chosen`, but at the end of the log. A new leader may not know yet that the last change is committed. */
   get lastChosen(): ChosenVoters {
     const last = this.#uncommitted.findLast(({ change }) => change?.kind === "chosen")?.change;
     return last?.kind === "chosen" ? last : this.chosen;
@@ -90,41 +92,44 @@ export class Catalogue {
     return this.#state.tokens;
   }
 
-  /** Takes a change that is not committed yet. */
+  /** Adds a change that is not committed yet. */
   add(change: ReadChange): void {
     this.#uncommitted.push(change);
   }
 
-  /** Applies the changes below `end`, which are committed. @throws {DataFolderError} A newer version wrote one of them. */
+  /**
+   * Applies the changes below `end`, which are committed.
+   * @throws {DataFolderError} A newer version wrote one of them.
+   */
   commit(end: number): CatalogueEvent[] {
     const events: CatalogueEvent[] = [];
     for (let next = this.#uncommitted[0]; next && next.index < end; next = this.#uncommitted[0]) {
-      events.push(...this.#state.apply(known(next)));
+      events.push(...this.#state.apply(requireKnown(next)));
       this.#uncommitted.shift();
     }
     this.#end = Math.max(this.#end, end);
     return events;
   }
 
-  /** State for a checkpoint at the end of the log: uncommitted changes are in it, too. */
+  /** State for a checkpoint at the end of the log: it includes uncommitted changes. */
   snapshot(): StoredCatalogue {
     const state = this.#uncommitted.length === 0 ? this.#state : new State(this.#state.stored());
-    for (const change of this.#uncommitted) state.apply(known(change));
+    for (const change of this.#uncommitted) state.apply(requireKnown(change));
     return { clusterId: this.clusterId, ...state.stored() };
   }
 
-  /** The uncommitted changes from `index` on are gone. */
+  /** Discards the uncommitted changes from `index` on. */
   truncate(index: number): void {
     while ((this.#uncommitted.at(-1)?.index ?? -1) >= index) this.#uncommitted.pop();
   }
 }
 
-function known({ change, ...position }: ReadChange): PlacedChange {
+function requireKnown({ change, ...position }: ReadChange): PositionedChange {
   if (change) return { change, ...position };
-  throw unreadable(`its batch at index ${position.index} is of a kind that is not known here`);
+  throw unreadable(`its batch at index ${position.index} has a kind of change that this version doesn't know`);
 }
 
-/** The catalogue can't be used by this version. */
+/** The error for a catalogue that this version can't read. */
 export function unreadable(why: string): DataFolderError {
   const todo = "Start the node with the version of tailrace that wrote the folder, or restore the folder from a backup";
   return new DataFolderError(`Cannot read the catalogue of streams in _meta: ${why}`, todo);
@@ -142,7 +147,7 @@ export function differences(before: Catalogue, after: Catalogue): CatalogueEvent
 
 type StoredState = Omit<StoredCatalogue, "clusterId">;
 
-/** All that changes can replace. */
+/** The mutable part of the catalogue. */
 class State {
   readonly byId = new Map<number, StoredStream>();
   streamBytes = 0;
@@ -168,7 +173,7 @@ class State {
     };
   }
 
-  apply({ change, index, micros }: PlacedChange): CatalogueEvent[] {
+  apply({ change, index, micros }: PositionedChange): CatalogueEvent[] {
     switch (change.kind) {
       case "created": {
         const { creation, nodes } = change;
@@ -189,7 +194,7 @@ class State {
       }
       case "placed":
         return change.placements.flatMap(({ id, nodes, soleVoter }) => {
-          // Of two concurrent decisions the first one counts: two replicas must not both continue alone.
+          // The first of two concurrent decisions wins: two replicas must not both become the sole voter.
           const isNext = soleVoter?.number === (this.byId.get(id)?.soleVoter?.number ?? 0) + 1;
           return this.#change(id, isNext ? { nodes, soleVoter } : { nodes });
         });
@@ -197,14 +202,14 @@ class State {
         this.chosen = { added: change.added, removed: change.removed, lostDisks: change.lostDisks };
         return [];
       case "policySet":
-        // Of two concurrent changes the first one counts: the author of the second one hasn't seen it.
+        // The first of two concurrent changes wins, because the author of the second one hasn't seen it.
         if (change.policy.version === (this.policy?.version ?? 0) + 1) this.policy = change.policy;
         return [];
       case "tokenCreated": {
         const { token } = change;
         const tokens = new Map(this.tokens);
-        // All nodes must remove the same expired tokens. The time of the batch doesn't tell which: after a clock was ahead, append
-        // times stay ahead.
+        // All nodes must remove the same expired tokens. The batch's append time can't decide that: once a clock has
+        // run ahead, append times stay ahead.
         for (const { id, expiresMicros } of tokens.values())
           if (expiresMicros <= token.createdMicros) tokens.delete(id);
         this.tokens = tokens.set(token.id, token);
@@ -234,17 +239,18 @@ class State {
   }
 }
 
-/** Replicas that a stream has in a cluster by default, and the length of the node ids that tailrace chooses. */
+/** The default number of replicas in a cluster, and the length of generated node ids. */
 const usualNodes = 3;
 const usualNodeIdBytes = 16;
 
 /**
- * Bytes of a stream in a checkpoint, or slightly more, once it has all its replicas: the streams of a standalone node get more nodes
- * when it becomes a cluster. Computed, because a start reads thousands of streams.
+ * Bytes of a stream in a checkpoint, or slightly more, once it has all its replicas: the streams of a standalone node
+ * get more nodes when it becomes a cluster. Estimated rather than encoded, because a node loads thousands of streams at
+ * startup.
  */
 function bytesOf({ creation, nodes, soleVoter }: StoredStream): number {
   const { name, startOffset, checkpoint } = creation;
-  // The fields of numbers and flags, and the tags and lengths of the others.
+  // The numeric and boolean fields, plus the tags and lengths of the other fields.
   const fixedBytes = startOffset === 0 ? 29 : 38;
   const missingNodesBytes = Math.max(usualNodes - nodes.length, 0) * (usualNodeIdBytes + 2);
   const soleVoterBytes = soleVoter === undefined ? 0 : soleVoter.replica.length + 22;

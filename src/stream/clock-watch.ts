@@ -1,6 +1,6 @@
 /**
- * Warns of streams whose newest records have times ahead of the clock: a node with a wrong clock wrote them. Times in a
- * stream never go back, so new records get the same time until the clock has caught up.
+ * Warns about streams whose newest append time is in the future, which means that a node with a wrong clock wrote to
+ * them. Append times in a stream never decrease, so new records get the same time until the clock has caught up.
  * @module
  */
 import { clockToleranceMicros } from "../base/clock-tolerance.ts";
@@ -19,10 +19,10 @@ export interface ClockWatchOptions {
 }
 
 const checkEveryMs = 60_000;
-/** Most streams that a warning names. */
+/** Maximum number of streams named in a warning. */
 const namedMax = 5;
 
-/** Checks now, and once a minute until it is stopped. Warns of each stream once, until its times are right again. */
+/** Checks at once, then every minute until stopped. Warns only once about a stream while its times stay ahead. */
 export class ClockWatch {
   readonly #options: ClockWatchOptions;
   #ahead: ReadonlySet<string> = new Set();
@@ -54,9 +54,9 @@ function warningOf(found: readonly LastTime[], nowMicros: number): string {
   const newest = found.reduce((latest, { micros }) => Math.max(latest, micros), 0);
   const [streams, have] = found.length === 1 ? ["Stream", "has"] : ["Streams", "have"];
   return (
-    `${streams} ${names.join(", ")}${more} ${have} records with times ahead of this node's clock: the newest is of ` +
-    `${isoOf(newest)}, and the clock says ${isoOf(nowMicros)}. Check the clock. New records get no earlier time than the ` +
-    "last one; retention by age counts such records from when this node first saw them"
+    `${streams} ${names.join(", ")}${more} ${have} records with times ahead of this node's clock: the newest has ` +
+    `the time ${isoOf(newest)}, and the clock says ${isoOf(nowMicros)}. Check the clock. Append times never ` +
+    "decrease, and retention by age counts such records from when this node first saw them"
   );
 }
 

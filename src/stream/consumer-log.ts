@@ -1,6 +1,7 @@
 /**
- * What the cluster keeps for consumers: values of the stream `_consumers`, below the id of the stream that they belong to.
- * Elsewhere: cursors (`cursors.ts`), groups (`groups.ts`).
+ * The state of cursors and groups, stored as keyed values in the stream `_consumers`. Each key starts with the id of
+ * the stream that is consumed.
+ * See also: cursors (`cursors.ts`), groups (`groups.ts`).
  * @module
  */
 import { invalidField, limitPassed } from "../base/errors.ts";
@@ -9,7 +10,7 @@ import type { Clock } from "../host/clock.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
 import type { Stream } from "./types.ts";
 
-/** Follows the id of the stream in a key. */
+/** The part of a key after the stream id. */
 export type ConsumerKind = "cursor" | "group";
 
 /** The name of a cursor or group. */
@@ -20,13 +21,13 @@ export interface ConsumerName {
 
 export interface ConsumerLogOptions {
   readonly limits: Limits;
-  /** Whether a stream was deleted, and what belongs to it, too. */
+  /** Whether a stream was deleted, which makes its cursors and groups obsolete. */
   readonly isDeleted: (streamId: number) => boolean;
   /** As in `KeyedLogOptions`. */
   readonly clock: Pick<Clock, "after">;
 }
 
-/** A part of a list. */
+/** One page of a listing. */
 export interface ConsumerPage<T> {
   readonly items: readonly T[];
   /** The next page begins after this token. Absent on the last page. */
@@ -37,11 +38,11 @@ export interface PageRequest {
   readonly streamId?: number;
   readonly after: string;
   readonly limit: number;
-  /** Whether the caller may see what belongs to a stream. */
+  /** Whether the caller may see the cursors and groups of a stream. */
   readonly isShown: (stream: string) => boolean;
 }
 
-/** The values of one kind, as the leader of `_consumers` has them. */
+/** The cursors and groups, as held by the leader of `_consumers`. */
 export class ConsumerLog {
   readonly #options: ConsumerLogOptions;
   #log: KeyedLog | undefined;
@@ -57,7 +58,7 @@ export class ConsumerLog {
     return this.#log.transact(decide);
   }
 
-  /** A page of the values whose streams exist, by the id of the stream, then by the bytes of the name. */
+  /** A page of the values whose streams exist, ordered by stream id, then bytewise by name. */
   list<T extends { readonly stream: string }>(
     stream: Stream,
     kind: ConsumerKind,
@@ -79,7 +80,7 @@ export class ConsumerLog {
     });
   }
 
-  /** Resolves with whether it existed. */
+  /** Resolves with true if the cursor or group existed. */
   delete(stream: Stream, kind: ConsumerKind, name: ConsumerName): Promise<boolean> {
     const key = keyOf(kind, name);
     return this.transact(stream, (values) => {
@@ -89,7 +90,7 @@ export class ConsumerLog {
     });
   }
 
-  /** @throws {TailraceError} `limit`: there is no room for another one. */
+  /** @throws {TailraceError} `limit`: the stream or the cluster has too many cursors or groups. */
   checkRoom(
     values: KeyedValues,
     kind: ConsumerKind,
@@ -98,23 +99,23 @@ export class ConsumerLog {
   ): void {
     let all = 0;
     let own = 0;
-    for (const [beginning, size] of values.sizes()) {
-      if (!beginning.endsWith(`/${kind}/`) || this.#options.isDeleted(streamIdOf(beginning))) continue;
+    for (const [prefix, size] of values.sizes()) {
+      if (!prefix.endsWith(`/${kind}/`) || this.#options.isDeleted(streamIdOf(prefix))) continue;
       all += size;
-      if (streamIdOf(beginning) === streamId) own += size;
+      if (streamIdOf(prefix) === streamId) own += size;
     }
-    const passed = own >= limits.ofStream.value ? limits.ofStream : all >= limits.all.value ? limits.all : undefined;
-    if (passed === undefined) return;
+    const reached = own >= limits.ofStream.value ? limits.ofStream : all >= limits.all.value ? limits.all : undefined;
+    if (reached === undefined) return;
     const what = `Cannot create ${kind} "${name}" of stream "${stream}"`;
-    throw limitPassed(what, passed, `Delete ${kind}s that are not needed`, { stream });
+    throw limitPassed(what, reached, `Delete ${kind}s that are not needed`, { stream });
   }
 
   /** Keys whose streams exist. */
   *#keys(values: KeyedValues, kind: ConsumerKind, streamId: number | undefined): Generator<string> {
     const prefix = streamId === undefined ? "" : `${streamId}/`;
     for (const key of values.keys()) {
-      const isMeant = key.startsWith(`/${kind}/`, key.indexOf("/")) && key.startsWith(prefix);
-      if (isMeant && !this.#options.isDeleted(streamIdOf(key))) yield key;
+      const matches = key.startsWith(`/${kind}/`, key.indexOf("/")) && key.startsWith(prefix);
+      if (matches && !this.#options.isDeleted(streamIdOf(key))) yield key;
     }
   }
 }
@@ -124,13 +125,13 @@ interface Limit {
   readonly value: number;
 }
 
-/** Longest name of a cursor or group. It is ASCII. */
+/** Maximum length of a cursor or group name. Names are ASCII. */
 const nameMaxLength = 255;
 
 /** @throws {TailraceError} `invalid_field`. */
 export function checkConsumerName(kind: ConsumerKind, name: string): void {
   if (name.length > 0 && name.length <= nameMaxLength && /^[a-zA-Z0-9._/-]+$/.test(name)) return;
-  const why = name === "" ? `the ${kind}'s name is empty` : `it is no name of a ${kind}`;
+  const why = name === "" ? `the ${kind}'s name is empty` : `it is not a valid ${kind} name`;
   throw invalidField(kind, why, `Use 1 to ${nameMaxLength} of a-z A-Z 0-9 . _ / -`);
 }
 

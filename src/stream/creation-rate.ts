@@ -1,6 +1,6 @@
 /**
- * Limits how fast each client may create streams: a second's worth at once, then at a steady rate. The caller decides
- * what counts as one client.
+ * Limits how fast each client may create streams: a burst of one second's allowance, then a steady rate. The caller
+ * decides what counts as one client.
  * @module
  */
 import { limitPassed } from "../base/errors.ts";
@@ -9,7 +9,7 @@ import { RecentValues } from "../base/recent-values.ts";
 import { TokenBucket } from "../base/token-bucket.ts";
 import type { Clock } from "../host/clock.ts";
 
-/** Most clients that are remembered. */
+/** Maximum number of clients tracked. */
 const clientsMax = 10_000;
 
 export class CreationRate {
@@ -17,7 +17,7 @@ export class CreationRate {
   readonly #clock: Pick<Clock, "monotonicMs">;
   readonly #clients = new RecentValues<TokenBucket>(clientsMax);
 
-  /** @param perSecond 0: no limit. */
+  /** @param perSecond 0 disables the limit. */
   constructor(perSecond: number, clock: Pick<Clock, "monotonicMs">) {
     this.#perSecond = perSecond;
     this.#clock = clock;
@@ -37,7 +37,7 @@ export class CreationRate {
     const retryAfterMs = allowance.take(1, nowMs);
     if (retryAfterMs === 0) return;
     const limit = { name: limitName("streamCreationsMaxPerS"), value: perSecond };
-    const todo = `Try again in ${retryAfterMs} ms. Existing streams take appends`;
+    const todo = `Try again in ${retryAfterMs} ms. Existing streams still accept appends`;
     throw limitPassed(`Cannot create stream "${stream}"`, limit, todo, {
       stream,
       retryAfterMs,

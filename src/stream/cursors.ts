@@ -7,18 +7,18 @@ import { decodeCursor, encodeCursor, type StoredCursor } from "../wire/cursor.ts
 import { type ConsumerLog, type ConsumerName, type ConsumerPage, keyOf, type PageRequest } from "./consumer-log.ts";
 import type { Stream } from "./types.ts";
 
-/** Limits of cursors, by the names that errors quote. */
+/** Limits on cursors, with the names that errors quote. */
 export const cursorLimits = {
   /** All cursors of the cluster. Their values are in the memory of one node. */
   all: { name: "cursors_max", value: 10_000 },
-  /** Cursors of one stream, so that the readers of one can't use up those of all others. */
+  /** Cursors of one stream, so that its readers can't use up the limit of the whole cluster. */
   ofStream: { name: "cursors_of_stream_max", value: 1_000 },
 } as const;
 
 export interface Cursor extends StoredCursor, ConsumerName {}
 
 /**
- * The cursors, as the leader of `_consumers` serves them. Each method takes that stream.
+ * Serves cursors on the leader of `_consumers`. Each method takes that stream as `log`.
  * @throws {NotLeaderError} This node doesn't lead it.
  */
 export class Cursors {
@@ -30,7 +30,7 @@ export class Cursors {
     this.#clock = clock;
   }
 
-  /** Resolves with the cursor as it is then: it only moves forward, unless that is forced. */
+  /** Moves a cursor, and resolves with its new state. A cursor moves backward only if `isForced`. */
   commit(log: Stream, moved: Omit<Cursor, "committedMicros">, isForced: boolean): Promise<Cursor> {
     const { streamId, name, stream, offset } = moved;
     const key = keyOf("cursor", moved);
@@ -58,7 +58,7 @@ export class Cursors {
     return this.#log.list(log, "cursor", request, decodeCursor);
   }
 
-  /** Resolves with whether it existed. */
+  /** Resolves with true if the cursor existed. */
   delete(log: Stream, name: ConsumerName): Promise<boolean> {
     return this.#log.delete(log, "cursor", name);
   }

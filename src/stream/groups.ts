@@ -9,10 +9,10 @@ import { type ConsumerLog, type ConsumerName, type ConsumerPage, keyOf, type Pag
 import type { KeyedValues } from "./keyed-log.ts";
 import {
   acknowledgeRecords,
-  type Changed,
   groupAt,
   type Leased,
   type LeaseRequest,
+  type LeaseUpdate,
   leaseRecords,
   postponeRecords,
   type RecordFacts,
@@ -21,7 +21,7 @@ import {
 } from "./leases.ts";
 import type { Stream } from "./types.ts";
 
-/** Limits of groups, by the names that errors quote. */
+/** Limits on groups, with the names that errors quote. */
 export const groupLimits = {
   all: { name: "groups_max", value: 1_000 },
   ofStream: { name: "groups_of_stream_max", value: 100 },
@@ -34,7 +34,7 @@ export interface GroupName extends ConsumerName {
   readonly stream: string;
 }
 
-/** Settings of a group, and where it continues. What is absent stays as it is. */
+/** New settings and position for a group. Absent fields keep their value. */
 export interface GroupChange {
   readonly leaseMs?: number | undefined;
   readonly deadLetterStream?: string | undefined;
@@ -47,24 +47,27 @@ const defaultDeliveriesMax = 10;
 
 export interface Granted extends Omit<Leased, "dueMs"> {
   readonly leaseMs: number;
-  /** When the next open record may be leased, from now on. Undefined: not before another one is acknowledged. */
+  /** Time until the next open record can be leased. Undefined if another record must be acknowledged first. */
   readonly dueMs: number | undefined;
 }
 
-/** A group, and whether the log has it as it is. */
-interface Known {
+/** A group, and whether its stored value is up to date. */
+interface LoadedGroup {
   readonly group: StoredGroup;
   readonly isStored: boolean;
 }
 
 /**
- * The groups, as the leader of `_consumers` serves them. Each method takes that stream.
+ * Serves groups on the leader of `_consumers`. Each method takes that stream as `log`.
  * @throws {NotLeaderError} This node doesn't lead it.
  */
 export class Groups {
   readonly #log: ConsumerLog;
   readonly #clock: Pick<Clock, "monotonicMs" | "nowMicros">;
-  /** Tells this run's clock from those of other leaders. If two start in the same moment, their monotonic clocks agree. */
+  /**
+   * Distinguishes this process's clock from those of other leaders. Two leaders get the same id only if they start at
+   * the same moment, and then their monotonic clocks agree.
+   */
   readonly #clockId: number;
 
   constructor(log: ConsumerLog, clock: Pick<Clock, "monotonicMs" | "nowMicros">) {
@@ -90,7 +93,7 @@ export class Groups {
     });
   }
 
-  /** Resolves with the offsets that the lease has lost. */
+  /** Acknowledges records. Resolves with the offsets that the lease no longer holds. */
   acknowledge(
     log: Stream,
     name: ConsumerName,
@@ -101,8 +104,8 @@ export class Groups {
   }
 
   /**
-   * Leaves records to a lease for some time. Then they may be leased again.
-   * @param ms Undefined: as long as the group leases records.
+   * Keeps records in a lease for another `ms`, after which they may be leased again.
+   * @param ms Defaults to the group's lease duration.
    */
   async postpone(
     log: Stream,
@@ -119,7 +122,7 @@ export class Groups {
     return { lost, ms: chosenMs };
   }
 
-  /** Undoes a delivery that no worker has got. Resolves with the offsets that the lease had lost. */
+  /** Undoes a delivery that reached no worker. Resolves with the offsets that the lease no longer held. */
   undoDelivery(
     log: Stream,
     name: ConsumerName,
@@ -129,14 +132,14 @@ export class Groups {
     return this.#change(log, name, offsets, (group) => undoDelivery(group, leaseId, offsets));
   }
 
-  /** Resolves with the group as it is then. It is created if it doesn't exist. */
+  /** Changes or creates a group, and resolves with its new state. */
   async set(
     log: Stream,
     name: GroupName,
     { nextOffset, ...settings }: GroupChange,
     findLogStart: () => Promise<number>,
   ): Promise<Group> {
-    /** Undefined if the group is new, and it isn't known where it begins. */
+    /** Resolves with undefined if the group is new and its first offset is not known yet. */
     const change = (firstOffset: number | undefined): Promise<Group | undefined> =>
       this.#log.transact(log, (values) => {
         const found = this.#find(values, name);
@@ -167,17 +170,17 @@ export class Groups {
     return this.#log.list(log, "group", request, decodeGroup);
   }
 
-  /** Resolves with whether it existed. */
+  /** Resolves with true if the group existed. */
   delete(log: Stream, name: ConsumerName): Promise<boolean> {
     return this.#log.delete(log, "group", name);
   }
 
-  /** Without a group, all leases are lost. */
+  /** Applies a change to leased records. If the group doesn't exist, all offsets count as lost. */
   #change(
     log: Stream,
     name: ConsumerName,
     offsets: readonly number[],
-    change: (group: StoredGroup) => Changed,
+    change: (group: StoredGroup) => LeaseUpdate,
   ): Promise<readonly number[]> {
     return this.#log.transact(log, (values) => {
       const known = this.#find(values, name);
@@ -188,17 +191,17 @@ export class Groups {
     });
   }
 
-  #find(values: KeyedValues, name: ConsumerName): Known | undefined {
+  #find(values: KeyedValues, name: ConsumerName): LoadedGroup | undefined {
     const value = values.get(keyOf("group", name));
     if (value === undefined) return undefined;
     const stored = decodeGroup(value);
     const now = this.#now;
-    // Leases that another clock has timed must be stored by this one. Otherwise they would never end.
+    // Leases timed by another leader's clock must be stored again with this clock, or they would never expire.
     const isStored = stored.written.clockId === now.clockId || stored.open.length === 0;
     return { group: groupAt(stored, now), isStored };
   }
 
-  #create(values: KeyedValues, name: GroupName, nextOffset: number): Known {
+  #create(values: KeyedValues, name: GroupName, nextOffset: number): LoadedGroup {
     this.#log.checkRoom(values, "group", name, groupLimits);
     const group = {
       stream: name.stream,
@@ -206,7 +209,7 @@ export class Groups {
       deadLetterStream: "",
       deliveriesMax: defaultDeliveriesMax,
       nextOffset,
-      // Leases of an earlier group with this name have other ids.
+      // Starting from the time avoids the lease ids of an earlier group with this name.
       lastLeaseId: this.#clock.nowMicros(),
       deleted: 0,
       written: this.#now,
@@ -220,6 +223,6 @@ export class Groups {
   }
 }
 
-function store(values: KeyedValues, name: ConsumerName, known: Known, group: StoredGroup): void {
+function store(values: KeyedValues, name: ConsumerName, known: LoadedGroup, group: StoredGroup): void {
   if (group !== known.group || !known.isStored) values.set(keyOf("group", name), encodeGroup(group));
 }

@@ -1,11 +1,12 @@
 /**
- * Keeps the last value of each key in a stream: a record has the whole value of its key, and replaces the earlier ones.
- * - The stream's leader has the values in memory. Before it uses them, it reads the records that it lacks: after a start, all.
- * - An append names the offset that it must get. So it is stored only if it was decided from the latest values, whichever node led
- *   the stream before.
+ * A key-value store on top of a stream. Each record holds the whole value of its key, and supersedes earlier ones.
+ * - The stream's leader keeps the values in memory, and catches up with the log before it uses them. After a restart it
+ *   reads the whole log.
+ * - Each append has an expected offset. So it is stored only if it was computed from the latest values, whichever node
+ *   led the stream before.
  * - Transactions that arrive during an append share the next one.
- * - Once the log has many more records than keys, each append stores some of the oldest values again. Then the records before them are
- *   trimmed. So the log has at most about three records for each key, and `spareRecords`.
+ * - Compaction: once the log has many more records than keys, each append also rewrites some of the oldest values, and
+ *   the records before them are trimmed. So the log has at most about three records per key, plus `spareRecords`.
  * @module
  */
 import { assert } from "../base/assert.ts";
@@ -16,32 +17,32 @@ import { isLeadershipError, RejectedError } from "../replica/replica-errors.ts";
 import { decodeKeyedRecords, encodeKeyedRecords } from "../wire/keyed-records.ts";
 import type { Stream } from "./types.ts";
 
-/** Records that the log may have beside two for each key, and how many a trim removes at least. */
+/** Records allowed beyond two per key before compaction begins. Also the smallest number that a trim removes. */
 export const spareRecords = 1_000;
-/** Most records that transactions write together. As many old values may be stored again with them. */
+/** Maximum number of records that transactions write in one append. Compaction may add as many again. */
 const appendMaxRecords = 1_000;
-/** Transactions that are decided without a pause visit about so many keys. */
+/** Approximate number of keys that transactions may visit before yielding to the event loop. */
 const visitsMax = 20_000;
-/** To decode or encode so many bytes of a value takes about as long as to visit a key. */
+/** Decoding or encoding this many bytes of a value takes about as long as visiting one key. */
 const visitBytes = 8;
-/** Most transactions that wait. */
 const retryAfterMs = 1_000;
+/** Maximum number of waiting transactions. */
 const waitingMax = { name: "consumer_requests_max", value: 10_000 };
 const readMaxBytes = 1 << 20;
 
-/** The values while a transaction decides. */
+/** A transaction's view of the values. */
 export interface KeyedValues {
   get(key: string): Uint8Array | undefined;
   /** Undefined removes the key. */
   set(key: string, value: Uint8Array | undefined): void;
-  /** All keys that have a value, in no order. */
+  /** All keys that have a value, in no particular order. */
   keys(): Iterable<string>;
-  /** How many keys have a value, by their beginning up to the second `/`. */
-  sizes(): Iterable<readonly [beginning: string, size: number]>;
+  /** Number of keys for each prefix. A prefix ends with the second `/`. */
+  sizes(): Iterable<readonly [prefix: string, size: number]>;
 }
 
 export interface KeyedLogOptions {
-  /** A stream of the system, on this node. */
+  /** A system stream on this node. */
   readonly stream: Pick<
     Stream,
     "append" | "confirm" | "describe" | "highWatermark" | "logStart" | "read" | "ready" | "trim"
@@ -49,7 +50,7 @@ export interface KeyedLogOptions {
   readonly limits: Pick<Limits, "batchMaxBytes" | "batchMaxRecords">;
   /** Whether a key is obsolete, and may be removed. */
   readonly isObsolete: (key: string) => boolean;
-  /** Times the pauses after long work. */
+  /** Used to yield to the event loop after long work. */
   readonly clock: Pick<Clock, "after">;
 }
 
@@ -60,7 +61,7 @@ interface Entry {
 }
 
 interface Waiting {
-  /** Decides, and returns how to answer once that is stored. */
+  /** Runs the transaction. Returns a function that settles it once its changes are stored. */
   readonly decide: (values: KeyedValues) => () => void;
   readonly reject: (error: unknown) => void;
 }
@@ -69,11 +70,11 @@ export class KeyedLog {
   readonly #options: KeyedLogOptions;
   /** In the order of their records. */
   readonly #entries = new Map<string, Entry>();
-  /** How many entries there are, by the beginning of their keys. */
+  /** Number of entries for each key prefix. */
   readonly #sizes = new Map<string, number>();
   /** The records below this offset are in `#entries`. */
   #end = 0;
-  /** Where the log ended when obsolete keys were looked for. */
+  /** End of the log at the last scan for obsolete keys. */
   #sweptEnd = 0;
   #waiting: Waiting[] = [];
   #isRunning = false;
@@ -83,10 +84,12 @@ export class KeyedLog {
   }
 
   /**
-   * Decides from the latest values, and resolves once its changes are committed. Without changes, it is a linearizable read.
-   * @param decide May be called again, if another node has changed the values. If it throws, it must not have changed any.
+   * Runs a transaction on the latest values, and resolves once its changes are committed. Without changes, it is a
+   * linearizable read.
+   * @param decide May be called again, if another node has changed the values. If it throws, it must not have changed
+   * any.
    * @throws {NotLeaderError} Another node leads the stream.
-   * @throws {TailraceError} `limit`: too many wait.
+   * @throws {TailraceError} `limit`: too many transactions are waiting.
    */
   transact<T>(decide: (values: KeyedValues) => T): Promise<T> {
     return new Promise<T>((resolve, reject) => {
@@ -120,31 +123,32 @@ export class KeyedLog {
         answers = this.#decide(batch);
         if (!(await this.#store(batch))) continue;
       } catch (error) {
-        // Without answers, the values can't be read, so no transaction can decide. Nor can it if this node doesn't lead any more.
-        const isForAll = answers.length === 0 || isLeadershipError(error);
-        const failed = this.#waiting.splice(0, isForAll ? this.#waiting.length : answers.length);
+        // Fail all waiting transactions if the values can't be read (there are no answers) or this node no longer
+        // leads.
+        const failsAll = answers.length === 0 || isLeadershipError(error);
+        const failed = this.#waiting.splice(0, failsAll ? this.#waiting.length : answers.length);
         for (const { reject } of failed) reject(error);
         continue;
       }
       this.#waiting.splice(0, answers.length);
       for (const answer of answers) answer();
-      if (batch.visits >= visitsMax) await this.#pause();
+      if (batch.visits >= visitsMax) await this.#yield();
     }
     this.#isRunning = false;
   }
 
-  /** Lets the node do other work. On a standalone node, transactions that only read wait for nothing else. */
-  async #pause(): Promise<void> {
+  /** Yields to the event loop. On a standalone node, read-only transactions would otherwise never yield. */
+  async #yield(): Promise<void> {
     const { clock } = this.#options;
     await new Promise<void>((resolve) => clock.after(0, resolve));
   }
 
-  /** Reads the records that are committed and not in `#entries` yet, and trims what they replace. */
+  /** Reads the records that are committed and not in `#entries` yet, and trims superseded records. */
   async #read(): Promise<void> {
     const { stream } = this.#options;
     await stream.ready();
-    // Removed keys may have left no record behind.
-    if (this.#end < stream.logStart || (stream.highWatermark < this.#end && (await this.#isOtherLog()))) {
+    // Reload everything if records were missed: the removal of a key may have been trimmed.
+    if (this.#end < stream.logStart || (stream.highWatermark < this.#end && (await this.#wasLogRestarted()))) {
       this.#entries.clear();
       this.#sizes.clear();
       this.#end = stream.logStart;
@@ -167,10 +171,10 @@ export class KeyedLog {
   }
 
   /**
-   * Whether all copies of the log were lost, and it began again.
+   * Whether the log was restarted after all its replicas were lost.
    * @throws {RejectedError} This node doesn't have the log any more.
    */
-  async #isOtherLog(): Promise<boolean> {
+  async #wasLogRestarted(): Promise<boolean> {
     const { stream } = this.#options;
     await stream.confirm();
     const { nextIndex } = await stream.describe();
@@ -180,12 +184,12 @@ export class KeyedLog {
 
   /** @param entry Undefined removes the key. */
   #put(key: string, entry: Entry | undefined): void {
-    const wasThere = this.#entries.delete(key);
+    const hadValue = this.#entries.delete(key);
     if (entry !== undefined) this.#entries.set(key, entry);
-    addTo(this.#sizes, beginningOf(key), Number(entry !== undefined) - Number(wasThere));
+    addTo(this.#sizes, prefixOf(key), Number(entry !== undefined) - Number(hadValue));
   }
 
-  /** Lets the first transactions decide, as many as the batch has room for. Returns their answers. */
+  /** Runs waiting transactions in order until the batch is full. Returns their answers. */
   #decide(batch: Batch): (() => void)[] {
     const entries = this.#entries;
     const sizes = this.#sizes;
@@ -203,8 +207,8 @@ export class KeyedLog {
         for (const [key, value] of batch.changes) if (value !== undefined && !entries.has(key)) yield key;
       },
       *sizes() {
-        for (const [beginning, size] of sizes) yield [beginning, size + (batch.sizes.get(beginning) ?? 0)];
-        for (const [beginning, size] of batch.sizes) if (!sizes.has(beginning)) yield [beginning, size];
+        for (const [prefix, size] of sizes) yield [prefix, size + (batch.sizes.get(prefix) ?? 0)];
+        for (const [prefix, size] of batch.sizes) if (!sizes.has(prefix)) yield [prefix, size];
       },
     };
     const answers: (() => void)[] = [];
@@ -215,14 +219,14 @@ export class KeyedLog {
     return answers;
   }
 
-  /** Returns false if the transactions were not decided from the latest values. */
+  /** Returns false if the transactions did not run on the latest values. */
   async #store(batch: Batch): Promise<boolean> {
     const { stream } = this.#options;
     if (batch.changes.size === 0) {
       await stream.confirm();
       return stream.highWatermark === this.#end;
     }
-    this.#renewOldest(batch);
+    this.#compact(batch);
     try {
       const options = { expectedOffset: this.#end, bySystem: true, isUnlimited: true } as const;
       await stream.append(encodeKeyedRecords(batch.changes), options);
@@ -233,7 +237,7 @@ export class KeyedLog {
     }
   }
 
-  #renewOldest(batch: Batch): void {
+  #compact(batch: Batch): void {
     const { stream, isObsolete } = this.#options;
     if (this.#end - this.#sweptEnd >= spareRecords) {
       for (const key of this.#entries.keys()) if (isObsolete(key)) this.#put(key, undefined);
@@ -254,7 +258,7 @@ export class KeyedLog {
 /** Changes that are stored together. Transactions fill half of it, so that there is room for old values. */
 class Batch {
   readonly changes = new Map<string, Uint8Array | undefined>();
-  /** How many keys were added, by their beginning. Negative: removed. */
+  /** Net number of keys added for each prefix. */
   readonly sizes = new Map<string, number>();
   /** How many keys the transactions have visited. Large values count as several. */
   visits = 0;
@@ -267,9 +271,9 @@ class Batch {
     this.#maxBytes = batchMaxBytes;
   }
 
-  /** @param wasThere Whether the key had a value. */
-  set(key: string, value: Uint8Array | undefined, wasThere: boolean): void {
-    addTo(this.sizes, beginningOf(key), Number(value !== undefined) - Number(wasThere));
+  /** @param hadValue Whether the key had a value. */
+  set(key: string, value: Uint8Array | undefined, hadValue: boolean): void {
+    addTo(this.sizes, prefixOf(key), Number(value !== undefined) - Number(hadValue));
     const before = this.changes.get(key);
     if (this.changes.has(key)) this.#bytes -= recordBytes(key, before);
     this.changes.set(key, value);
@@ -289,17 +293,17 @@ class Batch {
 /** Tags and lengths of a record, its key and its value. */
 const recordFieldsMaxBytes = 15;
 
-/** Upper bound for a record. Keys are ASCII. */
+/** Upper bound on the size of a record. Keys are ASCII. */
 function recordBytes(key: string, value: Uint8Array | undefined): number {
   return key.length + (value?.length ?? 0) + recordFieldsMaxBytes;
 }
 
-function beginningOf(key: string): string {
+function prefixOf(key: string): string {
   return key.slice(0, key.indexOf("/", key.indexOf("/") + 1) + 1);
 }
 
-function addTo(sizes: Map<string, number>, beginning: string, change: number): void {
-  const size = (sizes.get(beginning) ?? 0) + change;
-  if (size === 0) sizes.delete(beginning);
-  else sizes.set(beginning, size);
+function addTo(sizes: Map<string, number>, prefix: string, change: number): void {
+  const size = (sizes.get(prefix) ?? 0) + change;
+  if (size === 0) sizes.delete(prefix);
+  else sizes.set(prefix, size);
 }

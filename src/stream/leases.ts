@@ -1,22 +1,23 @@
 /**
- * The leases of a group, as pure functions: each takes the group and a request, and returns the group as it is then.
- * - Of the records with one key, only the first that isn't acknowledged is leased.
- * - A record belongs to its last lease until it is leased again, even after the end of the lease: a late acknowledgement counts.
- * - A group that returns unchanged is the same object.
+ * The leases of a group, as pure functions: each takes a group and a request, and returns the updated group.
+ * - Among records with the same key, only the first unacknowledged one is leased.
+ * - A record belongs to its last lease until it is leased again, even after that lease has expired. So a late
+ *   acknowledgement still counts.
+ * - An unchanged group is returned as the same object.
  * @module
  */
 import type { ClockTime, OpenRecord, StoredGroup } from "../wire/group.ts";
 
-/** Most records of a group that are not acknowledged, below the first one that was never leased. */
+/** Maximum number of open records in a group: those below its next offset that are not acknowledged. */
 export const groupOpenMax = 1_000;
-/** How long a node may take to move records to the dead-letter stream. After that, the next one does it. */
+/** How long a node may take to move records to the dead-letter stream. After that, another attempt may take over. */
 const deadLeaseMaxMs = 30_000;
 
-/** What a node knows of the records from an offset on. */
+/** Key hashes and sizes of consecutive records, starting at `startOffset`. */
 export interface RecordFacts {
   readonly logStart: number;
   readonly startOffset: number;
-  /** Hashes of the keys; 0: none. Item i belongs to the record i offsets after the first, as in `bytes`. */
+  /** Key hashes, or 0 for a record without a key. Here and in `bytes`, item i describes offset `startOffset + i`. */
   readonly keys: readonly bigint[];
   readonly bytes: readonly number[];
 }
@@ -30,15 +31,15 @@ export interface LeaseRequest {
 
 export interface Leased {
   readonly group: StoredGroup;
-  /** By offset. */
+  /** In offset order. */
   readonly records: readonly OpenRecord[];
-  /** Those of `records` that were delivered too often. They are leased to be moved to the dead-letter stream. */
+  /** Offsets in `records` that were delivered too often. They are leased to be moved to the dead-letter stream. */
   readonly dead: ReadonlySet<number>;
-  /** When the next open record may be leased. Undefined: not before another one is acknowledged. */
+  /** When the next open record may be leased. Undefined if another record must be acknowledged first. */
   readonly dueMs: number | undefined;
 }
 
-/** Leases records whose last lease has ended, then new ones. */
+/** Leases records whose last lease has expired, then new ones. */
 export function leaseRecords(group: StoredGroup, facts: RecordFacts, request: LeaseRequest): Leased {
   const nowMs = group.written.ms;
   const leaseId = group.lastLeaseId + 1;
@@ -97,35 +98,35 @@ export function leaseRecords(group: StoredGroup, facts: RecordFacts, request: Le
   return { group: { ...group, open, nextOffset, deleted, lastLeaseId }, records, dead, dueMs };
 }
 
-/** A group after a request for leased records. */
-export interface Changed {
+/** The result of changing leased records. */
+export interface LeaseUpdate {
   readonly group: StoredGroup;
-  /** Offsets of the request that this lease doesn't have any more. */
+  /** Requested offsets that this lease no longer holds. */
   readonly lost: readonly number[];
 }
 
-/** Removes records that are done. It may be repeated. */
-export function acknowledgeRecords(group: StoredGroup, leaseId: number, offsets: readonly number[]): Changed {
+/** Removes processed records. Idempotent. */
+export function acknowledgeRecords(group: StoredGroup, leaseId: number, offsets: readonly number[]): LeaseUpdate {
   const { own, others } = splitRecords(group, leaseId, offsets);
   const lost = offsets.filter((offset) => offset >= group.nextOffset || others.has(offset));
   if (own.size === 0) return { group, lost };
   return { group: { ...group, open: group.open.filter(({ offset }) => !own.has(offset)) }, lost };
 }
 
-/** Leaves records to this lease until `dueMs`. Then they may be leased again. */
+/** Keeps records in this lease until `dueMs`, after which they may be leased again. */
 export function postponeRecords(
   group: StoredGroup,
   leaseId: number,
   offsets: readonly number[],
   dueMs: number,
-): Changed {
+): LeaseUpdate {
   return changeRecords(group, leaseId, offsets, (record) => ({ ...record, dueMs }));
 }
 
-/** Undoes the delivery of records that no worker has got. They may be leased at once. */
-export function undoDelivery(group: StoredGroup, leaseId: number, offsets: readonly number[]): Changed {
+/** Undoes the delivery of records that reached no worker. They may be leased at once. */
+export function undoDelivery(group: StoredGroup, leaseId: number, offsets: readonly number[]): LeaseUpdate {
   const dueMs = group.written.ms;
-  // Without the lease, a repeated request changes nothing.
+  // Clearing the lease id makes a repeated request a no-op.
   return changeRecords(group, leaseId, offsets, (record) => {
     return { ...record, deliveries: record.deliveries - 1, leaseId: 0, dueMs };
   });
@@ -136,7 +137,7 @@ function changeRecords(
   leaseId: number,
   offsets: readonly number[],
   change: (record: OpenRecord) => OpenRecord,
-): Changed {
+): LeaseUpdate {
   const { own } = splitRecords(group, leaseId, offsets);
   const lost = offsets.filter((offset) => !own.has(offset));
   if (own.size === 0) return { group, lost };
@@ -163,14 +164,14 @@ function splitRecords(
   return { own, others };
 }
 
-/** Continues at an offset. Leases that were given before are void. */
+/** Moves the group to an offset, and revokes all its leases. */
 export function resetGroup(group: StoredGroup, nextOffset: number): StoredGroup {
   return { ...group, nextOffset, open: [] };
 }
 
 /**
- * The group at a time of this node's clock. Another clock can't tell how much of a lease is over since the group was written. So leases
- * last a little longer after a change of leader, but none ends early.
+ * Converts the group's times to this node's clock. A different clock can't tell how much time has passed since the
+ * group was written, and assumes none. So leases last a little longer after a leader change, but never expire early.
  */
 export function groupAt(group: StoredGroup, now: ClockTime): StoredGroup {
   const { written, open } = group;

@@ -1,7 +1,7 @@
 /**
- * One stream of this node, as request handlers call it.
- * Elsewhere: appends (`stream-appends.ts`), trims, settings and fences (`stream-changes.ts`), the records of a read (`slices.ts`), the
- * life cycle (`stream-log.ts`), all streams (`streams.ts`).
+ * One stream on this node, as used by the request handlers.
+ * See also: appends (`stream-appends.ts`), trims, settings and fences (`stream-changes.ts`), the records of a read
+ * (`slices.ts`), the lifecycle (`stream-log.ts`), all streams (`streams.ts`).
  * @module
  */
 
@@ -30,7 +30,7 @@ import type {
 type DescribedTimes = Required<Pick<StreamDescription, "firstAppendTimeMicros" | "lastAppendTimeMicros">>;
 
 /** Position of a log that doesn't exist yet. */
-const nothing = { index: 0, digest: new Uint8Array(32) };
+const emptyPosition = { index: 0, digest: new Uint8Array(32) };
 
 export class LogStream implements Stream, RetainedStream {
   readonly log: StreamLog;
@@ -123,7 +123,7 @@ export class LogStream implements Stream, RetainedStream {
   async read(request: ReadRequest): Promise<ReadResult> {
     const baseIndex = this.log.replica?.base.index;
     await this.log.ready();
-    await this.#checkBegin(request.startOffset);
+    await this.#checkStart(request.startOffset);
     return this.#read(request, baseIndex);
   }
 
@@ -137,7 +137,7 @@ export class LogStream implements Stream, RetainedStream {
       case "before_end":
         return Math.max(this.logStart, this.highWatermark - start.count);
       case "offset":
-        await this.#checkBegin(start.offset);
+        await this.#checkStart(start.offset);
         return start.offset;
       case "time": {
         const { replica } = this.log;
@@ -155,7 +155,7 @@ export class LogStream implements Stream, RetainedStream {
   async describe(): Promise<StreamDescription> {
     const { log } = this;
     await log.ready();
-    const committed = (await log.replica?.commitPosition()) ?? nothing;
+    const committed = (await log.replica?.commitPosition()) ?? emptyPosition;
     const { logStart, highWatermark } = this;
     const storedBytes = log.replica?.storedBytes ?? 0;
     let times: Partial<DescribedTimes> = {};
@@ -189,9 +189,9 @@ export class LogStream implements Stream, RetainedStream {
   async extent(): Promise<LogExtent> {
     await this.confirm();
     const { replica } = this.log;
-    // The base comes first: the trim that has moved it must be below the end.
+    // Read the base first, so that the trim that moved it is below the returned end.
     const baseIndex = replica?.base.index ?? 0;
-    return { baseIndex, ...((await replica?.commitPosition()) ?? nothing) };
+    return { baseIndex, ...((await replica?.commitPosition()) ?? emptyPosition) };
   }
 
   async readLog({ startIndex, endIndex, maxBytes }: BatchRange): Promise<readonly StoredBatch[]> {
@@ -206,7 +206,7 @@ export class LogStream implements Stream, RetainedStream {
     checkStored();
     const belowIndex = Math.min(endIndex, replica.commit.index);
     if (startIndex >= belowIndex) return [];
-    // A trim may drop files during the read. Then neither its result nor its error counts.
+    // A trim may drop files during the read. Its result or error is then discarded.
     return await this.log.unlessDeleted(
       replica.read({ from: { index: startIndex }, belowIndex, maxBytes }).finally(checkStored),
     );
@@ -217,14 +217,14 @@ export class LogStream implements Stream, RetainedStream {
     return this.log.replica?.isDamaged ? "read_only" : "normal";
   }
 
-  /** @param baseIndex Where the files began before log start was loaded. */
+  /** @param baseIndex The log's base before the log start was loaded. */
   async #read(request: ReadRequest, baseIndex: number | undefined): Promise<ReadResult> {
     const { replica } = this.log;
     if (replica === undefined) return { batches: [], nextOffset: request.startOffset };
     try {
       return await this.log.unlessDeleted(readSlices(replica, request));
     } finally {
-      // A trim may have dropped files during the read. Then neither its result nor its error counts.
+      // A trim may have dropped files during the read. Its result or error is then discarded.
       if (replica.base.index !== baseIndex) await this.log.ready();
       if (request.startOffset < this.logStart && !this.deleted) this.#checkOffset(request.startOffset);
     }
@@ -237,7 +237,7 @@ export class LogStream implements Stream, RetainedStream {
   }
 
   /** Only the leader can tell that an offset is past the end. */
-  async #checkBegin(offset: number): Promise<void> {
+  async #checkStart(offset: number): Promise<void> {
     if (offset > this.highWatermark) await this.confirm();
     this.#checkOffset(offset);
   }

@@ -1,6 +1,6 @@
 /**
- * `_meta`, the log of the catalogue. Its state machine is the catalogue; a change of the catalogue is appended to it. Concurrent
- * changes are in force in log order.
+ * `_meta`, the log of the catalogue. Its state machine is the catalogue; a change of the catalogue is appended to it.
+ * Concurrent changes take effect in log order.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -14,7 +14,7 @@ import type { CheckpointState } from "../wire/checkpoint.ts";
 import { Catalogue, type CatalogueEvent, differences, unreadable } from "./catalogue.ts";
 import { builtInSettings } from "./settings.ts";
 
-/** Name of the system's own stream, and its group. */
+/** Name and group id of the catalogue's stream. */
 export const metaName = "_meta";
 export const metaGroup = 0;
 
@@ -29,16 +29,16 @@ export interface FirstStart {
 export interface MetaListener {
   /** Changes were committed, in this order. */
   changed(events: readonly CatalogueEvent[]): void;
-  /** The catalogue can't be read now, because there are too few file handles. Call `again` a little later. */
+  /** The catalogue can't be read now, because the process is out of file handles. Call `again` after a delay. */
   delayed(again: () => void): void;
-  /** The catalogue can't be followed: the node must end. */
+  /** Changes to the catalogue can't be applied, and the node must exit. */
   broken(error: unknown): void;
 }
 
 /** The log of the catalogue. */
 export class MetaLog {
   readonly replica: Replica;
-  /** Append time of the first batch that it has. */
+  /** Append time of the oldest stored batch. */
   readonly createdMicros: number;
   readonly #machine: MetaMachine;
   #listener: MetaListener | undefined;
@@ -52,12 +52,13 @@ export class MetaLog {
   }
 
   /**
-   * Opens `_meta`; a folder without any group gets one.
+   * Opens `_meta`; creates it if the folder has no groups.
    * @throws {DataFolderError} It is missing, or written by a newer version.
    */
   static async open(replicas: Replicas, first: FirstStart): Promise<MetaLog> {
     const machine = new MetaMachine();
-    const replica = replicas.open({ id: metaGroup, nodes: [] }, machine) ?? (await make(replicas, machine, first));
+    const replica =
+      replicas.open({ id: metaGroup, nodes: [] }, machine) ?? (await createMeta(replicas, machine, first));
     await replica.ready();
     const { index } = replica.base;
     const [base] = await replica.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
@@ -91,7 +92,7 @@ export class MetaLog {
     this.#listener = undefined;
   }
 
-  /** Appends a change; resolves with its index when it is committed. It may have changed nothing. */
+  /** Appends a change; resolves with its index when it is committed. The change may have had no effect. */
   async append(change: MetaChange): Promise<number> {
     const { index } = await this.replica.append({
       kind: BatchKind.records,
@@ -151,7 +152,10 @@ class MetaMachine implements GroupMachine {
     return this.state.settings;
   }
 
-  /** If the log was replaced, only the differences are known of what lies between. */
+  /**
+   * If the log was replaced, the individual changes are lost, so the listener gets the differences between the two
+   * states.
+   */
   restore({ name, settings, logStart, fence, catalogue }: CheckpointState, index: number): void {
     if (catalogue === undefined)
       throw unreadable(`its checkpoint at index ${index} has no catalogue that this version can read`);
@@ -186,7 +190,7 @@ class MetaMachine implements GroupMachine {
     return { ...this.state, catalogue: this.catalogue.snapshot() };
   }
 
-  /** Nobody appends to `_meta` as a producer. */
+  /** `_meta` has no producers. */
   restoreProducers(): void {}
 
   addProduced(): void {}
@@ -194,7 +198,11 @@ class MetaMachine implements GroupMachine {
   forgetProducers(): void {}
 }
 
-async function make(replicas: Replicas, machine: GroupMachine, { clusterId, nowMicros }: FirstStart): Promise<Replica> {
+async function createMeta(
+  replicas: Replicas,
+  machine: GroupMachine,
+  { clusterId, nowMicros }: FirstStart,
+): Promise<Replica> {
   for (const group of replicas.groups())
     throw unreadable(`the folder has group ${group}, but not ${metaName}, group 0`);
   const state: GroupState = {

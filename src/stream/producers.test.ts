@@ -160,7 +160,7 @@ class Pair {
     }
     assert.equal(this.producers.count, known.size);
     const isKept = (id: Uint8Array, epoch: number, sequence: number) => {
-      const verdict = this.producers.judge({ id, epoch, sequence });
+      const verdict = this.producers.classify({ id, epoch, sequence });
       return verdict.kind === "duplicate" && verdict.first !== undefined;
     };
     const kept = [...known.values()].map(
@@ -175,7 +175,7 @@ class Pair {
   }
 
   #judge(stamp: ProducerStamp, state = stateOf(this.log)): Verdict {
-    const verdict = this.producers.judge(stamp);
+    const verdict = this.producers.classify(stamp);
     const expected = verdictOf(state, stamp);
     // For batches before the last one, the receipt may be forgotten.
     const last = stateOf(this.log)
@@ -261,7 +261,7 @@ describe("Producers", () => {
       producers.add({ id, epoch: 0, sequence }, { sequence, ...place, digest: new Uint8Array(32) });
     }
     const firstOf = (sequence: number) => {
-      const verdict = producers.judge({ id, epoch: 0, sequence });
+      const verdict = producers.classify({ id, epoch: 0, sequence });
       assert.equal(verdict.kind, "duplicate");
       return verdict.kind === "duplicate" ? verdict.first?.startOffset : "none";
     };
@@ -293,7 +293,7 @@ describe("Producers", () => {
     assert.deepEqual(counts(), [3, 1, 4]);
     // A change that is undone finds the batches before it.
     uncommitted.undo.truncate(1);
-    assert.deepEqual(uncommitted.producers.judge({ id, epoch: 0, sequence: 1 }), { kind: "next" });
+    assert.deepEqual(uncommitted.producers.classify({ id, epoch: 0, sequence: 1 }), { kind: "next" });
     // A stream that is closed makes room for the others.
     busy.producers.close();
     add(idle, 3, 6);

@@ -1,12 +1,13 @@
 /**
- * The producers of a stream, and which of their batches its log has: a repeated append is recognized by them. The log alone
- * determines this state, and it is rolled back with the log.
- * - A producer numbers its batches from 0. A higher epoch begins at 0 again, and excludes the lower ones.
- * - The last batch of each producer is kept, and as many earlier ones as `recentMax`, `recentMaxAll` and the limit of the node allow.
- *   Of older batches only the fact that they are duplicates is known.
- * - Producers are forgotten at checkpoints only: those whose last batch is more than `forgetAfterMicros` older than the batch
- *   before the checkpoint, and the least recently used beyond `producersMax`. If twice as many come between two checkpoints, the
- *   least recently used are forgotten at once. So a checkpoint holds the state that the log gives without it.
+ * Tracks the producers of a stream and their recent batches, to detect duplicate appends. The log alone determines this
+ * state, and it is rolled back with the log.
+ * - A producer numbers its batches from 0. A higher epoch restarts at 0, and fences the lower epochs.
+ * - The last batch of each producer is kept, plus as many earlier ones as `recentMax`, `recentMaxAll` and the node's
+ *   limit allow. Older batches are still recognized as duplicates, but without their receipts.
+ * - Producers are forgotten at checkpoints: those whose last batch is more than `forgetAfterMicros` older than the
+ *   batch before the checkpoint, and the least recently used ones beyond `producersMax`. Between checkpoints, that
+ *   happens only if their number reaches twice that limit. So restoring a checkpoint gives the same state as replaying
+ *   the log.
  * @module
  */
 import { assert, present } from "../base/assert.ts";
@@ -28,9 +29,9 @@ export interface ProducedBatch {
 export interface ProducerLimits {
   readonly producersMax: number;
   readonly forgetAfterMicros: number;
-  /** Batches kept of one producer. */
+  /** Batches kept per producer. */
   readonly recentMax: number;
-  /** Batches kept of all producers, without the last one of each. */
+  /** Batches kept across all producers, not counting the last one of each. */
   readonly recentMaxAll: number;
 }
 
@@ -41,16 +42,16 @@ export const producerLimits: ProducerLimits = {
   recentMaxAll: 16_384,
 };
 
-/** Batches that the streams of a node keep together, without the last one of each producer: about 45 MB. */
+/** Batches kept across all streams of a node, not counting the last one of each producer: about 45 MB. */
 const recentMaxNode = 131_072;
 
-/** Added to the age of a retry, for its way here and for the clocks of two leaders. */
+/** Added to the age of a retry, to allow for its time in transit and for clock skew between leaders. */
 const retryDelayMaxMs = 60_000;
 
-/** Limits the recent batches of all streams: an idle stream gives up its own when others need the room. */
+/** Limits the recent batches of all streams: those of the least recently used stream are evicted first. */
 export class RecentBatches {
   readonly #max: number;
-  /** How many each stream keeps, the least recently used one first. */
+  /** Number of batches that each stream keeps, least recently used stream first. */
   readonly #counts = new Map<Producers, number>();
   #total = 0;
 
@@ -58,7 +59,7 @@ export class RecentBatches {
     this.#max = max;
   }
 
-  /** A stream was used, and keeps so many batches now. */
+  /** Marks a stream as used, and records how many batches it keeps now. */
   count(producers: Producers, count: number): void {
     this.#set(producers, count);
     if (this.#total <= this.#max) return;
@@ -75,23 +76,23 @@ export class RecentBatches {
 
 /** The verdict on a producer's batch, given the ones before it. */
 export type Verdict =
-  /** It is the next one. */
+  /** The batch is the producer's next one. */
   | { readonly kind: "next" }
-  /** The log has it. `first` is undefined if it is older than the batches that are kept. */
+  /** The log already has the batch. `first` is undefined if it is older than the batches that are kept. */
   | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined }
-  /** The producer has a higher epoch. `expected` is the next batch of that. */
-  | { readonly kind: "stale_epoch"; readonly expected: Next }
-  | { readonly kind: "sequence_gap"; readonly expected: Next }
-  /** The producer is not known, and this is not its first batch, or a first one that the log may have. */
-  | { readonly kind: "unknown_producer"; readonly expected: Next };
+  /** The producer has a higher epoch. `expected` is the next batch of that epoch. */
+  | { readonly kind: "stale_epoch"; readonly expected: ExpectedBatch }
+  | { readonly kind: "sequence_gap"; readonly expected: ExpectedBatch }
+  /** The producer is unknown, and the batch either isn't its first or is a retry that the log may already have. */
+  | { readonly kind: "unknown_producer"; readonly expected: ExpectedBatch };
 
 /** The batch that would be accepted. */
-export interface Next {
+export interface ExpectedBatch {
   readonly epoch: number;
   readonly sequence: number;
 }
 
-interface Known {
+interface ProducerState {
   readonly id: Uint8Array;
   readonly epoch: number;
   /** Oldest first, without a gap; never empty. */
@@ -103,7 +104,7 @@ export class Producers {
   readonly #undo: UndoList;
   readonly #limits: ProducerLimits;
   readonly #node: RecentBatches;
-  #known = new Map<string, Known>();
+  #known = new Map<string, ProducerState>();
   /** Batches that are kept in addition to the last one of each producer. */
   #recent = 0;
 
@@ -132,7 +133,7 @@ export class Producers {
   }
 
   /** The verdict on a batch at the end of the log. */
-  judge({ id, epoch, sequence }: ProducerStamp): Verdict {
+  classify({ id, epoch, sequence }: ProducerStamp): Verdict {
     const known = this.#known.get(keyOf(id));
     if (!known)
       return sequence === 0 ? { kind: "next" } : { kind: "unknown_producer", expected: { epoch, sequence: 0 } };
@@ -157,7 +158,7 @@ export class Producers {
     return true;
   }
 
-  /** Takes the producer's next batch. */
+  /** Records the producer's next batch. */
   add({ id, epoch }: ProducerStamp, batch: ProducedBatch): void {
     const key = keyOf(id);
     const known = this.#known.get(key);
@@ -167,7 +168,9 @@ export class Producers {
     this.#node.count(this, this.#recent);
   }
 
-  /** Keeps only the last batch of each producer, unless a change may still be undone. Returns how many others are kept. */
+  /**
+   * Keeps only the last batch of each producer, unless a change may still be undone. Returns how many others are kept.
+   */
   dropRecent(): number {
     if (!this.#undo.isEmpty) return this.#recent;
     for (const { batches } of this.#known.values()) batches.splice(0, batches.length - 1);
@@ -175,7 +178,7 @@ export class Producers {
     return 0;
   }
 
-  /** It is no longer used. */
+  /** Releases this stream's share of the node's limit. */
   close(): void {
     this.#node.count(this, 0);
   }
@@ -199,7 +202,7 @@ export class Producers {
     return logTimeMicros - this.#limits.forgetAfterMicros;
   }
 
-  #append(key: string, known: Known, batch: ProducedBatch): void {
+  #append(key: string, known: ProducerState, batch: ProducedBatch): void {
     const { batches } = known;
     assert(batch.sequence === lastOf(known).sequence + 1, `sequence ${batch.sequence} of a producer is not the next`);
     batches.push(batch);
@@ -208,7 +211,7 @@ export class Producers {
     const dropped = isOver ? batches.shift() : undefined;
     if (dropped) this.#recent -= 1;
     this.#undo.add(batch.index, () => {
-      // A producer that was forgotten since is back by now, the same object.
+      // If the producer was forgotten in between, that was undone first, which restored the same object.
       assert(this.#known.get(key) === known, "changes of a producer are undone out of order");
       batches.pop();
       if (dropped) batches.unshift(dropped);
@@ -216,7 +219,7 @@ export class Producers {
     });
   }
 
-  #replace(key: string, before: Known | undefined, after: Known, index: number): void {
+  #replace(key: string, before: ProducerState | undefined, after: ProducerState, index: number): void {
     const recentBefore = this.#recent;
     if (before) this.#recent -= before.batches.length - 1;
     this.#known.set(key, after);
@@ -227,10 +230,12 @@ export class Producers {
     });
   }
 
-  /** Keys of producers whose last batch is from before `sinceMicros`, and of the least recently used beyond the limit. */
+  /**
+   * Keys of producers whose last batch is from before `sinceMicros`, and of the least recently used beyond the limit.
+   */
   #outdated(sinceMicros: number): string[] {
     const outdated: string[] = [];
-    const kept: [string, Known][] = [];
+    const kept: [string, ProducerState][] = [];
     for (const entry of this.#known) {
       if (lastOf(entry[1]).appendTimeMicros < sinceMicros) outdated.push(entry[0]);
       else kept.push(entry);
@@ -244,7 +249,10 @@ export class Producers {
   #forget(index: number, keys: readonly string[]): void {
     if (keys.length === 0) return;
     const recentBefore = this.#recent;
-    const forgotten = keys.map((key): [string, Known] => [key, present(this.#known.get(key), "a known producer")]);
+    const forgotten = keys.map((key): [string, ProducerState] => [
+      key,
+      present(this.#known.get(key), "a known producer"),
+    ]);
     for (const [key, { batches }] of forgotten) {
       this.#known.delete(key);
       this.#recent -= batches.length - 1;
@@ -256,13 +264,13 @@ export class Producers {
   }
 }
 
-function lastOf({ batches }: Known): ProducedBatch {
+function lastOf({ batches }: ProducerState): ProducedBatch {
   const last = batches.at(-1);
   assert(last !== undefined, "a known producer has a batch");
   return last;
 }
 
-/** The 16 bytes as text: map keys compare by value. */
+/** The id as a string, because a `Map` compares strings by value but arrays by identity. */
 function keyOf(id: Uint8Array): string {
   assert(id.length === 16, "a producer's id has 16 bytes");
   let key = "";

@@ -3,7 +3,7 @@ import type { TailraceError } from "../base/errors.ts";
 import type { Limits } from "../base/limits.ts";
 import type { WriteTrace } from "../base/trace.ts";
 import type { Proposal } from "../replica/types.ts";
-import type { Judgement } from "./stream-machine.ts";
+import type { Denial } from "./stream-machine.ts";
 import type { AppendOptions, PipelineState } from "./types.ts";
 
 interface ProposalOptions {
@@ -24,7 +24,7 @@ export class RecordsProposal implements Proposal {
   readonly number: number;
   /** The limits that the records were checked against. */
   readonly limits: Limits;
-  /** Why the records are not stored, unless the log has them already. */
+  /** If set, the proposal only checks for a duplicate, and fails with this error if it isn't one. */
   readonly rejection: TailraceError | undefined;
   readonly freesSpace: boolean;
 
@@ -36,7 +36,7 @@ export class RecordsProposal implements Proposal {
     this.number = number;
     this.limits = limits;
     this.rejection = rejection;
-    // It is judged on a full disk, too.
+    // A duplicate check writes nothing, so it must run even on a full disk.
     this.freesSpace = rejection !== undefined;
   }
 
@@ -53,22 +53,22 @@ export class RecordsProposal implements Proposal {
 /** The error for records that the log did not accept. */
 export class NotAdmitted extends Error {
   override readonly name = "NotAdmitted";
-  readonly judgement: Judgement;
-  /** Resolves when the state behind the judgement is committed, and rejects if it was rolled back. */
+  readonly denial: Denial;
+  /** Resolves when the state that the denial is based on is committed, and rejects if it was rolled back. */
   readonly basis: Promise<void>;
 
-  constructor(judgement: Judgement, basis: Promise<void>, { conditions: { pipeline }, number }: RecordsProposal) {
+  constructor(denial: Denial, basis: Promise<void>, { conditions: { pipeline }, number }: RecordsProposal) {
     super("The records were not appended");
-    this.judgement = judgement;
+    this.denial = denial;
     this.basis = basis;
-    if (pipeline && judgement.kind === "rejected") breakPipeline(pipeline, number);
+    if (pipeline && denial.kind === "rejected") breakPipeline(pipeline, number);
     basis.catch(() => {
       if (pipeline) breakPipeline(pipeline, number);
     });
   }
 }
 
-/** Nothing behind this append of the pipeline is stored. The ones before it may still be. */
+/** Prevents all appends of the pipeline after `number` from being stored. Earlier ones may still be stored. */
 export function breakPipeline(pipeline: PipelineState, number: number): void {
   pipeline.isBroken = true;
   pipeline.brokenBy = Math.min(pipeline.brokenBy ?? number, number);

@@ -1,7 +1,8 @@
 /**
- * The schedule of retention on one node. It checks all streams in each interval, and a stream soon after it has begun a new segment.
+ * Schedules retention on one node. Every stream is checked once per interval, and also soon after it begins a new
+ * segment.
  * - One timer serves all streams. Each turn checks some of them, then pauses.
- * - A check that takes long, such as a trim that waits for a majority, continues in the background. It holds up no other stream.
+ * - A slow check, such as a trim that waits for a majority, continues in the background and delays no other stream.
  * @module
  */
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
@@ -25,25 +26,25 @@ export interface RetainedStream {
 
 export interface RetentionOptions {
   readonly clock: Clock;
-  /** Time from the start of one round over all streams to the next one. */
+  /** Interval between the starts of two rounds over all streams. */
   readonly intervalMs: number;
   /** The streams that exist when a round begins. */
   readonly streams: () => Iterable<RetainedStream>;
 }
 
-/** Most streams in a turn, and most checks that need more than the state in memory. */
+/** Limits per turn: streams visited, and checks that need more than the state in memory. */
 const turnMaxStreams = 2000;
 const turnMaxChecks = 50;
 const turnPauseMs = 5;
 /**
- * After a start, each stream's state must be read from its log. Each pause is this many times as long as the reads before it, so that
- * they take at most a tenth of the time.
+ * After a restart, each stream's state must be read from its log. Each pause is this many times as long as the reads
+ * before it, so that they take at most a tenth of the time.
  */
 const loadingPauses = 9;
 const turnLoadingMs = 20;
 /** After this time, a check continues in the background. */
 const checkMaxMs = 5000;
-/** Most checks in the background. Beyond that, the next one is awaited, to protect a slow disk. */
+/** Maximum number of checks in the background. Beyond that, the next one is awaited, to protect a slow disk. */
 const backgroundMaxStreams = 16;
 /** How soon a stream is checked after a segment has begun. */
 const newSegmentDelayMs = 1000;
@@ -145,7 +146,7 @@ export class RetentionSchedule {
         this.#inBackground.add(stream);
         resolve();
       });
-      // An error ends the node, even if the check is in the background.
+      // An error stops the node, even if the check is in the background.
       void check
         .finally(() => {
           timer.cancel();
@@ -161,9 +162,9 @@ export class RetentionSchedule {
       if (stream.isRetentionDue(nowMicros)) await stream.retain(nowMicros);
     } catch (error) {
       // The stream was deleted, is corrupt or has another leader, or the disk is full. The next round tries again.
-      const isOfDisk = error instanceof NoRoomError || error instanceof DiskError;
-      const isLater = isOfDisk || error instanceof TailraceError || isLeadershipError(error);
-      if (!isLater && !this.#isStopped) throw error;
+      const isDiskError = error instanceof NoRoomError || error instanceof DiskError;
+      const isExpected = isDiskError || error instanceof TailraceError || isLeadershipError(error);
+      if (!isExpected && !this.#isStopped) throw error;
     }
   }
 }

@@ -1,9 +1,11 @@
 /**
- * Decides what retention removes from a stream: whole segments, the oldest first.
+ * Decides which segments retention removes from a stream. It removes only whole segments, oldest first.
  * - By size: as long as the remaining segments have at least `retention_bytes`.
- * - By age: when the newest record of a segment is older than `retention_age_s`. The active segment goes only if all its records are.
- * A check that finds nothing to do notes until when the next one is useless. So most streams cost nothing most of the time.
- * Elsewhere: the removal (`stream-changes.ts`), the schedule (`retention-schedule.ts`).
+ * - By age: when the newest record of a segment is older than `retention_age_s`. The active segment is removed only if
+ *   all its records have expired.
+ *
+ * A check that finds nothing to remove records when the next one is due, so most streams cost nothing most of the time.
+ * See also: the removal (`stream-changes.ts`), the schedule (`retention-schedule.ts`).
  * @module
  */
 import type { Replica } from "../replica/replica.ts";
@@ -16,28 +18,31 @@ export type Kept =
   | { readonly what: "some"; readonly index: number; readonly offset: number }
   | { readonly what: "nothing"; readonly end: number };
 
-/** Segments that the catalogue keeps. Each begins with the whole catalogue, so one would do. The other tells what happened lately. */
+/**
+ * Segments that the catalogue keeps. Each begins with the whole catalogue, so one would do. The second one preserves
+ * recent history.
+ */
 const catalogueSegments = 2;
-/** Segments of one stream that a check covers at most. The next one continues. */
+/** Maximum number of segments that one check covers. The next check continues from there. */
 const checkMaxSegments = 1000;
 
-/** Until when a check is useless. */
-interface Quiet {
+/** The conditions under which the next check can be skipped. */
+interface SkipUntil {
   readonly untilMicros: number;
   /** Valid only while this is the first index of the active segment. */
   readonly newest: number | undefined;
   /** If given, valid only while the records end here. */
   readonly end?: number;
-  /** From this size on, the oldest segment can go: the others have enough. */
+  /** From this size on, the oldest segment can be removed, because the others hold `retention_bytes`. */
   readonly sizeBytes: number;
 }
 
 export class StreamRetention {
   readonly #log: StreamLog;
-  #quiet: Quiet | undefined;
+  #skip: SkipUntil | undefined;
   /**
-   * When each segment's newest record was first seen here, by the segment's first index. Needed only if append times are ahead of the
-   * clock: then they don't tell the age of records.
+   * When each segment's newest record was first seen by this node, by the segment's first index. Needed only if append
+   * times are ahead of the clock, and so don't give the age of records.
    */
   #firstSeen: ReadonlyMap<number, FirstSeen> | undefined;
 
@@ -47,27 +52,28 @@ export class StreamRetention {
 
   /** Settings, log start or segments have changed: the result of the last check is outdated. */
   changed(): void {
-    this.#quiet = undefined;
+    this.#skip = undefined;
   }
 
   /** Whether a check may find something to remove. Reads nothing. The state machine must be loaded. */
   isDue(nowMicros: number): boolean {
     const { replica, isDeleted, isDeleting, isCatalogue, machine, context } = this.#log;
     if (replica === undefined || isDeleted || isDeleting || replica.isDamaged) return false;
-    // In a cluster, a node that joins may get a first batch that a leader with the original one takes for a conflict.
+    // A cluster never trims the catalogue: a joining node could get a first batch that a leader with the original one
+    // treats as a conflict.
     if (isCatalogue) return context.logs.isStandalone && replica.segmentSizes().length > catalogueSegments;
     const { retentionBytes, retentionAgeS } = machine.facts.settings;
     if (retentionBytes === 0 && retentionAgeS === 0) return false;
-    const quiet = this.#quiet;
-    if (quiet === undefined || nowMicros >= quiet.untilMicros) return true;
+    const skip = this.#skip;
+    if (skip === undefined || nowMicros >= skip.untilMicros) return true;
     const segments = replica.segmentSizes();
-    if (quiet.newest !== segments.at(-1)?.firstIndex || bytesOf(segments) >= quiet.sizeBytes) return true;
-    return quiet.end !== undefined && quiet.end !== replica.commit.offset;
+    if (skip.newest !== segments.at(-1)?.firstIndex || bytesOf(segments) >= skip.sizeBytes) return true;
+    return skip.end !== undefined && skip.end !== replica.commit.offset;
   }
 
-  /** Decides what remains of the log at `nowMicros`. */
+  /** Decides which part of the log to keep at `nowMicros`. */
   async kept(replica: Replica, nowMicros: number): Promise<Kept> {
-    if (this.#log.isCatalogue) return await from(replica, replica.segmentSizes().at(-catalogueSegments));
+    if (this.#log.isCatalogue) return await keepFrom(replica, replica.segmentSizes().at(-catalogueSegments));
     const { retentionBytes, retentionAgeS } = this.#log.machine.facts.settings;
     const { commit } = replica;
     const newest = newestOf(replica);
@@ -78,7 +84,7 @@ export class StreamRetention {
       retentionBytes > 0 && oldest && segments.length > 1
         ? retentionBytes + oldest.sizeBytes
         : Number.POSITIVE_INFINITY;
-    let quiet: Quiet = { untilMicros: Number.POSITIVE_INFINITY, newest, sizeBytes };
+    let skip: SkipUntil = { untilMicros: Number.POSITIVE_INFINITY, newest, sizeBytes };
     if (retentionAgeS > 0) {
       const ageMicros = retentionAgeS * 1e6;
       const retained = await this.#firstRetained(replica, segments, commit.offset, { nowMicros, ageMicros });
@@ -87,26 +93,26 @@ export class StreamRetention {
       base = Math.max(base, retained.at);
       const isLast = retained.at === segments.length - 1;
       const untilMicros = retained.newestMicros + ageMicros;
-      quiet = { untilMicros, newest, sizeBytes, ...(isLast ? { end: commit.offset } : {}) };
+      skip = { untilMicros, newest, sizeBytes, ...(isLast ? { end: commit.offset } : {}) };
     }
     const first = segments[base];
-    if (base > 0 && first !== undefined) return await from(replica, first);
-    this.#quiet = quiet;
+    if (base > 0 && first !== undefined) return await keepFrom(replica, first);
+    this.#skip = skip;
     return { what: "all" };
   }
 
-  /** Only an empty active segment is left: nothing can be removed until something is appended. */
+  /** Called after all records were removed. If only an empty segment is left, no check is due until the next append. */
   emptied(replica: Replica): void {
     const { offset: end } = replica.commit;
     const isDone = replica.segmentSizes().length === 1 && end === this.#log.logStart;
     const never = Number.POSITIVE_INFINITY;
-    if (isDone) this.#quiet = { untilMicros: never, newest: newestOf(replica), end, sizeBytes: never };
+    if (isDone) this.#skip = { untilMicros: never, newest: newestOf(replica), end, sizeBytes: never };
   }
 
   /**
-   * Finds the oldest segment with a record that is young enough, and the append time of its newest one. If there is none, `at` is the
-   * number of segments. Undefined if the segments have changed. The times come from the records themselves, not from an index, which is
-   * only a cache: removed records don't come back.
+   * Finds the oldest segment with a record that has not expired, and the append time of its newest one. If there is
+   * none, `at` is the number of segments. Undefined if the segments have changed. The times come from the records
+   * themselves, not from an index, which is only a cache: a removal can't be undone.
    */
   async #firstRetained(
     replica: Replica,
@@ -145,14 +151,14 @@ export class StreamRetention {
   }
 }
 
-/** For a segment whose newest record has a wrong time: the record is at least this old. */
+/** For a segment whose newest record has a wrong time: the time at which it was first seen, which bounds its age. */
 interface FirstSeen {
   /** Offset after the record, in the active segment. */
   readonly end: number | undefined;
   readonly micros: number;
 }
 
-/** Number of the first segment to keep, so that at least `keepBytes` remain. The active one always does. */
+/** Number of the first segment to keep, so that at least `keepBytes` remain. The active segment is always kept. */
 export function firstKept(segments: readonly SegmentSize[], keepBytes: number): number {
   let bytes = 0;
   for (let at = segments.length - 1; at >= 0; at--) {
@@ -163,7 +169,7 @@ export function firstKept(segments: readonly SegmentSize[], keepBytes: number): 
 }
 
 /** Keeps the log from a segment on. */
-async function from(replica: Replica, first: SegmentSize | undefined): Promise<Kept> {
+async function keepFrom(replica: Replica, first: SegmentSize | undefined): Promise<Kept> {
   const offset = first && (await offsetOf(replica, first));
   return first === undefined || offset === undefined
     ? { what: "all" }

@@ -42,7 +42,10 @@ function boundsOf(name: keyof StreamSettings, limits: Limits): Bounds {
 /** The default of `batch_max_bytes` in version 0.1.0. */
 const earlierBatchMaxBytes = 4 << 20;
 
-/** A stream's own limit narrows the node's. The earlier default is still accepted, since scripts create streams with it. */
+/**
+ * A stream's own limit can only lower the node's. The earlier default is still accepted, since scripts create streams
+ * with it.
+ */
 function ownLimitMax(name: "recordMaxBytes" | "batchMaxBytes", limits: Limits): number {
   const isDefault = name === "batchMaxBytes" && limits.batchMaxBytes === defaultLimits.batchMaxBytes;
   return isDefault ? earlierBatchMaxBytes : limits[name];
@@ -60,7 +63,7 @@ export const settingNames: readonly (keyof StreamSettings)[] = [
 ];
 
 /**
- * Settings as given, the rest as in `others`.
+ * Validates the given settings, and takes the missing ones from `others`.
  * @param limits The node's limits, which a stream's own can't exceed.
  * @throws {TailraceError} `invalid_field`, naming the field within `settings`. Only given settings are checked.
  */
@@ -87,13 +90,13 @@ export function sameSettings(a: StreamSettings, b: StreamSettings): boolean {
 
 /** The limits of appends to a stream: those of the node, or the stream's own if they are lower. */
 export function limitsOf(settings: StreamSettings, limits: Limits): Limits {
-  const recordMaxBytes = narrower(limits.recordMaxBytes, settings.recordMaxBytes);
-  const batchMaxBytes = narrower(limits.batchMaxBytes, settings.batchMaxBytes);
+  const recordMaxBytes = lowerLimit(limits.recordMaxBytes, settings.recordMaxBytes);
+  const batchMaxBytes = lowerLimit(limits.batchMaxBytes, settings.batchMaxBytes);
   const isNode = recordMaxBytes === limits.recordMaxBytes && batchMaxBytes === limits.batchMaxBytes;
   return isNode ? limits : { ...limits, recordMaxBytes, batchMaxBytes };
 }
 
-function narrower(node: number, own: number): number {
+function lowerLimit(node: number, own: number): number {
   return own === 0 ? node : Math.min(node, own);
 }
 
@@ -104,7 +107,7 @@ function checked(name: keyof StreamSettings, value: number, limits: Limits): num
   const none = zero === undefined ? "" : `, or 0: ${zero}`;
   throw invalidField(
     `settings.${settingName(name)}`,
-    `${value} is not from ${min} to ${max}`,
+    `${value} is not between ${min} and ${max}`,
     `Use ${min} to ${max} ${unit}${none}`,
   );
 }

@@ -1,6 +1,6 @@
 /**
- * Names in byte order. A page costs a binary search and its own length, however many names there are. Names are ASCII,
- * so strings compare like their bytes.
+ * Names in byte order. Reading a page costs a binary search plus the length of the page, however many names there are.
+ * Names are ASCII, so strings compare like their bytes.
  * @module
  */
 import { isSystemName } from "../base/stream-name.ts";
@@ -30,7 +30,7 @@ export class SortedNames {
     this.#names.splice(this.#firstNotBelow(name), 1);
   }
 
-  /** Names that begin with `prefix`, after `after`. System names are included only if the prefix is one of theirs. */
+  /** Names that begin with `prefix`, after `after`. System names are included only if the prefix starts with `_`. */
   page(request: { prefix: string; after?: string; limit: number }): NamePage {
     const { prefix, after, limit } = request;
     const withSystem = isSystemName(prefix);

@@ -1,7 +1,7 @@
 /**
- * Appends of records to one stream: checks and limits before, answers after.
- * - An append is judged when it gets its position (`stream-machine.ts`), after everything before it.
- * - What a rejection or a duplicate reports may not be committed yet: the answer waits for that.
+ * Appends records to one stream: validates them, checks the limits, and builds the response.
+ * - The conditions of an append are checked when it gets its position (`stream-machine.ts`), after all earlier appends.
+ * - A rejection or a duplicate may be based on uncommitted state. The response waits until that state is committed.
  * @module
  */
 import { TailraceError } from "../base/errors.ts";
@@ -45,7 +45,7 @@ export class StreamAppends {
   async #append(payload: Uint8Array, options: AppendOptions, number: number): Promise<AppendAnswer> {
     const log = this.#log;
     const { field = "batch", pipeline } = options;
-    // The stream's own limits are in its log, which is read for the first append after a start.
+    // The stream's own limits are in its log, which is read for the first append after a restart.
     const isKnown = log.replica?.ready() === undefined;
     const limits = isKnown ? log.machine.limits : log.context.limits;
     const { usage } = log.context;
@@ -56,8 +56,8 @@ export class StreamAppends {
       recordCount = checkRecords(payload, limits, field);
       if (options.isUnlimited !== true) usage.check(payload.length, this.#what, log.name);
     } catch (error) {
-      if (this.#mayBeStored(error, options)) return await this.#judgeRejected(error, options, number);
-      // At once: the log may accept later appends of the pipeline before this promise tells its caller.
+      if (this.#mayBeDuplicate(error, options)) return await this.#checkDuplicate(error, options, number);
+      // Break the pipeline synchronously: the log could accept later appends before the caller sees this rejection.
       if (pipeline) breakPipeline(pipeline, number);
       throw error;
     }
@@ -67,7 +67,7 @@ export class StreamAppends {
       appended = await this.#send(new RecordsProposal(payload, recordCount, { options, number, limits }));
     } catch (error) {
       const rejection = explainNoRoom(error, this.#what, { stream: log.name });
-      if (this.#mayBeStored(rejection, options)) return await this.#judgeRejected(rejection, options, number);
+      if (this.#mayBeDuplicate(rejection, options)) return await this.#checkDuplicate(rejection, options, number);
       return await this.#answerFailed(error, options);
     } finally {
       usage.release(payload.length, appended === undefined || log.isDeleted ? undefined : log);
@@ -81,7 +81,7 @@ export class StreamAppends {
     const { conditions, number } = proposal;
     const { pipeline } = conditions;
     const appending = this.#log.opened().append(proposal);
-    // Before the log judges later appends: nothing behind a rejected append of the pipeline is stored.
+    // Break the pipeline before the log admits later appends. Nothing after a rejected append may be stored.
     if (pipeline) {
       appending.catch((error: unknown) => {
         if (!(error instanceof NotAdmitted)) breakPipeline(pipeline, number);
@@ -90,14 +90,20 @@ export class StreamAppends {
     return await appending;
   }
 
-  /** Whether the log may have an append that a limit or a full disk rejects. If the limit passes with time, the client retries. */
-  #mayBeStored(error: unknown, { producer }: AppendOptions): error is TailraceError {
+  /**
+   * Whether an append that was rejected by a limit or a full disk may be a duplicate. Temporary limits don't count,
+   * because the client retries them.
+   */
+  #mayBeDuplicate(error: unknown, { producer }: AppendOptions): error is TailraceError {
     if (!(error instanceof TailraceError) || producer === undefined || this.#log.replica === undefined) return false;
     return error.reason === "disk_full" || (error.reason === "limit" && error.facts.retryAfterMs === undefined);
   }
 
-  /** Answers a rejected append that may be a duplicate. The log judges it in its turn, without its records, and never stores it. */
-  async #judgeRejected(rejection: TailraceError, options: AppendOptions, number: number): Promise<AppendAnswer> {
+  /**
+   * Answers a rejected append that may be a duplicate. The log checks it in order, without its records, and never
+   * stores it.
+   */
+  async #checkDuplicate(rejection: TailraceError, options: AppendOptions, number: number): Promise<AppendAnswer> {
     const { limits } = this.#log.context;
     try {
       await this.#send(new RecordsProposal(noRecords, 0, { options, number, limits, rejection }));
@@ -119,26 +125,26 @@ export class StreamAppends {
     throw explainNoRoom(error, this.#what, { stream: log.name });
   }
 
-  /** An answer reports the state by which the append was judged, so it waits until that is committed. */
-  async #answer({ judgement, basis }: NotAdmitted): Promise<AppendAnswer> {
+  /** The response reveals the state that the append was checked against, so it waits until that state is committed. */
+  async #answer({ denial, basis }: NotAdmitted): Promise<AppendAnswer> {
     const { name, stored, replica } = this.#log;
     try {
       // rule answer-from-committed-state
       await basis;
-      // rule rejection-is-a-read: it reports state, and another node may lead by now
-      if (judgement.kind === "rejected") await replica?.confirm();
+      // rule rejection-is-a-read: a rejection reports state, and another node may lead by now
+      if (denial.kind === "rejected") await replica?.confirm();
     } catch (error) {
       throw explainNoRoom(error, this.#what, { stream: name });
     }
-    if (judgement.kind === "rejected") throw judgement.error;
-    const { first } = judgement;
+    if (denial.kind === "rejected") throw denial.error;
+    const { first } = denial;
     return first === undefined ? { streamId: stored.id, duplicate: true } : this.#receiptOf(first);
   }
 
-  /** A committed duplicate is answered even if the log takes no appends. */
+  /** A committed duplicate is answered even if the log rejects appends. */
   #committedDuplicate({ producer }: AppendOptions): AppendAnswer | undefined {
     const { replica, machine } = this.#log;
-    const verdict = producer && machine.judgeProducer(producer);
+    const verdict = producer && machine.classifyProducer(producer);
     if (replica === undefined || verdict?.kind !== "duplicate") return undefined;
     const { first } = verdict;
     return first !== undefined && first.index < replica.commit.index ? this.#receiptOf(first) : undefined;

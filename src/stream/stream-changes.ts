@@ -1,6 +1,6 @@
 /**
- * Trims, retention, settings and fences of one stream. They run one at a time, in the order of the calls, so that each sees the
- * result of the one before it.
+ * Trims, retention, settings and fences of one stream. They run one at a time, in the order of the calls, so that each
+ * sees the result of the one before it.
  * @module
  */
 import { BatchKind } from "../base/batch.ts";
@@ -17,7 +17,10 @@ import { fillSettings, sameSettings } from "./settings.ts";
 import { explainNoRoom, settingsChanged, systemStream, trimPastEnd, withUnknownOutcome } from "./stream-errors.ts";
 import type { StreamLog } from "./stream-log.ts";
 
-/** A trim of all records removes the active segment, too, if it has this size. Beginning a segment costs as much as ten trims. */
+/**
+ * A trim of all records also removes the active segment if it has at least this size. Rolling a segment costs as much
+ * as ten trims.
+ */
 const emptiedSegmentMinBytes = 1 << 20;
 
 export class StreamChanges {
@@ -28,10 +31,10 @@ export class StreamChanges {
     this.#log = log;
   }
 
-  /** Removes the records below `offset`; resolves with log start when the files are dropped, too. */
+  /** Removes the records below `offset`; resolves with the log start once the files are removed too. */
   trim(offset: number, { bySystem }: { readonly bySystem?: true } = {}): Promise<number> {
     const trim = () => this.#trim(offset);
-    return bySystem ? this.#inTurn(trim) : this.#byClient("trimmed", trim);
+    return bySystem ? this.#serialized(trim) : this.#byClient("trimmed", trim);
   }
 
   /** Changes the given settings. */
@@ -39,12 +42,12 @@ export class StreamChanges {
     const { name, isCatalogue } = this.#log;
     // Retention would remove cursors that are in use.
     if (isCatalogue || name === consumersName) throw systemStream(name, "name", "changed");
-    await this.#inTurn(() => this.#update(given, expectedVersion));
+    await this.#serialized(() => this.#update(given, expectedVersion));
   }
 
   /** Removes the records that the settings don't retain at `nowMicros`. */
   retain(nowMicros: number): Promise<void> {
-    return this.#inTurn(() => this.#retain(nowMicros), false);
+    return this.#serialized(() => this.#retain(nowMicros), false);
   }
 
   /** Sets the fence token; resolves with the next offset at its position. */
@@ -52,15 +55,18 @@ export class StreamChanges {
     return this.#byClient("fenced", () => this.#fence(token), false);
   }
 
-  /** A change that streams of the system don't take. */
+  /** Runs a change requested by a client, which system streams reject. */
   async #byClient<T>(verb: string, change: () => Promise<T>, answersFromState?: boolean): Promise<T> {
     const { name, isSystem } = this.#log;
     if (isSystem) throw systemStream(name, "name", verb);
-    return await this.#inTurn(change, answersFromState);
+    return await this.#serialized(change, answersFromState);
   }
 
-  /** @param answersFromState The answer may depend on the known state only: then that must be up to date. */
-  async #inTurn<T>(change: () => Promise<T>, answersFromState = true): Promise<T> {
+  /**
+   * @param answersFromState The response may come from the local state alone, without an append, so that state must be
+   * confirmed first.
+   */
+  async #serialized<T>(change: () => Promise<T>, answersFromState = true): Promise<T> {
     const changed = (this.#last ?? Promise.resolve()).then(async () => {
       await this.#log.ready();
       if (answersFromState) {
@@ -149,8 +155,8 @@ export class StreamChanges {
   }
 
   /**
-   * Removes all records, which end at `end`, and their files: a new segment begins behind them. Records that are appended in the
-   * meantime stay, and so does their segment, but not those before it.
+   * Removes all records, which end at `end`, and their files: a new segment begins after them. Records appended in the
+   * meantime are kept with their segment, but earlier segments are still removed.
    */
   async #empty(replica: Replica, end: number): Promise<void> {
     const log = this.#log;
@@ -182,7 +188,7 @@ export class StreamChanges {
     return `Cannot trim stream "${this.#log.name}"`;
   }
 
-  /** Appends a control batch. It is in force when this resolves. */
+  /** Appends a control batch. It has taken effect when this resolves. */
   async #append(
     replica: Replica,
     change: Pick<Proposal, "kind" | "payload" | "startsSegment">,
@@ -201,13 +207,13 @@ export class StreamChanges {
     }
   }
 
-  /** The trim is done even if the files can't be dropped now: the next trim or start drops them. */
+  /** The trim succeeds even if the files can't be dropped now: the next trim or restart drops them. */
   async #truncatePrefix(replica: Replica, baseIndex: number): Promise<void> {
     try {
       await replica.truncatePrefix(baseIndex);
     } catch (error) {
-      const isLater = error instanceof NoRoomError || error instanceof TailraceError;
-      if (!isLater && !this.#log.isDeleted && !this.#log.context.isStopped) throw error;
+      const isExpected = error instanceof NoRoomError || error instanceof TailraceError;
+      if (!isExpected && !this.#log.isDeleted && !this.#log.context.isStopped) throw error;
     }
   }
 }

@@ -1,5 +1,5 @@
 /**
- * Errors with which streams reject requests.
+ * The errors of stream requests.
  * @module
  */
 import type { ProducerStamp } from "../base/batch.ts";
@@ -14,14 +14,14 @@ import { settingNames } from "./settings.ts";
 
 /** No stream has the name, or the stream was deleted. */
 export function streamNotFound(name: string, why = "no stream has this name", facts: ErrorFacts = {}): TailraceError {
-  const words = { what: `Cannot find stream "${name}"`, why, todo: todoWithout(name) };
+  const words = { what: `Cannot find stream "${name}"`, why, todo: notFoundHint(name) };
   return new TailraceError("stream_not_found", words, { ...facts, stream: name });
 }
 
-function todoWithout(name: string): string {
+function notFoundHint(name: string): string {
   switch (name) {
     case auditName:
-      return "Try again later: a node that knows its callers creates it with the first entry of the audit";
+      return "Try again later: a node with authentication creates it with the first audit entry";
     case consumersName:
       return "Try again later: it is created with the first cursor or group";
     default:
@@ -34,7 +34,7 @@ export function streamReplaced(name: string, asked: number, id: number): Tailrac
   return new TailraceError(
     "stream_replaced",
     {
-      what: `Stream "${name}" is another one than you asked for`,
+      what: `Stream "${name}" is not the one you asked for`,
       why: `the stream with id ${asked} was deleted, and the name now belongs to id ${id}`,
       todo: `To use the new stream, send stream_id ${id} or leave stream_id out`,
     },
@@ -69,7 +69,7 @@ export function trimPastEnd(name: string, offset: number, facts: { logStart: num
   return new TailraceError("past_end", words, { stream: name, ...facts });
 }
 
-/** @param subject What was to be moved, such as `the cursor`. */
+/** @param subject The thing being moved, such as `the cursor`. */
 export function positionPastEnd(
   subject: string,
   name: string,
@@ -109,7 +109,7 @@ export function settingsChanged(name: string, expected: number, has: VersionedSe
   const words = {
     what: `Cannot change the settings of stream "${name}"`,
     why: `the version of the settings is ${has.version}, not ${expected}`,
-    todo: `Read the current settings, then change version ${has.version}`,
+    todo: `Read the current settings, then send the change again with version ${has.version}`,
   };
   return new TailraceError("settings_changed", words, { stream: name, settings: has });
 }
@@ -175,13 +175,14 @@ export function notNext(
     }
     case "unknown_producer": {
       const todo = "Read the stream to see whether the earlier batches are there, then begin at sequence 0";
-      const why = "the stream doesn't know this producer: it never appended here, or too long ago";
+      const why =
+        "the stream doesn't know this producer: it never appended to this stream, or last did so too long ago";
       return new TailraceError("unknown_producer", { what, why, todo }, facts);
     }
   }
 }
 
-export function nodeStops(): TailraceError {
+export function nodeStopping(): TailraceError {
   const words = {
     what: "Cannot serve streams",
     why: "the node is stopping",
@@ -190,32 +191,32 @@ export function nodeStops(): TailraceError {
   return new TailraceError("not_ready", words, { retryAfterMs: 1000, fate: "nothing_written" });
 }
 
-/** Turns a lack of space into a rejection. Other errors are returned unchanged. */
+/** Converts a `NoRoomError` into a `disk_full` error. Other errors are returned unchanged. */
 export function explainNoRoom(error: unknown, what: string, facts: ErrorFacts): unknown {
   if (!(error instanceof NoRoomError)) return error;
   return new TailraceError("disk_full", { what, ...diskAdvice(error.code) }, { ...facts, fate: "nothing_written" });
 }
 
-/** The same rejection, if an earlier try may have succeeded. */
+/** Marks an error's outcome as unknown, because an earlier attempt may have succeeded. */
 export function withUnknownOutcome(error: TailraceError): TailraceError {
   const { reason, why, todo, facts } = error;
   return new TailraceError(reason, { what: whatOf(error), why, todo }, { ...facts, fate: "unknown" });
 }
 
-/** Causes that tell a stream's settings or offsets, without these. */
-const causesAlone: Partial<Record<Reason, string>> = {
+/** Replacements for causes that reveal a stream's settings or offsets. */
+const redactedCauses: Partial<Record<Reason, string>> = {
   stream_exists: "it exists with other settings",
   settings_changed: "its settings have another version",
   past_end: "the stream ends before this offset",
 };
 
-/** The same rejection for a caller who may not read the stream. */
+/** Removes the stream's state from an error, for a caller who may not read the stream. */
 export function withoutState(error: TailraceError): TailraceError {
   const { reason, facts } = error;
-  const why = causesAlone[reason];
+  const why = redactedCauses[reason];
   if (why === undefined) return error;
   const todo =
-    "Ask an administrator of the cluster for the right to read the stream, which shows its settings and offsets";
+    "To see the stream's settings and offsets, ask an administrator of the cluster for permission to read it";
   const { stream, fate } = facts;
   const known = { ...(stream === undefined ? {} : { stream }), ...(fate === undefined ? {} : { fate }) };
   return new TailraceError(reason, { what: whatOf(error), why, todo }, known);
@@ -230,7 +231,7 @@ export function notStored(name: string, index: number, facts: { logStart: number
   const words = {
     what: `Cannot read the log of stream "${name}" from batch ${index}`,
     why: "that batch was trimmed",
-    todo: "Ask where the log begins now",
+    todo: "Get the current start of the log, and read from there",
   };
   return new TailraceError("below_log_start", words, { stream: name, ...facts });
 }

@@ -1,9 +1,9 @@
 /**
- * One stream of this node from its creation to its deletion: its replica, its state machine, and its life cycle.
- * - A stream is in the catalogue before it has a log. On a standalone node the first append creates the log, in the same frame.
- *   If the disk is too full for that, the stream stays empty, and the next append tries again.
+ * The lifecycle of one stream on this node, with its replica and its state machine.
+ * - A stream is in the catalogue before it has a log. On a standalone node the first append creates the log, in the
+ *   same frame. If the disk is too full for that, the stream stays empty, and the next append tries again.
  * - An idle stream has no timer, no listener and no buffer.
- * Elsewhere: reads and appends (`log-stream.ts`, `stream-appends.ts`), trims, settings and fences (`stream-changes.ts`).
+ * See also: reads and appends (`log-stream.ts`, `stream-appends.ts`), trims, settings and fences (`stream-changes.ts`).
  * @module
  */
 
@@ -28,7 +28,7 @@ import { metaGroup } from "./meta-log.ts";
 import type { RecentBatches } from "./producers.ts";
 import { NotAdmitted, RecordsProposal } from "./records-proposal.ts";
 import { StreamRetention } from "./retention.ts";
-import { explainNoRoom, nodeStops, streamNotFound, streamReplaced } from "./stream-errors.ts";
+import { explainNoRoom, nodeStopping, streamNotFound, streamReplaced } from "./stream-errors.ts";
 import { type StreamFacts, StreamMachine } from "./stream-machine.ts";
 import type { CountedLog, Usage } from "./usage.ts";
 import { Watchers } from "./watchers.ts";
@@ -76,7 +76,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.context = context;
   }
 
-  /** Created at its first use: a start opens thousands of streams, and few are used soon. */
+  /** Created on first use: a node opens thousands of streams at startup, and most of them stay idle. */
   get machine(): StreamMachine {
     const { limits, recentBatches } = this.context;
     this.#machine ??= new StreamMachine(this.name, createdState(this.#stored), limits, recentBatches);
@@ -97,7 +97,9 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#stored.id === metaGroup;
   }
 
-  /** First offset that readers get. A log that was replaced may lack the trim that let its files begin where they do. */
+  /**
+   * First readable offset. Never below the base, because a replaced log may lack the trim batch that moved its base.
+   */
   get logStart(): number {
     return Math.max(this.machine.facts.logStart, this.#replica?.base.offset ?? 0);
   }
@@ -130,7 +132,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#phase === "deleting";
   }
 
-  // As the state machine of its log.
+  // The `GroupMachine` interface.
 
   readonly needsRecords = false;
 
@@ -156,12 +158,12 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   admit(proposal: Proposal, at: LogPosition): Error | undefined {
     if (!(proposal instanceof RecordsProposal)) return undefined;
-    const judgement = this.machine.judge(proposal, at);
-    if (judgement === undefined) return undefined;
-    // A duplicate depends on its first append only, not on batches behind that.
-    const first = judgement.kind === "duplicate" ? judgement.first : undefined;
+    const denial = this.machine.judge(proposal, at);
+    if (denial === undefined) return undefined;
+    // A duplicate depends on its first append only, not on later batches.
+    const first = denial.kind === "duplicate" ? denial.first : undefined;
     const basis = this.#replica?.whenCommitted(first?.index ?? at.index - 1) ?? Promise.resolve();
-    return new NotAdmitted(judgement, basis, proposal);
+    return new NotAdmitted(denial, basis, proposal);
   }
 
   apply(batch: BatchHeader, payload: Uint8Array): void {
@@ -194,7 +196,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   }
 
   /**
-   * The replica. If the log doesn't exist, it is created, in one frame with what is appended next.
+   * Returns the replica. If the log doesn't exist, creates it in the same frame as the next append.
    * @throws {TailraceError} The stream was deleted: a log that is created now would never be removed.
    */
   opened(): Replica {
@@ -202,28 +204,34 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#replica ?? this.#create();
   }
 
-  /** Creates the log if it doesn't exist; resolves when that is durable. @throws {NoRoomError} It may be tried again. */
+  /**
+   * Creates the log if it doesn't exist; resolves when that is durable.
+   * @throws {NoRoomError} The call may be retried.
+   */
   async createLog(): Promise<void> {
-    // It exists, but could not be opened yet.
+    // The log exists, but could not be opened yet.
     if (this.#replica === undefined && this.context.logs.isHere(this.stored.id)) return;
     this.opened();
     await this.#made;
   }
 
   /**
-   * Gives up the log on this node: the stream was moved to others.
+   * Gives up the log on this node: the stream moved to other nodes.
    * @throws {NoRoomError} The log may be attached again.
    */
   leave(): Promise<void> {
     return this.#detached((logs) => logs.leave(this.stored));
   }
 
-  /** Continues with the copy on this node alone: the other ones are lost for good. @throws {NoRoomError} As `leave`. */
+  /**
+   * Makes the local replica the only voter, because the others are permanently lost.
+   * @throws {NoRoomError} As `leave`.
+   */
   continueAlone(): Promise<void> {
     return this.#detached((logs) => logs.continueAlone(this.stored));
   }
 
-  /** Works on the log while no replica is attached. */
+  /** Detaches the replica, and runs `work` on its log. */
   async #detached(work: (logs: Replicas) => Promise<void>): Promise<void> {
     if (this.#replica === undefined || this.#made !== undefined || this.isDeleted) return;
     const working = work(this.context.logs);
@@ -249,7 +257,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     if (stored.isDeleting && !this.isDeleted) this.#phase = "deleting";
   }
 
-  /** Its deletion began, or failed. */
+  /** Marks the start of a deletion, or clears the mark after a failure. */
   markDeleting(isDeleting: boolean): void {
     this.#phase = isDeleting ? "deleting" : "normal";
   }
@@ -267,7 +275,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.forgetProducers();
   }
 
-  /** Loads the state machine, without which log start and settings are unknown after a start. */
+  /** Loads the state machine, without which the log start and settings are unknown after a restart. */
   async ready(): Promise<void> {
     this.checkServed();
     const ready = this.#replica?.ready();
@@ -276,7 +284,10 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.checkServed();
   }
 
-  /** Awaits a read of the log. If that fails because the stream was deleted or file handles are missing, the error says so. */
+  /**
+   * Awaits a read of the log. If that fails because the stream was deleted or the process is out of file handles,
+   * throws an error that says so.
+   */
   async unlessDeleted<T>(work: Promise<T>): Promise<T> {
     try {
       return await work;
@@ -289,13 +300,13 @@ export class StreamLog implements GroupMachine, CountedLog {
   /** @throws {TailraceError} The stream was deleted, or the node is stopping. */
   checkServed(): void {
     if (this.isDeleted) throw this.deletedError();
-    if (this.context.isStopped) throw nodeStops();
+    if (this.context.isStopped) throw nodeStopping();
   }
 
   /** The error for requests to a deleted stream. */
   deletedError(): TailraceError {
     const id = this.context.idOf(this.name);
-    // The log ends before the catalogue says that the stream is deleted. Until then, the name is still its own.
+    // The log is closed before the catalogue records the deletion. Until then, the name still maps to this stream.
     if (id !== undefined && id !== this.stored.id) return streamReplaced(this.name, this.stored.id, id);
     const why = `it was deleted (its id was ${this.stored.id})`;
     return streamNotFound(this.name, why, { fate: "nothing_written" });

@@ -1,6 +1,7 @@
 /**
  * The state that a stream's log determines: settings, log start, fence and producers.
- * - Appends are judged by the state at the end of the log, uncommitted batches included. Readers see the committed part.
+ * - Appends are checked against the state at the end of the log, uncommitted batches included. Readers see the
+ *   committed part.
  * - A checkpoint holds uncommitted changes, too: it is committed only together with them.
  * @module
  */
@@ -22,14 +23,14 @@ import { UndoList } from "./undo-list.ts";
 /** State that control batches determine. */
 export interface StreamFacts {
   readonly settings: VersionedSettings;
-  /** First offset that readers get. */
+  /** First readable offset. */
   readonly logStart: number;
-  /** The fence token in force; empty: none. */
+  /** The current fence token; empty if there is none. */
   readonly fence: Uint8Array;
 }
 
 /** Why a batch is not appended. */
-export type Judgement =
+export type Denial =
   | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined }
   | { readonly kind: "rejected"; readonly error: TailraceError };
 
@@ -40,7 +41,7 @@ export class StreamMachine {
   readonly #nodeLimits: Limits;
   readonly #undo = new UndoList();
   readonly #recentBatches: RecentBatches;
-  /** Only a leader needs them. */
+  /** Loaded only on the leader. */
   #producers: Producers | undefined;
   #committed: StreamFacts;
   #latest: StreamFacts;
@@ -48,7 +49,7 @@ export class StreamMachine {
   /** Append time of the batch before the last snapshot. */
   #checkpointTimeMicros = 0;
 
-  /** @param limits Limits of the node. @param recentBatches Those of all streams of the node. */
+  /** @param limits Limits of the node. @param recentBatches Shared by all streams of the node. */
   constructor(name: string, facts: StreamFacts, limits: Limits, recentBatches = new RecentBatches()) {
     this.#name = name;
     this.#nodeLimits = limits;
@@ -63,12 +64,12 @@ export class StreamMachine {
     return this.#committed;
   }
 
-  /** Settings for what is appended next. */
+  /** The settings that apply to the next append. */
   get settings(): VersionedSettings {
     return this.#latest.settings;
   }
 
-  /** Limits for what is appended next. Another object when they change. */
+  /** The limits that apply to the next append. A change replaces the object, so they can be compared by identity. */
   get limits(): Limits {
     return this.#limits;
   }
@@ -88,7 +89,7 @@ export class StreamMachine {
   addProduced({ producer, index, baseOffset, recordCount, appendTimeMicros, digest }: BatchHeader): void {
     if (!producer) return;
     const { sequence } = producer;
-    // A view of a whole block that was read is not kept for 32 bytes of it.
+    // Copy the digest: a view would keep the whole read buffer alive.
     const position = { index, startOffset: baseOffset, recordCount, appendTimeMicros, digest: digest.slice() };
     this.#producers?.add(producer, { sequence, ...position });
   }
@@ -98,21 +99,21 @@ export class StreamMachine {
     this.#producers = undefined;
   }
 
-  /** Whether a producer's batch fits the end of the log. Undefined if the producers are not loaded. */
-  judgeProducer(producer: ProducerStamp): Verdict | undefined {
-    return this.#producers?.judge(producer);
+  /** Classifies a producer's batch against the end of the log. Undefined if the producers are not loaded. */
+  classifyProducer(producer: ProducerStamp): Verdict | undefined {
+    return this.#producers?.classify(producer);
   }
 
   /**
-   * Why records may not have the position `at`. A duplicate is recognized whatever else rejects it. Then checked in this order:
-   * pipeline, producer, fence, expected offset, limits.
+   * Returns why the records may not be appended at `at`, or undefined if they may. A duplicate takes precedence over
+   * every rejection. The other checks run in this order: pipeline, producer, fence, expected offset, limits.
    */
-  judge({ payload, conditions, number, limits, rejection }: RecordsProposal, at: LogPosition): Judgement | undefined {
+  judge({ payload, conditions, number, limits, rejection }: RecordsProposal, at: LogPosition): Denial | undefined {
     const { producer, fence = noToken, expectedOffset, pipeline, field = "batch" } = conditions;
     const verdict: Verdict | undefined =
       producer && this.#producers?.mayHaveForgotten(producer, at.appendTimeMicros)
         ? { kind: "unknown_producer", expected: { epoch: producer.epoch, sequence: 0 } }
-        : producer && this.judgeProducer(producer);
+        : producer && this.classifyProducer(producer);
     if (verdict?.kind === "duplicate") return verdict;
     if (rejection) return { kind: "rejected", error: rejection };
     if (pipeline?.isBroken && number > (pipeline.brokenBy ?? 0))
@@ -126,7 +127,7 @@ export class StreamMachine {
       return { kind: "rejected", error: offsetTaken(this.#name, expectedOffset, at.offset) };
     }
     // The settings were not known when the records were checked, or have changed since.
-    if (limits !== this.#limits) return judgeRecords(payload, this.#limits, field);
+    if (limits !== this.#limits) return checkLimits(payload, this.#limits, field);
     return undefined;
   }
 
@@ -186,7 +187,7 @@ export class StreamMachine {
   }
 }
 
-function judgeRecords(payload: Uint8Array, limits: Limits, field: string): Judgement | undefined {
+function checkLimits(payload: Uint8Array, limits: Limits, field: string): Denial | undefined {
   try {
     checkRecords(payload, limits, field);
     return undefined;

@@ -1,7 +1,7 @@
 /**
- * All streams of a node by name, as the catalogue has them.
- * - A creation or deletion is committed by its record in `_meta`, whichever node appended that. Logs follow: a start, and `reconcile`,
- *   remove those that the catalogue doesn't have, and create the missing ones.
+ * The streams of a node by name, kept in sync with the catalogue.
+ * - A creation or deletion is committed by its record in `_meta`, whichever node appended it. The logs follow:
+ *   `reconcile`, which also runs at startup, removes logs that are not in the catalogue and creates missing ones.
  * - Concurrent creations of one name share one record, and so do deletions of one stream.
  * @module
  */
@@ -27,7 +27,7 @@ import { fillSettings, sameSettings } from "./settings.ts";
 import { SortedNames } from "./sorted-names.ts";
 import {
   explainNoRoom,
-  nodeStops,
+  nodeStopping,
   policyChanged,
   streamExists,
   streamNotFound,
@@ -41,66 +41,78 @@ import { Usage, type UsageOptions } from "./usage.ts";
 export interface StreamsOptions extends FirstStart {
   readonly logs: Replicas;
   readonly limits: Limits;
-  /** Settings of a new stream, where its creator gives none. */
+  /** Default settings of a new stream. */
   readonly defaults: StreamSettings;
   /** Whether an append creates a stream that doesn't exist. */
   readonly createOnAppend: boolean;
   readonly clock: Clock;
-  /** How often retention checks each stream at most, in milliseconds. */
+  /** Interval between two retention checks of a stream. */
   readonly retentionIntervalMs: number;
   /** Called when the streams hold almost as much as `stored_max_bytes` allows. */
   readonly nearLimit: UsageOptions["nearLimit"];
-  /** The catalogue can't be followed: the node must end. */
+  /** Called if changes to the catalogue can't be applied. The node must exit. */
   readonly broken: (error: unknown) => void;
 }
 
 export interface LocalStreams extends Streams<LogStream> {
   /** 16 bytes. */
   readonly clusterId: Uint8Array;
-  /** @param current Gets the settings of an existing stream, where another node may have newer ones. */
+  /** @param current Fetches the settings of an existing stream, for when another node may have newer ones. */
   create(
     name: string,
     settings: Partial<StreamSettings>,
     client?: Client,
-    current?: (there: LogStream) => Promise<StreamSettings>,
+    current?: (existing: LogStream) => Promise<StreamSettings>,
   ): Promise<{ stream: LogStream; created: boolean }>;
-  /** The stream with the audit's entries. It is created if it doesn't exist. */
+  /** The audit stream. It is created if it doesn't exist. */
   audit(): Promise<LogStream>;
-  /** How many streams there are, without the system's. */
+  /** Number of streams, not counting system streams. */
   readonly count: number;
-  /** Bytes of all batches, headers and the system's streams included. */
+  /** Bytes of all batches, including headers and system streams. */
   readonly storedBytes: number;
   /** Entries of the catalogue. */
   stored(): Iterable<StoredStream>;
-  /** Nodes that hold a group, the one that is to lead first. Empty if it is unknown, or was created by a standalone node. */
+  /**
+   * The nodes that hold a group, with the preferred leader first. Empty if the group is unknown or was created by a
+   * standalone node.
+   */
   nodesOf(group: number): readonly string[];
   /** Undefined if no stream has this id. */
   byId(group: number): LogStream | undefined;
-  /** Gives up a stream's log on this node: it was moved to others. @throws {NoRoomError} Nothing was done. */
+  /**
+   * Gives up a stream's log on this node after the stream moved to other nodes.
+   * @throws {NoRoomError} Nothing was done.
+   */
   leave(group: number): Promise<void>;
-  /** Makes this node's replica the only voter of a stream that lost the others. @throws {NoRoomError} Nothing was done. */
+  /**
+   * Makes this node's replica the only voter of a stream that lost the others.
+   * @throws {NoRoomError} Nothing was done.
+   */
   continueAlone(group: number): Promise<void>;
-  /** Ends the deletion of a stream that no node can lead any more. Only the catalogue's leader can. @throws {NotLeaderError} */
+  /**
+   * Completes the deletion of a stream that no node can lead any more. Runs only on the catalogue's leader.
+   * @throws {NotLeaderError}
+   */
   endDeletion(group: number): Promise<void>;
-  /** Changes on which nodes streams are. Only the catalogue's leader can. @throws {NotLeaderError} */
+  /** Changes which nodes hold the streams. Runs only on the catalogue's leader. @throws {NotLeaderError} */
   place(placements: readonly Placement[]): Promise<void>;
   /** Voters of the cluster that an operator added or removed. */
   readonly chosenVoters: ChosenVoters;
   /**
-   * Changes them, after all changes before. Only the catalogue's leader can.
-   * @param change Gets the present ones.
+   * Changes the chosen voters, after all earlier changes. Runs only on the catalogue's leader.
+   * @param change Receives the current ones.
    * @throws {NotLeaderError}
    */
   chooseVoters(change: (chosen: ChosenVoters) => ChosenVoters): Promise<void>;
-  /** The access policy that is in force on this node. Undefined until the first one is set. `onChange` tells of changes. */
+  /** The access policy in effect on this node. Undefined until the first one is set. `onChange` reports changes. */
   readonly policy: StoredPolicy | undefined;
   /**
-   * Replaces the access policy, if the new version is the next one. Only the catalogue's leader can.
+   * Replaces the access policy, if the new version is the next one. Runs only on the catalogue's leader.
    * @throws {TailraceError} `policy_changed`
    * @throws {NotLeaderError}
    */
   setPolicy(policy: StoredPolicy): Promise<void>;
-  /** The access tokens of the cluster. `onChange` tells of changes. */
+  /** The access tokens of the cluster. `onChange` reports changes. */
   readonly tokens: TokenChanges;
   /** Resolves once all committed changes of the catalogue are applied here. */
   caughtUp(): Promise<void>;
@@ -127,8 +139,8 @@ export async function openStreams(options: StreamsOptions): Promise<LocalStreams
   return streams;
 }
 
-/** Pause before the catalogue is read again for which there were too few file handles, in milliseconds. */
-const readAgainMs = 100;
+/** Delay before retrying to read the catalogue after running out of file handles. */
+const readRetryMs = 100;
 
 interface Creation {
   readonly settings: StreamSettings;
@@ -145,11 +157,11 @@ class CatalogueStreams implements LocalStreams, MetaListener {
   readonly #creationRate: CreationRate;
   readonly #retention: RetentionSchedule;
   readonly #deletions = new Map<number, Promise<number>>();
-  /** Ends with the last change of the chosen voters. */
+  /** Resolves after the last change of the chosen voters. */
   #lastChoice: Promise<void> = Promise.resolve();
   #reconciling: Promise<void> | undefined;
-  /** Removals of logs, by the streams' ids. */
-  readonly #endings = new Map<number, Promise<void>>();
+  /** Running removals of logs, by stream id. */
+  readonly #removals = new Map<number, Promise<void>>();
   readonly #changeListeners = new Set<CatalogueListener>();
   readonly tokens: TokenChanges;
 
@@ -279,14 +291,14 @@ class CatalogueStreams implements LocalStreams, MetaListener {
       const replica = log.replica === undefined && !log.isDeleted ? logs.open(log.stored, log) : undefined;
       if (replica !== undefined) log.attach(replica);
     }
-    const unmade = closed.filter(({ id }) => !logs.isHere(id));
-    await Promise.all(unmade.map(({ log }) => log.createLog().catch(leaveForLater)));
+    const missing = closed.filter(({ id }) => !logs.isHere(id));
+    await Promise.all(missing.map(({ log }) => log.createLog().catch(leaveForLater)));
     logs.known(catalogue.end);
   }
 
   changed(events: readonly CatalogueEvent[]): void {
     const { logs } = this.#options;
-    for (const event of events) this.#follow(event);
+    for (const event of events) this.#apply(event);
     logs.known(this.#meta.catalogue.end);
     for (const listener of [...this.#changeListeners]) listener(events);
   }
@@ -297,7 +309,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
   }
 
   delayed(again: () => void): void {
-    this.#options.clock.after(readAgainMs, again);
+    this.#options.clock.after(readRetryMs, again);
   }
 
   broken(error: unknown): void {
@@ -328,35 +340,37 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     name: string,
     given: Partial<StreamSettings>,
     client?: Client,
-    current: (there: LogStream) => Promise<StreamSettings> = settingsHere,
+    current: (existing: LogStream) => Promise<StreamSettings> = localSettings,
   ): Promise<{ stream: LogStream; created: boolean }> {
     this.#checkServed();
     checkStreamName(name, "name");
     if (isSystemName(name)) throw systemStream(name, "name", "created");
     const { defaults, limits } = this.#options;
     const settings = fillSettings(given, defaults, limits);
-    const there = this.#byName.get(name) ?? this.#creations.get(name);
-    if (there === undefined) checkNoSecret(name, "name");
-    let settingsThere = there?.settings;
-    if (there instanceof LogStream) {
+    const existing = this.#byName.get(name) ?? this.#creations.get(name);
+    if (existing === undefined) checkNoSecret(name, "name");
+    let existingSettings = existing?.settings;
+    if (existing instanceof LogStream) {
       // Its settings may have changed since it was created.
-      const found = await current(there).catch((error: unknown) => (there.deleted ? undefined : Promise.reject(error)));
+      const found = await current(existing).catch((error: unknown) =>
+        existing.deleted ? undefined : Promise.reject(error),
+      );
       if (found === undefined) return await this.create(name, given, client, current);
-      settingsThere = found;
+      existingSettings = found;
     }
-    if (there !== undefined && settingsThere !== undefined && !sameSettings(settingsThere, settings)) {
-      // The other creation may fail. Then its error is the answer.
-      if (!(there instanceof LogStream)) await there.stream;
-      throw streamExists(name, settingsThere, settings);
+    if (existing !== undefined && existingSettings !== undefined && !sameSettings(existingSettings, settings)) {
+      // The other creation may fail. Its error is then thrown here too.
+      if (!(existing instanceof LogStream)) await existing.stream;
+      throw streamExists(name, existingSettings, settings);
     }
-    const creation = there ?? this.#startCreation(name, settings, client);
+    const creation = existing ?? this.#startCreation(name, settings, client);
     const stream = creation instanceof LogStream ? creation : await creation.stream;
     try {
       if (this.#options.logs.holds(stream.log.stored)) await stream.log.createLog();
     } catch (error) {
       throw explainNoRoom(error, `Cannot create stream "${name}"`, { stream: name });
     }
-    return { stream, created: there === undefined };
+    return { stream, created: existing === undefined };
   }
 
   async delete(name: string, streamId?: number): Promise<number> {
@@ -384,7 +398,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     return id !== metaGroup && id < catalogue.end && catalogue.stream(id) === undefined;
   }
 
-  /** A stream of the system, which is created if it doesn't exist. */
+  /** Returns a system stream, and creates it if it doesn't exist. */
   async #system(name: string, settings: StreamSettings): Promise<LogStream> {
     this.#checkServed();
     const known = this.#byName.get(name);
@@ -466,9 +480,9 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     const { id, name } = stream;
     const { logs } = this.#options;
     try {
-      // If no other node can append, the end in the catalogue is enough.
+      // If no other node can append, the deletion in the catalogue is enough, and the log need not be closed.
       if (stream.log.stored.nodes.length > 0) {
-        // While some of its nodes are down, a deletion is tried again and again.
+        // Append this only once: a deletion is retried for as long as some of the stream's nodes are down.
         if (!stream.log.stored.isDeleting) await this.#meta.append({ kind: "deleting", id });
         await logs.close(id);
       } else stream.log.markDeleting(true);
@@ -477,21 +491,21 @@ class CatalogueStreams implements LocalStreams, MetaListener {
       if (!stream.log.stored.isDeleting) stream.log.markDeleting(false);
       throw explainNoRoom(error, `Cannot delete stream "${name}"`, { stream: name });
     }
-    await this.#endings.get(id);
+    await this.#removals.get(id);
     return id;
   }
 
-  /** Follows a change of the catalogue on this node. */
-  #follow({ kind, stream: stored }: CatalogueEvent): void {
+  /** Applies a change of the catalogue to this node. */
+  #apply({ kind, stream: stored }: CatalogueEvent): void {
     const { name } = stored.creation;
     switch (kind) {
       case "created": {
         const stream = new LogStream(new StreamLog(stored, undefined, this.#context));
         this.#byName.set(name, stream);
         this.#names.add(name);
-        // Its log may be here already: at the start it was not known that the creation is committed.
+        // The log may already exist, if the creation was not yet known to be committed at startup.
         const replica = this.#options.logs.open(stored, stream.log);
-        if (replica === undefined) this.#hold(stream);
+        if (replica === undefined) this.#createLogIfPlaced(stream);
         else stream.log.attach(replica);
         return;
       }
@@ -499,7 +513,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
         const stream = this.#byName.get(name);
         if (stream?.id !== stored.id) return;
         stream.log.changed(stored);
-        this.#hold(stream);
+        this.#createLogIfPlaced(stream);
         return;
       }
       case "deleted": {
@@ -508,37 +522,43 @@ class CatalogueStreams implements LocalStreams, MetaListener {
         this.#byName.delete(name);
         this.#names.delete(name);
         // The stream is deleted even if its log can't be removed now: the next start removes it.
-        const ending = stream.log
+        const removal = stream.log
           .end()
           .catch(leaveForLater)
-          .finally(() => this.#endings.delete(stored.id));
-        this.#endings.set(stored.id, ending);
-        ending.catch((error: unknown) => this.#unexpected(error));
+          .finally(() => this.#removals.delete(stored.id));
+        this.#removals.set(stored.id, removal);
+        removal.catch((error: unknown) => this.#unexpected(error));
         return;
       }
     }
   }
 
-  /** In a cluster a log is created at once, because other nodes count on it; on a standalone node with the first append. */
-  #hold({ log }: LogStream): void {
+  /**
+   * In a cluster a log is created at once, because other nodes depend on it. A standalone node creates it with the
+   * first append.
+   */
+  #createLogIfPlaced({ log }: LogStream): void {
     const { logs } = this.#options;
-    const isNext = log.stored.nodes.length > 0 && log.replica === undefined && logs.holds(log.stored);
+    const needsLog = log.stored.nodes.length > 0 && log.replica === undefined && logs.holds(log.stored);
     // `reconcile` opens a log that exists and could not be opened yet.
-    if (!isNext || logs.isHere(log.stored.id)) return;
+    if (!needsLog || logs.isHere(log.stored.id)) return;
     log
       .createLog()
       .catch(leaveForLater)
       .catch((error: unknown) => this.#unexpected(error));
   }
 
-  /** For errors that no caller awaits. The data folder reports those of the disk, and a stopping node creates and removes no logs. */
+  /**
+   * Reports errors that no caller awaits. The data folder reports disk errors, and a stopping node creates and removes
+   * no logs.
+   */
   #unexpected(error: unknown): void {
     if (this.#context.isStopped || error instanceof DiskError || error instanceof TailraceError) return;
     this.broken(error);
   }
 
   #checkServed(): void {
-    if (this.#context.isStopped) throw nodeStops();
+    if (this.#context.isStopped) throw nodeStopping();
   }
 }
 
@@ -550,12 +570,15 @@ function metaStream(meta: MetaLog, context: StreamContext): LogStream {
   return new LogStream(log);
 }
 
-async function settingsHere(there: LogStream): Promise<StreamSettings> {
-  await there.ready();
-  return there.settings;
+async function localSettings(existing: LogStream): Promise<StreamSettings> {
+  await existing.ready();
+  return existing.settings;
 }
 
-/** A full disk may get space again. A limit of this node may not apply to others that have the stream. */
+/**
+ * Ignores errors that a later attempt can overcome. A full disk may regain space, and a limit of this node may not
+ * apply to the stream's other nodes.
+ */
 function leaveForLater(error: unknown): void {
   const isLimit = error instanceof TailraceError && error.reason === "limit";
   if (!isLimit && !(error instanceof NoRoomError)) throw error;

@@ -1,6 +1,7 @@
 /**
- * Streams, as request handlers see them.
- * Positions are numbers below 2^53, ends exclusive, times microseconds since 1970.
+ * The stream interfaces that request handlers use.
+ *
+ * Positions are numbers below 2^53. Ends are exclusive. Times are microseconds since 1970.
  * @module
  */
 
@@ -9,7 +10,7 @@ import type { StreamSettings, VersionedSettings } from "../base/stream-settings.
 import type { Span, WriteTrace } from "../base/trace.ts";
 import type { CatalogueEvent } from "./catalogue.ts";
 
-/** The answer to an append that is committed. */
+/** The response to a committed append. */
 export interface Receipt {
   readonly streamId: number;
   /** Offset of the batch's first record. */
@@ -25,7 +26,7 @@ export interface Receipt {
   readonly duplicate?: true;
 }
 
-/** The answer to a duplicate that is too old for its receipt to be known. */
+/** The response to a duplicate that is too old for its receipt to be known. */
 export interface ForgottenDuplicate {
   readonly streamId: number;
   readonly duplicate: true;
@@ -34,7 +35,7 @@ export interface ForgottenDuplicate {
 
 export type AppendAnswer = Receipt | ForgottenDuplicate;
 
-/** Pipelined appends. Nothing behind a rejected one is stored. */
+/** State shared by pipelined appends. Nothing after a rejected append is stored. */
 export interface PipelineState {
   isBroken: boolean;
   /** How many appends have begun. */
@@ -49,16 +50,16 @@ export interface PipelineState {
 export interface AppendOptions {
   /** The producer and the number of its batch: a repeated batch is answered with its first receipt. */
   readonly producer?: ProducerStamp;
-  /** The fence token that must be in force. By default, none may be. */
+  /** Must equal the stream's current fence token. If absent, the stream must have none. */
   readonly fence?: Uint8Array;
   /** The offset that the batch must get. */
   readonly expectedOffset?: number;
   /** The request's field with the payload, for errors: `batch` by default. */
   readonly field?: string;
   readonly pipeline?: PipelineState;
-  /** The system itself appends: nobody else may append to its streams. */
+  /** Set by the node itself. Only such appends may write to system streams. */
   readonly bySystem?: true;
-  /** `stored_max_bytes` doesn't count: the log keeps itself small, and others wait for it. */
+  /** Exempt from `stored_max_bytes`, for a log that bounds its own size and that other requests depend on. */
   readonly isUnlimited?: true;
   /** Set if the append is traced. */
   readonly trace?: WriteTrace | undefined;
@@ -67,9 +68,9 @@ export interface AppendOptions {
 /** The requested records of a stored batch. */
 export interface BatchSlice {
   readonly batch: StoredBatch;
-  /** How many of the first records are left out. */
+  /** Number of records to skip at the start of the batch. */
   readonly skip: number;
-  /** How many records follow: at least 1, and 0 in control batches. */
+  /** Number of records to return after those: at least 1, or 0 for a control batch. */
   readonly take: number;
 }
 
@@ -77,8 +78,8 @@ export interface ReadRequest {
   /** First offset to read: from log start to the high watermark, both included. */
   readonly startOffset: number;
   /**
-   * Leaves out batches below this index: the one after the last batch that was read completely. A reader of control batches needs it,
-   * because they have no offset of their own, and would come again.
+   * Skips batches below this index, which is the one after the last batch read completely. Readers of control batches
+   * need it: those have no offset of their own, and would be returned again.
    */
   readonly startIndex?: number;
   /** Exclusive. */
@@ -119,7 +120,7 @@ export interface StreamDescription {
   readonly digest: Uint8Array;
   readonly nextIndex: number;
   readonly state: "normal" | "read_only" | "deleting";
-  /** The fence token in force; empty: none. */
+  /** The current fence token; empty if there is none. */
   readonly fence: Uint8Array;
 }
 
@@ -127,44 +128,47 @@ export interface StreamDescription {
 export interface Stream {
   readonly name: string;
   readonly id: number;
-  /** Settings in force. After a start, these and log start are known once `ready` or an answer of the stream was awaited. */
+  /**
+   * The current settings. After a restart, they and the log start are valid only once `ready` or another method has
+   * resolved.
+   */
   readonly settings: VersionedSettings;
-  /** First offset that readers get. */
+  /** First readable offset. */
   readonly logStart: number;
   /** First offset that is not committed yet. */
   readonly highWatermark: number;
   readonly deleted: boolean;
-  /**
-   * How long ago this node had everything that was committed, in milliseconds: 0 on the leader, undefined if no leader is known.
-   */
+  /** Time since this node last had all committed batches: 0 on the leader, undefined if no leader is known. */
   readonly lagMs: number | undefined;
   /**
    * Appends one batch atomically; resolves when it is committed. Batches are appended in the order of the calls.
-   * @param payload A serialized `tailrace.v1.Records`. It is stored as it is, and must not change before the answer.
-   * Throws `stale_epoch`, `sequence_gap`, `unknown_producer`, `fenced` and `offset_taken`, each when the state that it reports is
-   * committed.
+   * @param payload A serialized `tailrace.v1.Records`. It is stored as it is, and must not be modified until the
+   * promise settles. Throws `stale_epoch`, `sequence_gap`, `unknown_producer`, `fenced` and `offset_taken`, each when
+   * the state that it reports is committed.
    */
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
   /**
-   * From now on, accepts only appends with this token of at most 64 bytes; after an empty one, only those without a token.
-   * Resolves with the next offset at the fence when that is in force.
+   * Sets the fence token, of at most 64 bytes. Later appends must carry this token, or none if it is empty. Resolves
+   * with the next offset at the fence, once the fence has taken effect.
    */
   fence(token: Uint8Array): Promise<number>;
   /**
-   * Removes the records below `offset`, and the files that contain nothing else; resolves with log start. That never goes back: a
-   * lower offset changes nothing. Throws `past_end`.
-   * @param options.bySystem The system itself trims: nobody else may trim its streams.
+   * Removes the records below `offset`, and the files that contain nothing else; resolves with the log start. The log
+   * start never decreases, so a lower offset changes nothing. Throws `past_end`.
+   * @param options.bySystem Set by the node itself. Only such trims may change system streams.
    */
   trim(offset: number, options?: { readonly bySystem?: true }): Promise<number>;
   /**
-   * Changes the given settings; resolves when they are in force for all later appends. Throws `invalid_field`, and `settings_changed`
-   * if the version is not the expected one.
+   * Changes the given settings; resolves when they apply to all later appends. Throws `invalid_field`, and
+   * `settings_changed` if the version is not the expected one.
    */
   update(settings: Partial<StreamSettings>, expectedVersion?: number): Promise<void>;
-  /** Resolves when log start and settings are known. */
+  /** Resolves when the log start and settings are known. */
   ready(): Promise<void>;
-  /** Resolves once this node has everything that any node acknowledged before the call: the next read is linearizable. */
+  /**
+   * Resolves once this node has everything that any node acknowledged before the call: the next read is linearizable.
+   */
   confirm(): Promise<void>;
   /** Reads committed batches without waiting for new ones. Throws `below_log_start` and `past_end`. */
   read(request: ReadRequest): Promise<ReadResult>;
@@ -173,15 +177,18 @@ export interface Stream {
   /** Calls `listener` after each commit and at deletion, until the returned function is called. */
   watch(listener: () => void): () => void;
   describe(): Promise<StreamDescription>;
-  /** Where the stored log begins and ends, with everything that any node acknowledged before the call. */
+  /** The range of the stored log, including everything that any node acknowledged before the call. */
   extent(): Promise<LogExtent>;
-  /** Reads committed batches of all kinds, also below log start. Throws `below_log_start` if the first one is no longer stored. */
+  /**
+   * Reads committed batches of all kinds, even below the log start. Throws `below_log_start` if the first one is no
+   * longer stored.
+   */
   readLog(range: BatchRange): Promise<readonly StoredBatch[]>;
 }
 
 /** The stored part of a log. Both indexes are 0 if nothing was written to it yet. */
 export interface LogExtent {
-  /** Index of the checkpoint with which its files begin. */
+  /** Index of the checkpoint at the start of the stored log. */
   readonly baseIndex: number;
   /** Index after the last committed batch, and the digest up to there. */
   readonly index: number;
@@ -195,7 +202,7 @@ export interface BatchRange {
   readonly maxBytes: number;
 }
 
-/** A page of streams in the order of their names' bytes. */
+/** A page of streams sorted bytewise by name. */
 export interface StreamPage<S = Stream> {
   readonly streams: readonly S[];
   /** The next page begins after this name. Absent on the last page. */
@@ -203,8 +210,8 @@ export interface StreamPage<S = Stream> {
 }
 
 /**
- * Routing of a request that another node must serve: forward it, or reject it with that node's address. A forwarded request is
- * never forwarded again.
+ * Routing of a request that another node must serve: forward it, or reject it with that node's address. A forwarded
+ * request is never forwarded again.
  */
 export type Routing = "pass_on" | "refuse" | "forwarded";
 
@@ -214,9 +221,9 @@ export interface Client {
   readonly address: string;
   /** The name in its credential, or that of the access token's creator. Undefined if it has no credential. */
   readonly subject?: string | undefined;
-  /** Who it is, as another node reads it. Undefined if anybody may call. */
+  /** Its identity, encoded for forwarding to another node. Undefined if authentication is off. */
   readonly identity?: string | undefined;
-  /** Its headers of W3C Trace Context, for the node that executes the request. */
+  /** Its W3C Trace Context headers, for the node that executes the request. */
   readonly trace?: Readonly<Record<string, string>> | undefined;
   /** The id of its request, which the node that executes the request uses, too. */
   readonly requestId?: string | undefined;
@@ -224,29 +231,32 @@ export interface Client {
   readonly span?: Span | undefined;
   /** `pass_on` by default. */
   readonly routing?: Routing;
-  /** The rest of its deadline, in milliseconds. */
+  /** Time left until its deadline. */
   readonly remainingMs?: number | undefined;
 }
 
 /** All streams of a node. System streams can only be read. */
 export interface Streams<S = Stream> {
-  /** Throws `stream_not_found`, or `stream_replaced` if the name belongs to another stream than `streamId` now. */
+  /**
+   * Throws `stream_not_found`, or `stream_replaced` if the name now belongs to a stream with another id than
+   * `streamId`.
+   */
   get(name: string, streamId?: number, client?: Client): S;
   /**
-   * As `get`, but its errors are true for the whole cluster. The stream that it returns may have been deleted, if this node doesn't know
-   * that yet: `caughtUp` makes sure.
+   * Like `get`, but its errors hold for the whole cluster. It may return a stream whose deletion this node hasn't seen
+   * yet; call `caughtUp` to rule that out.
    */
   find(name: string, streamId?: number, client?: Client): Promise<S>;
-  /** The stream to append to. It may be created, if the node is configured so. */
+  /** The stream to append to. A missing stream is created if the node is configured to do so. */
   getForAppend(name: string, streamId?: number, client?: Client): Promise<S>;
   /**
    * Resolves once this node knows all creations and deletions that any node acknowledged before the call.
    * @param name The stream that is looked up, for errors.
    */
   caughtUp(client?: Client, name?: string): Promise<void>;
-  /** Resolves once `list` is complete. After a start this node must first hear from the catalogue's leader. */
+  /** Resolves once `list` is complete. After a restart, this node must first hear from the catalogue's leader. */
   listable(client?: Client): Promise<void>;
-  /** Absent settings get the node's defaults. May be repeated with the same ones. Throws `stream_exists`. */
+  /** Absent settings get the node's defaults. Idempotent for equal settings. Throws `stream_exists`. */
   create(name: string, settings: Partial<StreamSettings>, client?: Client): Promise<{ stream: S; created: boolean }>;
   /** The stream with the consumers' cursors. It is created if it doesn't exist. */
   cursors(client?: Client): Promise<S>;
@@ -254,11 +264,13 @@ export interface Streams<S = Stream> {
   isDeleted(id: number): boolean;
   /** Resolves with the stream's id. */
   delete(name: string, streamId?: number, client?: Client): Promise<number>;
-  /** Streams whose names begin with `prefix`, from behind the name `after` on. An empty prefix leaves out the system's streams. */
+  /** Lists the streams whose names begin with `prefix` and sort after `after`. An empty prefix omits system streams. */
   list(request: { prefix: string; after?: string; limit: number }, client?: Client): StreamPage<S>;
   /** Calls `listener` after each committed change of the catalogue, until the returned function is called. */
   onChange(listener: CatalogueListener): () => void;
 }
 
-/** Gets the changes of streams, in order, when `list` shows them. A change of the policy, tokens or voters has no events. */
+/**
+ * Receives stream changes in order, once `list` reflects them. A change of the policy, tokens or voters has no events.
+ */
 export type CatalogueListener = (events: readonly CatalogueEvent[]) => void;

@@ -15,7 +15,7 @@ export class UndoList {
   }
 
   /**
-   * Notes a change that the batch at `index` made.
+   * Records a change that the batch at `index` made.
    * @param commit Called when the batch is committed.
    */
   add(index: number, undo: () => void, commit?: () => void): void {
@@ -26,7 +26,7 @@ export class UndoList {
     this.#changes.splice(at, 0, { index, undo, commit });
   }
 
-  /** Undoes what the batches from `index` on changed, the newest change first. */
+  /** Undoes the changes of the batches from `index` on, newest first. */
   truncate(index: number): void {
     for (let last = this.#changes?.at(-1); last && last.index >= index; last = this.#changes?.at(-1)) {
       this.#changes?.pop();

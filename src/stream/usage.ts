@@ -11,13 +11,13 @@ import { limitName } from "../base/limits.ts";
 const warnAt = 0.8;
 const warnAgainBelow = 0.75;
 
-/** The size of a stream's log, as counted last. */
+/** The size of a stream's log, as last counted. */
 export interface CountedLog {
   countedBytes: number;
 }
 
 export interface UsageOptions {
-  /** 0: no limit. */
+  /** 0 disables the limit. */
   readonly maxBytes: number;
   /** Called when usage comes near the limit. */
   readonly nearLimit: (usedBytes: number, maxBytes: number) => void;
@@ -26,7 +26,7 @@ export interface UsageOptions {
 export class Usage {
   readonly #options: UsageOptions;
   #countedBytes = 0;
-  #comingBytes = 0;
+  #inFlightBytes = 0;
   #isWarned = false;
 
   constructor(options: UsageOptions) {
@@ -35,18 +35,18 @@ export class Usage {
 
   /** Size of all stored batches with their headers, including appends in flight. */
   get usedBytes(): number {
-    return this.#countedBytes + this.#comingBytes;
+    return this.#countedBytes + this.#inFlightBytes;
   }
 
   /** Sets the size of a log. */
   count(log: CountedLog, storedBytes: number): void {
     this.#countedBytes += storedBytes - log.countedBytes;
     log.countedBytes = storedBytes;
-    this.#watch();
+    this.#warnIfNearLimit();
   }
 
   /**
-   * Checks that there is room for a batch with a payload of so many bytes.
+   * Checks that there is room for a batch with a payload of this size.
    * @param what The beginning of the error: `Cannot append to stream "a"`.
    * @throws {TailraceError} `limit`.
    */
@@ -58,19 +58,19 @@ export class Usage {
     throw limitPassed(what, limit, todo, { stream, fate: "nothing_written" });
   }
 
-  /** An append begins. */
+  /** Counts an append that is in flight. */
   reserve(payloadBytes: number): void {
-    this.#comingBytes += batchHeaderBytes + payloadBytes;
-    this.#watch();
+    this.#inFlightBytes += batchHeaderBytes + payloadBytes;
+    this.#warnIfNearLimit();
   }
 
-  /** The append is stored, or was rejected. */
+  /** Ends a reservation. `log` is the log that stored the append, or undefined if it was not stored. */
   release(payloadBytes: number, log: CountedLog | undefined): void {
-    this.#comingBytes -= batchHeaderBytes + payloadBytes;
+    this.#inFlightBytes -= batchHeaderBytes + payloadBytes;
     if (log !== undefined) this.count(log, log.countedBytes + batchHeaderBytes + payloadBytes);
   }
 
-  #watch(): void {
+  #warnIfNearLimit(): void {
     const { maxBytes, nearLimit } = this.#options;
     if (maxBytes === 0) return;
     const { usedBytes } = this;

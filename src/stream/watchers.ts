@@ -1,5 +1,5 @@
 /**
- * Listeners for changes of a stream. Without any, the stream listens to nothing itself.
+ * Listeners for changes of a stream. The stream subscribes to its log only while it has listeners.
  * @module
  */
 import type { Replica } from "../replica/replica.ts";

@@ -18,7 +18,7 @@ const root = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-commit-"));
 after(() => fs.rmSync(root, { recursive: true, force: true }));
 let folders = 0;
 
-/** A folder whose one log has 30 batches of two records from offset 100 on, most of them in segments of some batches. */
+/** A folder with one log of 30 batches, two records each, starting at offset 100. Most are in small segments. */
 async function logOf30(work: (log: GroupLog, folder: DataFolder) => Promise<void>): Promise<void> {
   folders += 1;
   const folder = await openDataFolder({

@@ -36,7 +36,7 @@ function open(data: string, settings: LogOptions = {}, disk: Disk = nodeDisk()):
   });
 }
 
-/** Segments of some batches each, and at most one unflushed batch. */
+/** Segments of a few batches each, and at most one unflushed batch. */
 const flushedAtOnce: LogOptions = { unflushedMaxBytes: 1 };
 
 function make(folder: DataFolder, segmentMaxBytes = 1 << 20): GroupLog {
@@ -89,7 +89,7 @@ async function until(holds: () => boolean): Promise<void> {
   while (!holds()) await new Promise((resolve) => setTimeout(resolve, 2));
 }
 
-/** A cleanly stopped folder with some segments, and the contents of its log. */
+/** A cleanly stopped folder with a few segments, and the contents of its log. */
 async function stopped(): Promise<{ data: string; batches: StoredBatch[] }> {
   const data = newPath();
   const folder = await open(data, flushedAtOnce);
@@ -275,7 +275,7 @@ describe("a data folder with missing or corrupt files (C008)", () => {
       says: /The journal is damaged: .*\/journal\/0, from byte 4096: .* is whole/,
     },
     {
-      name: "its journal, another folder's instead",
+      name: "its journal, replaced by another folder's",
       spoil: async (data: string) => {
         const other = await stopped();
         fs.cpSync(path.join(other.data, "journal"), path.join(data, "journal"), { recursive: true });
@@ -313,8 +313,8 @@ describe("reads are right whatever an index file contains, because it is only a 
     { name: "empty", spoil: (file: string) => fs.truncateSync(file) },
     { name: "short", spoil: (file: string) => fs.truncateSync(file, fs.statSync(file).size - 5) },
     { name: "wrong in 8 bytes", spoil: (file: string) => fs.writeFileSync(file, "whatever", { flag: "r+" }) },
-    { name: "with 12 zeros behind it", spoil: (file: string) => fs.appendFileSync(file, new Uint8Array(12)) },
-    { name: "with 4096 zeros behind it", spoil: (file: string) => fs.appendFileSync(file, new Uint8Array(4096)) },
+    { name: "with 12 trailing zeros", spoil: (file: string) => fs.appendFileSync(file, new Uint8Array(12)) },
+    { name: "with 4096 trailing zeros", spoil: (file: string) => fs.appendFileSync(file, new Uint8Array(4096)) },
   ];
   for (const { name, spoil } of spoilings) {
     test(name, async () => {
@@ -331,7 +331,7 @@ describe("reads are right whatever an index file contains, because it is only a 
     });
   }
 
-  test("of another segment", async () => {
+  test("that belongs to another segment", async () => {
     const { data, batches } = await stopped();
     const [first = "", second = ""] = filesIn(data).filter((file) => file.endsWith(".index"));
     fs.copyFileSync(fileIn(data, first), fileIn(data, second));
@@ -361,7 +361,7 @@ test("unknown files in a stream's folder are kept, and an index without a segmen
   assert.ok(fs.existsSync(path.join(data, "groups", "lost+found")));
 });
 
-describe("bytes behind the end of a log after a crash", () => {
+describe("bytes after the end of a log after a crash", () => {
   for (const { name, spoil } of [
     { name: "a zero byte", spoil: (file: string) => fs.appendFileSync(file, new Uint8Array(1)) },
     { name: "4096 zero bytes", spoil: (file: string) => fs.appendFileSync(file, new Uint8Array(4096)) },
@@ -536,7 +536,7 @@ describe("a log that ends below its flushed position", () => {
   }
 });
 
-/** Another group than that of most tests. */
+/** A second group, besides the one that most tests use. */
 function makeOther(folder: DataFolder, other: number): GroupLog {
   const batch0 = { checkpointState: new Uint8Array(0), startOffset: 0, appendTimeMicros: 1, note: new Uint8Array(0) };
   const { log } = folder.create({ group: other, ...batch0 });

@@ -5,7 +5,7 @@ import { FrameArena } from "./frame-writer.ts";
 
 const border = 4096;
 
-/** What is written to the ring, frame by frame: its length in borders, whether it goes to the ring, what is skipped. */
+/** The frames to write: the length of each in blocks of 4 KiB, whether it reaches the ring, and how much is skipped. */
 const frames = fc.array(
   fc.record({ borders: fc.integer({ min: 1, max: 4 }), isWritten: fc.boolean(), skipped: fc.nat({ max: 3 }) }),
   { minLength: 1, maxLength: 60 },

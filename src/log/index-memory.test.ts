@@ -21,7 +21,7 @@ class FakeSegment {
 }
 
 describe("memory for indexes", () => {
-  test("keeps the indexes that were used last, and those that their files lack", () => {
+  test("keeps the most recently used indexes, and those that are not saved to their files", () => {
     const memory = new IndexMemory(100);
     const active = new FakeSegment(true);
     memory.touch(active, 40);

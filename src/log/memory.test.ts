@@ -47,7 +47,8 @@ async function makeGroups(folder: DataFolder, from: number, count: number): Prom
 const kept: DataFolder[] = [];
 
 /**
- * Memory of each further group, from folders with few and with many. The first folder pays for everything that is made only once.
+ * Memory per additional group, measured by comparing a folder with few groups to one with many. The first folder
+ * absorbs all one-time allocations.
  */
 async function bytesAGroup(use: (count: number) => Promise<DataFolder>): Promise<number> {
   const [few, many] = [1000, 6000];

@@ -1,4 +1,4 @@
-/** When segments of a real log end, also if the limits change. */
+/** When the segments of a real log roll, including after the limits change. */
 
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
@@ -34,7 +34,7 @@ async function newLog(
 }
 
 describe("limits of segments", () => {
-  test("don't end a segment while the state is too large for a checkpoint", async () => {
+  test("don't roll a segment while the state is too large for a checkpoint", async () => {
     const { log, append, close } = await newLog();
     endSegments(log, { ...wide, maxBytes: 500 }, () => new Uint8Array(batchMaxBytes));
     for (let at = 0; at < 8; at++) await append();
@@ -103,7 +103,7 @@ describe("a checkpoint that is due", () => {
     }
     await Promise.allSettled([log.append(large), log.append({ ...large })]);
     assert.deepEqual(await kindsOf(log), [checkpoint, records, records, records, checkpoint, records]);
-    // The second large batch is judged for the checkpoint's position, and again for its own behind that.
+    // The second large batch is checked at the checkpoint's position, and again at its own position after it.
     assert.deepEqual(asked, [4, 4, 4, 4, 4, 5]);
     assert.deepEqual(log.end, log.durableEnd);
     await close();

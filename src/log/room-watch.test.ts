@@ -27,7 +27,7 @@ function watched(space: DiskSpace, reserve = 0.01) {
 
 const turn = () => new Promise((resolve) => setTimeout(resolve, 1));
 
-describe("the watch over free space", () => {
+describe("RoomWatch", () => {
   test("reports missing inodes, which affect only some appends", async () => {
     const { rooms } = watched({ freeBytes: gibibyte, totalBytes: gibibyte, freeInodes: 0 });
     await rooms.check();

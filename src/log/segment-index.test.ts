@@ -68,7 +68,7 @@ describe("a segment's index", () => {
     );
   });
 
-  test("locates a batch less than 4 KiB and one batch too early", () => {
+  test("finds an entry at most 4 KiB plus one batch before the wanted batch", () => {
     fc.assert(
       fc.property(batches, fc.nat(), (all, pick) => {
         const index = indexOf(all);
@@ -122,7 +122,7 @@ describe("an invalid index file is ignored", () => {
     { baseOffset: 9, index: 103, appendTimeMicros: 6, position: 4200, isControl: false },
   ]).toFile(of.group, of.segment, systemHash);
 
-  test("cut at any byte", () => {
+  test("truncated at any byte", () => {
     for (let length = 0; length < file.length; length++) {
       assert.equal(SegmentIndex.fromFile(file.subarray(0, length), of, systemHash), undefined, `${length} bytes`);
     }
@@ -136,7 +136,7 @@ describe("an invalid index file is ignored", () => {
     }
   });
 
-  test("with zeros behind it (C019)", () => {
+  test("with trailing zeros (C019)", () => {
     for (const zeros of [12, 32, 4096]) {
       const longer = new Uint8Array(file.length + zeros);
       longer.set(file);
@@ -144,7 +144,7 @@ describe("an invalid index file is ignored", () => {
     }
   });
 
-  test("of another group or segment, or of more store than there is", () => {
+  test("of another group or segment, or with an entry beyond the end of the segment", () => {
     for (const other of [{ group: 5 }, { segment: 101 }, { storeBytes: 4200 }]) {
       assert.equal(SegmentIndex.fromFile(file, { ...of, ...other }, systemHash), undefined, JSON.stringify(other));
     }

@@ -164,7 +164,7 @@ describe("a log with replicated batches", () => {
 });
 
 describe("a replicated batch for another position", () => {
-  test("is rejected together with the batches queued behind it, and later ones that fit are accepted", async () => {
+  test("is rejected together with the batches queued after it, and later ones that fit are accepted", async () => {
     const [leader, follower] = [await newReplica(), await newReplica()];
     await append(leader.log, [10, 20, 30, 40]);
     const [first, second, third, fourth] = verify(await bytesFrom(leader.log, 1), follower.log.end).batches;

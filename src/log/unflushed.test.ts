@@ -49,7 +49,7 @@ test("the unflushed batches agree with a plain array", () => {
         const at = naive.startIndex + (change.kind === "push" ? 0 : change.at);
         switch (change.kind) {
           case "push": {
-            // More offsets than 32 bits count do not fit in a ring.
+            // A ring can't hold more than 2^32 offsets.
             if (offset - (naive.entries[0]?.baseOffset ?? offset) > 0xffff_ffff) break;
             micros += change.laterMicros;
             const { ringPosition, bytes, batchKind: kind } = change;

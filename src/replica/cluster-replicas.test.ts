@@ -107,7 +107,7 @@ describe("ClusterReplicas", () => {
     driver.stop();
   });
 
-  test("a log that a start finds corrupt is rebuilt if other nodes have it, and takes no part until then", async () => {
+  test("a log found corrupt at startup is rebuilt if other nodes have it, and takes no part until then", async () => {
     for (const { nodes, others, lost } of [
       { nodes: ["1", "2"], others: [second], lost: 1 },
       { nodes: ["1"], others: [], lost: 0 },
@@ -148,7 +148,7 @@ describe("ClusterReplicas", () => {
     }
   });
 
-  test("a log that others can't repair is rebuilt once they have all of it, unless it is that of the only voter", async () => {
+  test("a log that others can't repair is rebuilt once they have all of it, unless it belongs to the only voter", async () => {
     for (const { others, isElsewhere, life } of [
       { others: [second], isElsewhere: true, life: 1 },
       { others: [second], isElsewhere: false, life: 0 },
@@ -190,7 +190,7 @@ describe("ClusterReplicas", () => {
     driver.stop();
   });
 
-  test("a log that is removed before its rebuild no longer delays the knowledge that other groups are gone", async () => {
+  test("a log that is removed before its rebuild no longer keeps the core from learning that other groups are deleted", async () => {
     const { logs, driver, stream } = await logsOf((folder) => ({
       log: (id) => replaced(present(folder.log(id), "it was made"), { corruption: "a byte is another" }),
       remove: async () => {},

@@ -85,7 +85,7 @@ describe("MachineLoader", () => {
     assert.deepEqual(events, ["restore 0", "apply 1", "apply 2", "apply 3", "committed 4"]);
   });
 
-  test("the machine learns while it gets the producers which of their batches are committed", async () => {
+  test("the machine learns the commit index while its producers are loaded", async () => {
     const folder = new MemoryFolder();
     const logs = new StandaloneReplicas(folder, defaultLimits);
     const group = { group: 1, ...logs.describeNew(anyState, 0), appendTimeMicros: 1 };

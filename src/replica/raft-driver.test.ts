@@ -312,7 +312,7 @@ describe("RaftDriver", () => {
 
   for (const { complete, isElsewhere } of [
     { complete: ["2", "3"], isElsewhere: true },
-    // What only this replica and a lost leader have may be committed.
+    // Batches that only this replica and a lost leader have may still be committed.
     { complete: ["2"], isElsewhere: false },
   ]) {
     const has = complete.length === 2 ? "have" : "lack";
@@ -494,7 +494,7 @@ describe("RaftDriver", () => {
     node.driver.stop();
   });
 
-  test("a sole voter campaigns only if a leader was requested, also before it was open", async () => {
+  test("a sole voter campaigns only if a leader was requested, even before it was open", async () => {
     const wanted = await ReplicaNode.make(() => ({}), { isAlone: true, added: (replica) => replica.requestLeader() });
     await until(() => wanted.core.role.kind === "leader");
     const idle = await ReplicaNode.make(() => ({}), { isAlone: true });
@@ -659,7 +659,7 @@ describe("RaftDriver", () => {
     node.driver.stop();
   });
 
-  test("unreadable batches are reported at the index that is due next", async () => {
+  test("unreadable batches are reported at the next expected index", async () => {
     const node = await ReplicaNode.make(() => ({}), { before: oneBatch });
     await node.followsSecond(1);
     const answer = { group, term: 1, id: node.lastFetch, commit: 1 };

@@ -143,7 +143,7 @@ describe("Replica", () => {
     await Promise.all([refused, settled]);
   });
 
-  test("an append loads the state even if the one before found too many open files", async () => {
+  test("an append loads the state even if the previous append ran out of file handles", async () => {
     let refusals = 0;
     const node = await ReplicaNode.make(
       (log) => ({

@@ -113,7 +113,7 @@ describe("StandaloneReplicas", () => {
     ]);
   });
 
-  test("a rejected leader change is repeated by the next append, also by one that waited", async () => {
+  test("a rejected leader change is retried by the next append, including one that was already waiting", async () => {
     const folder = await madeFolder();
     const replica = open(folder);
     folder.hold = true;

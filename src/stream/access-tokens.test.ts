@@ -25,7 +25,7 @@ function idsOf({ tokens }: LocalStreams): readonly string[] | undefined {
 }
 
 describe("access tokens of the catalogue", () => {
-  test("are there after a restart, until they are revoked", async () => {
+  test("survive a restart, until they are revoked", async () => {
     const folder = new MemoryFolder();
     const streams = await streamsOf(folder);
     assert.equal(streams.tokens.all, undefined);
@@ -39,7 +39,7 @@ describe("access tokens of the catalogue", () => {
     await assertRefused(again.tokens.revoke("1"), { reason: "invalid_field", facts: { field: "id" } });
   });
 
-  test("leave with the first creation after they expire", async () => {
+  test("are removed by the first creation after they expire", async () => {
     const folder = new MemoryFolder();
     const streams = await streamsOf(folder);
     await streams.tokens.create(tokenOf("short", { expiresMicros: 3_000_000 }));
@@ -49,7 +49,7 @@ describe("access tokens of the catalogue", () => {
     assert.deepEqual(idsOf(await streamsOf(folder.reopen())), ["long", "next"]);
   });
 
-  test("stay after a clock was far ahead: append times stay ahead", async () => {
+  test("don't expire early after a clock was far ahead, although append times stay ahead", async () => {
     const folder = new MemoryFolder();
     const streams = await streamsOf(folder);
     await streams.tokens.create(tokenOf("before", { expiresMicros: 5_000_000 }));
@@ -61,7 +61,7 @@ describe("access tokens of the catalogue", () => {
     assert.deepEqual(idsOf(streams), ["before", "after"]);
   });
 
-  test("make the catalogue unreadable for versions that don't know them, also when none is left", async () => {
+  test("make the catalogue unreadable for versions that don't know them, even when none is left", async () => {
     const folder = new MemoryFolder();
     folder.rollAfterBatches = 1;
     const streams = await streamsOf(folder);
@@ -90,7 +90,7 @@ describe("access tokens of the catalogue", () => {
     await streams.tokens.create(tokenOf("of many roles", { creator, expiresMicros: 9_000_000 }));
     const { tokens_of_creator_max: most } = tokenLimits;
     const ids = Array.from({ length: most }, (_, at) => String(at));
-    // At once, so that those that aren't committed yet must count, too.
+    // Created concurrently, so that uncommitted tokens must count too.
     const creations = [...ids, "more"].map((id) => streams.tokens.create(tokenOf(id, { expiresMicros: 9_000_000 })));
     const outcomes = await Promise.allSettled(creations);
     assert.equal(outcomes.filter(({ status }) => status === "fulfilled").length, most);

@@ -7,8 +7,8 @@ import { auditName, auditRetentionAgeS } from "./audit-settings.ts";
 
 const bySystem = { bySystem: true } as const;
 
-describe("the stream of the audit", () => {
-  test("is created once, does not count, and needs no room for another stream", async () => {
+describe("the audit stream", () => {
+  test("is created once, and doesn't count towards the limit on streams", async () => {
     const streams = await streamsOf(new MemoryFolder(), { limits: { streamsMax: 1 } });
     await streams.create("a", {});
     const [one, other] = await Promise.all([streams.audit(), streams.audit()]);
@@ -21,12 +21,12 @@ describe("the stream of the audit", () => {
     );
   });
 
-  test("can't be created by a user who misses it", async () => {
+  test("can't be created by a user", async () => {
     const streams = await streamsOf(new MemoryFolder());
     assert.throws(() => streams.get(auditName), { todo: /creates it with the first entry/ });
   });
 
-  test("takes records only from the system", async () => {
+  test("accepts records only from the system", async () => {
     const stream = await (await streamsOf(new MemoryFolder())).audit();
     await assertRefused(stream.append(payloadOf("x")), { reason: "invalid_field" });
     await assertRefused(stream.trim(0), { reason: "invalid_field" });
@@ -49,7 +49,7 @@ describe("the stream of the audit", () => {
     assert.equal(stream.logStart, stream.highWatermark);
   });
 
-  test("is there after a restart", async () => {
+  test("survives a restart", async () => {
     const folder = new MemoryFolder();
     const { id } = await (await streamsOf(folder)).audit();
     const streams = await streamsOf(folder.reopen());

@@ -22,7 +22,7 @@ test("new settings keep the leases of a group that a worker creates meanwhile", 
   assert.deepEqual([set.leaseMs, set.nextOffset, set.open.map(({ offset }) => offset)], [2_000, 7, [5, 6]]);
 });
 
-test("a group that is set up begins at the first record of its stream", async () => {
+test("a group created by set() begins at the first record of its stream", async () => {
   const log = await (await streamsOf(new MemoryFolder())).cursors();
   const groups = new Groups(
     new ConsumerLog({ limits: defaultLimits, isDeleted: () => false, clock: systemClock }),

@@ -8,7 +8,7 @@ import { OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts
 import { KeyedLog, spareRecords } from "./keyed-log.ts";
 import type { LogStream } from "./log-stream.ts";
 
-/** Any stream of the system will do. */
+/** Any system stream will do. */
 async function systemStream(folder = new MemoryFolder()): Promise<LogStream> {
   return await (await streamsOf(folder)).cursors();
 }
@@ -21,13 +21,13 @@ function keyedLog(
   return new KeyedLog({ stream, limits: { ...defaultLimits, ...limits }, isObsolete, clock: systemClock });
 }
 
-/** A property of a stream, whose methods know it. */
+/** A property of a stream, with methods bound to the stream. */
 function bound(stream: LogStream, name: string | symbol): unknown {
   const value = Reflect.get(stream, name, stream);
   return typeof value === "function" ? value.bind(stream) : value;
 }
 
-/** A stream that behaves in other ways. */
+/** A stream with some of its behaviour overridden. */
 function wrapped(
   stream: LogStream,
   other: { append: () => Promise<never>; highWatermark: () => number; nextIndex: () => number },
@@ -63,7 +63,7 @@ describe("a keyed log", () => {
     for (const log of [one, other, keyedLog(stream)]) assert.deepEqual(await all(log), ["a=2", "c=1"]);
   });
 
-  test("decides again if another leader has changed the value meanwhile", async () => {
+  test("runs a transaction again if another leader has changed the value meanwhile", async () => {
     const stream = await systemStream();
     const logs = [keyedLog(stream), keyedLog(stream)];
     const increment = (log: KeyedLog) =>
@@ -113,7 +113,7 @@ describe("a keyed log", () => {
     }
   });
 
-  test("answers a transaction that fails alone", async () => {
+  test("rejects only the transaction that fails", async () => {
     const log = keyedLog(await systemStream());
     const fails = log.transact(() => {
       throw new RangeError("no");
@@ -150,7 +150,7 @@ describe("a keyed log", () => {
     assert.deepEqual(await all(log), [`a=${"3".repeat(1_000)}`]);
   });
 
-  test("tells how many keys there are below each beginning", async () => {
+  test("counts the keys for each prefix", async () => {
     const log = keyedLog(await systemStream());
     const sizes = () => log.transact((values) => Object.fromEntries(values.sizes()));
     for (const key of ["1/a/x", "1/a/y/z", "1/b/x", "2/a/x"]) await put(log, key, "1");
@@ -197,7 +197,7 @@ describe("a keyed log", () => {
     await assert.rejects(all(log), RejectedError);
   });
 
-  test("begins again with a log that lost all its copies", { timeout: 20_000 }, async () => {
+  test("starts over when the log has lost all its replicas", { timeout: 20_000 }, async () => {
     const [old, other] = [await systemStream(), await systemStream()];
     for (const value of ["1", "2", "3"]) await put(keyedLog(old), "a", value);
     await put(keyedLog(other), "b", "1");

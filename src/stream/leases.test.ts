@@ -37,7 +37,7 @@ const at = (group: StoredGroup, ms: number) => groupAt(group, { clockId: 1, ms }
 const offsetsOf = ({ records }: Pick<Leased, "records">) => records.map(({ offset }) => offset);
 
 describe("a lease", () => {
-  test("has no more records and bytes than requested, but one at least", () => {
+  test("has no more records and bytes than requested, but at least one record", () => {
     const facts = factsOf([0, 0, 0, 0, 0]);
     const cases = [
       { asked: { maxRecords: 2 }, expected: [0, 1] },
@@ -51,7 +51,7 @@ describe("a lease", () => {
     }
   });
 
-  test("begins with the records whose last one has ended", () => {
+  test("takes records with an expired lease first", () => {
     const first = leaseRecords(empty, factsOf([0, 0]), request);
     const { group } = postponeRecords(first.group, first.group.lastLeaseId, [1], 500);
     const early = leaseRecords(at(group, 499), factsOf([0], 2), request);
@@ -80,7 +80,7 @@ describe("a lease", () => {
     assert.deepEqual(offsetsOf(leaseRecords(group, factsOf([0, 0, 0, 0], 0), request)), [3]);
   });
 
-  test("never ends early because another clock runs ahead", () => {
+  test("never expires early because another clock runs ahead", () => {
     const { group } = leaseRecords(empty, factsOf([0]), request);
     for (const ms of [0, 1e9]) {
       const taken = groupAt(at(group, 400), { clockId: 2, ms });
@@ -102,7 +102,7 @@ describe("a record", () => {
     assert.deepEqual(acknowledgeRecords(second, second.lastLeaseId, [0, 1]).lost, []);
   });
 
-  test("that no worker has got was not delivered", () => {
+  test("that reached no worker doesn't count as delivered", () => {
     const first = leaseRecords(empty, factsOf([0]), request).group;
     const second = leaseRecords(at(first, 1_000), factsOf([], 1), request).group;
     const undone = undoDelivery(second, second.lastLeaseId, [0]);
@@ -117,7 +117,7 @@ describe("a record", () => {
     assert.deepEqual(acknowledgeRecords(group, 0, [1]).lost, [1]);
   });
 
-  test("is dead after its last delivery, if there is a stream for it", () => {
+  test("is dead after its last delivery, if the group has a dead-letter stream", () => {
     const once = leaseRecords({ ...empty, deadLetterStream: "dead" }, factsOf([0]), request);
     const twice = leaseRecords(at(once.group, 1_000), factsOf([], 1), request);
     assert.deepEqual([offsetsOf(twice), [...twice.dead]], [[0], []]);
@@ -128,7 +128,7 @@ describe("a record", () => {
   });
 });
 
-test("a group without room takes no new records", () => {
+test("a group with too many open records leases no new ones", () => {
   const keys = Array.from({ length: 2 * groupOpenMax }, () => 7);
   const { group, records } = leaseRecords(empty, factsOf(keys), request);
   assert.deepEqual([records.length, group.open.length, group.nextOffset], [1, groupOpenMax, groupOpenMax]);
@@ -215,7 +215,7 @@ class Model {
     return held === undefined || held.endMs <= this.nowMs;
   }
 
-  /** Done, or deleted before. */
+  /** Acknowledged, or deleted before that. */
   #isGone(offset: number): boolean {
     return offset < this.group.nextOffset && !this.group.open.some((record) => record.offset === offset);
   }
@@ -278,7 +278,7 @@ test("whatever workers do, each record is leased to one at a time, in the order 
       }
       model.check();
     }
-    // When all leases have ended, everything that is left can be done.
+    // Once all leases have expired, all remaining records can be acknowledged.
     model.pass(1_000);
     for (let rounds = 0; rounds <= records; rounds++) {
       model.lease(model.group.nextOffset, records, { maxRecords: 100, maxBytes: 10_000, leaseMs: 10 });
@@ -289,7 +289,7 @@ test("whatever workers do, each record is leased to one at a time, in the order 
   fc.assert(property, { numRuns: 500 });
 });
 
-test("a group that is set back leases its records again, and forgets who had them", () => {
+test("a group that is reset leases its records again, and forgets their old leases", () => {
   const { group } = leaseRecords(empty, factsOf([0, 7, 7]), request);
   const again = leaseRecords(resetGroup(group, 1), factsOf([7, 7], 1), request);
   assert.deepEqual(offsetsOf(again), [1]);

@@ -271,7 +271,7 @@ describe("Producers", () => {
     assert.deepEqual([0, 1, 2, 3, 4].map(firstOf), [undefined, undefined, 20, 30, 40]);
   });
 
-  test("of many streams keep recent batches up to a limit, those of the streams that were used last", () => {
+  test("share a limit on recent batches across streams, and evict the least recently used stream", () => {
     const node = new RecentBatches(5);
     const newStream = () => {
       const undo = new UndoList();

@@ -169,7 +169,7 @@ describe("RetentionSchedule", () => {
     assert.equal(only.checks.length, 1);
   });
 
-  test("continues while slow checks run in the background, and never runs two of one stream", async () => {
+  test("continues while slow checks run in the background, and never runs two for one stream", async () => {
     const { clock, streams, schedule } = newSchedule(40);
     const [last] = streams;
     assert.ok(last);

@@ -72,7 +72,7 @@ describe("retention of a stream whose log is being created", () => {
   });
 });
 
-test("the catalogue keeps its last two segments, and every stream, whatever was created and deleted before", async () => {
+test("the catalogue keeps only its last two segments, and loses no stream across creations and deletions", async () => {
   const folder = new MemoryFolder();
   folder.rollAfterBatches = 3;
   const streams = await streamsOf(folder);
@@ -317,7 +317,7 @@ describe("retention by age", () => {
   });
 });
 
-test("retention keeps all young records and drops all outdated segments, for any sequence of events", async () => {
+test("retention keeps all unexpired records and drops all expired segments, for any sequence of events", async () => {
   const ageS = 20;
   const step = fc.oneof(
     fc.record({ kind: fc.constant("append" as const), count: fc.integer({ min: 1, max: 4 }) }),

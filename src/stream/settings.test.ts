@@ -108,7 +108,7 @@ describe("update()", () => {
     await assertRefused(stream.update({ batchMaxBytes: (4 << 20) + 1 }), { reason: "invalid_field" });
   });
 
-  test("changes nothing on a full disk, in later checkpoints neither", async () => {
+  test("changes nothing on a full disk, not even in later checkpoints", async () => {
     const folder = new MemoryFolder();
     folder.rollAfterBatches = 2;
     const stream = await streamOf(folder);
@@ -226,7 +226,7 @@ describe("settings in force", () => {
     await stream.append(large);
   });
 
-  test("appends behind a change in flight are judged by the new settings", async () => {
+  test("appends after a change in flight are checked against the new settings", async () => {
     const folder = new MemoryFolder();
     const stream = await streamOf(folder);
     await stream.append(small);
@@ -239,7 +239,7 @@ describe("settings in force", () => {
     await Promise.all([change, behind, fits]);
   });
 
-  test("the first appends after a restart are judged by the stored settings, in the order of the calls", async () => {
+  test("the first appends after a restart are checked against the stored settings, in the order of the calls", async () => {
     const folder = new MemoryFolder();
     const before = await streamOf(folder);
     await before.update({ recordMaxBytes: 8 });
@@ -255,7 +255,7 @@ describe("settings in force", () => {
     await assertRefused(Promise.reject(refused.reason), { reason: "limit" });
   });
 
-  test("segments end by the new settings from the next append on", async () => {
+  test("segments roll by the new settings from the next append on", async () => {
     const folder = new MemoryFolder();
     const { stream } = await (await streamsOf(folder)).create("a", { segmentMaxBytes: 4 << 20 });
     const segments = () => checkpoints(folder, stream.id).length;

@@ -84,7 +84,7 @@ describe("appends of a producer", () => {
     await assertRefused(send(stream, 1), { reason: "disk_full" });
   });
 
-  test("a retry is answered even if the disk refuses the batch before it", async () => {
+  test("a retry is answered even if the disk rejects the batch before it", async () => {
     const { folder, stream } = await newStream();
     const first = await send(stream, 0);
     folder.refuse = 1;
@@ -320,7 +320,7 @@ describe("the conditions of an append", () => {
     ["has a record that is too large", { recordMaxBytes: 1_000 }, {}],
     ["doesn't fit into the queue of the log", {}, { appendQueueMaxBytes: 20_000 }],
   ] as const) {
-    test(`nothing behind an append that ${what} is stored, if all were sent in one turn`, async () => {
+    test(`nothing after an append that ${what} is stored, if all were sent in one tick`, async () => {
       const folder = await openFolder(temporaryFolder(), undefined, undefined, settings);
       const stream = await (await streamsOf(folder, { limits: { ...defaultLimits, ...limits } })).getForAppend("a");
       await stream.append(payloadOf("first"), {});

@@ -137,7 +137,7 @@ describe("create()", () => {
     assert.equal(folder.log(0)?.batches.filter(({ kind }) => kind === BatchKind.records).length, 1);
   });
 
-  test("rejects other settings than those of a creation in flight when that has succeeded", async () => {
+  test("rejects settings that differ from those of a creation in flight, once that has succeeded", async () => {
     const folder = new MemoryFolder();
     const streams = await streamsOf(folder);
     const first = streams.create("a", {});
@@ -184,7 +184,7 @@ describe("create()", () => {
     await streams.create("c", {});
   });
 
-  test("is limited for each client, also by appends, but not for existing streams", async () => {
+  test("is rate-limited per client, including creations by appends, but not for existing streams", async () => {
     const limits = { streamCreationsMaxPerS: 3 };
     const streams = await streamsOf(new MemoryFolder(), { limits, clock: new ManualClock() });
     const client = { address: "192.0.2.1" };
@@ -355,7 +355,7 @@ describe("delete()", () => {
     assert.deepEqual([...folder.groups()], [0]);
   });
 
-  test("works on a disk that is too full for appends, also as the first change after a restart", async () => {
+  test("works on a disk that is too full for appends, even as the first change after a restart", async () => {
     let folder = new MemoryFolder();
     await (await streamsOf(folder)).create("a", {});
     folder = folder.reopen();
@@ -427,7 +427,7 @@ describe("setPolicy()", () => {
     assert.deepEqual(streams.policy, { version: 1, text: "a" });
   });
 
-  test("moves the catalogue to a field that released versions miss, so that they can't drop the policy", async () => {
+  test("moves the catalogue to a field that released versions don't read, so that they can't drop the policy", async () => {
     const folder = new MemoryFolder();
     folder.rollAfterBatches = 1;
     const streams = await streamsOf(folder);
@@ -635,7 +635,7 @@ function replay(batches: readonly StoredBatch[]): [number, string][] {
   return [...streams];
 }
 
-test("a deletion that is tried again adds nothing to the catalogue until the stream's nodes end its log", async () => {
+test("a retried deletion adds nothing to the catalogue until the stream's nodes close its log", async () => {
   const folder = new MemoryFolder();
   const logs = new StandaloneReplicas(folder, defaultLimits);
   const { describeNew } = logs;

@@ -95,7 +95,7 @@ describe("trim()", () => {
     assert.equal(await again.trim(1), 4);
   });
 
-  test("a trim that a full disk rejected changes nothing, in later checkpoints neither", async () => {
+  test("a trim that a full disk rejected changes nothing, not even in later checkpoints", async () => {
     const folder = new MemoryFolder();
     folder.rollAfterBatches = 2;
     const stream = await streamOf(folder);
@@ -116,7 +116,7 @@ describe("trim()", () => {
     assert.equal(await stream.trim(2), 2);
   });
 
-  test("of all records removes the active segment, too, on a full disk as well", async () => {
+  test("of all records also removes the active segment, even on a full disk", async () => {
     const folder = new MemoryFolder();
     const stream = await streamOf(folder);
     for (let record = 0; record < 2; record++) await stream.append(payloadOf("x".repeat(600_000)));

@@ -114,7 +114,7 @@ describe("stored_max_bytes", () => {
     streams.stop();
   });
 
-  test("rejects the creation of streams, also by an append", async () => {
+  test("rejects the creation of streams, even by an append", async () => {
     const { streams } = await filled();
     const stream = streams.get("a");
     while (streams.storedBytes + 140 <= 10_000) await stream.append(payloadOf("x"));

@@ -1,6 +1,4 @@
-/**
- * A volume that is full to its last byte, and has room again: in one process, and across kills while it is full.
- */
+/** A volume that fills up completely and then has space again, within one process and across kills while it is full. */
 
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -26,7 +24,7 @@ import { Life } from "./support/kill-cycles.ts";
 import type { LoadOrders, Said } from "./support/said.ts";
 import { SmallVolume } from "./support/small-volume.ts";
 
-/** Enough for all that is appended: only what fills it makes it full. */
+/** Large enough for all appends, so that only the filler file makes it full. */
 const mounted = SmallVolume.mount(64 << 20);
 const skip = unless(mounted instanceof SmallVolume, `no tmpfs can be mounted: ${mounted}`);
 
@@ -36,12 +34,12 @@ function volume(): SmallVolume {
 }
 
 const cycles = 5;
-/** Appends work again so soon when there is room, milliseconds. */
+/** Appends must succeed within this many milliseconds once there is space. */
 const againMs = 5_000;
-/** Between appends to a full volume, milliseconds. */
+/** Milliseconds between appends to a full volume. */
 const paceMs = 10;
 
-/** Trims and deletions are begun when appends are refused: they need no room but what the journal holds back. */
+/** Trims and deletions start once appends are rejected. They need only the journal's reserved space. */
 const load: LoadOrders = {
   ...{ groups: 40, busyGroups: 20, inFlight: 40, payloadBytes: { from: 20, to: 3_000 }, largeOneIn: 60 },
   ...{ segmentMaxBytes: 60_000, tailMaxBytes: 60_000, changes: ["trim", "remove"] },
@@ -52,7 +50,7 @@ describe("a volume that is full to its last byte", () => {
     if (mounted instanceof SmallVolume) mounted.clear();
   });
 
-  test(`refuses appends, reads, trims and deletes, goes on when there is room, and starts while it is full (${cycles} times)`, {
+  test(`rejects appends but still reads, trims, deletes and restarts, and resumes when there is space (${cycles} times)`, {
     ...skip,
     timeout: 120_000,
   }, async () => {
@@ -183,8 +181,8 @@ describe("a volume that is full to its last byte", () => {
   });
 
   for (const { name, fillsAt } of [
-    { name: "has made the segment, and not written to it", fillsAt: ".log" },
-    { name: "has made the segment, and not its index", fillsAt: ".index" },
+    { name: "has created the segment but not written to it", fillsAt: ".log" },
+    { name: "has created the segment but not its index", fillsAt: ".index" },
   ]) {
     test(`C017: it gets full when a roll ${name}; the next append works when there is room`, {
       ...skip,
@@ -264,7 +262,7 @@ function make(folder: DataFolder): GroupLog {
   return log;
 }
 
-/** The machine's disk, which is told to be full when a file with this ending was made. */
+/** The real disk, which reports being full once a file with this suffix has been created. */
 function fillingDisk(ending: string, fill: () => void): Disk {
   const disk = nodeDisk();
   return {
@@ -279,8 +277,8 @@ function fillingDisk(ending: string, fill: () => void): Disk {
 }
 
 /**
- * Appends until it is refused for the reserve: what is known of the volume may be half a second old, and until then an
- * append may meet the full volume itself.
+ * Appends until the error names the reserve. The node's view of the volume may be half a second old, so earlier appends
+ * may hit the full volume itself.
  */
 async function refusedForRoom(append: () => Promise<void>): Promise<void> {
   for (const end = performance.now() + againMs; ; ) {
@@ -295,7 +293,7 @@ async function refusedForRoom(append: () => Promise<void>): Promise<void> {
   }
 }
 
-/** At a pace: a node looks twice a second how much is free, and meanwhile appends would use up what the journal has. */
+/** Paced, because a node checks its free space only twice a second, and appends could use up the journal in between. */
 async function firstRefusal(append: () => Promise<void>): Promise<ConnectError> {
   for (const end = performance.now() + againMs; performance.now() < end; ) {
     try {

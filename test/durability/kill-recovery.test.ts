@@ -1,6 +1,6 @@
 /**
- * A process is killed while it starts, again and again, 20 times in all after a life that was killed too: with flushes under way,
- * cuts half done, logs begun anew, trimmed and deleted. Then it starts for good, with all that was acknowledged.
+ * A process is killed under load, with flushes, truncations, installations, trims and deletions in progress. It is then
+ * killed repeatedly during recovery, 20 times in total. The final start must find every acknowledged batch.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,26 +9,26 @@ import { Life } from "./support/kill-cycles.ts";
 import type { Change, LoadOrders } from "./support/said.ts";
 
 const lives = 10;
-/** A life is killed after so many appends, at most. */
+/** Maximum number of appends before a process is killed. */
 const appendsMax = 600;
-/** So often its recovery is, at most. */
+/** Maximum number of kills during the recovery that follows. */
 const killsMax = 5;
-/** A recovery is killed within so many microseconds: about what it takes here. */
+/** A recovery is killed within this many microseconds, which is roughly how long it takes. */
 const withinMicros = 60_000;
 const metAtLeast = 10;
 
-/** Cuts are made to what is not committed, the others to what is: so a folder has one or the other. */
+/** Truncations need uncommitted batches and trims need committed ones, so a folder gets only one of the two. */
 const changes: readonly { name: string; changes: readonly Change[] }[] = [
-  { name: "cuts, deletions and new beginnings", changes: ["cut", "cut", "install", "remove"] },
-  { name: "trims and new beginnings", changes: ["trim", "install"] },
+  { name: "truncations, deletions and installations", changes: ["cut", "cut", "install", "remove"] },
+  { name: "trims and installations", changes: ["trim", "install"] },
 ];
 
 for (const { name, changes: made } of changes) {
-  test(`kill -9 of the recovery, after ${lives} lives with ${name}`, { timeout: 180_000 }, async () => {
+  test(`kill -9 during recovery, after ${lives} runs with ${name}`, { timeout: 180_000 }, async () => {
     const load: LoadOrders = {
       ...{ groups: 60, busyGroups: 30, inFlight: 40, payloadBytes: { from: 20, to: 3_000 }, largeOneIn: 40 },
       ...{ segmentMaxBytes: 80_000, tailMaxBytes: 40_000, changes: made },
-      // So many changes may use up what the ring holds back for them, once in a while: then one is refused, and tried again.
+      // This many changes can occasionally use up the journal's reserved space. One is then rejected and retried.
       changesAfterRefusals: 0,
     };
     const life = new Life("recovery", temporaryFolder());

@@ -1,7 +1,7 @@
 /**
- * A node is killed in the middle of heavy appends, again and again. After each start, at once and without a further append, each
- * stream holds what was acknowledged: in order, once, byte for byte, offsets dense, digests as in the receipts. Unacknowledged
- * batches are complete and in order, or missing.
+ * A node is killed repeatedly under heavy appends. Right after each restart, without a further append, each stream
+ * holds every acknowledged batch: in order, exactly once, byte for byte, with dense offsets and the digests of the
+ * receipts. Unacknowledged batches are either complete and in order, or missing.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -21,14 +21,14 @@ import { StoredChain } from "../support/stored-chain.ts";
 
 const cycles = isLong ? 20 : 5;
 const streams = 200;
-/** Of these, so many are appended to by one pipelined call each; the others by one unary call after the other. */
+/** Number of streams that get one pipelined call each. The others get sequential unary calls. */
 const pipelinedStreams = 20;
 const pipelineDepth = 8;
-/** A node is killed when it has acknowledged so many batches. */
+/** A node is killed after acknowledging this many batches. */
 const acknowledgements = { from: 1, to: 3_000 };
-/** Small batches have up to so many records of up to so many bytes. */
+/** Maximum record count and record size of small batches. */
 const small = { records: 5, bytes: 300 };
-/** One batch in so many is large: it goes to its segment directly. */
+/** One in this many batches is large, and goes directly to its segment. */
 const large = { oneIn: 60, from: 256 << 10, to: 700 << 10 };
 const readsAtOnce = 16;
 
@@ -53,7 +53,7 @@ interface Written {
   attempts: Attempt[];
 }
 
-/** All receipts that were handed out, and the folder after the last kill as reader.py has it. */
+/** All receipts that were handed out, and the folder after the last kill as read by reader.py. */
 let killed: { readonly receipts: readonly AppendResponse[]; readonly read?: ReadByPage } | undefined;
 
 test(`kill -9, ${cycles} times`, { timeout: 900_000 }, async () => {
@@ -166,7 +166,7 @@ test("the second reader finds in the killed folder the batch of every receipt", 
   console.log(`kill: reader.py finds the batches of all ${killed.receipts.length} receipts`);
 });
 
-/** Checks what was written to each stream since the last time; counts the batches that nobody had acknowledged. */
+/** Checks what was written to each stream since the last time; counts the batches that were never acknowledged. */
 async function checkAll(node: NodeProcess, all: readonly Written[]): Promise<{ unacknowledged: number }> {
   const connection = connectTo(node.url);
   let unacknowledged = 0;

@@ -1,6 +1,6 @@
 /**
- * What it costs to go round the ring: after three laps with 500 busy streams flushes were large, though most batches were
- * small. A flush for each stream whenever a file is needed again, or for each batch, would show here.
+ * The cost of journal reclamation: over three laps of the ring with 500 busy streams, flushes must be large although
+ * most batches are small. This catches a flush per batch, or per stream for each reclaimed file.
  */
 
 import assert from "node:assert/strict";
@@ -23,11 +23,11 @@ const ring = { journalFiles: 4, journalFileBytes: 8 << 20 };
 const laps = 3;
 const inFlight = 100;
 const smallMaxBytes = 1000;
-/** One append in so many is a large round. */
+/** One in this many appends is large enough for a direct write. */
 const large = { oneIn: 2000, bytes: 600 << 10 };
 const flushAtLeastBytes = 16 << 10;
 
-test(`${laps} laps of the ring with ${streams} streams take a flush sync for 16 KiB, or a large round, at most`, {
+test(`${laps} laps of the ring with ${streams} streams need at most one flush sync per 16 KiB or direct write`, {
   timeout: 120_000,
 }, async () => {
   const random = seeded(chooseSeed("laps"), large.bytes);

@@ -1,6 +1,6 @@
 /**
- * A node's memory doesn't depend on how much it stores, or on how far its readers are behind. Each test warms the node up with its
- * load, continues with much more of it, and compares the peaks.
+ * A node's memory doesn't depend on how much it stores, or on how far its readers are behind. Each test warms the node
+ * up with its load, continues with much more of it, and compares the peaks.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -18,11 +18,13 @@ import { unless } from "../support/skip.ts";
 const megabyte = 1e6;
 const stream = "fast";
 const warmUpBytes = 160 * megabyte;
-/** The peak depends on when garbage is collected. A node that kept what passes through it would grow by 320 MB or more. */
+/**
+ * The peak depends on when garbage is collected. A node that kept what passes through it would grow by 320 MB or more.
+ */
 const growthMaxBytes = 150 * megabyte;
 const options = { timeout: isLong ? 1_800_000 : 300_000, ...unless(process.platform === "linux", "it reads /proc") };
 
-/** Batches of 200 KB, so many at a time that some go through the journal, and others directly to segments. */
+/** Batches of 200 KB, with enough in flight that some go through the journal, and others directly to segments. */
 const batchRecords = 20;
 const inFlight = 4;
 const writer = new RecordsWriter();
@@ -100,7 +102,7 @@ async function staysFlat(node: NodeProcess, work: () => Promise<unknown>): Promi
   assert.ok(after - before < growthMaxBytes, said);
 }
 
-/** A reader that takes less than 0.5 MB a second. */
+/** A reader that consumes less than 0.5 MB a second. */
 interface SlowReader {
   readonly bytes: number;
   stop(): Promise<void>;

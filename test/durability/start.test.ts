@@ -1,6 +1,6 @@
 /**
- * A start with 10,000 streams and a full ring after a kill: it is ready in bounded time and memory, and every stream ends
- * where it ended. How long it takes is a figure of `npm run bench -- start`; the bounds here are generous.
+ * Recovery after a kill, with 10,000 streams and a full ring: it takes bounded time and memory, and every stream keeps
+ * its end. The bounds are generous. `npm run bench -- start` measures the actual time.
  */
 import assert from "node:assert/strict";
 import * as path from "node:path";
@@ -9,9 +9,9 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { fillAndKill, startLog, startWholeNode } from "./support/full-ring-process.ts";
 
 const streams = 10_000;
-/** Six times what is wanted of a machine with nothing else to do. */
+/** Six times the target for an idle machine. */
 const readyMaxMs = 30_000;
-/** Less than two times the ring, which a start must not hold. */
+/** Less than twice the size of the ring: recovery must not keep the ring in memory. */
 const peakMaxBytes = 480 << 20;
 
 test(`${streams} streams and a full ring after kill -9`, { timeout: 480_000 }, async () => {

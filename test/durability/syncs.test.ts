@@ -1,6 +1,4 @@
-/**
- * What durability costs: syncs and bytes, by the log's own counters, and by strace where it may attach.
- */
+/** The cost of durability in syncs and bytes, measured by the log's counters, and by strace where it can attach. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -15,12 +13,15 @@ import { unless } from "../support/skip.ts";
 
 const streams = 500;
 const inFlight = 64;
-/** Appends of one measurement, and how often each of the two is made. They alternate, as disks have moods. */
+/**
+ * Appends per measurement, and repetitions of each of the two measurements. They alternate, because disk speed varies
+ * over time.
+ */
 const appends = 2_500;
 const rounds = 4;
 /**
- * What many streams may cost more than one, in journal syncs for an append: how many appends gather during a sync is up
- * to the machine's load at that moment. A sync for each stream would make it about nine times as many.
+ * Allowed ratio of journal syncs per append between many streams and one. It needs slack, because the size of a group
+ * commit depends on the machine's load. One sync per stream would give a ratio of about nine.
  */
 const noise = 2;
 
@@ -74,7 +75,7 @@ describe("syncs", () => {
   });
 });
 
-test("a large round is written once", { timeout: 120_000 }, async () => {
+test("a large group commit is written only once", { timeout: 120_000 }, async () => {
   const data = path.join(root, "large");
   const node = await startNode({ data });
   const connection = connectTo(node.url);
@@ -96,7 +97,7 @@ test("a large round is written once", { timeout: 120_000 }, async () => {
   assert.equal(await node.end("SIGTERM"), 0, node.output());
 });
 
-/** Appends small batches, `count` in all, round the streams, many in flight. */
+/** Appends `count` small batches round-robin to the streams, with many in flight. */
 async function appendTo({ client }: Connection, names: readonly string[], count: number): Promise<void> {
   const batch = payload(100);
   let sent = 0;
@@ -118,7 +119,7 @@ async function appendLarge({ client }: Connection, stream: string, count: number
   await Promise.all(Array.from({ length: large.inFlight }, one));
 }
 
-/** A payload of one record after the other, `bytes` in all of their values, at least one record. */
+/** A payload of at least one record, whose values add up to `bytes`. */
 function payload(bytes: number): Uint8Array {
   const writer = new RecordsWriter();
   const value = new Uint8Array(Math.min(bytes, 64 << 10)).fill(0x61);

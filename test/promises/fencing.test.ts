@@ -1,6 +1,6 @@
 /**
- * Two writers take a stream from each other again and again, each by another protocol, as fast as they can. The log shows
- * who had it when: between two fences nothing but the holder's.
+ * Two writers on different protocols take over a stream from each other as fast as they can. Between two fences, the
+ * log must contain only the records of the writer that set the first one.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -14,7 +14,7 @@ import { type RealNode, startRealNode } from "../protocols/support/real-node.ts"
 const takeovers = 40;
 const inFlight = 4;
 const serialsMax = 200;
-/** Each goes on so often though it is out, while the other has its turn. */
+/** Number of appends that a writer still attempts after it was fenced out. */
 const refusalsEach = 4;
 const protocols = ["gRPC", "gRPC-Web over HTTP/1.1", "JSON by fetch over HTTP/1.1"];
 const kinds = { records: "BATCH_KIND_UNSPECIFIED", fence: "BATCH_KIND_FENCE" };
@@ -38,13 +38,13 @@ function callerOf(protocol: string): Caller {
 
 const base64 = (text: string) => Buffer.from(text).toString("base64");
 
-/** What both writers were told. */
+/** The responses that both writers got. */
 interface Told {
   readonly acknowledged: string[];
   readonly refused: string[];
 }
 
-/** Takes the stream over, and appends until it is fenced out; again and again. */
+/** Repeatedly takes over the stream, and appends until it is fenced out. */
 async function write(caller: Caller, stream: string, writer: string, told: Told): Promise<void> {
   for (let turn = 0; turn < takeovers; turn++) {
     const token = `${writer}${turn}`;
@@ -71,7 +71,7 @@ async function write(caller: Caller, stream: string, writer: string, told: Told)
   }
 }
 
-/** All batches of a stream as its log has them: fences by their token, records by their value. */
+/** All batches in a stream's log: fences by their token, records by their value. */
 async function readLog(caller: Caller, stream: string): Promise<{ fence?: string; value?: string }[]> {
   const found: { fence?: string; value?: string }[] = [];
   let lastIndex = -1;

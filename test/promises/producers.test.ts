@@ -1,7 +1,7 @@
 /**
- * The promises to producers, in random runs: several of them, retries, reorderings, epochs, conditions, fences, trims,
- * checkpoints, want of room, and a node that is stopped, killed and left without power at any call of its disk. All answers are
- * compared with those of a naive reader of the log.
+ * The guarantees for producers, in random runs with several producers, retries, reorderings, epochs, conditions,
+ * fences, trims, checkpoints and a full disk. The node is stopped, killed or loses power at any disk call. Every
+ * response is compared with a naive model of the log.
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
@@ -9,7 +9,7 @@ import { runProducers } from "./support/producer-run.ts";
 
 const seeds = 300;
 
-/** Events without which a campaign proves nothing. */
+/** Events that must occur, or the runs prove nothing. */
 const mustHappen = [
   ...["taken", "duplicate", "old duplicate", "sequence_gap", "stale_epoch", "unknown_producer", "forgotten"],
   ...["fenced", "offset_taken", "fence", "trim", "disk_full", "caught up"],
@@ -17,7 +17,7 @@ const mustHappen = [
 ];
 
 describe("producers' appends", () => {
-  test(`are stored once, in order, and answered with the truth, in ${seeds} runs on the simulated disk`, {
+  test(`are stored once, in order, and answered correctly, in ${seeds} runs on the simulated disk`, {
     timeout: 300_000,
   }, async () => {
     const asked = process.env["TAILRACE_TEST_SEED"];

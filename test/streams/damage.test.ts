@@ -1,6 +1,6 @@
 /**
- * Damage on a node that is alone: what is damaged is served to nobody, what comes before it is, and nothing is appended
- * behind it. Other streams go on.
+ * Corruption on a standalone node: corrupt records are never served, earlier ones still are, and the stream rejects
+ * appends. Other streams are unaffected.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -16,11 +16,13 @@ import { type NodeProcess, startNode } from "../support/node-process.ts";
 
 const timeout = 60_000;
 const headerBytes = 128;
-/** Each of these is a batch of its own that goes to its segment at once; four fill the smallest one. */
+/**
+ * Each record of this size is its own batch, written directly to its segment. Four fill a segment of the minimum size.
+ */
 const valueBytes = 300_000;
 const records = 10;
 
-/** A node that serves two streams, as long as `work` lasts. */
+/** Runs a node with two streams for the duration of `work`. */
 async function serving(data: string, work: (connection: Connection, node: NodeProcess) => Promise<void>) {
   const node = await startNode({ data });
   const connection = connectTo(node.url);
@@ -32,7 +34,7 @@ async function serving(data: string, work: (connection: Connection, node: NodePr
   }
 }
 
-/** A stopped node's data folder with a stream of ten records in some segments, and where those are. */
+/** A stopped node's data folder with a stream of ten records in a few segments, and the paths of those segments. */
 async function stopped(): Promise<{ data: string; segments: string[] }> {
   const data = temporaryFolder();
   let segments: string[] = [];
@@ -52,7 +54,7 @@ async function append(client: Connection["client"], stream: string, record: numb
   await client.log.append({ stream, records: [{ value: new Uint8Array(valueBytes).fill(record) }] });
 }
 
-/** Reads on until the end, or until that is refused. */
+/** Reads to the end of the stream, or to the first error. */
 async function readOn(client: Connection["client"], from: number) {
   const read: number[] = [];
   for (let next = BigInt(from); next < records; ) {
@@ -84,7 +86,7 @@ function checkpointBytes(file: string): number {
   return headerBytes + fs.readFileSync(file).readUInt32LE(12);
 }
 
-describe("a damaged stream of a node that is alone", () => {
+describe("a corrupt stream on a standalone node", () => {
   const cases = [
     {
       name: "a bit of a record in a sealed segment",
@@ -125,7 +127,7 @@ describe("a damaged stream of a node that is alone", () => {
     { name: "the first segment", spoil: ([first = ""]: string[]) => fs.rmSync(first), whole: 0, atStart: true },
   ];
   for (const { name, spoil, whole, atStart } of cases) {
-    test(`is read up to the damage and takes nothing more: ${name}`, { timeout }, async () => {
+    test(`is readable up to the corruption and rejects appends: ${name}`, { timeout }, async () => {
       const { data, segments } = await stopped();
       spoil(segments);
       await serving(data, async ({ client }, node) => {
@@ -142,14 +144,14 @@ describe("a damaged stream of a node that is alone", () => {
         assert.equal(refusal.code, Code.DataLoss);
         assert.equal(detailOf(refusal)?.reason, Reason.DAMAGED);
 
-        // Nor is what is missing passed over by who asks for an offset in it.
+        // A read that starts within the missing range fails too, instead of skipping it.
         assert.deepEqual((await readOn(client, whole)).read, []);
 
         const appending = await append(client, "hurt", 99).catch((error: unknown) => ConnectError.from(error));
         assert.ok(appending instanceof ConnectError);
         assert.equal(appending.code, Code.DataLoss);
         assert.match(appending.message, /: groups\/\d+\/1/);
-        // Nobody is told where on the node's machine its data folder is.
+        // Errors don't reveal the path of the data folder.
         for (const { message } of [refusal, appending]) assert.ok(!message.includes(data), message);
         assert.match(detailOf(appending)?.todo ?? "", /tailrace repair/);
         const { stream } = await client.streams.getStream({ name: "hurt" });
@@ -160,7 +162,7 @@ describe("a damaged stream of a node that is alone", () => {
         await append(client, "well", 1);
         assert.equal((await client.streams.getStream({ name: "well" })).stream?.highWatermark, 2n);
       });
-      // It is no other after a kill and a start.
+      // The result is the same after a kill and a restart.
       await serving(data, async ({ client }) => {
         const { read, refusal } = await readOn(client, 0);
         assert.equal(read.length, whole);

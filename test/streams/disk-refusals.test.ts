@@ -1,4 +1,4 @@
-/** Each way in which a volume refuses a node is named as what it is, with what to do about it. */
+/** For each reason why a volume rejects writes, the error names the cause and the remedy. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import * as path from "node:path";
@@ -14,14 +14,14 @@ import { until } from "../support/until.ts";
 
 const timeout = 60_000;
 const nowhere = "http://127.0.0.1:1";
-/** Goes to a segment at once, and so to a new file of each stream. */
+/** Written directly to a segment, so that each stream needs a new file. */
 const value = new Uint8Array(300_000);
 
 const small = SmallVolume.mount(64 << 20, 40);
 const skip = unless(small instanceof SmallVolume, `no tmpfs can be mounted: ${small}`);
 
-describe("a volume that refuses a node", () => {
-  test("for want of inodes, not of space, and takes appends again when there are some", {
+describe("a volume that rejects writes", () => {
+  test("is reported as out of inodes rather than space, and accepts appends again once inodes are free", {
     timeout,
     ...skip,
   }, async () => {
@@ -49,7 +49,7 @@ describe("a volume that refuses a node", () => {
     assert.equal(await node.end("SIGTERM"), 0);
   });
 
-  test("that is mounted read-only, at its start", { timeout, ...skip }, async () => {
+  test("is reported at startup if it is mounted read-only", { timeout, ...skip }, async () => {
     assert.ok(small instanceof SmallVolume);
     small.clear();
     execFileSync("mount", ["-o", "remount,ro", small.folder]);

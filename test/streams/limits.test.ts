@@ -1,6 +1,6 @@
 /**
- * Limits of a whole node on what it holds: how much in all, and how fast streams are created. Both are refused by name, by
- * each protocol's own way of saying so, and can be seen coming.
+ * Node-wide limits on the stored bytes and on the rate of stream creations. Each protocol rejects requests with its own
+ * status and the limit's name, and operators are warned in advance.
  */
 import assert from "node:assert/strict";
 import * as http from "node:http";
@@ -27,7 +27,7 @@ describe("stored_max_bytes", () => {
     return [metrics.get("tailrace_stored_bytes"), metrics.get("tailrace_stored_max_bytes")];
   };
 
-  test("is seen coming, refuses by name, and holds over a kill", { timeout }, async () => {
+  test("warns in advance, is named in the error, and survives a kill", { timeout }, async () => {
     await node.createLarge("full", 25);
     assert.equal(warnings(), 0);
     for (let record = 25; record < 34; record++) await node.append("full", recordOf(record));
@@ -74,7 +74,7 @@ describe("stream_creations_max_per_s", () => {
   before(() => node.start(), { timeout });
   after(() => node.stop("SIGTERM"));
 
-  test("is a client's, whatever it calls by, and says when to come back", { timeout }, async () => {
+  test("applies per client across protocols, and says when to retry", { timeout }, async () => {
     const byRest = (name: string) => fetch(`${node.url}/v1/streams/${name}/records`, { method: "POST", body: "x" });
     const all = await Promise.all(
       Array.from({ length: 20 }, async (_, at) => {

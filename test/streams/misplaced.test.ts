@@ -1,6 +1,6 @@
 /**
- * Files of a stream that are in another one's place, as after a restore under a wrong name: each such stream says what is
- * wrong, serves all that is whole, and loses no file. verify and repair say the same.
+ * Stream files in the wrong place, as after a restore under a wrong name. Each affected stream reports the problem,
+ * serves its intact records, and loses no file. `verify` and `repair` report the same problem.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -16,7 +16,7 @@ import { startNode } from "../support/node-process.ts";
 
 const timeout = 120_000;
 const nowhere = "http://127.0.0.1:1";
-/** A batch each; four fill a segment, so that a stream has three. */
+/** One batch per record. Four fill a segment, so that a stream has three. */
 const valueBytes = 300_000;
 const records = 10;
 const [first, second, last] = [
@@ -31,11 +31,11 @@ type Segments = readonly [first: string, second: string, last: string];
 interface Case {
   readonly name: string;
   readonly spoil: (own: Segments, other: Segments) => void;
-  /** Offsets that are still read. */
+  /** Offsets that are still readable. */
   readonly whole: readonly number[];
-  /** What is said of it; absent: nothing is wrong. */
+  /** The expected description of the problem; absent if there is none. */
   readonly says?: RegExp;
-  /** A repair puts the names right: nothing is lost. */
+  /** A repair corrects the file names, and nothing is lost. */
   readonly isRenamed?: boolean;
 }
 
@@ -130,7 +130,7 @@ const cases: readonly Case[] = [
 
 describe("misplaced files of streams", () => {
   for (const signal of ["SIGTERM", "SIGKILL"] as const) {
-    test(`are named and kept, and all else is served, after ${signal}`, { timeout }, async () => {
+    test(`are reported and kept, and everything else is served, after ${signal}`, { timeout }, async () => {
       const { data, ids } = await stopped(signal);
       const other = segmentsOf(data, ids.get("other") ?? 0);
       for (const { name, spoil } of cases) spoil(segmentsOf(data, ids.get(name) ?? 0), other);
@@ -169,7 +169,10 @@ describe("misplaced files of streams", () => {
   }
 });
 
-/** A repair keeps what is whole before the damage, and all of a stream that lost nothing. Data in quarantine is kept. */
+/**
+ * A repair keeps the intact records before the corruption, and all of a stream that lost nothing. Data in quarantine is
+ * kept.
+ */
 async function repair(data: string, before: ReadonlyMap<string, Buffer>): Promise<void> {
   const repaired = await runCli(nowhere, ["repair", data, "--accept-loss"]);
   assert.equal(repaired.code, 0, repaired.stderr);
@@ -199,7 +202,7 @@ async function repair(data: string, before: ReadonlyMap<string, Buffer>): Promis
   });
 }
 
-/** What verify and repair say of the folder. Changes nothing. */
+/** Checks the reports of `verify` and `repair`. Changes nothing. */
 async function checkCommands(data: string, expected: readonly Case[]): Promise<void> {
   const { stdout, code } = await runCli(nowhere, ["verify", data, "--json"]);
   assert.equal(code, 1);
@@ -211,7 +214,7 @@ async function checkCommands(data: string, expected: readonly Case[]): Promise<v
     const damages = findings.filter(({ kind, stream }) => kind === "damage" && stream === name);
     assert.equal(damages.length > 0, says !== undefined, `${name}: ${JSON.stringify(damages)}`);
     assert.equal(plan.includes(`stream "${name}"`), says !== undefined, `${name}: ${plan}`);
-    // The node and verify name the file and what it holds in the same words.
+    // The node and verify describe the file and its contents in the same words.
     const [misplaced = ""] = says?.source.split(", ") ?? [];
     if (!misplaced.includes("holds")) continue;
     const told = damages.map(({ file, what }) => `${file} ${what.replace("the file ", "")}`);
@@ -257,7 +260,8 @@ async function stopped(signal: "SIGTERM" | "SIGKILL"): Promise<{ data: string; i
   };
   const make = async (connection: ReturnType<typeof connectTo>) => {
     await Promise.all(["other", ...cases.map(({ name }) => name)].map((name) => create(connection, name)));
-    // A frame of the journal records how far all segments are synced: after a kill, what is beyond that can't be told from a torn write.
+    // A frame of the journal records how far all segments are synced: after a kill, corruption beyond that is
+    // indistinguishable from a torn write.
     await connection.client.log.append({ stream: "small", records: [{ value: new Uint8Array(1) }] });
   };
   await serve(data, make, signal);
@@ -286,7 +290,7 @@ function swap(one: string, two: string): void {
   fs.renameSync(`${one}.moved`, two);
 }
 
-/** Moves the place of a batch in the middle, with a right checksum. */
+/** Changes the position in a middle entry of the index, and keeps the checksum valid. */
 function misplaceIndex(file: string): void {
   const bytes = fs.readFileSync(file);
   const at = indexFile.headerBytes + indexFile.entryBytes + indexFile.entryPositionAt;

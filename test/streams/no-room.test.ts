@@ -1,6 +1,6 @@
 /**
- * A disk that has no room now and again: what is refused surely was not written, what is acknowledged is there after the
- * next start, and the same process goes on when there is room.
+ * A disk that is intermittently full: rejected appends are never written, acknowledged ones survive a restart, and the
+ * process resumes by itself once there is space.
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
@@ -18,7 +18,7 @@ import { assertRefused } from "../support/refusal.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 
-/** The real disk, whose writes find no room while it is full. */
+/** The real disk, with a switch that makes writes fail for lack of space. */
 function fickleDisk(): { disk: Disk; isFull: boolean } {
   const real = nodeDisk();
   const fickle = {
@@ -55,8 +55,8 @@ async function valuesOf(streams: LocalStreams, name: string): Promise<string[]> 
   return values;
 }
 
-describe("a disk without room now and again", () => {
-  test("loses nothing, doubles nothing, and needs no restart", { timeout: 60_000 }, async () => {
+describe("a disk that is intermittently full", () => {
+  test("loses nothing, duplicates nothing, and needs no restart", { timeout: 60_000 }, async () => {
     const random = seeded(chooseSeed("no room"), 16);
     const data = temporaryFolder();
     const acknowledged = new Map<string, { id: number; values: string[] }>();
@@ -104,7 +104,7 @@ describe("a disk without room now and again", () => {
   });
 });
 
-describe("an append that the disk refuses", () => {
+describe("an append that the disk rejects", () => {
   const refusals = [
     { code: "ENOSPC", message: /disk is full \(ENOSPC\)/, todo: /^Free space/ },
     { code: noInodes, message: /no free inodes/, todo: /inodes/ },
@@ -114,7 +114,7 @@ describe("an append that the disk refuses", () => {
     { code: "ENFILE", message: /the node's machine has too many files open/, todo: /fs\.file-max/ },
   ];
   for (const { code, message, todo } of refusals) {
-    test(`for ${code} says so, and what to do`, async () => {
+    test(`for ${code} names the cause and the remedy`, async () => {
       const real = nodeDisk();
       let isRefusing = false;
       const open: Disk["open"] = (path, options) => {
@@ -137,7 +137,7 @@ describe("an append that the disk refuses", () => {
 });
 
 describe("a node with too many open files", () => {
-  test("refuses what it can't read or write by that name, and does it when there are fewer", async () => {
+  test("rejects reads and writes with that cause, and recovers when files are closed", async () => {
     const data = temporaryFolder();
     const value = "x".repeat(300_000);
     const before = await openFolder(data);

@@ -1,6 +1,4 @@
-/**
- * Streams on a real folder: what was acknowledged is there after each start, at once, byte for byte.
- */
+/** Streams in a real folder: every acknowledged batch is readable right after each restart, byte for byte. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -39,7 +37,7 @@ async function readAll(stream: Stream): Promise<Uint8Array[]> {
 }
 
 describe("streams on a folder", () => {
-  test("small and large appends to many streams come back after every start", { timeout: 120_000 }, async () => {
+  test("small and large appends to many streams survive every restart", { timeout: 120_000 }, async () => {
     const data = temporaryFolder();
     const random = seeded(chooseSeed("streams on a folder"), 600_000);
     const written = new Map<string, Uint8Array[]>();
@@ -57,7 +55,7 @@ describe("streams on a folder", () => {
         const name = `many/${at % 50}`;
         const value = random.bytes(random.between(0, 40) === 0 ? 500_000 : random.between(0, 2000));
         const stream = await streams.getForAppend(name);
-        // Taken in the order of the calls, so noted in it.
+        // Appends are stored in call order, so they are recorded in that order.
         const values = written.get(name) ?? [];
         written.set(name, [...values, value]);
         const receipt = await stream.append(payloadOfBytes(value));
@@ -73,7 +71,7 @@ describe("streams on a folder", () => {
     await folder.close();
   });
 
-  test("a start takes a new term with the first append, and checkpoints name them all", async () => {
+  test("the first append after each restart begins a new term, and checkpoints list all terms", async () => {
     const data = temporaryFolder();
     for (let start = 1; start <= 3; start++) {
       const { folder, streams } = await open(data);
@@ -81,7 +79,7 @@ describe("streams on a folder", () => {
       const before = (await stream.describe()).nextIndex;
       for (let at = 0; at < 12; at++) await stream.append(payloadOfBytes(new Uint8Array(200_000)));
       const batches = await readStored(stream);
-      // The segment may have its size: then its successor's checkpoint comes first.
+      // The segment may be full, in which case the next segment's checkpoint comes first.
       const kinds = batches.slice(before, before + 2).map(({ kind }) => kind);
       assert.ok(kinds.includes(BatchKind.leaderChange));
       assert.equal(batches.at(-1)?.term, start);
@@ -103,7 +101,7 @@ describe("streams on a folder", () => {
     await folder.close();
   });
 
-  test("deleted streams are gone with their files, and a new one of the name is another", async () => {
+  test("deleting a stream removes its files, and a new stream of that name is a different one", async () => {
     const data = temporaryFolder();
     let { folder, streams } = await open(data);
     const first = await (await streams.getForAppend("a")).append(payloadOfBytes(new Uint8Array(400_000)));

@@ -1,4 +1,6 @@
-/** A start after a clean stop checks no stored batch. Each way to read must find a flipped byte instead of serving it. */
+/**
+ * A start after a clean stop checks no stored batch. Every read API must detect a flipped byte instead of serving it.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -45,7 +47,7 @@ const readers: Record<string, Reader> = {
 
 const places = [
   { name: "the journal", valueBytes: 100, file: /^journal\/\d+$/ },
-  // So large a batch goes to its segment at once.
+  // A batch this large goes directly to its segment.
   { name: "a segment", valueBytes: 300_000, file: /\.log$/ },
 ];
 const parts = [

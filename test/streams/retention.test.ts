@@ -1,6 +1,6 @@
 /**
- * Settings and retention on a real node, which is killed and started again: what was answered holds, what is old goes by
- * itself, and nothing else does. C001 and C019 are cases that other logs got wrong.
+ * Settings and retention on a real node that is killed and restarted: acknowledged changes survive, expired records are
+ * removed, and nothing else is. C001 and C019 are cases that other logs got wrong.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -20,7 +20,7 @@ import { until } from "../support/until.ts";
 
 const timeout = 300_000;
 
-test("a stream that a wrong clock wrote to is told of, and its records go in time", { timeout }, async () => {
+test("a stream written with a wrong clock causes a warning, and its records still expire", { timeout }, async () => {
   const node = new RestartedNode(["--retention-interval", "1s"]);
   const aheadMicros = 400 * 86_400 * 1e6;
   const wrongClock = { ...systemClock, nowMicros: () => systemClock.nowMicros() + aheadMicros };
@@ -61,7 +61,7 @@ describe("settings and retention of a real node", () => {
       return logStart === end;
     });
 
-  test("looks at streams while they are created, appended to, trimmed and deleted", { timeout }, async () => {
+  test("checks streams while they are created, appended to, trimmed and deleted", { timeout }, async () => {
     const { streams, log } = node.client;
     const endMs = performance.now() + 4_000;
     const least = 60;
@@ -81,7 +81,7 @@ describe("settings and retention of a real node", () => {
     assert.equal((await fetch(`${node.url}/readyz`)).status, 200);
   });
 
-  test("settings outlive kills, in the journal and behind a checkpoint", { timeout }, async () => {
+  test("settings survive kills, in the journal and after a checkpoint", { timeout }, async () => {
     await node.createLarge("set", 1);
     const update = async (settings: { retentionBytes?: bigint; recordMaxBytes?: bigint }, version: bigint) => {
       const { stream } = await node.client.streams.updateStream({ name: "set", settings });
@@ -93,7 +93,7 @@ describe("settings and retention of a real node", () => {
     await update({ recordMaxBytes: 310_000n }, 3n);
     for (let record = 1; record < 6; record++) await node.append("set", recordOf(record));
     await node.restart("SIGKILL");
-    // The first call after the start is an append: it is held to them, too.
+    // The first call after the start is an append: the settings apply to it too.
     const { code, detail } = await refusal(node.append("set", new Uint8Array(310_001)));
     assert.deepEqual(
       [code, detail?.reason, detail?.limit?.name, detail?.limit?.value],
@@ -116,7 +116,8 @@ describe("settings and retention of a real node", () => {
   test("C001: a stream that retention emptied keeps its offsets over kills", { timeout }, async () => {
     const id = await node.createLarge("c001", 10, { retentionAgeS: 2n });
     await emptied("c001", 10n);
-    // Its last segment goes, too: what is left is control batches. For a moment that segment may be the only one.
+    // Its last segment is removed too, which leaves only control batches. For a moment that segment may be the only
+    // one.
     await until(async () => {
       const { stream } = await node.client.streams.getStream({ name: "c001" });
       return node.segments(id).length === 1 && Number(stream?.storedBytes) < 10_000;
@@ -140,7 +141,7 @@ describe("settings and retention of a real node", () => {
     assert.equal(await node.append("small", new Uint8Array([3])), 2n);
   });
 
-  test("killed at any moment of emptying streams, it loses no offset and gives nothing back", { timeout }, async () => {
+  test("a kill while streams are emptied loses no offset and restores no record", { timeout }, async () => {
     const random = seeded(chooseSeed("retention and kills"), 4);
     const names = Array.from({ length: 20 }, (_, number) => `emptied/${number}`);
     for (const name of names) await node.client.streams.createStream({ name, settings: { retentionAgeS: 1n } });
@@ -174,7 +175,9 @@ describe("settings and retention of a real node", () => {
     });
   });
 
-  test("by bytes the oldest segments go as they fill, and what is kept is never less", { timeout }, async () => {
+  test("retention by size removes the oldest segments, and never keeps less than retention_bytes", {
+    timeout,
+  }, async () => {
     const retentionBytes = 2n << 20n;
     const id = await node.createLarge("bytes", 0, { retentionBytes });
     let next = 0n;
@@ -194,14 +197,14 @@ describe("settings and retention of a real node", () => {
       assert.ok(start >= first);
       assert.deepEqual(valuesOf(await node.read("bytes", next - 1n)), [recordOf(Number(next - 1n))]);
       await node.restart("SIGKILL");
-      // A look may have come in between.
+      // A retention check may have run in between.
       const [again = 0n, end] = await node.ends("bytes");
       assert.ok(again >= first, `${again} after ${first}`);
       assert.equal(end, next);
     }
   });
 
-  test("a tail that retention overtakes is told of the gap, or ends", { timeout }, async () => {
+  test("a tail that retention overtakes reports the gap, or ends", { timeout }, async () => {
     const stream = "overtaken";
     await node.createLarge(stream, 100);
     let [waiting, isTrimmed] = [2, false];
@@ -211,7 +214,7 @@ describe("settings and retention of a real node", () => {
       for await (const { frame } of node.client.log.tail({ streams, maxBytes: 1 })) {
         if (frame.case !== "heartbeat") told.push(frame);
         if (frame.case !== "batch" || told.length > 1) continue;
-        // It takes nothing more meanwhile, so the node can send no more than what fits on the way.
+        // The client stops reading meanwhile, so the node can send only what fits into the buffers.
         waiting -= 1;
         await until(() => isTrimmed);
       }
@@ -235,7 +238,7 @@ describe("settings and retention of a real node", () => {
     await assertBelow(Promise.reject(fromOffset.reason), logStart, 100n);
   });
 
-  test("C019: an index file that is spoiled makes nothing look old", { timeout }, async () => {
+  test("C019: a corrupt index file makes no record expire early", { timeout }, async () => {
     const id = await node.createLarge("c019", 10);
     const before = node.segments(id);
     const index = (segment: string) => path.join(node.data, "groups", String(id), segment.replace(/\.log$/, ".index"));
@@ -246,7 +249,7 @@ describe("settings and retention of a real node", () => {
       fs.appendFileSync(sealed, new Uint8Array(zeros));
       await node.start();
       await node.client.streams.updateStream({ name: "c019", settings: { retentionAgeS: 3600n + BigInt(zeros) } });
-      // A stream that has to go shows that a round was taken.
+      // A stream whose records expire shows that a retention round has run.
       await node.client.streams.createStream({ name: `round/${zeros}`, settings: { retentionAgeS: 1n } });
       await node.append(`round/${zeros}`, new Uint8Array(1));
       await emptied(`round/${zeros}`, 1n);

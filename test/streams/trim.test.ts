@@ -1,6 +1,6 @@
 /**
- * Streams are trimmed on a real node, which is killed and started again: log start is where it was, records stay what they
- * were, and files go by whole segments. C001, C003, C021 and C026 are cases that other logs got wrong.
+ * Trims on a real node that is killed and restarted: the log start and the records survive, and files are removed in
+ * whole segments. C001, C003, C021 and C026 are cases that other logs got wrong.
  */
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
@@ -75,7 +75,7 @@ describe("trimming a real node", () => {
     assert.deepEqual([code, detail?.reason, detail?.nextOffset], [Code.OutOfRange, Reason.PAST_END, 10n]);
   });
 
-  test("C026: offset 0 is a value, not absence", { timeout }, async () => {
+  test("C026: offset 0 is not mistaken for a missing offset", { timeout }, async () => {
     const value = new Uint8Array([42]);
     assert.equal(await node.append("c026", value), 0n);
     await node.restart("SIGKILL");
@@ -97,7 +97,7 @@ describe("trimming a real node", () => {
     assert.equal(await node.append("c026", value), 1n);
   });
 
-  test("a tail that is overtaken is told of the gap, or ends", { timeout }, async () => {
+  test("a tail that a trim overtakes reports the gap, or ends", { timeout }, async () => {
     const stream = "overtaken";
     await node.createLarge(stream, 100);
     const follow = async (at: { case: "earliest"; value: boolean } | { case: "offset"; value: bigint }) => {
@@ -110,7 +110,7 @@ describe("trimming a real node", () => {
         if (frame.case !== "heartbeat") told.push(frame);
         if (frame.case === "batch" && isFirst) {
           isFirst = false;
-          // It takes nothing more meanwhile, so the node can send no more than what fits on the way.
+          // The client stops reading meanwhile, so the node can send only what fits into the buffers.
           await reached();
           await trimmed;
         }
@@ -154,7 +154,7 @@ describe("trimming a real node", () => {
   });
 });
 
-test("who reads while segments go gets all in order, or is refused", { timeout }, async () => {
+test("a reader gets all records in order, or an error, while segments are removed", { timeout }, async () => {
   const folder = await openFolder(temporaryFolder());
   const streams = await streamsOf(folder);
   const { stream } = await streams.create("s", { segmentMaxBytes: 1 << 20 });

@@ -1,5 +1,5 @@
 /**
- * Makes a data folder with many streams and a full ring, as a kill leaves it, and starts with it.
+ * Creates a data folder with many streams and a full ring, as left by a kill, and measures its recovery.
  * @module
  */
 import { type ChildProcess, spawn } from "node:child_process";
@@ -11,14 +11,14 @@ import type { StartReport } from "./full-ring.ts";
 
 const [runtime, ...program] = runtimeCommand("./full-ring", import.meta.url);
 
-/** What a node took to be ready, from the start of its process on. */
+/** The time and memory that a node needed from the start of its process until it was ready. */
 export interface NodeStart {
   readonly readyMs: number;
-  /** Most memory that it had at once, bytes; not known on every system. */
+  /** Peak memory; not available on every system. */
   readonly peakBytes: number | undefined;
 }
 
-/** Fills a folder and kills who did. */
+/** Fills a folder in a child process, then kills that process. */
 export async function fillAndKill(data: string, streams: number): Promise<{ batches: number; ringBytesUsed: number }> {
   const child = run("fill", data, streams);
   const filled = JSON.parse(await firstLine(child));
@@ -27,12 +27,12 @@ export async function fillAndKill(data: string, streams: number): Promise<{ batc
   return filled;
 }
 
-/** Starts with a folder that was filled, the log alone; looks at all ends, and stops cleanly. */
+/** Opens a filled folder without a node, checks the ends of all logs, and stops cleanly. */
 export async function startLog(data: string): Promise<StartReport> {
   return JSON.parse(await firstLine(run("start", data, 0)));
 }
 
-/** Starts a node with it, until it is ready, and kills it. */
+/** Starts a node on the folder, waits until it is ready, and kills it. */
 export async function startWholeNode(data: string): Promise<NodeStart> {
   const begin = performance.now();
   const node = await startNode({ data });
@@ -43,7 +43,7 @@ export async function startWholeNode(data: string): Promise<NodeStart> {
   return { readyMs, peakBytes: kibibytes === undefined ? undefined : Number(kibibytes) * 1024 };
 }
 
-/** A copy of a folder that was filled: each start changes what it finds. */
+/** Copies a filled folder, because each start modifies it. */
 export function copyOf(data: string, name: string): string {
   const copy = path.join(path.dirname(data), name);
   fs.cpSync(data, copy, { recursive: true });
@@ -67,7 +67,9 @@ async function firstLine(child: ChildProcess): Promise<string> {
   });
   await new Promise<void>((resolve, reject) => {
     child.stdout?.on("data", () => text.includes("\n") && resolve());
-    child.once("close", (code) => (text.includes("\n") ? resolve() : reject(new Error(`it ended with ${code}`))));
+    child.once("close", (code) =>
+      text.includes("\n") ? resolve() : reject(new Error(`the process exited with ${code}`)),
+    );
   });
   return text.slice(0, text.indexOf("\n"));
 }

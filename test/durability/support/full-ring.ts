@@ -1,6 +1,6 @@
 /**
- * A process with many streams and a full ring: `full-ring.ts fill|start DATA STREAMS`. The first makes them, says so and
- * waits to be killed; the second starts with what that left, and says what it took.
+ * A process with many streams and a full ring: `full-ring.ts fill|start DATA STREAMS`. `fill` creates the streams,
+ * reports, and waits to be killed. `start` recovers the folder and reports the cost.
  * @module
  */
 import * as fs from "node:fs";
@@ -14,25 +14,25 @@ import { openDataFolder } from "../../../src/log/data-folder.ts";
 import type { GroupLog, RecoveryReport } from "../../../src/log/types.ts";
 import { streamsOf } from "../../support/streams.ts";
 
-/** What a start took. */
+/** The cost of a start. */
 export interface StartReport {
   readonly report: RecoveryReport;
-  /** From the start of the process on, milliseconds. */
+  /** Time since the process started. */
   readonly readyMs: number;
-  /** CPU until then, all threads, milliseconds: what the start takes on an idle machine, about. */
+  /** CPU time of all threads until then: roughly the duration of the start on an idle machine. */
   readonly cpuMs: number;
-  /** Most memory that the process had at once, bytes. */
+  /** Peak memory of the process. */
   readonly peakBytes: number;
   readonly ringBytesUsed: number;
-  /** Groups whose end, with its digest, is another than when they were written, and groups whose last batch can't be read. */
+  /** Number of groups whose end or digest changed since they were written, or whose last batch can't be read. */
   readonly wrongEnds: number;
 }
 
 const valueBytes = { from: 40, to: 400 };
 const inFlight = 2000;
-/** The ring is as full as it gets where a file was just freed. */
+/** Usage at which the ring counts as full: about the most that it reaches before a file is reclaimed. */
 const fullPart = 0.8;
-/** It has gone round so often, and all streams have files. */
+/** The ring has wrapped this many times, so that all streams have files. */
 const laps = 1.2;
 
 const [mode = "", data = "", streamCount = ""] = process.argv.slice(2);
@@ -42,7 +42,7 @@ console.log(JSON.stringify(said));
 if (mode === "fill") setInterval(() => {}, 1 << 30);
 
 async function fill(count: number): Promise<{ batches: number; ringBytesUsed: number }> {
-  // After a kill, all written data is there, synced or not. So the folder is made without syncs.
+  // After a kill, all written data is there, synced or not. So the folder is filled without syncs.
   const folder = await openDataFolder({
     ...{ path: data, disk: withoutSyncs(), clock: systemClock, hash: systemHash, random: systemRandom },
   });

@@ -1,5 +1,5 @@
 /**
- * Kills a process with a data folder again and again, and checks after each start that it has all that it must have.
+ * Repeatedly kills a process with a data folder, and checks after each restart that no acknowledged data is lost.
  * @module
  */
 import assert from "node:assert/strict";
@@ -12,29 +12,29 @@ import { type End, runSubject } from "./subject-process.ts";
 
 /** When a process is killed. */
 export interface KillIn {
-  /** The phase, as the process calls it. */
+  /** The phase, as the process reports it. */
   readonly phase: string;
-  /** It is killed in one of so many first times that it begins. */
+  /** The kill hits one of the first `times` occurrences of the phase. */
   readonly times: number;
-  /** Microseconds after that, at most. */
+  /** Maximum delay between the start of the phase and the kill. */
   readonly withinMicros: number;
-  /** In so many of the cycles it must have been under way. */
+  /** Minimum number of cycles in which the kill must land within the phase. */
   readonly atLeast: number;
 }
 
 const cycles = 20;
-/** More than one process makes. */
+/** Larger than the number that any one process uses. */
 const serialsEach = 1_000_000;
 const groupsEach = 10_000;
 
-/** One data folder, and the processes that had it. */
+/** One data folder, and the successive processes that open it. */
 export class Life {
   readonly random: Seeded;
   readonly ledger = new Ledger();
   readonly #more: Pick<Orders, "data" | "dump" | "freeSpaceReserve">;
   #starts = 0;
 
-  /** `folder`: for what is not the log's. */
+  /** @param folder Holds the dump, and by default the data folder. */
   constructor(name: string, folder: string, more: Partial<Pick<Orders, "data" | "freeSpaceReserve">> = {}) {
     this.random = seeded(chooseSeed(name), 16);
     this.#more = { data: path.join(folder, "data"), dump: path.join(folder, "dump"), ...more };
@@ -58,7 +58,7 @@ export class Life {
     });
   }
 
-  /** Starts for good, twice: what an unclean stop leaves, and what a clean one does. */
+  /** Starts twice without a kill, to check recovery from both an unclean and a clean stop. */
   async end(): Promise<void> {
     for (let start = 0; start < 2; start++) {
       const { how } = await this.run(undefined, () => undefined);
@@ -68,7 +68,7 @@ export class Life {
 
   #check({ groups, files }: Found): void {
     this.ledger.check(groups, fs.readFileSync(this.#more.dump));
-    // Nothing reads what no record calls for; but it must not stay for ever.
+    // Files that no record refers to are never read, but recovery must still remove them.
     for (const group of groups) {
       const own = files.filter((name) => name.startsWith(`${group.group}/`));
       const [log] = own.map((name) => name.split("/")[1]);
@@ -80,7 +80,7 @@ export class Life {
     }
     const there = new Set(groups.map(({ group }) => `${group}`));
     const stray = files.find((name) => !there.has(name.split("/")[0] ?? ""));
-    assert.equal(stray, undefined, `${stray} is there, and its group is not`);
+    assert.equal(stray, undefined, `${stray} exists, but its group doesn't`);
   }
 }
 
@@ -105,5 +105,5 @@ export async function killCycles(name: string, folder: string, load: LoadOrders,
   console.log(
     `${name}: ${life.ledger.acknowledged} batches acknowledged; killed ${cycles} times, ${met} of them within ${kill.phase}`,
   );
-  assert.ok(met >= kill.atLeast, `only ${met} of ${cycles} kills met ${kill.phase}`);
+  assert.ok(met >= kill.atLeast, `only ${met} of ${cycles} kills landed within ${kill.phase}`);
 }

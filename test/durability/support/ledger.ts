@@ -1,6 +1,6 @@
 /**
- * What must be in the logs of a process that was killed, by what it had said; and whether it is.
- * The bytes are checked by the page of their format alone (docs/format.md): it shares no code with the log.
+ * Tracks what the logs of a killed process must contain according to its reports, and checks them. The bytes are
+ * verified against docs/format.md alone, without sharing code with the log.
  * @module
  */
 import assert from "node:assert/strict";
@@ -13,25 +13,25 @@ const headerBytes = 128;
 const [digestAt, digestBytes] = [96, 32];
 const kinds = { records: 0, checkpoint: 1, leaderChange: 2 };
 
-/** A batch that the process acknowledged, or that was there after a start: it must stay. */
+/** A batch that the process acknowledged, or that recovery found. It must never be lost. */
 interface Kept {
   readonly serial: number;
-  /** Of the digest as many hexadecimal digits as were said. */
+  /** The reported prefix of the digest, in hexadecimal. */
   readonly digest: string;
 }
 
-/** A change that was begun and is not over: the log is as before it, or as after. */
+/** A change in progress. The log must be in the state either before or after it. */
 interface Pending {
   readonly change: "cut" | "install" | "trim" | "remove" | "make";
   readonly index: number;
 }
 
 interface Group {
-  /** By index; checkpoints that the log put between them are not told of. */
+  /** By index; the checkpoints that the log adds are not reported. */
   kept: Map<number, Kept>;
   baseIndex: number;
   term: number;
-  /** Serials that were refused, cut off, or went with a log that another replaced: none may be there. */
+  /** Serials of batches that were rejected, truncated or replaced with their log. None may reappear. */
   readonly gone: Set<number>;
   pending: Pending | undefined;
 }
@@ -40,11 +40,11 @@ interface Batch {
   readonly kind: number;
   readonly index: number;
   readonly digest: string;
-  /** None: a checkpoint. */
+  /** Undefined for a checkpoint. */
   readonly serial: number | undefined;
 }
 
-/** Keeps what was said, and compares it with what is found. */
+/** Records the reports, and compares them with what recovery finds. */
 export class Ledger {
   readonly #groups = new Map<number, Group>();
   /** Groups that were deleted. */
@@ -108,16 +108,16 @@ export class Ledger {
     }
   }
 
-  /** Compares; what is there beyond what was acknowledged must stay from now on. */
+  /** Checks the recovered logs. Unacknowledged batches that recovery kept must not be lost later either. */
   check(found: readonly FoundGroup[], dump: Uint8Array): void {
     let at = 0;
     const there = new Set<number>();
     for (const { group, baseIndex, bytes, term, damage } of found) {
       there.add(group);
-      assert.equal(damage, undefined, `group ${group} is called damaged`);
+      assert.equal(damage, undefined, `group ${group} is reported as corrupt`);
       assert.ok(!this.#removed.has(group), `group ${group} was deleted, and is back`);
       const known = this.#groups.get(group);
-      assert.ok(known, `group ${group} was never made`);
+      assert.ok(known, `group ${group} was never created`);
       const batches = readBatches(group, baseIndex, dump.subarray(at, at + bytes));
       at += bytes;
       this.#compare(group, known, { baseIndex, term, batches });
@@ -134,7 +134,7 @@ export class Ledger {
 
   #of(group: number): Group {
     const known = this.#groups.get(group);
-    assert.ok(known, `group ${group} was never made`);
+    assert.ok(known, `group ${group} was never created`);
     return known;
   }
 
@@ -143,7 +143,7 @@ export class Ledger {
     this.#removed.add(group);
   }
 
-  /** The change that is pending is made. */
+  /** Applies the pending change. */
   #settle(group: Group): void {
     const { pending } = group;
     group.pending = undefined;
@@ -175,13 +175,13 @@ export class Ledger {
       const kept = known.kept.get(index);
       left.delete(index);
       if (kept) {
-        assert.equal(serial, kept.serial, `group ${number}: batch ${index} is another`);
+        assert.equal(serial, kept.serial, `group ${number}: batch ${index} has changed`);
         assert.equal(digest.slice(0, kept.digest.length), kept.digest, `group ${number}: digest of batch ${index}`);
       }
       if (serial === undefined) continue;
       assert.ok(
         !known.gone.has(serial),
-        `group ${number}: batch ${index} with serial ${serial} was refused or cut off, and is there`,
+        `group ${number}: batch ${index} with serial ${serial} was rejected or truncated, but exists`,
       );
       assert.ok(serial > lastSerial, `group ${number}: serial ${serial} comes after ${lastSerial}`);
       lastSerial = serial;
@@ -191,7 +191,7 @@ export class Ledger {
     assert.equal(missing, undefined, `group ${number}: batch ${missing} is gone; it ends at ${batches.at(-1)?.index}`);
   }
 
-  /** Whether a change that was begun has been made. */
+  /** Whether the pending change took effect. */
   #isMade(known: Group, { change, index }: Pending, found: { baseIndex: number; batches: readonly Batch[] }): boolean {
     if (change === "trim" || change === "install") return found.baseIndex === index;
     if (change !== "cut") return false;
@@ -226,7 +226,7 @@ function readBatches(group: number, baseIndex: number, dump: Uint8Array): Batch[
     chained.set(digest, digestAt - 4);
     const expected = createHash("sha256").update(chained).digest();
     assert.ok(expected.equals(bytes.subarray(at + digestAt, at + headerBytes)), `${where}: digest`);
-    if (index === baseIndex) assert.equal(kind, kinds.checkpoint, `${where} is the first, and no checkpoint`);
+    if (index === baseIndex) assert.equal(kind, kinds.checkpoint, `${where} is the first batch, but not a checkpoint`);
     if (kind === kinds.checkpoint) {
       assert.ok(Buffer.from(payload.subarray(8, 40)).equals(digest), `${where}: digest of the batch before`);
     }

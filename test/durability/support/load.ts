@@ -1,6 +1,6 @@
 /**
- * A load on the logs of a data folder, without end: appends, and changes of logs beside them. All that is acknowledged is
- * said before anything else happens.
+ * An endless load on the logs of a data folder: appends, and other changes alongside them. Each acknowledgement is
+ * reported before anything else happens.
  * @module
  */
 
@@ -17,12 +17,12 @@ import { type Seeded, seeded } from "../../support/seeded.ts";
 import { payloadOf, recordsOf } from "./payloads.ts";
 import type { Change, LoadOrders, Orders, Said } from "./said.ts";
 
-/** Batches that are larger than any round that is journaled. */
+/** Sizes of batches that are too large for the journal. */
 const large = { from: 70 << 10, to: 200 << 10 };
-/** One append in so many begins a term. */
+/** One in this many appends begins a term. */
 const beginsOneIn = 200;
 /** Pause after a rejection. */
-const refusalPauseMs = 2;
+const rejectionPauseMs = 2;
 const dayMicros = 86_400e6;
 const hexDigits = 32;
 
@@ -37,10 +37,10 @@ class Load {
   readonly #say: (said: Said) => void;
   readonly #random: Seeded;
   readonly #groups: number[];
-  /** Groups with a change on its way: one at a time. */
+  /** Groups with a change in progress. Each has at most one at a time. */
   readonly #changing = new Set<number>();
   readonly #beginning = new Set<number>();
-  #refusals = 0;
+  #rejections = 0;
   #serial: number;
   #nextGroup: number;
 
@@ -71,11 +71,11 @@ class Load {
     return this.#folder.log(group);
   }
 
-  /** As who leads a log does before it appends. */
+  /** Prepares a log as a leader does before it appends. */
   async #prepare(log: GroupLog): Promise<void> {
     await log.lastCheckpoint();
     this.#rollBy(log);
-    // The other changes are made to what is committed, a cut to what is not.
+    // Truncations need uncommitted batches, and the other changes need committed ones.
     if (this.#load.changes.includes("cut")) return;
     if (log.durableEnd.index > 0) log.setCommit(log.durableEnd.index);
     log.onDurable(() => log.setCommit(log.durableEnd.index));
@@ -96,7 +96,7 @@ class Load {
     try {
       await made;
     } catch (error) {
-      this.#say(["unchanged", group, this.#whyRefused(error)]);
+      this.#say(["unchanged", group, this.#rejectionCause(error)]);
       return;
     }
     this.#say(["made", group]);
@@ -118,19 +118,19 @@ class Load {
       const begins = this.#random.between(1, beginsOneIn) === 1 && !this.#beginning.has(log.group);
       const serial = this.#serial++;
       const append = begins ? this.#beginTerm(log, serial) : this.#append(log, serial, this.#random.between(from, to));
-      await append.catch((error: unknown) => this.#refused(log.group, serial, error));
+      await append.catch((error: unknown) => this.#rejected(log.group, serial, error));
     }
   }
 
-  /** Appends to a log that is being removed are refused; and all are while the disk is full. */
-  async #refused(group: number, serial: number, error: unknown): Promise<void> {
+  /** Handles an append that was rejected because its log is being removed or the disk is full. */
+  async #rejected(group: number, serial: number, error: unknown): Promise<void> {
     if (isRemoval(error)) return;
-    this.#say(["refused", group, serial, this.#whyRefused(error)]);
+    this.#say(["refused", group, serial, this.#rejectionCause(error)]);
     await this.#readLast(group).catch(unlessRemoved);
-    await new Promise((resolve) => setTimeout(resolve, refusalPauseMs));
+    await new Promise((resolve) => setTimeout(resolve, rejectionPauseMs));
   }
 
-  /** Reads go on, whatever is refused. */
+  /** Checks that reads still work while appends are rejected. */
   async #readLast(group: number): Promise<void> {
     const log = this.#logOf(group);
     if (!log || this.#changing.has(group) || log.durableEnd.index === 0) return;
@@ -139,9 +139,9 @@ class Load {
     if (last?.index !== belowIndex - 1) throw new Error(`batch ${belowIndex - 1} of group ${group} can't be read`);
   }
 
-  #whyRefused(error: unknown): string {
+  #rejectionCause(error: unknown): string {
     if (!(error instanceof NoRoomError) || this.#load.changesAfterRefusals === undefined) throw error;
-    this.#refusals += 1;
+    this.#rejections += 1;
     return `${error.code}: ${error.message}`;
   }
 
@@ -151,7 +151,7 @@ class Load {
     this.#say(["acked", log.group, index, serial, Buffer.from(digest).toString("hex", 0, hexDigits / 2)]);
   }
 
-  /** As a leader that was just elected does. */
+  /** Begins a term like a newly elected leader. */
   async #beginTerm(log: GroupLog, serial: number): Promise<void> {
     this.#beginning.add(log.group);
     try {
@@ -171,11 +171,11 @@ class Load {
       await new Promise((resolve) => setTimeout(resolve, this.#random.between(0, 4)));
       const group = this.#groups[this.#random.between(0, this.#groups.length - 1)];
       const log = group === undefined ? undefined : this.#logOf(group);
-      if (!log || this.#changing.has(log.group) || this.#refusals < (this.#load.changesAfterRefusals ?? 0)) continue;
+      if (!log || this.#changing.has(log.group) || this.#rejections < (this.#load.changesAfterRefusals ?? 0)) continue;
       this.#changing.add(log.group);
       await this.#change(change, log).catch((error: unknown) => {
-        this.#say(["unchanged", log.group, this.#whyRefused(error)]);
-        // A log whose removal was refused goes on.
+        this.#say(["unchanged", log.group, this.#rejectionCause(error)]);
+        // A log whose removal was rejected stays in use.
         if (!this.#groups.includes(log.group)) this.#groups.push(log.group);
       });
       this.#changing.delete(log.group);
@@ -195,7 +195,7 @@ class Load {
     }
   }
 
-  /** Near the end, within the tail most likely, or far below it. */
+  /** Truncates either near the end, probably among the unflushed batches, or far below it. */
   async #cut(log: GroupLog): Promise<void> {
     const back = this.#random.between(0, 1) === 0 ? 4 : 400;
     const lowest = Math.max(log.base.index + 1, log.commit.index);
@@ -207,7 +207,7 @@ class Load {
   }
 
   async #remove(log: GroupLog): Promise<void> {
-    // While the disk is full none can be made in place of those that go.
+    // While the disk is full, removed groups can't be replaced, so keep at least half of them.
     if (this.#groups.length <= this.#load.groups / 2) {
       await this.#make();
       return;
@@ -232,7 +232,8 @@ class Load {
     const { index, offset, term } = log.durableEnd;
     const at = { index: index + this.#random.between(0, 1000), baseOffset: offset + this.#random.between(0, 1000) };
     const checkpoint = this.#checkpoint(log.group, { ...at, term: term + 1 });
-    // A replica that begins a term leads, and gets no checkpoint: one of a later term would end its own term.
+    // A replica that begins a term is the leader, and must not get a checkpoint: one of a later term would end its own
+    // term.
     if (this.#beginning.has(log.group)) return;
     this.#beginning.add(log.group);
     try {
@@ -244,7 +245,7 @@ class Load {
     }
   }
 
-  /** A checkpoint of another replica's log, which went on without us. */
+  /** A checkpoint from another replica whose log is ahead of this one. */
   #checkpoint(group: number, at: { index: number; baseOffset: number; term: number }): Uint8Array {
     const digestBefore = this.#random.bytes(32);
     const payload = checkpointPayload(at.term, digestBefore, new Uint8Array(100).fill(group));

@@ -1,5 +1,5 @@
 /**
- * Payloads that are known by group and serial alone, so that two processes need not tell each other.
+ * Payloads derived from group and serial number, so that two processes can compute them independently.
  * @module
  */
 import { putU32, putU64 } from "../../../src/base/bytes.ts";
@@ -7,7 +7,7 @@ import { putU32, putU64 } from "../../../src/base/bytes.ts";
 /** Serial and group come first. */
 export const payloadMinBytes = 12;
 
-/** The payload with this serial; nothing but its length is free. */
+/** The payload with this serial; only its length can be chosen. */
 export function payloadOf(group: number, serial: number, bytes: number): Uint8Array {
   const payload = new Uint8Array(bytes);
   const words = new Uint32Array(payload.buffer, 0, bytes >>> 2);

@@ -1,48 +1,48 @@
 /**
- * What a log that runs in a process of its own is asked to do, and what it says of it: one JSON value a line, written
- * before the process goes on, so that a kill loses nothing that was said.
+ * The orders for a subject process, and its reports. Each report is one line of JSON, written before the process
+ * continues, so that a kill loses none.
  * @module
  */
 
-/** What is asked of one process. */
+/** The orders for one process. */
 export interface Orders {
   /** The data folder. */
   readonly data: string;
-  /** A file for all that the logs hold after the start. */
+  /** The file to which the logs are dumped after recovery. */
   readonly dump: string;
-  /** What to do then, until the end. Nothing: the folder is closed, and the process ends. */
+  /** The load to run until the process is killed. Without one, the process closes the folder and exits. */
   readonly load?: LoadOrders;
-  /** Payloads of this process have serials from here on. */
+  /** First serial number for this process's payloads. */
   readonly firstSerial: number;
-  /** Groups that were never there begin here. */
+  /** First id for new groups. */
   readonly firstGroup: number;
   readonly seed: number;
-  /** Part of the volume that appends leave; the log's own default if left out. */
+  /** Fraction of the volume that appends leave free. Defaults to the log's own setting. */
   readonly freeSpaceReserve?: number;
 }
 
-/** A load without end. */
+/** An endless load. */
 export interface LoadOrders {
-  /** So many groups are kept there. */
+  /** Number of groups to maintain. */
   readonly groups: number;
-  /** Appends on their way, all groups together. */
+  /** Appends in flight across all groups. */
   readonly inFlight: number;
-  /** Most appends go to so many of the groups, the first ones; one in eight to any. */
+  /** Most appends go to the first `busyGroups` groups. One in eight goes to any group. */
   readonly busyGroups: number;
   readonly payloadBytes: { readonly from: number; readonly to: number };
-  /** One append in so many is larger than a round that is journaled; 0: none is. */
+  /** One in this many appends is too large for the journal; 0 for none. */
   readonly largeOneIn: number;
   readonly segmentMaxBytes: number;
   readonly tailMaxBytes: number;
-  /** What is done to logs beside appending, all the time. */
+  /** Changes that run continuously alongside the appends. */
   readonly changes: readonly Change[];
-  /** The disk may be full: appends may be refused, and changes begin after so many refusals only. */
+  /** If set, a full disk may reject appends, and changes begin only after this many rejections. */
   readonly changesAfterRefusals?: number;
 }
 
 export type Change = "cut" | "remove" | "install" | "trim";
 
-/** A group as the process has it after its start, in the order of the dump. */
+/** A group as recovery found it. Groups are listed in the order of the dump. */
 export interface FoundGroup {
   readonly group: number;
   readonly baseIndex: number;
@@ -52,10 +52,10 @@ export interface FoundGroup {
   readonly damage?: string;
 }
 
-/** All that the process has after its start. */
+/** Everything that recovery found. */
 export interface Found {
   readonly groups: readonly FoundGroup[];
-  /** Paths of the files below `groups/`, in no order. */
+  /** Paths of the files below `groups/`, in no particular order. */
   readonly files: readonly string[];
 }
 
@@ -63,7 +63,7 @@ export type Said =
   | readonly ["opening"]
   | readonly ["open", { readonly kind: string; readonly keptBytes: number; readonly truncatedBytes: number }]
   | readonly ["found", Found]
-  /** Something begins, or is over, that the process may be killed in. */
+  /** Start or end of a phase in which the process may be killed. */
   | readonly ["begins", string]
   | readonly ["over", string]
   | readonly ["making" | "made" | "removing" | "removed", number]
@@ -71,10 +71,10 @@ export type Said =
   | readonly ["acked", number, number, number, string]
   /** Group and index. */
   | readonly ["cutting" | "cut" | "trimming" | "trimmed" | "installing" | "installed", number, number]
-  /** Group, serial, why: the disk is full, and nothing of it was written. */
+  /** Group, serial and cause: the disk was full, and the batch was not written. */
   | readonly ["refused", number, number, string]
-  /** Group, why: the change that was begun was refused for want of room. */
+  /** Group and cause: the pending change was rejected for lack of space. */
   | readonly ["unchanged", number, string]
-  /** Group and term: a vote of ours is durable. */
+  /** Group and term: this replica's vote is durable. */
   | readonly ["voted", number, number]
   | readonly ["failed", string];

@@ -1,5 +1,5 @@
 /**
- * A small file system in memory, which can be filled to its last byte. It needs the right to mount.
+ * A small file system in memory, which can be filled to its last byte. Requires permission to mount.
  * @module
  */
 import { execFileSync } from "node:child_process";
@@ -22,7 +22,10 @@ export class SmallVolume {
     this.#filler = path.join(folder, "filler");
   }
 
-  /** Mounts one until the tests of the file are done; or says why it can't. @param inodes How many files it has room for. */
+  /**
+   * Mounts a volume for the duration of the test file, or returns why it can't.
+   * @param inodes Maximum number of files.
+   */
   static mount(bytes: number, inodes?: number): SmallVolume | string {
     const limits = `size=${bytes}${inodes === undefined ? "" : `,nr_inodes=${inodes}`}`;
     return SmallVolume.#mount(bytes, (folder) => run("mount", "-t", "tmpfs", "-o", limits, "tailrace-test", folder));
@@ -56,7 +59,7 @@ export class SmallVolume {
     const unmount = () => {
       if (!isMounted) return;
       isMounted = false;
-      // Also where a process that a failed test left still has files open there.
+      // Unmount lazily: a process left by a failed test may still have files open.
       execFileSync("umount", ["-l", folder], { stdio: "ignore" });
       fs.rmdirSync(folder);
     };
@@ -65,12 +68,12 @@ export class SmallVolume {
     return new SmallVolume(folder, bytes);
   }
 
-  /** Removes all that is there. */
+  /** Removes all files. */
   clear(): void {
     for (const name of fs.readdirSync(this.folder)) fs.rmSync(path.join(this.folder, name), { recursive: true });
   }
 
-  /** Takes all the room that there is. @throws {Error} There is more than the volume has: it is not mounted any more. */
+  /** Uses up all free space. @throws {Error} More was written than the volume holds, so it is no longer mounted. */
   fill(): void {
     const file = fs.openSync(this.#filler, "a");
     try {
@@ -80,7 +83,7 @@ export class SmallVolume {
     }
   }
 
-  /** Gives the room back. */
+  /** Frees the space that `fill` used. */
   empty(): void {
     fs.rmSync(this.#filler);
   }
@@ -97,7 +100,7 @@ function writeUntilFull(file: number, piece: Buffer, volumeBytes: number): void 
     if (error instanceof Error && "code" in error && error.code === "ENOSPC") return;
     throw error;
   }
-  // A test that goes on after its end would fill the machine's own disk.
+  // A test that keeps running after the unmount would fill the machine's own disk.
   fs.ftruncateSync(file, 0);
   throw new Error(`more than the ${volumeBytes} bytes of the small volume were written: it is not mounted any more`);
 }

@@ -1,5 +1,5 @@
 /**
- * A process with a data folder, as its parent has it: hears what it says, and kills it.
+ * Runs a subject process, reads its reports, and kills it.
  * @module
  */
 import assert from "node:assert/strict";
@@ -9,7 +9,7 @@ import type { Orders, Said } from "./said.ts";
 
 const command = runtimeCommand("./subject", import.meta.url);
 
-/** A test that fails leaves its process running: it ends with the tests. */
+/** A failing test leaves its process running, so these are killed on exit. */
 const running = new Set<ChildProcess>();
 process.once("exit", () => {
   for (const child of running) child.kill("SIGKILL");
@@ -25,8 +25,8 @@ export interface End {
 }
 
 /**
- * Runs a process to its end. `hear` is called with all that it says, in order; what it gives is when to kill: so many
- * microseconds later.
+ * Runs a process until it exits. `hear` gets each report in order, and may return a delay in microseconds after which
+ * the process is killed.
  */
 export async function runSubject(
   orders: Orders,
@@ -72,7 +72,7 @@ export async function runSubject(
   return { how, underWay, begun };
 }
 
-/** Timers are too coarse for what takes less than a millisecond. */
+/** Busy-waits for short delays, because timers are too coarse for them. */
 function killLater(child: ChildProcess, micros: number): void {
   const at = performance.now() + micros / 1000;
   if (micros < 2000) {
@@ -81,7 +81,7 @@ function killLater(child: ChildProcess, micros: number): void {
   } else setTimeout(() => child.kill("SIGKILL"), micros / 1000);
 }
 
-/** How changes begin and end. */
+/** The reports at the start and end of each change. */
 const changes = new Map([
   ["making", "made"],
   ["removing", "removed"],
@@ -100,6 +100,6 @@ function note(said: Said, underWay: Set<string>, begun: Map<string, number>): vo
     begun.set(begins, (begun.get(begins) ?? 0) + 1);
   }
   if (over !== undefined) underWay.delete(over);
-  // Which change it was, is not said.
+  // The report doesn't say which change was rejected.
   if (said[0] === "unchanged") for (const change of changes.keys()) underWay.delete(change);
 }

@@ -1,6 +1,6 @@
 /**
- * A data folder in a process of its own, which is there to be killed: opens it, writes down all that it holds, then
- * appends to its logs and changes them without end. `subject.ts ORDERS`, in JSON.
+ * The process that the tests kill. It opens a data folder, dumps its contents, then appends to its logs and changes
+ * them forever. Usage: `subject.ts ORDERS`, with the orders in JSON.
  * @module
  */
 import * as fs from "node:fs";
@@ -81,7 +81,7 @@ async function dumpLog(log: GroupLog, file: number): Promise<FoundGroup> {
   return { group: log.group, baseIndex: log.base.index, bytes, term: log.vote.term, ...damage };
 }
 
-/** The pipe may be full for a moment: its reader works too. */
+/** Writes a report synchronously. Retries while the pipe is full, because its reader may be busy. */
 function say(said: Said): void {
   const line = Buffer.from(`${JSON.stringify(said)}\n`);
   for (let written = 0; written < line.length; ) {

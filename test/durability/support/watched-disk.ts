@@ -1,5 +1,5 @@
 /**
- * The machine's disk, which tells what the log does with it: so a kill can be made to meet it.
+ * The real disk, instrumented to report the phases of the log's work, so that a kill can be aimed at one.
  * @module
  */
 import { viewOf } from "../../../src/base/bytes.ts";
@@ -7,17 +7,18 @@ import type { Disk, DiskFile } from "../../../src/host/disk.ts";
 import { nodeDisk } from "../../../src/host/node-disk.ts";
 import { FrameKind, frameHeader, RecordKind, recordHeader } from "../../../src/log/format.ts";
 
-/** Told of the begin and the end of what the log does. */
+/** Notified when a phase begins and ends. */
 export interface Watcher {
   begins(what: string): void;
   over(what: string): void;
 }
 
 /**
+ * The phases:
  * - `flush`: a segment is written and synced.
- * - `carry`: a frame with copies of batches is written and synced.
- * - `reuse`: a snapshot is, at the beginning of a file of the ring.
- * - `cut files`: files are being cut, from the record's frame to that of `cut done`.
+ * - `carry`: a frame with relocated batches is written and synced.
+ * - `reuse`: the snapshot at the start of a journal file is written and synced.
+ * - `cut files`: segments are truncated, from the frame with the `cut` record to the one with `cut done`.
  */
 export function watchedDisk(watcher: Watcher): Disk {
   const disk = nodeDisk();
@@ -58,7 +59,7 @@ function watchJournal(file: DiskFile, watcher: Watcher): void {
   };
   file.sync = async () => {
     await sync();
-    // A cut of files goes on until the frame that says that it is done.
+    // A truncation of segments lasts until the frame that records its completion.
     for (const what of begun) if (what !== "cut files") watcher.over(what.replace(/ done$/, ""));
     begun = [];
   };

@@ -1,5 +1,5 @@
 /**
- * All that was asked of a stream and answered, beside all that its log holds; and whether the two agree.
+ * Records all appends to a stream with their responses, and checks that they agree with the stream's log.
  * @module
  */
 import assert from "node:assert/strict";
@@ -9,29 +9,29 @@ import type { TailraceError } from "../../../src/base/errors.ts";
 import { RecordsWriter } from "../../../src/base/records-writer.ts";
 import type { GroupLog } from "../../../src/log/types.ts";
 import type { AppendAnswer } from "../../../src/stream/types.ts";
-import { type Conditions, type Expected, hex, NaiveState, tellingOf, toldBy } from "./naive-log.ts";
+import { type Conditions, type Expected, hex, NaiveState, summaryOfCheckpoint, summaryOfState } from "./naive-log.ts";
 
-/** One append, numbered in the order of the calls: its payload says which it is. */
+/** One append, numbered in call order. Its payload contains the number. */
 export interface Call extends Conditions {
   readonly number: number;
   readonly recordCount: number;
-  /** Absent: nobody lived to hear it. */
-  outcome?: { readonly answer: AppendAnswer } | { readonly refusal: TailraceError };
+  /** Absent if the node died before it responded. */
+  outcome?: { readonly answer: AppendAnswer } | { readonly rejection: TailraceError };
 }
 
-/** How many batches of a producer are known with their offsets since the last checkpoint, the last one not counted. */
+/** Number of a producer's batches since the last checkpoint whose receipts are kept, not counting the last one. */
 const recentMax = 64;
 const readMaxBytes = 1 << 20;
 
 /** Errors that mean that an append was not written, whatever the log has. */
 const noRoom = ["disk_full", "limit", "not_ready"];
 
-/** The calls and the log of one stream over all of a run's lives. */
+/** The calls and the log of one stream across all restarts of a run. */
 export class History {
   readonly calls: Call[] = [];
-  /** All batches from index 0 on, also those that trims let go: they are read before. */
+  /** All batches from index 0 on, including trimmed ones, which are read before the trim. */
   readonly log: StoredBatch[] = [];
-  /** Which of the calls stands in each batch of records. */
+  /** The call that wrote each batch of records. */
   readonly #callOf = new Map<StoredBatch, Call>();
   #reading: Promise<void> = Promise.resolve();
 
@@ -51,13 +51,13 @@ export class History {
     return last ? last.baseOffset + last.recordCount : 0;
   }
 
-  /** Takes what the log has beyond what is known of it. */
+  /** Reads the batches that were committed since the last read. */
   readOn(log: GroupLog): Promise<void> {
     this.#reading = this.#reading.then(() => this.#read(log, this.log.length));
     return this.#reading;
   }
 
-  /** After a start: what was there, and is not trimmed, is there still, and is the same. */
+  /** After a restart, checks that all known batches that were not trimmed are unchanged. */
   async startOver(log: GroupLog): Promise<void> {
     this.#reading = this.#read(log, log.base.index);
     await this.#reading;
@@ -78,7 +78,7 @@ export class History {
   #take(batch: StoredBatch): void {
     const known = this.log[batch.index];
     if (known !== undefined) {
-      assert.equal(hex(batch.digest), hex(known.digest), `batch ${batch.index} is another than it was`);
+      assert.equal(hex(batch.digest), hex(known.digest), `batch ${batch.index} has changed`);
       return;
     }
     assert.equal(batch.index, this.log.length);
@@ -86,7 +86,7 @@ export class History {
     const chained = createHash("sha256").update(batch.header.subarray(4, 96)).update(before).update(batch.payload);
     assert.equal(chained.digest("hex"), hex(batch.digest), `the digest of batch ${batch.index}`);
     assert.equal(batch.baseOffset, this.nextOffset, `the offset of batch ${batch.index}`);
-    // A read's views may be of memory that is used again; what is kept here must stay.
+    // Copy the bytes, because a read may return views of memory that is reused.
     const kept = {
       ...batch,
       header: batch.header.slice(),
@@ -104,7 +104,7 @@ export class History {
     return call;
   }
 
-  /** Compares all that was answered with what a naive reader of the log makes of it. */
+  /** Compares all responses with a naive model of the log. */
   check(): void {
     this.#checkBatches();
     for (const call of this.calls) this.#checkCall(call);
@@ -115,11 +115,11 @@ export class History {
     for (const batch of this.log) {
       const state = () => new NaiveState(this.log.slice(0, batch.index + 1));
       if (batch.kind === BatchKind.checkpoint && batch.index > 0) {
-        assert.deepEqual(toldBy(batch), tellingOf(state()), `checkpoint ${batch.index}`);
+        assert.deepEqual(summaryOfCheckpoint(batch), summaryOfState(state()), `checkpoint ${batch.index}`);
       }
       const call = this.#callOf.get(batch);
       if (call === undefined) continue;
-      assert.ok(call.number > last, `batch ${batch.index} of call ${call.number} stands behind call ${last}`);
+      assert.ok(call.number > last, `batch ${batch.index} of call ${call.number} comes after call ${last}`);
       last = call.number;
       assert.deepEqual(batch.producer, call.producer, `the producer of batch ${batch.index}`);
       const { kind } = new NaiveState(this.log.slice(0, batch.index)).expect(call);
@@ -132,26 +132,29 @@ export class History {
     if (outcome === undefined) return;
     const own = this.log.find((batch) => this.#callOf.get(batch) === call);
     if ("answer" in outcome && !outcome.answer.duplicate) {
-      assert.ok(own, `call ${number} was taken, and is not there`);
+      assert.ok(own, `call ${number} was acknowledged, but is missing`);
       assert.ok(isReceiptOf(outcome.answer, own), `the receipt of call ${number}`);
       return;
     }
-    assert.equal(own, undefined, `call ${number} was not taken, and is there`);
-    if ("refusal" in outcome && noRoom.includes(outcome.refusal.reason)) {
-      assert.equal(outcome.refusal.facts.fate ?? "nothing_written", "nothing_written");
+    assert.equal(own, undefined, `call ${number} was not acknowledged, but is in the log`);
+    if ("rejection" in outcome && noRoom.includes(outcome.rejection.reason)) {
+      assert.equal(outcome.rejection.facts.fate ?? "nothing_written", "nothing_written");
       return;
     }
-    const prefixes = this.#placesOf(call);
+    const prefixes = this.#positionsOf(call);
     const holds = prefixes.some((end) => isTrueOf(outcome, call, new NaiveState(this.log.slice(0, end)), this.log));
-    const told = "answer" in outcome ? outcome.answer : [outcome.refusal.message, outcome.refusal.facts];
-    assert.ok(holds, `call ${number} was told what never was true: ${JSON.stringify([call, told, prefixes])}`);
+    const reported = "answer" in outcome ? outcome.answer : [outcome.rejection.message, outcome.rejection.facts];
+    assert.ok(
+      holds,
+      `call ${number} got a response that was never true: ${JSON.stringify([call, reported, prefixes])}`,
+    );
   }
 
   /**
-   * Where a call that took no place was judged, as ends of the log: behind all that was called before it, before all
-   * that was called later. Only control batches can stand between.
+   * The log positions at which a call that wrote nothing may have been checked: after all earlier calls and before all
+   * later ones. Only control batches lie between those.
    */
-  #placesOf({ number }: Call): number[] {
+  #positionsOf({ number }: Call): number[] {
     const isLater = (batch: StoredBatch) => (this.#callOf.get(batch)?.number ?? -1) > number;
     const isEarlier = (batch: StoredBatch) => (this.#callOf.get(batch)?.number ?? number) < number;
     const from = this.log.findLastIndex(isEarlier) + 1;
@@ -168,7 +171,7 @@ function isTrueOf(
   log: readonly StoredBatch[],
 ): boolean {
   const expected = state.expect(call);
-  if ("refusal" in outcome) return isRefusalOf(outcome.refusal, expected);
+  if ("rejection" in outcome) return isRejectionOf(outcome.rejection, expected);
   if (expected.kind !== "duplicate") return false;
   const { answer } = outcome;
   if (answer.startOffset !== undefined) return isReceiptOf(answer, expected.first);
@@ -179,11 +182,11 @@ function isTrueOf(
   return back > 0 && isOld && log[expected.first.index] === expected.first;
 }
 
-function isRefusalOf({ reason, facts }: TailraceError, expected: Expected): boolean {
-  if (expected.kind !== "refused" || expected.reason !== reason || facts.fate !== "nothing_written") return false;
-  const { kind: _, reason: __, ...told } = expected;
+function isRejectionOf({ reason, facts }: TailraceError, expected: Expected): boolean {
+  if (expected.kind !== "rejected" || expected.reason !== reason || facts.fate !== "nothing_written") return false;
+  const { kind: _, reason: __, ...reported } = expected;
   try {
-    assert.deepEqual({ ...facts, ...told }, facts);
+    assert.deepEqual({ ...facts, ...reported }, facts);
     return true;
   } catch {
     return false;

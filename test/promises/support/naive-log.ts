@@ -1,6 +1,6 @@
 /**
- * The producers, fence and end of a stream, computed from all of its log: slow, and simple enough to be obviously right. The
- * answers of streams are compared with it.
+ * The producers, fence and end of a stream, computed from all of its log: slow, and simple enough to be obviously
+ * right. The responses of streams are compared with it.
  * @module
  */
 import { BatchKind, type ProducerStamp, type StoredBatch } from "../../../src/base/batch.ts";
@@ -19,24 +19,24 @@ export type Expected =
   | { readonly kind: "taken" }
   | { readonly kind: "duplicate"; readonly first: StoredBatch }
   | {
-      readonly kind: "refused";
+      readonly kind: "rejected";
       readonly reason: "unknown_producer" | "stale_epoch" | "sequence_gap";
       readonly producer: ProducerStamp;
     }
-  | { readonly kind: "refused"; readonly reason: "fenced"; readonly fence: Uint8Array }
-  | { readonly kind: "refused"; readonly reason: "offset_taken"; readonly nextOffset: number };
+  | { readonly kind: "rejected"; readonly reason: "fenced"; readonly fence: Uint8Array }
+  | { readonly kind: "rejected"; readonly reason: "offset_taken"; readonly nextOffset: number };
 
 interface NaiveProducer {
   readonly id: Uint8Array;
   readonly epoch: number;
-  /** Of this epoch, by sequence. */
+  /** The batches of this epoch, by sequence number. */
   readonly batches: StoredBatch[];
 }
 
-/** A producer is forgotten by the first checkpoint after so much time, microseconds. */
+/** A producer is forgotten by the first checkpoint after this much idle time. */
 const forgetAfterMicros = 7 * 86_400 * 1e6;
 
-/** All that some first batches of a log determine. */
+/** The state after a prefix of a log. */
 export class NaiveState {
   readonly producers = new Map<string, NaiveProducer>();
   fence: Uint8Array = new Uint8Array(0);
@@ -55,23 +55,26 @@ export class NaiveState {
   expect({ producer, fence = new Uint8Array(0), expectedOffset }: Conditions): Expected {
     const byProducer = producer && this.#expectProducer(producer);
     if (byProducer) return byProducer;
-    if (!sameBytes(fence, this.fence)) return { kind: "refused", reason: "fenced", fence: this.fence };
+    if (!sameBytes(fence, this.fence)) return { kind: "rejected", reason: "fenced", fence: this.fence };
     if (expectedOffset !== undefined && expectedOffset !== this.nextOffset) {
-      return { kind: "refused", reason: "offset_taken", nextOffset: this.nextOffset };
+      return { kind: "rejected", reason: "offset_taken", nextOffset: this.nextOffset };
     }
     return { kind: "taken" };
   }
 
   #expectProducer({ id, epoch, sequence }: ProducerStamp): Expected | undefined {
     const known = this.producers.get(keyOf(id));
-    const refused = (reason: "unknown_producer" | "stale_epoch" | "sequence_gap", next: [number, number]): Expected => {
-      return { kind: "refused", reason, producer: { id, epoch: next[0], sequence: next[1] } };
+    const rejected = (
+      reason: "unknown_producer" | "stale_epoch" | "sequence_gap",
+      next: [number, number],
+    ): Expected => {
+      return { kind: "rejected", reason, producer: { id, epoch: next[0], sequence: next[1] } };
     };
-    if (known === undefined) return sequence === 0 ? undefined : refused("unknown_producer", [epoch, 0]);
+    if (known === undefined) return sequence === 0 ? undefined : rejected("unknown_producer", [epoch, 0]);
     const next = known.batches.length;
-    if (epoch < known.epoch) return refused("stale_epoch", [known.epoch, next]);
-    if (epoch > known.epoch) return sequence === 0 ? undefined : refused("sequence_gap", [epoch, 0]);
-    if (sequence > next) return refused("sequence_gap", [epoch, next]);
+    if (epoch < known.epoch) return rejected("stale_epoch", [known.epoch, next]);
+    if (epoch > known.epoch) return sequence === 0 ? undefined : rejected("sequence_gap", [epoch, 0]);
+    if (sequence > next) return rejected("sequence_gap", [epoch, next]);
     const first = known.batches[sequence];
     return first && { kind: "duplicate", first };
   }
@@ -114,8 +117,8 @@ export class NaiveState {
   }
 }
 
-/** What a checkpoint says, in a form that can be compared. */
-export function toldBy(checkpoint: StoredBatch): unknown {
+/** The contents of a checkpoint, in comparable form. */
+export function summaryOfCheckpoint(checkpoint: StoredBatch): unknown {
   const { producers, fence, logStart } = decodeCheckpoint(checkpoint.payload.subarray(checkpointPrefixBytes));
   const lines = producers.map((one) =>
     lineOf({ ...one, start: one.startOffset, count: one.recordCount, micros: one.appendTimeMicros }),
@@ -123,8 +126,8 @@ export function toldBy(checkpoint: StoredBatch): unknown {
   return { producers: lines.sort(), fence: hex(fence), logStart };
 }
 
-/** The same of a state: what its next checkpoint must say. */
-export function tellingOf({ producers, fence, logStart }: NaiveState): unknown {
+/** The expected contents of a state's next checkpoint, in the same form. */
+export function summaryOfState({ producers, fence, logStart }: NaiveState): unknown {
   const lines = [...producers.values()].flatMap(({ id, epoch, batches }) => {
     const last = batches.at(-1);
     if (last === undefined) return [];

@@ -1,5 +1,5 @@
 /**
- * One run: some lives of a node's streams on the simulated disk, with several producers, from one seed.
+ * One seeded run: several producers append to a node on the simulated disk, across a few restarts.
  * @module
  */
 import { systemHash } from "../../../src/host/hash.ts";
@@ -20,7 +20,7 @@ const volumeBytes = 1 << 26;
 const folderPath = "/data";
 const settings = { segmentMaxBytes: 1 << 20, segmentMaxAgeS: 60 };
 
-/** What became of a run. */
+/** The outcome of a run. */
 export interface ProducerRun {
   readonly failure: Error | undefined;
   readonly tally: Tally;
@@ -47,7 +47,7 @@ class Run {
   readonly #trace: ((line: string) => void) | undefined;
   readonly #settings: LogOptions;
   readonly #lives: number;
-  /** Whether clocks are let go so far that producers are forgotten. */
+  /** Whether clocks jump so far ahead that producers are forgotten. */
   readonly #isLong: boolean;
   readonly #writers: Writers;
   #history = new History();
@@ -125,7 +125,7 @@ class Run {
     );
     const ended = await passTime(disk.timeline, Promise.race([over, lived.then(() => over)]));
     this.#wallOffsetMicros = clock.wallOffsetMicros;
-    this.#writers.forsake();
+    this.#writers.abandonPending();
     return ended;
   }
 
@@ -145,22 +145,22 @@ class Run {
     const history = await this.#historyOf(folder, stream);
     const sleep = (ms: number) => new Promise<void>((resolve) => void clock.after(ms, resolve));
     const writers = this.#writers;
-    const desk = { stream, history, random, isAlive: () => process.isAlive };
+    const context = { stream, history, random, isAlive: () => process.isAlive };
     const log = folder.log(stream.id);
     must(log !== undefined, "the stream has its log");
-    if (history.nextOffset === 0) await writers.begin(desk, log);
-    await writers.catchUp(desk);
+    if (history.nextOffset === 0) await writers.begin(context, log);
+    await writers.catchUp(context);
     writers.checkFailure();
     for (let step = 0; step < steps; step++) {
-      await this.#step({ ...life, folder }, desk);
+      await this.#step({ ...life, folder }, context);
       writers.checkFailure();
       if (random.chance(0.4)) await sleep(random.skewed(0, 30));
     }
     this.#disk.totalBytes = volumeBytes;
-    // Appends have room again when the node has looked.
+    // Appends are accepted again after the node's next check of its free space.
     await sleep(1000);
     await writers.settled();
-    await writers.catchUp(desk);
+    await writers.catchUp(context);
     await history.readOn(log);
     streams.stop();
     await folder.close();
@@ -180,29 +180,29 @@ class Run {
 
   async #step(
     { clock, random, folder }: { clock: SimClock; random: SimRandom; folder: DataFolder },
-    desk: Parameters<Writers["act"]>[0],
+    context: Parameters<Writers["act"]>[0],
   ): Promise<void> {
     const disk = this.#disk;
-    const { stream, history } = desk;
+    const { stream, history } = context;
     const what = random.between(0, 99);
-    if (what < 78) this.#writers.act(desk);
+    if (what < 78) this.#writers.act(context);
     else if (what < 82) clock.wallOffsetMicros += 61e6;
     else if (what < 84 && this.#isLong) {
       clock.wallOffsetMicros += 8 * 86_400e6;
       this.#writers.mayBeForgotten = true;
-    } else if (what < 86) this.#writers.fence(desk);
+    } else if (what < 86) this.#writers.fence(context);
     else if (what < 88) {
       const log = folder.log(stream.id);
       if (log) await history.readOn(log);
-      // A checkpoint at or below the offset is behind no batch that was not read.
+      // Every batch before a checkpoint at or below this offset has been read.
       const offset = random.between(0, history.nextOffset) - 1;
-      if (offset >= 0) this.#writers.spawn(desk, stream.trim(offset));
+      if (offset >= 0) this.#writers.spawn(context, stream.trim(offset));
       disk.count("trim");
     } else if (what < 89) {
       const { totalBytes, freeBytes } = disk.space;
       disk.totalBytes = totalBytes - freeBytes;
     } else if (what < 93) disk.totalBytes = volumeBytes;
     else if (what < 97) await this.#writers.settled();
-    else await this.#writers.catchUp(desk);
+    else await this.#writers.catchUp(context);
   }
 }

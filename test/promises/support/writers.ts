@@ -1,6 +1,6 @@
 /**
- * Several producers that append to one stream, each as fast and as wrong as luck has it: several at once, out of order,
- * again, with a gap, in an old epoch; others that say nothing of who they are; and whoever sets the fence.
+ * Producers that append to one stream with random misbehaviour: concurrently, out of order, repeatedly, with gaps, or
+ * in an old epoch. Also appends without a producer, and fences.
  * @module
  */
 import type { ProducerStamp } from "../../../src/base/batch.ts";
@@ -13,36 +13,36 @@ import type { Stream } from "../../../src/stream/types.ts";
 import type { Call, History } from "./history.ts";
 import { type Conditions, hex } from "./naive-log.ts";
 
-/** Where appends go in one life. */
-export interface Desk {
+/** The target of appends while one process lives. */
+export interface WriterContext {
   readonly stream: Stream;
   readonly history: History;
   readonly random: SimRandom;
   readonly isAlive: () => boolean;
 }
 
-/** One that means well: it sends again what it has no answer for. */
+/** A well-behaved producer, which retries every unanswered batch. */
 interface Writer {
   readonly id: Uint8Array;
   epoch: number;
   next: number;
-  /** Sequences below `next` that nobody said are there. */
+  /** Sequences below `next` that are not acknowledged. */
   readonly open: Set<number>;
 }
 
-/** Rounds in which a writer gets all its batches in, when there is room. */
+/** Rounds of retries within which all batches must be stored, if the disk has space. */
 const catchUpRounds = 4;
 
 /** All writers of a run: they outlive the node. */
 export class Writers {
   readonly #writers: readonly Writer[];
   readonly #tally: Tally;
-  readonly #underWay = new Set<Promise<void>>();
+  readonly #pending = new Set<Promise<void>>();
   #token: Uint8Array = new Uint8Array(0);
   #tokens = 0;
   #strangers = 0;
   #failure: unknown;
-  /** So much time was let pass that the stream may have forgotten some. */
+  /** Whether enough time has passed that the stream may have forgotten producers. */
   mayBeForgotten = false;
 
   constructor(count: number, tally: Tally) {
@@ -53,52 +53,54 @@ export class Writers {
     }));
   }
 
-  /** The first record: what a log has before its first record may go with any restart, and would not be read. */
-  async begin(desk: Desk, log: GroupLog): Promise<void> {
-    await this.#send(desk, {}, true);
-    await desk.history.readOn(log);
+  /** Appends the first record. Until then, any restart may remove batches before the history has read them. */
+  async begin(context: WriterContext, log: GroupLog): Promise<void> {
+    await this.#send(context, {}, true);
+    await context.history.readOn(log);
   }
 
-  /** Somebody does something. */
-  act(desk: Desk): void {
-    const { random } = desk;
+  /** Performs a random action of a random writer. */
+  act(context: WriterContext): void {
+    const { random } = context;
     const [first, ...rest] = this.#writers;
     must(first !== undefined, "a run has a writer");
     const writer = random.pick([first, ...rest]);
     const any = () => random.between(0, writer.next - 1);
     const what = writer.next === 0 ? 0 : random.between(0, 99);
-    if (what < 40) for (let left = random.skewed(1, 6); left > 0; left--) this.#goOn(desk, writer);
-    else if (what < 60) void this.#sendAs(desk, writer, writer.epoch, any());
-    else if (what < 65) void this.#sendAs(desk, writer, writer.epoch, writer.next + random.between(1, 3));
-    else if (what < 70) this.#swap(desk, writer);
-    else if (what < 75) this.#beginEpoch(desk, writer);
-    else if (what < 80) void this.#sendAs(desk, writer, Math.max(writer.epoch - 1, 0), any());
-    else if (what < 83) this.#stranger(desk);
-    else void this.#send(desk, this.#offset(desk));
+    if (what < 40) for (let left = random.skewed(1, 6); left > 0; left--) this.#sendNext(context, writer);
+    else if (what < 60) void this.#sendAs(context, writer, writer.epoch, any());
+    else if (what < 65) void this.#sendAs(context, writer, writer.epoch, writer.next + random.between(1, 3));
+    else if (what < 70) this.#swap(context, writer);
+    else if (what < 75) this.#beginEpoch(context, writer);
+    else if (what < 80) void this.#sendAs(context, writer, Math.max(writer.epoch - 1, 0), any());
+    else if (what < 83) this.#stranger(context);
+    else void this.#send(context, this.#offset(context));
   }
 
-  /** Somebody takes the stream over, or lets it go. */
-  fence(desk: Desk): void {
-    const { random, stream } = desk;
+  /** Sets a new fence token, or clears it. */
+  fence(context: WriterContext): void {
+    const { random, stream } = context;
     this.#tokens += 1;
     const token = random.chance(0.3) ? new Uint8Array(0) : Uint8Array.of(this.#tokens >> 8, this.#tokens);
     this.#count("fence");
     this.spawn(
-      desk,
+      context,
       stream.fence(token).then(() => {
         this.#token = token;
       }),
     );
   }
 
-  /** All that they have no answer for is sent again, in order; where there is room all of it gets in. */
-  async catchUp(desk: Desk): Promise<void> {
+  /** Retries all unanswered batches in order. All of them are stored if the disk has space. */
+  async catchUp(context: WriterContext): Promise<void> {
     for (let round = 0; round < catchUpRounds && this.#writers.some(({ open }) => open.size > 0); round++) {
-      this.#token = (await desk.stream.describe()).fence;
+      this.#token = (await context.stream.describe()).fence;
       const sent = this.#writers.map(async (writer) => {
         const { epoch } = writer;
         const sequences = [...writer.open].sort((a, b) => a - b);
-        const calls = await Promise.all(sequences.map((sequence) => this.#sendAs(desk, writer, epoch, sequence, true)));
+        const calls = await Promise.all(
+          sequences.map((sequence) => this.#sendAs(context, writer, epoch, sequence, true)),
+        );
         this.#count("caught up");
         if (writer.epoch === epoch && calls.some(isOutOfPlace)) this.#startOver(writer);
       });
@@ -106,19 +108,19 @@ export class Writers {
     }
   }
 
-  /** Waits for what was asked. @throws {Error} Something went wrong that may not. */
+  /** Waits for all pending calls. @throws {Error} A call failed unexpectedly. */
   async settled(): Promise<void> {
-    while (this.#underWay.size > 0) await Promise.all(this.#underWay);
+    while (this.#pending.size > 0) await Promise.all(this.#pending);
     this.checkFailure();
   }
 
-  /** @throws {Error} Something went wrong that may not. */
+  /** @throws {Error} A call failed unexpectedly. */
   checkFailure(): void {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
-  /** Keeps work in mind; it may be refused. */
-  spawn({ isAlive }: Desk, work: Promise<unknown>): void {
+  /** Tracks a pending call, which may be rejected. */
+  spawn({ isAlive }: WriterContext, work: Promise<unknown>): void {
     const watched = work
       .then(
         () => {},
@@ -126,16 +128,16 @@ export class Writers {
           if (!(error instanceof TailraceError) && isAlive()) this.#failure ??= error;
         },
       )
-      .finally(() => this.#underWay.delete(watched));
-    this.#underWay.add(watched);
+      .finally(() => this.#pending.delete(watched));
+    this.#pending.add(watched);
   }
 
-  /** The node is dead: nobody hears what it would have answered. */
-  forsake(): void {
-    this.#underWay.clear();
+  /** Forgets the pending calls of a dead node, which will never respond. */
+  abandonPending(): void {
+    this.#pending.clear();
   }
 
-  /** At the end: each batch of each writer's is in the log, once, in order. */
+  /** Final check: every batch of every writer is in the log exactly once, in order. */
   checkAllThere({ log }: History): void {
     for (const { id, epoch, next, open } of this.#writers) {
       must(open.size === 0, `producer ${id[0]} has no answer for ${[...open]} of epoch ${epoch}`);
@@ -147,28 +149,28 @@ export class Writers {
     }
   }
 
-  #goOn(desk: Desk, writer: Writer): void {
+  #sendNext(context: WriterContext, writer: Writer): void {
     const sequence = writer.next;
     writer.next += 1;
     writer.open.add(sequence);
-    void this.#sendAs(desk, writer, writer.epoch, sequence);
+    void this.#sendAs(context, writer, writer.epoch, sequence);
   }
 
-  /** The later one overtakes. */
-  #swap(desk: Desk, writer: Writer): void {
+  /** Sends two batches in reverse order. */
+  #swap(context: WriterContext, writer: Writer): void {
     const { epoch, next } = writer;
     writer.next += 2;
     for (const sequence of [next + 1, next]) {
       writer.open.add(sequence);
-      void this.#sendAs(desk, writer, epoch, sequence);
+      void this.#sendAs(context, writer, epoch, sequence);
     }
   }
 
-  #beginEpoch(desk: Desk, writer: Writer): void {
+  #beginEpoch(context: WriterContext, writer: Writer): void {
     writer.epoch += 1;
     writer.next = 0;
     writer.open.clear();
-    this.#goOn(desk, writer);
+    this.#sendNext(context, writer);
   }
 
   #startOver(writer: Writer): void {
@@ -179,27 +181,39 @@ export class Writers {
     writer.open.clear();
   }
 
-  #stranger(desk: Desk): void {
+  #stranger(context: WriterContext): void {
     this.#strangers += 1;
     const id = new Uint8Array(16).fill(200);
     id[0] = this.#strangers;
-    void this.#send(desk, { producer: { id, epoch: desk.random.between(0, 2), sequence: desk.random.between(0, 2) } });
+    void this.#send(context, {
+      producer: { id, epoch: context.random.between(0, 2), sequence: context.random.between(0, 2) },
+    });
   }
 
-  #offset({ random, stream }: Desk): Conditions {
+  #offset({ random, stream }: WriterContext): Conditions {
     return random.chance(0.5) ? {} : { expectedOffset: stream.highWatermark + random.pick([0, 0, 0, 1, 3]) };
   }
 
-  async #sendAs(desk: Desk, writer: Writer, epoch: number, sequence: number, isSure = false): Promise<Call> {
-    const call = await this.#send(desk, { producer: { id: writer.id, epoch, sequence } }, isSure);
+  async #sendAs(
+    context: WriterContext,
+    writer: Writer,
+    epoch: number,
+    sequence: number,
+    isSure = false,
+  ): Promise<Call> {
+    const call = await this.#send(context, { producer: { id: writer.id, epoch, sequence } }, isSure);
     const isThere = call.outcome !== undefined && "answer" in call.outcome;
     if (isThere && writer.epoch === epoch) writer.open.delete(sequence);
     return call;
   }
 
-  /** `isSure`: with the token that is in force. */
-  async #send(desk: Desk, more: { producer?: ProducerStamp; expectedOffset?: number }, isSure = false): Promise<Call> {
-    const { history, stream, random, isAlive } = desk;
+  /** @param isSure Always sends the current fence token. */
+  async #send(
+    context: WriterContext,
+    more: { producer?: ProducerStamp; expectedOffset?: number },
+    isSure = false,
+  ): Promise<Call> {
+    const { history, stream, random, isAlive } = context;
     const fence = !isSure && random.chance(0.05) ? Uint8Array.of(99) : this.#token;
     const conditions: Conditions = { ...more, ...(fence.length > 0 ? { fence } : {}) };
     const size = { records: random.between(1, 3), bytes: random.skewed(0, 6000) };
@@ -216,11 +230,11 @@ export class Writers {
           this.#failure ??= error;
           return;
         }
-        call.outcome = { refusal: error };
+        call.outcome = { rejection: error };
         this.#count(error.reason);
       },
     );
-    this.spawn(desk, appending);
+    this.spawn(context, appending);
     await appending;
     return call;
   }
@@ -230,8 +244,8 @@ export class Writers {
   }
 }
 
-/** It was answered that the first of all batches that the writer has no answer for can't come next. */
+/** Whether the writer's first unanswered batch was rejected as not being its next one. */
 function isOutOfPlace({ outcome }: Call, at: number): boolean {
   if (at > 0 || outcome === undefined || "answer" in outcome) return false;
-  return ["unknown_producer", "stale_epoch", "sequence_gap"].includes(outcome.refusal.reason);
+  return ["unknown_producer", "stale_epoch", "sequence_gap"].includes(outcome.rejection.reason);
 }

@@ -65,7 +65,7 @@ export class Replica implements ReplicaMachine {
   #isComplete: boolean;
   #loading: Promise<void> | undefined;
   /** The log can't be read to its end, and no other node can repair it: the state covers only the readable part. */
-  #isCorrupt = false;
+  #isPartlyLoaded = false;
   /** The term for which the leader's state is loaded; undefined while this replica doesn't lead. */
   #loadedTerm: number | undefined;
   /** The term in which appends go straight to the log. */
@@ -157,7 +157,7 @@ export class Replica implements ReplicaMachine {
 
   /** Whether the state machine has applied the whole log. */
   get isLoaded(): boolean {
-    return this.#isCorrupt || this.#loader.isLoaded;
+    return this.#isPartlyLoaded || this.#loader.isLoaded;
   }
 
   /** Loads the state machine, so that readers see the committed state. Returns undefined if it is already loaded. */
@@ -340,7 +340,7 @@ export class Replica implements ReplicaMachine {
     } catch (error) {
       this.#consensus.logFailed(error);
       if (!isDamaged(error) || this.#consensus.canRepair) throw error;
-      this.#isCorrupt = true;
+      this.#isPartlyLoaded = true;
     }
   }
 

@@ -21,9 +21,9 @@ describe("the audit stream", () => {
     );
   });
 
-  test("can't be created by a user", async () => {
+  test("is reported as missing with a hint about when it is created", async () => {
     const streams = await streamsOf(new MemoryFolder());
-    assert.throws(() => streams.get(auditName), { todo: /creates it with the first entry/ });
+    assert.throws(() => streams.get(auditName), { todo: /creates it with the first audit entry/ });
   });
 
   test("accepts records only from the system", async () => {

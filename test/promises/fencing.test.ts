@@ -14,8 +14,8 @@ import { type RealNode, startRealNode } from "../protocols/support/real-node.ts"
 const takeovers = 40;
 const inFlight = 4;
 const serialsMax = 200;
-/** Number of appends that a writer still attempts after it was fenced out. */
-const refusalsEach = 4;
+/** Number of rejections that each append loop accepts before it stops. */
+const rejectionsEach = 4;
 const protocols = ["gRPC", "gRPC-Web over HTTP/1.1", "JSON by fetch over HTTP/1.1"];
 const kinds = { records: "BATCH_KIND_UNSPECIFIED", fence: "BATCH_KIND_FENCE" };
 
@@ -39,13 +39,13 @@ function callerOf(protocol: string): Caller {
 const base64 = (text: string) => Buffer.from(text).toString("base64");
 
 /** The responses that both writers got. */
-interface Told {
+interface Responses {
   readonly acknowledged: string[];
-  readonly refused: string[];
+  readonly rejected: string[];
 }
 
 /** Repeatedly takes over the stream, and appends until it is fenced out. */
-async function write(caller: Caller, stream: string, writer: string, told: Told): Promise<void> {
+async function write(caller: Caller, stream: string, writer: string, responses: Responses): Promise<void> {
   for (let turn = 0; turn < takeovers; turn++) {
     const token = `${writer}${turn}`;
     const fenced = await caller.call("LogService/Fence", { stream, token: base64(token) });
@@ -53,17 +53,17 @@ async function write(caller: Caller, stream: string, writer: string, told: Told)
     let serial = 0;
     const append = async () => {
       // Nobody fences out the last writer.
-      for (let refusals = 0; refusals < refusalsEach && serial < serialsMax; ) {
+      for (let rejections = 0; rejections < rejectionsEach && serial < serialsMax; ) {
         const value = `${token}/${serial++}`;
         const request = { stream, records: [{ value: base64(value) }], fence: base64(token) };
         const { error } = await caller.call("LogService/Append", request);
-        if (error === undefined) told.acknowledged.push(value);
+        if (error === undefined) responses.acknowledged.push(value);
         else {
-          refusals += 1;
-          told.refused.push(value);
+          rejections += 1;
+          responses.rejected.push(value);
           assert.equal(error.code, "failed_precondition");
           assert.ok(error.detail?.fence !== undefined, error.message);
-          assert.notEqual(Buffer.from(error.detail.fence).toString(), token, "it is told who has the stream");
+          assert.notEqual(Buffer.from(error.detail.fence).toString(), token, "the error has the other writer's token");
         }
       }
     };
@@ -105,8 +105,11 @@ describe("two writers that fence each other out", () => {
     test(`never append into each other's turn: ${protocol} against ${other}`, { timeout: 120_000 }, async () => {
       const stream = `raced/${at}`;
       await callerOf(protocol).call("StreamService/CreateStream", { name: stream });
-      const told: Told = { acknowledged: [], refused: [] };
-      await Promise.all([write(callerOf(protocol), stream, "a", told), write(callerOf(other), stream, "b", told)]);
+      const responses: Responses = { acknowledged: [], rejected: [] };
+      await Promise.all([
+        write(callerOf(protocol), stream, "a", responses),
+        write(callerOf(other), stream, "b", responses),
+      ]);
       const log = await readLog(callerOf(protocol), stream);
       const fences = log.filter(({ fence }) => fence !== undefined);
       assert.equal(fences.length, 2 * takeovers);
@@ -119,9 +122,11 @@ describe("two writers that fence each other out", () => {
         there.push(value);
       }
       assert.equal(new Set(there).size, there.length, "each is there once");
-      assert.deepEqual(there.toSorted(), told.acknowledged.toSorted());
-      assert.ok(told.refused.length > takeovers && there.length > takeovers, "they did race");
-      console.log(`fencing: ${there.length} appended in ${fences.length} turns, ${told.refused.length} fenced out`);
+      assert.deepEqual(there.toSorted(), responses.acknowledged.toSorted());
+      assert.ok(responses.rejected.length > takeovers && there.length > takeovers, "they did race");
+      console.log(
+        `fencing: ${there.length} appended in ${fences.length} turns, ${responses.rejected.length} fenced out`,
+      );
     });
   }
 });

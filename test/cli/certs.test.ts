@@ -258,7 +258,7 @@ describe("issue", () => {
 
   const wrong = [
     { args: ["client", "*"], code: 2, why: /only a peer certificate/ },
-    { args: ["client", "billing"], code: 1, why: /client-billing\.key exists.*certs renew/ },
+    { args: ["client", "billing"], code: 1, why: /client-billing\.key already exists.*certs renew/ },
     { args: ["client", "x", "--host", "localhost"], code: 2, why: /--host/ },
     { args: ["server", "x", "--role", "admin"], code: 2, why: /--role/ },
     { args: ["peer", "a@b", "--host", "localhost"], code: 2, why: /node/ },

@@ -1,5 +1,5 @@
 /**
- * A whole node, put together here and nowhere else: the disk, the data folder, the streams and the port.
+ * Creates a node: the only place that wires together the disk, the data folder, the streams and the API port.
  * @module
  */
 
@@ -71,80 +71,99 @@ import type { NodeTracer } from "./trace/tracer.ts";
 
 export { StartError } from "./start-checks.ts";
 
-/** How to start a node. All absent options have defaults. */
+/** Options of `createNode`. */
 export interface NodeOptions {
-  /** Where its data is; made if it is not there. */
+  /** Path of the data folder. It is created if it doesn't exist. */
   readonly dataFolder: string;
-  /** Where its port is; port 0 takes a free one. Left out: it opens no port for clients, who reach it through `app`. */
+  /**
+   * Address of the API port; port 0 picks a free one. Without it the node opens no API port, and clients reach it
+   * through `app`.
+   */
   readonly listen?: { readonly host: string; readonly port: number };
-  /** Certificate of its port. Left out: clients connect without TLS. */
+  /** Certificate of the API port. Without it, clients connect without TLS. */
   readonly tls?: TlsOptions;
-  /** Bearer tokens that callers may show. With them or with authorities of clients, the node serves no strangers. */
+  /**
+   * Settings for bearer tokens (JWT). With them, or with a CA for client certificates, every caller must authenticate.
+   */
   readonly tokens?: JwtSettings;
   /**
-   * Addresses and CIDR ranges of proxies that terminate TLS. Only they may connect without it then, and only their
-   * `X-Forwarded-For` counts.
+   * Addresses and CIDR ranges of proxies that terminate TLS. Only these may then connect without TLS, and only their
+   * `X-Forwarded-For` is trusted.
    */
   readonly trustedProxies?: readonly string[];
-  /** Ends the warnings of a node that is meant to be open to everybody who can reach it. */
+  /** Silences the warnings of a node that is intentionally open to anyone who can reach it. */
   readonly insecure?: AcceptedExposure;
-  /** Left out: warnings and errors go to standard error, as lines of JSON. */
+  /** By default, warnings and errors go to standard error as JSON lines. */
   readonly logger?: Logger;
-  /** Where it sends OpenTelemetry traces. Left out: it records none, and loads no library for them. */
+  /** Where to send OpenTelemetry traces. Without it, the node records none and doesn't load the tracing library. */
   readonly tracing?: TracingOptions | undefined;
-  /** How many lines of the log were lost, for `/metrics`; left out: nobody counts them. */
+  /** Returns the number of log lines that were dropped, for `/metrics`. Without it, they aren't counted. */
   readonly lostLogLines?: () => number;
-  /** What `tailrace serve` adds to DebugService. Left out: it shows no settings or log lines, and changes the level of `logger`. */
+  /**
+   * Extras for DebugService, as `tailrace serve` provides them. Without them the service shows no settings or log
+   * lines, and changes the level of `logger`.
+   */
   readonly debug?: Pick<DebugContext, "logLevel" | "recentLog" | "settings">;
-  /** Its name among others, given at the first start of its data folder and the same ever after; left out: the folder's. */
+  /** The node's id. It is stored at the first start of the data folder and can't change. Defaults to the stored id. */
   readonly nodeId?: string;
-  /** How it is one of a cluster; left out: it is alone, and has no port for others. */
+  /** Options for running in a cluster. Without them the node is standalone and has no peer port. */
   readonly cluster?: ClusterOptions;
-  /** Whether an append to a stream that is not there creates it (true). */
+  /** Whether an append creates a stream that doesn't exist. Default: true. */
   readonly createOnAppend?: boolean;
-  /** Limits that clients meet. */
+  /** Limits on clients and their requests. */
   readonly limits?: Partial<Limits>;
-  /** Settings of a new stream that its creator leaves out. */
+  /** Defaults for the settings of new streams. */
   readonly streamDefaults?: Partial<StreamSettings>;
-  /** How often retention looks at each stream, at most; milliseconds (10,000). */
+  /** Least time between two retention checks of a stream. Default: 10,000. */
   readonly retentionIntervalMs?: number;
-  /** Journal, memory and handles. */
+  /** Settings of the journal, memory and file handles. */
   readonly log?: Omit<LogOptions, "appendQueueMaxBytes">;
   readonly api?: Partial<Omit<ApiSettings, "drainGraceMs">>;
-  /** How long `close` may take, milliseconds (25,000): the most of it is for calls to end. */
+  /** Time limit for `close`. Most of it goes to open calls. Default: 25,000. */
   readonly shutdownGraceMs?: number;
 }
 
-/** A node that serves. */
+/** A running node. */
 export interface TailraceNode extends AsyncDisposable {
-  /** Its routes, for a server of one's own: `server.route("/log", node.app)` in Hono, or `node.app.fetch` anywhere. */
+  /**
+   * The node's routes, to mount in your own server: `server.route("/log", node.app)` in Hono, or `node.app.fetch`
+   * anywhere.
+   */
   readonly app: Hono;
   /** Where it listens, such as `http://127.0.0.1:8400`. Empty without `listen`. */
   readonly url: string;
   /** The IP addresses that it listens on: a host name may have several. */
   readonly addresses: readonly string[];
-  /** Absolute path. */
+  /** Absolute path of the data folder. */
   readonly dataFolder: string;
   /**
-   * Resolves when `/readyz` answers 200 for the first time. A node of a cluster may serve before that, for example while the
-   * cluster has no leader.
+   * Resolves when `/readyz` answers 200 for the first time. A node of a cluster may serve before that, for example
+   * while the cluster has no leader.
    */
   readonly ready: Promise<void>;
-  /** Settles with the error when a write or sync failed for good: it acknowledges nothing more, and must end. */
+  /**
+   * Resolves with the error after a fatal failure, such as a failed sync. The node acknowledges nothing more and must
+   * be closed.
+   */
   readonly failed: Promise<Error>;
-  /** Announces a stop: the node is no longer ready, and keeps its leadership on other nodes. It serves until `close`. */
+  /**
+   * Prepares for a stop: the node is no longer ready, and moves its leadership to other nodes. It keeps serving until
+   * `close`.
+   */
   prepareToStop(): void;
-  /** Ends tails with a word to reconnect, lets accepted appends finish, closes the log cleanly and the port. `await using` calls it. */
+  /**
+   * Tells tails to reconnect, lets accepted appends finish, then closes the log and the ports. `await using` calls it.
+   */
   close(): Promise<void>;
 }
 
 /**
- * Starts a node; resolves when it serves. Its port is open before that, and says at /readyz how far the recovery is.
- * @throws {StartError | ListenError | DataFolderError} It can't start: each has a `todo`.
+ * Starts a node, and resolves when it serves. Its port opens earlier, and `/readyz` reports the progress of recovery.
+ * @throws {StartError | ListenError | DataFolderError} The node can't start. Each error has a hint in `todo`.
  */
 export async function createNode(options: NodeOptions): Promise<TailraceNode> {
   const logger = options.logger ?? pino({ level: "warn" }, { write: (line) => process.stderr.write(line) });
-  // A node without a port may wait for nothing but its timers.
+  // Keeps the process alive: a node without a port may have nothing pending but its timers.
   const release = holdProcess();
   try {
     const node = await startNode({ ...options, logger });
@@ -163,8 +182,9 @@ async function startNode(
 ): Promise<Omit<TailraceNode, keyof AsyncDisposable>> {
   const { logger, listen } = options;
   const { limits, defaults, proxies } = checkedSettings(options);
-  const few = fewThreads();
-  if (few !== undefined) logger.warn({ threads: few.threads }, `${few.why}. ${few.todo}`);
+  const threadsWarning = fewThreads();
+  if (threadsWarning !== undefined)
+    logger.warn({ threads: threadsWarning.threads }, `${threadsWarning.why}. ${threadsWarning.todo}`);
   const dataFolder = path.resolve(options.dataFolder);
   const registry = new Registry();
   registerDefaultMetrics(registry);
@@ -192,7 +212,7 @@ async function startNode(
   });
   permissions.isStarting = true;
   const openCalls = new OpenCalls(systemClock, permissions);
-  const policyMark = path.join(dataFolder, "policy");
+  const policyMarker = path.join(dataFolder, "policy");
   const audit = openAudit(logger, registry, () => folder?.nodeId ?? "");
   const health = () => {
     const own = healthOf(state, folder, isStopping, streams && nearLimit(streams, limits));
@@ -207,12 +227,12 @@ async function startNode(
     logger,
     registry,
     version,
-    // Without a port the node can't tell who reaches it, so pages of other origins must be named.
+    // Without its own port the node can't tell who can reach it, so cross-origin pages must be allowed explicitly.
     settings: listen ? (options.api ?? {}) : { ...options.api, corsOrigins: options.api?.corsOrigins ?? [] },
     tls,
     tokens,
-    // A new node may get one from its cluster, whose peer ports need certificates then.
-    expectsPolicy: fs.existsSync(policyMark) || peerTls !== undefined,
+    // A new node may get a policy from its cluster. That is only possible if the peer ports use certificates.
+    expectsPolicy: fs.existsSync(policyMarker) || peerTls !== undefined,
     permissions,
     openCalls,
     proxies,
@@ -229,7 +249,7 @@ async function startNode(
       settings: options.debug?.settings,
     },
   });
-  // First of all, so that a port in use is found before the data folder is touched.
+  // Listens first, so that a port in use is detected before the data folder is touched.
   const { url, host, port, addresses } =
     listen === undefined
       ? noAddress
@@ -256,7 +276,7 @@ async function startNode(
   let served: Streams<ServedStream>;
   try {
     if (options.cluster) {
-      const place = {
+      const identity = {
         cluster: options.cluster,
         dataFolder,
         version,
@@ -268,11 +288,19 @@ async function startNode(
       const { renewals } = openCalls;
       renewals.askOthers = async (names) => (await cluster?.latestCallers(names)) ?? [];
       const latestCallers = (names: readonly string[]) => renewals.latest(names);
-      const told = { tls: peerTls, isBlocked, latestCallers, logger, registry, progress, broken, health };
+      const dependencies = { tls: peerTls, isBlocked, latestCallers, logger, registry, progress, broken, health };
       const traces = tracer?.replication;
-      cluster = await ClusterNode.listen({ ...place, ...told, traces, limits, createOnAppend, passedOn, denied });
+      cluster = await ClusterNode.listen({
+        ...identity,
+        ...dependencies,
+        traces,
+        limits,
+        createOnAppend,
+        passedOn,
+        denied,
+      });
     }
-    const onCorruption = (id: number, why: string) => tellDamage(logger, { id, name: nameOf(streams, id) }, why);
+    const onCorruption = (id: number, why: string) => logCorruption(logger, { id, name: nameOf(streams, id) }, why);
     folder = await openFolder(options, dataFolder, limits, { disk, progress, onCorruption });
     tracer?.start(folder.nodeId);
     const logs = cluster ? await cluster.join(folder) : new StandaloneReplicas(folder, limits);
@@ -286,9 +314,9 @@ async function startNode(
     });
     followPolicy(streams, permissions, logger, () => {
       cluster?.endBlocked();
-      // For the next start, which must not take strangers for callers until it has read the policy.
-      fs.writeFile(policyMark, "", (error) => {
-        if (error) logger.warn({ err: error }, `Cannot write ${policyMark}`);
+      // Tells the next start to reject anonymous callers until it has read the policy.
+      fs.writeFile(policyMarker, "", (error) => {
+        if (error) logger.warn({ err: error }, `Cannot write ${policyMarker}`);
       });
     });
     keepHeapDense(streams);
@@ -302,7 +330,7 @@ async function startNode(
     // A node that joins a cluster gets the policy from there.
     checkPeerPort();
     served = routed ?? streams;
-    audit.begin(routed ? (...entries) => routed.appendToAudit(...entries) : appendsHere(streams));
+    audit.begin(routed ? (...entries) => routed.appendToAudit(...entries) : localAuditAppend(streams));
   } catch (error) {
     state = { kind: "failed", why: "the node could not start" };
     security.close();
@@ -318,7 +346,7 @@ async function startNode(
   registerConsumerMetrics(registry, { ...api.consumers, local: streams, served, clock: systemClock, logger });
   const stopMeasuring = registerRuntimeMetrics(registry, systemClock, memoryLimitBytes);
   warnOfFileSystem(dataFolder, logger);
-  tellOfStart(folder, streams, logger);
+  logStart(folder, streams, logger);
   const clockWatch = new ClockWatch({
     clock: systemClock,
     streams: () => lastTimes(folder, streams),
@@ -336,9 +364,9 @@ async function startNode(
   const clusterId = Buffer.from(streams.clusterId).toString("hex");
   const view =
     cluster?.view() ?? new StandaloneCluster({ id: folder.nodeId, clusterId, apiUrl: url, version, streams, health });
-  const lacksCluster = cluster ? undefined : whyNotStandalone(folder);
-  if (lacksCluster !== undefined) logger.error(`Appends and linearizable reads are rejected: ${lacksCluster}`);
-  const notReadyFor = () => (isStopping ? "the node is stopping" : (lacksCluster ?? cluster?.notReadyFor));
+  const missingCluster = cluster ? undefined : whyNotStandalone(folder);
+  if (missingCluster !== undefined) logger.error(`Appends and linearizable reads are rejected: ${missingCluster}`);
+  const notReadyFor = () => (isStopping ? "the node is stopping" : (missingCluster ?? cluster?.notReadyFor));
   permissions.isStarting = false;
   const degradedFor = () => {
     const own = healthOf(state, folder, false, nearLimit(streams, limits));
@@ -349,7 +377,7 @@ async function startNode(
   if (reason !== undefined) logger.info(`Serving${listen ? ` at ${url}` : ""}, but not ready yet: ${reason}`);
   // A node without its cluster is never ready.
   const ready =
-    lacksCluster === undefined
+    missingCluster === undefined
       ? (cluster?.ready ?? Promise.resolve()).then(() => security.checkAdministrators(view))
       : new Promise<void>(() => {});
   const failed = Promise.race([
@@ -417,7 +445,7 @@ async function closeNode(node: {
   logger.info("Stopping: open calls can finish, new ones are rejected");
   const endMs = systemClock.monotonicMs() + graceMs;
   const leftMs = (share: number) => Math.max(endMs - share * graceMs - systemClock.monotonicMs(), 0);
-  // Others lead before calls are refused here: what still comes is passed on to them.
+  // Transfers leadership before calls are rejected, so that calls that still arrive are forwarded to the new leaders.
   await cluster?.handOver(leftMs(stopping.handedOver));
   const answerMaxMs = (stopping.drained - stopping.answered) * graceMs;
   await api.close({
@@ -440,24 +468,24 @@ async function openTracer({ tracing, cluster }: NodeOptions, logger: Logger): Pr
   return new NodeTracer({ ...tracing, clock: systemClock, logger, isInCluster: cluster !== undefined });
 }
 
-/** How long the last entries of the audit may take when the node stops, milliseconds. */
+/** Time to store the last audit entries when the node stops. */
 const auditCloseMaxMs = 2_000;
 
 interface NodeAudit {
   readonly log: AuditLog;
-  /** Stores the entries, those that wait too, from now on. */
+  /** Starts storing entries, including those that are queued. */
   begin(append: AuditAppend): void;
   close(maxMs: number): Promise<void>;
 }
 
 function openAudit(logger: Logger, registry: Registry, node: () => string): NodeAudit {
   let begin: NodeAudit["begin"] = () => {};
-  const begun = new Promise<AuditAppend>((resolve) => {
+  const started = new Promise<AuditAppend>((resolve) => {
     begin = resolve;
   });
   const stream = new AuditStream({
     ...{ clock: systemClock, logger, producerId: () => systemRandom.bytes(16) },
-    append: async (payload, producer) => await (await begun)(payload, producer),
+    append: async (payload, producer) => await (await started)(payload, producer),
   });
   registerAuditMetric(registry, () => stream.dropped);
   const log = new AuditLog({ clock: systemClock, logger, node, store: (entry) => stream.add(entry) });
@@ -468,15 +496,15 @@ function openAudit(logger: Logger, registry: Registry, node: () => string): Node
   return { log, begin, close };
 }
 
-/** Appends to the audit's stream on a standalone node. */
-function appendsHere(streams: LocalStreams): AuditAppend {
+/** Appends to the audit stream of a standalone node. */
+function localAuditAppend(streams: LocalStreams): AuditAppend {
   return async (payload, producer) => {
     const stream = await streams.audit();
     await stream.append(payload, { producer, bySystem: true });
   };
 }
 
-/** New streams between two garbage collections. Their requests leave some megabytes of garbage. */
+/** Garbage is collected after this many new streams, whose requests leave a few megabytes of it. */
 const streamsPerCollection = 250;
 
 function keepHeapDense(streams: LocalStreams): void {
@@ -486,7 +514,7 @@ function keepHeapDense(streams: LocalStreams): void {
   });
 }
 
-/** Has the catalogue's access policy enforced, now and after each change. */
+/** Enforces the catalogue's access policy, now and after each change. */
 function followPolicy(streams: LocalStreams, permissions: Permissions, logger: Logger, changed: () => void): void {
   let version = 0;
   const enforce = () => {
@@ -505,10 +533,10 @@ function followPolicy(streams: LocalStreams, permissions: Permissions, logger: L
   streams.onChange(enforce);
 }
 
-/** How long a node that could not start may take to tell others that it goes, milliseconds. */
+/** Time for a node that failed to start to announce that it leaves. */
 const failedLeaveMaxMs = 1_000;
 
-/** The share of the time for stopping that must be left after each step. The last part is for closing the log. */
+/** The share of the shutdown grace time that must remain after each step. The rest is for closing the log. */
 const stopping = { handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15, exported: 0.05 };
 
 function openFolder(
@@ -536,7 +564,7 @@ function openFolder(
 }
 
 /** Logs the result of the start: one line, and one for each corrupt log. */
-function tellOfStart(folder: DataFolder, streams: LocalStreams, logger: Logger): void {
+function logStart(folder: DataFolder, streams: LocalStreams, logger: Logger): void {
   const { report } = folder;
   const seconds = (report.durationMs / 1000).toFixed(3);
   switch (report.kind) {
@@ -557,16 +585,16 @@ function tellOfStart(folder: DataFolder, streams: LocalStreams, logger: Logger):
   }
   for (const group of folder.groups()) {
     const damage = folder.log(group)?.corruption;
-    if (damage !== undefined) tellDamage(logger, { id: group, name: nameOf(streams, group) }, damage);
+    if (damage !== undefined) logCorruption(logger, { id: group, name: nameOf(streams, group) }, damage);
   }
 }
 
-function tellDamage(logger: Logger, { id, name }: { id: number; name: string | undefined }, damage: string): void {
+function logCorruption(logger: Logger, { id, name }: { id: number; name: string | undefined }, damage: string): void {
   const stream = name === undefined ? `The stream with id ${id}` : `Stream ${JSON.stringify(name)} (id ${id})`;
   logger.error({ streamId: id, damage }, `${stream} is damaged and takes no appends: ${damage}`);
 }
 
-/** When each stream that is here was last appended to. */
+/** The time of the last append to each local stream. */
 function* lastTimes(folder: DataFolder, streams: LocalStreams): Generator<LastTime> {
   for (const { id, creation } of streams.stored()) {
     const log = folder.log(id);
@@ -580,7 +608,6 @@ function nameOf(streams: LocalStreams | undefined, id: number): string | undefin
   return undefined;
 }
 
-/** What a node can do. */
 function healthOf(
   state: NodeState,
   opened: DataFolder | undefined,
@@ -597,22 +624,26 @@ function healthOf(
     return { kind: "degraded", why: `it ${what}: ${noRoom.message}`, rejectsAppends: true };
   }
   if (limitReached !== undefined) return { kind: "degraded", why: limitReached };
-  const damagedCount = [...folder.groups()].filter((group) => folder.log(group)?.corruption !== undefined).length;
-  if (damagedCount === 0) return { kind: "serving" };
+  const corruptCount = [...folder.groups()].filter((group) => folder.log(group)?.corruption !== undefined).length;
+  if (corruptCount === 0) return { kind: "serving" };
   return {
     kind: "degraded",
-    why: `${damagedCount} of its streams are damaged and take no appends. Run "tailrace verify" on the stopped node's data folder`,
+    why: `${corruptCount} of its streams are damaged and take no appends. Run "tailrace verify" on the stopped node's data folder`,
   };
 }
 
-/** Why a node that doesn't know its cluster should get no clients: others may have more records, and take appends. */
+/**
+ * Explains why a folder from a cluster can't serve standalone: other nodes may have more records and accept appends.
+ */
 function whyNotStandalone(folder: DataFolder): string | undefined {
   const catalogue = folder.log(metaGroup);
   if (!catalogue || !hasOtherVoters(catalogue, folder.diskId)) return undefined;
   return "the data folder belongs to a cluster of several nodes. Start the node with --peer-listen and --seeds, as before";
 }
 
-/** Why the node rejects appends, or soon will, because its streams hold too much. */
+/**
+ * Explains that the node rejects appends, or soon will, because of `stored_max_bytes`. Undefined if it is well below.
+ */
 function nearLimit({ storedBytes }: LocalStreams, { storedMaxBytes }: Limits): string | undefined {
   if (storedMaxBytes === 0 || storedBytes < almostFull * storedMaxBytes) return undefined;
   return `its streams hold ${storedBytes} bytes of ${storedMaxBytes}, the limit stored_max_bytes: appends that don't fit are rejected`;

@@ -1,5 +1,5 @@
 /**
- * What a node checks before it opens its ports and its data folder. `tailrace doctor` runs the same checks.
+ * The checks that a node runs before it opens its ports and its data folder. `tailrace doctor` runs them too.
  * @module
  */
 
@@ -19,7 +19,7 @@ import type { NodeOptions } from "./node.ts";
 import { withoutKeys } from "./server/auth/security-notices.ts";
 import { builtInSettings, fillSettings } from "./stream/settings.ts";
 
-/** The node can't start as it was asked to. Says what to do. */
+/** The node can't start with the given options. `todo` is the hint. */
 export class StartError extends Error {
   override readonly name = "StartError";
   readonly todo: string;
@@ -29,7 +29,7 @@ export class StartError extends Error {
   }
 }
 
-/** Only certificates tell nodes from others that reach the peer port. */
+/** The error for a peer port without certificates, which can't distinguish nodes from other callers. */
 export function openPeerPort(what: string): StartError {
   return new StartError(
     `The node can't ${what}, because everybody who can reach its peer port can act for every caller`,
@@ -40,21 +40,21 @@ export function openPeerPort(what: string): StartError {
 /** The options of a node, with their defaults. */
 export interface CheckedSettings {
   readonly limits: Limits;
-  /** Of new streams. */
+  /** The default settings of new streams. */
   readonly defaults: StreamSettings;
   readonly proxies: TrustedProxies | undefined;
 }
 
-/** @throws {StartError} The options are invalid, or don't go together. */
+/** @throws {StartError} The options are invalid or conflict with each other. */
 export function checkedSettings(options: NodeOptions): CheckedSettings {
   if (process.platform === "win32") {
     throw new StartError("tailrace does not run on Windows", "Run it on Linux, in WSL or in a container");
   }
   if (options.listen === undefined) checkWithoutPort(options);
-  const knowsCallers = options.tokens !== undefined || options.tls?.ca !== undefined;
+  const authenticates = options.tokens !== undefined || options.tls?.ca !== undefined;
   const hasOpenPeerPort = options.cluster !== undefined && options.cluster.peerTls === undefined;
-  const isMeant = options.insecure?.noTls && options.insecure.noAuthentication;
-  if (knowsCallers && hasOpenPeerPort && !isMeant) throw openPeerPort("serve only callers that it knows");
+  const isIntended = options.insecure?.noTls && options.insecure.noAuthentication;
+  if (authenticates && hasOpenPeerPort && !isIntended) throw openPeerPort("serve only callers that it knows");
   if (options.tracing !== undefined) checkTracing(options.tracing);
   const limits = checkedLimits(options.limits ?? {});
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
@@ -94,12 +94,12 @@ function checkedLimits(given: Partial<Limits>): Limits {
   const limits = { ...defaultLimits, ...given };
   for (const name of Object.keys(defaultLimits) as (keyof Limits)[]) {
     const value = limits[name];
-    const most = limitsAtMost[name] ?? Number.MAX_SAFE_INTEGER;
-    const least = optionalLimits.includes(name) ? 0 : 1;
-    if (!Number.isInteger(value) || value < least || value > most) {
+    const max = limitsAtMost[name] ?? Number.MAX_SAFE_INTEGER;
+    const min = optionalLimits.includes(name) ? 0 : 1;
+    if (!Number.isInteger(value) || value < min || value > max) {
       throw new StartError(
         `The limit ${limitName(name)} can't be ${value}`,
-        `Use a whole number from ${least} to ${most}`,
+        `Use a whole number from ${min} to ${max}`,
       );
     }
   }
@@ -162,7 +162,7 @@ export async function openCredentials({
   }
 }
 
-/** A key server may be down for a moment, but a file that can't be used is a mistake. @throws {StartError} */
+/** A key server may be down briefly, but an unusable key file is a configuration error. @throws {StartError} */
 async function openTokens(settings: JwtSettings, opened: (verifier: JwtVerifier) => void): Promise<JwtVerifier> {
   let verifier: JwtVerifier;
   try {
@@ -182,7 +182,7 @@ async function openTokens(settings: JwtSettings, opened: (verifier: JwtVerifier)
   );
 }
 
-/** Turns the system's error for an unusable folder into one that says what to do. */
+/** Converts a system error about the data folder into a `StartError` with a hint. */
 export function explainStart(error: unknown, dataFolder: string): unknown {
   const what = `Cannot use the data folder ${dataFolder}`;
   if (error instanceof RangeError)
@@ -197,7 +197,7 @@ export function explainStart(error: unknown, dataFolder: string): unknown {
 const defaultThreads = 4;
 const threadsMin = 8;
 
-/** Syncs and reads share the threads of the runtime. Undefined if there are enough. */
+/** Returns a warning if the runtime's thread pool, which syncs and reads share, is too small. */
 export function fewThreads(): { threads: number; why: string; todo: string } | undefined {
   if ("Deno" in globalThis) return undefined;
   const threads = Number(process.env["UV_THREADPOOL_SIZE"] ?? defaultThreads);

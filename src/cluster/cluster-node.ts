@@ -1,7 +1,6 @@
 /**
- * What makes a node one of a cluster, put together: the peer port, membership, replication, and what brings its groups towards
- * what the catalogue says. A node that finds nobody and waits for nobody is a cluster of one.
- * Elsewhere: streams and the api port (`node.ts`).
+ * Wires up the cluster side of a node: the peer port, membership, replication, the reconciler, status and metrics. A
+ * node without seeds forms a cluster of one. `node.ts` wires up the streams and the API port.
  * @module
  */
 
@@ -14,6 +13,7 @@ import { newClusterId } from "../base/cluster-id.ts";
 import type { ClusterOptions } from "../base/cluster-options.ts";
 import { isRefused, neverLeft } from "../base/http2-errors.ts";
 import type { Limits } from "../base/limits.ts";
+import { type Member, mayBeUp } from "../base/member.ts";
 import type { ReplicationTraces } from "../base/trace.ts";
 import { machineAddresses } from "../host/addresses.ts";
 import { systemClock, type Timer } from "../host/clock.ts";
@@ -26,9 +26,9 @@ import type { Exchange } from "../http/exchange.ts";
 import { Http2Client, type SecuredConnection } from "../http/http2-client.ts";
 import { loadId } from "../log/folder-id.ts";
 import type { DataFolder } from "../log/types.ts";
-import { advertisedAddress } from "../membership/advertised.ts";
-import { birthOf, clusterOf, makeMeta } from "../membership/first-catalogue.ts";
+import { advertisedAddress } from "../membership/advertised-address.ts";
 import { type Membership, openMembership } from "../membership/membership.ts";
+import { clusterOf, createMeta, firstBatchOf } from "../membership/meta-creation.ts";
 import { Strangers } from "../membership/strangers.ts";
 import type { JoinAnswer } from "../membership/types.ts";
 import { place } from "../placement/place.ts";
@@ -43,10 +43,11 @@ import type { ClusterView, ServerHealth } from "../server/api/cluster-view.ts";
 import type { Caller } from "../server/auth/caller.ts";
 import { clusterAt } from "../server/forward/cluster-changes.ts";
 import { ClusterStreams } from "../server/forward/cluster-streams.ts";
+import { type ClusterMetrics, registerClusterMetrics } from "../server/metrics/cluster-metrics.ts";
 import type { LedAudit } from "../server/peer/audit.ts";
 import { askCopies, askDisk, type NodeCopies } from "../server/peer/copies.ts";
 import { Forward } from "../server/peer/forward.ts";
-import { askHealth, askWhetherReads as askWhetherReadsAt } from "../server/peer/health.ts";
+import { askHealth, askWhetherReads } from "../server/peer/health.ts";
 import { askLatestCallers } from "../server/peer/latest-callers.ts";
 import { MemberNetwork } from "../server/peer/member-network.ts";
 import { checkPeerServer, type ExpectedServer, whyNotOwn } from "../server/peer/peer-certificate.ts";
@@ -56,91 +57,97 @@ import { Transports } from "../server/peer/transports.ts";
 import { auditName } from "../stream/audit-settings.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";
-import type { Client } from "../stream/types.ts";
-import type { CatalogueNeed } from "../wire/catalogue.ts";
-import type { KnownNode } from "./cluster-view.ts";
-import { leaderOf } from "./group-facts.ts";
+import { ClusterAdmin } from "./cluster-admin.ts";
+import { logRaftEvents } from "./event-log.ts";
+import { leaderOf } from "./group-status.ts";
 import { LeadershipDrain, transfersAtOnce } from "./leadership-drain.ts";
-import { beginAnew, checkSameCluster, needsRenewal, renewMeta } from "./meta-renewal.ts";
-import { canLead } from "./peer-healths.ts";
+import { LocalView, withDeparted } from "./local-view.ts";
+import { checkSameCluster, needsMetaRebuild, rebuildMeta, rebuildMetaFrom } from "./meta-rebuild.ts";
+import { metricsSource } from "./metrics-source.ts";
+import { canLead, PeerHealthCache } from "./peer-health.ts";
 import { Readiness } from "./readiness.ts";
-import { Telling } from "./telling.ts";
-import { tellEvents } from "./told-events.ts";
+import { ReplicationWatch } from "./replication-watch.ts";
 
-/** Options for a node's part in a cluster. */
 export interface ClusterNodeOptions {
   readonly cluster: ClusterOptions;
   /** Absolute path of the data folder. */
   readonly dataFolder: string;
   readonly version: string;
-  /** Where the api port listens. */
+  /** Where the API port listens. */
   readonly api: { readonly scheme: "http" | "https"; readonly host: string; readonly port: number };
-  /** Certificates for the peer port. Left out: nodes connect without TLS. */
+  /** Certificates for the peer port. Without them, nodes connect without TLS. */
   readonly tls?: { readonly files: TlsFiles; readonly isRequired: boolean } | undefined;
   /** Whether the access policy blocks a certificate, by its serial number. */
   readonly isBlocked: (serialNumber: string) => boolean;
-  /** The latest callers with these names that a token has identified here. */
+  /** The callers with these subjects that most recently authenticated at this node with a token. */
   readonly latestCallers: (subjects: readonly string[]) => readonly Caller[];
   readonly logger: Logger;
-  /** Left out: tracing is off. */
+  /** Undefined if tracing is off. */
   readonly traces?: ReplicationTraces | undefined;
   /** Where the metrics of the cluster are registered. */
   readonly registry: Registry;
-  /** Serves a client's call that another node passed on. */
+  /** Serves a client's request that another node has forwarded. */
   readonly passedOn: (exchange: Exchange) => void;
-  /** Records a request to the peer port that was rejected because of who sent it. */
+  /** Audits a request to the peer port that was denied because of its sender. */
   readonly denied: PeerPortOptions["denied"];
   readonly limits: Limits;
   readonly createOnAppend: boolean;
-  /** What this node can do now. */
+  /** This node's current health. */
   readonly health: () => ServerHealth;
   /**
-   * Told what a start waits for.
+   * Reports what the start is waiting for.
    * @param isOnCopy The node stays out of its cluster, because its data folder is a copy.
    */
   readonly progress: (text: string, isOnCopy?: boolean) => void;
-  /** Told of a fault of ours: the node is to end. */
+  /** Called on a fatal error. The node must exit. */
   readonly broken: (error: unknown) => void;
 }
 
-/** Times of the connections to other nodes, milliseconds. */
+/** Options for connections to other nodes. */
 const connectionOptions = { clock: systemClock, connectMaxMs: 2_000, pingIntervalMs: 2_000, lookup: lookupToConnect };
-/** How often it is looked what a node waits for that takes no part yet, milliseconds. */
-const tellIntervalMs = 500;
-/** How long a node that was of the cluster before waits for a leader until it serves without one, milliseconds. */
+/** Interval at which a node that is not active yet reports what it is waiting for. */
+const progressIntervalMs = 500;
+/** A restarted node waits this long for a leader of `_meta`, then starts serving without one. */
 const leaderWaitMs = 10_000;
+/** A heartbeat counts as missed if it gets no response within this many heartbeat intervals. */
+const missedAfterHeartbeats = 2;
 
 export class ClusterNode {
   readonly #options: ClusterNodeOptions;
   readonly #port: PeerPort;
   #peerAddress = "";
-  /** Its id, once its data folder is open. */
+  /** The node id, once the data folder is open. */
   #node: NodeId | undefined;
   readonly #strangers: Strangers;
   /** Open connections to other nodes, if they use TLS. */
-  readonly #toOthers = new Set<SecuredConnection>();
+  readonly #outgoingTls = new Set<SecuredConnection>();
   readonly #transports: Transports;
   readonly #net: MemberNetwork;
   #isClosed = false;
   #membership: Membership | undefined;
   #network: PeerNetwork | undefined;
-  #parts: { driver: RaftDriver; logs: ClusterReplicas; isOld: boolean; clusterId: string } | undefined;
+  #parts: { driver: RaftDriver; logs: ClusterReplicas; mayServeLeaderless: boolean; clusterId: string } | undefined;
   #streams: LocalStreams | undefined;
   #reconciler: Reconciler | undefined;
   #readiness: Readiness | undefined;
   #drain: LeadershipDrain | undefined;
   #forward: Forward | undefined;
-  #routed: ClusterStreams | undefined;
-  readonly #telling: Telling;
-  #view: ClusterView | undefined;
-  /** Why this process must end: its data folder is not its own. */
+  #clusterStreams: ClusterStreams | undefined;
+  readonly #watch: ReplicationWatch;
+  #metrics: ClusterMetrics | undefined;
+  #view: LocalView | undefined;
+  /** Why this process must exit: its data folder is shared, a copy, or declared lost. */
   #failure: Error | undefined;
 
   private constructor(options: ClusterNodeOptions) {
     const { logger } = options;
     this.#options = options;
     this.#strangers = new Strangers(logger, systemClock);
-    this.#telling = new Telling({ registry: options.registry, clock: systemClock, beatMs: lanSettings.heartbeatMs });
+    this.#watch = new ReplicationWatch({
+      missedAfterMs: missedAfterHeartbeats * lanSettings.heartbeatMs,
+      nowMs: () => systemClock.monotonicMs(),
+      roundTrip: (node, ms) => this.#metrics?.roundTrip(node, ms),
+    });
     // While TLS is optional, the next server at an address may have no certificate.
     const isSecured = options.tls?.isRequired === true;
     this.#transports = new Transports((url, reached) => this.#connect(url, isSecured ? { reached } : {}));
@@ -162,7 +169,7 @@ export class ClusterNode {
 
   /**
    * @param url `http://HOST:PORT` of a peer port.
-   * @param expected The node that has it, if that is known.
+   * @param expected The node that should answer, if known.
    */
   #connect(url: string, expected: Omit<ExpectedServer, "isBlocked">): Http2Client {
     const { tls, isBlocked } = this.#options;
@@ -172,12 +179,12 @@ export class ClusterNode {
       tls: {
         ...tls,
         checkServer: (host, certificate) => checkPeerServer(host, certificate, { isBlocked, ...expected }),
-        connections: this.#toOthers,
+        connections: this.#outgoingTls,
       },
     });
   }
 
-  /** Opens the peer port: it says that the node is not ready. @throws {ListenError} */
+  /** Opens the peer port, which answers "not ready" until `join`. @throws {ListenError} */
   static async listen(options: ClusterNodeOptions): Promise<ClusterNode> {
     const node = new ClusterNode(options);
     const { peerListen, advertisePeer } = options.cluster;
@@ -187,55 +194,53 @@ export class ClusterNode {
     return node;
   }
 
-  /**
-   * Finds or begins the cluster that the node is of, and takes part in it: resolves when its logs may be opened.
-   * @throws {Error} It can't.
-   */
+  /** Creates, joins or rejoins the cluster, and starts replication. Resolves when the node's logs may be opened. */
   async join(folder: DataFolder): Promise<ClusterReplicas> {
     const { cluster, logger, progress, tls } = this.#options;
     tls?.files.checkEach((cert) => whyNotOwn(cert, folder.nodeId));
     this.#node = folder.nodeId;
-    const isDamagedHere = await needsRenewal(folder);
+    const isMetaCorrupt = await needsMetaRebuild(folder);
     const known = await clusterOf(folder).catch((error: unknown) => {
-      // Then it is of the cluster that has its voters: another node of that one tells which it is.
-      if (isDamagedHere && isDamaged(error)) return undefined;
+      // The cluster id is unreadable. The node joins again, and `checkSameCluster` compares the voters that it knows.
+      if (isMetaCorrupt && isDamaged(error)) return undefined;
       throw error;
     });
-    const isLost = isDamagedHere && known === undefined;
-    if (isDamagedHere) this.#tellOfRenewal(folder);
+    const isIdUnreadable = isMetaCorrupt && known === undefined;
+    if (isMetaCorrupt) this.#logMetaCorruption(folder);
     const self = replicaId(folder.nodeId, hexOf(folder.diskId), 0);
     let clusterId = known?.clusterId;
     let birth = known?.birth;
-    const begins = known === undefined && !isLost && cluster.seeds.length === 0 && (cluster.bootstrapExpect ?? 1) === 1;
-    if (begins) {
+    const createsCluster =
+      known === undefined && !isIdUnreadable && cluster.seeds.length === 0 && (cluster.bootstrapExpect ?? 1) === 1;
+    if (createsCluster) {
       clusterId = newClusterId(systemClock.nowMicros(), systemRandom.bytes(16));
-      birth = birthOf(clusterId, [self]);
-      await makeMeta(folder, birth);
+      birth = firstBatchOf(clusterId, [self]);
+      await createMeta(folder, birth);
       logger.info({ clusterId }, `Began the cluster ${clusterId}`);
     }
     let voters: readonly ReplicaId[] = [self];
-    // A node that has lost its cluster must not begin a new one.
+    // A node that can't read its cluster id must not bootstrap a new cluster.
     const { bootstrapExpect: _, ...joining } = cluster;
-    const membership = await this.#openMembership(folder, clusterId, isLost ? joining : cluster, () => {
+    const membership = await this.#openMembership(folder, clusterId, isIdUnreadable ? joining : cluster, () => {
       const latest = this.#parts?.driver.core.group(metaGroup)?.log.voters ?? voters;
       return birth && clusterId !== undefined ? { birth, voters: latest } : undefined;
     });
     this.#membership = membership;
     void membership.staysOut.then(() => this.#port.close());
-    if (clusterId !== undefined) await this.#waited(membership.letIn, membership);
+    if (clusterId !== undefined) await this.#waitFor(membership.becameActive, membership);
     else {
-      const found = await this.#waited(membership.found, membership);
-      birth = found.kind === "made" ? birthOf(found.clusterId, found.replicas) : found.birth;
-      voters = found.kind === "made" ? found.replicas : found.voters;
-      if (isLost) {
-        const { note } = present(folder.log(metaGroup), "what is damaged is there");
+      const found = await this.#waitFor(membership.found, membership);
+      birth = found.kind === "bootstrapped" ? firstBatchOf(found.clusterId, found.replicas) : found.birth;
+      voters = found.kind === "bootstrapped" ? found.replicas : found.voters;
+      if (isIdUnreadable) {
+        const { note } = present(folder.log(metaGroup), "a corrupt log exists");
         checkSameCluster(note, { clusterId: found.clusterId, voters });
-        await beginAnew(folder, birth);
-      } else await makeMeta(folder, birth);
+        await rebuildMetaFrom(folder, birth);
+      } else await createMeta(folder, birth);
       clusterId = found.clusterId;
       logger.info(
         { clusterId, voters },
-        found.kind === "made" ? `Began the cluster ${clusterId}` : `Joined the cluster ${clusterId}`,
+        found.kind === "bootstrapped" ? `Began the cluster ${clusterId}` : `Joined the cluster ${clusterId}`,
       );
       if (voters.some((voter) => nodeOf(voter) === folder.nodeId && voter !== self)) {
         logger.warn(
@@ -245,34 +250,34 @@ export class ClusterNode {
         );
       }
     }
-    if (isDamagedHere && !isLost) {
+    if (isMetaCorrupt && !isIdUnreadable) {
       progress("the list of streams is corrupt here: waiting for another node that has it");
       const isStopped = () => this.#isClosed;
-      await renewMeta({ folder, clusterId, membership, net: this.#net, clock: systemClock, isStopped });
+      await rebuildMeta({ folder, clusterId, membership, net: this.#net, clock: systemClock, isStopped });
     }
-    // One that was renewed knows no stream until it has heard of a leader.
-    const isOld = !isDamagedHere && (known !== undefined || begins);
-    return this.#replicate(folder, { clusterId, isOld }, membership);
+    // A node whose catalogue was rebuilt knows no streams until it hears from a leader.
+    const mayServeLeaderless = !isMetaCorrupt && (known !== undefined || createsCluster);
+    return this.#replicate(folder, { clusterId, mayServeLeaderless }, membership);
   }
 
-  #tellOfRenewal(folder: DataFolder): void {
+  #logMetaCorruption(folder: DataFolder): void {
     const damage = folder.log(metaGroup)?.corruption;
     const what = `The list of streams is corrupt on this node: ${damage}. It is copied again from another node`;
     this.#options.logger.error({ damage }, what);
-    this.#telling.watch.renewed += 1;
+    this.#watch.renewed += 1;
   }
 
-  /** Resolves with what is waited for, and says meanwhile what that is. */
-  async #waited<T>(what: Promise<T>, membership: Membership): Promise<T> {
+  /** Waits for a promise, and reports the progress of membership meanwhile. */
+  async #waitFor<T>(what: Promise<T>, membership: Membership): Promise<T> {
     const { progress } = this.#options;
     let timer: Timer | undefined;
     const failed = new Promise<never>((_, reject) => {
-      const tell = () => {
+      const report = () => {
         if (this.#failure) reject(this.#failure);
         progress(membership.waitsFor ?? "looking for other nodes", membership.isCopy);
-        timer = systemClock.after(tellIntervalMs, tell);
+        timer = systemClock.after(progressIntervalMs, report);
       };
-      tell();
+      report();
     });
     try {
       return await Promise.race([what, failed]);
@@ -282,12 +287,12 @@ export class ClusterNode {
   }
 
   /**
-   * From now on the node's groups are brought towards what the catalogue says. Resolves when it has heard of a leader of the
-   * catalogue: what others created is known then. One that was of the cluster before serves reads, if it takes too long.
+   * Starts the reconciler and request forwarding. Resolves once the node has heard from a leader of the catalogue, and
+   * so knows all streams. A restarted node stops waiting after `leaderWaitMs`.
    */
   async serve(streams: LocalStreams): Promise<ClusterStreams> {
     const { cluster, logger, limits, createOnAppend } = this.#options;
-    const { parts, membership } = this.#taken();
+    const { parts, membership } = this.#joined();
     const { driver } = parts;
     this.#streams = streams;
     const forward = new Forward({
@@ -303,16 +308,16 @@ export class ClusterNode {
       ...{ votersWanted: cluster.votersWanted, isObserver: cluster.role === "observer" },
       hasSeeds: cluster.seeds.length > 0,
       settingsOf: async ({ creation, id }, matters) =>
-        await present(this.#routed, "a node that is ready has streams").settingsOf(creation.name, id, matters),
+        await present(this.#clusterStreams, "a node that is ready has streams").settingsOf(creation.name, id, matters),
       canLead: (node) => this.#canLead(node),
       replaced: () => {
-        this.#telling.watch.replaced += 1;
+        this.#watch.replaced += 1;
       },
     });
     const sinceMs = systemClock.monotonicMs();
     this.#options.progress("waiting for a leader of the cluster");
     while (!this.#knowsCatalogue()) {
-      if (parts.isOld && systemClock.monotonicMs() > sinceMs + leaderWaitMs) {
+      if (parts.mayServeLeaderless && systemClock.monotonicMs() > sinceMs + leaderWaitMs) {
         logger.error(
           "No leader of the cluster was found. Streams can be neither read nor written until there is one. " +
             "A majority of the voters must be up and reach each other",
@@ -327,31 +332,31 @@ export class ClusterNode {
       ...{ node: driver.options.node, meta: () => driver.core.group(metaGroup), clock: systemClock },
       ...{ group: (id) => driver.core.group(id), streams: () => streams.stored() },
       isUp: (node) => membership.members().some(({ id, state }) => id === node && state === "alive"),
-      // Appends wait for a new leader for as long.
+      // Appends wait equally long for a new leader.
       leaderlessMaxMs: limits.leaderMaxWaitMs,
       catchUpMaxBatches: driver.options.settings.catchUpMaxBatches,
     });
-    this.#routed = new ClusterStreams({
+    this.#clusterStreams = new ClusterStreams({
       ...{ local: streams, peers: forward, clock: systemClock, limits, createOnAppend },
       holders: (group) => this.#holders(group),
       isAlive: (node) => membership.isAlive(node),
       onMembers: (listener) => membership.onChange(listener),
     });
-    return this.#routed;
+    return this.#clusterStreams;
   }
 
-  /** Why clients should go elsewhere, and a rolling restart wait, though the node serves; undefined: it is ready. */
+  /** Why the node is not ready although it serves: clients should go elsewhere, and a rolling restart should wait. */
   get notReadyFor(): string | undefined {
     return this.#readiness?.reason;
   }
 
-  /** Resolves when the node is ready for the first time; once it serves. */
+  /** Resolves when the node is ready for the first time. Available after `serve`. */
   get ready(): Promise<void> {
-    return present(this.#readiness, "a node that serves knows whether it is ready").ready;
+    return present(this.#readiness, "serve() has resolved").ready;
   }
 
-  /** A stream in words, for the log. */
-  #shown(id: number): string {
+  /** Describes a stream for a log line. */
+  #describeStream(id: number): string {
     if (id === metaGroup) return "the catalogue";
     for (const stored of this.#streams?.stored() ?? []) {
       if (stored.id === id) return `stream ${JSON.stringify(stored.creation.name)} (id ${id})`;
@@ -359,49 +364,63 @@ export class ClusterNode {
     return `the stream with id ${id}`;
   }
 
-  /** The cluster as this node knows it; once it serves. */
+  /** Creates this node's view of the cluster, and registers the cluster's metrics. Call it once, after `serve`. */
   view(): ClusterView {
-    const { parts, membership } = this.#taken();
+    const { parts, membership } = this.#joined();
     const { driver, clusterId } = parts;
     const streams = present(this.#streams, "a node has streams once it serves");
-    const { votersWanted } = this.#options.cluster;
+    const { cluster, health, registry } = this.#options;
     const forward = present(this.#forward, "a node that serves forwards requests");
-    const at = (node: NodeId) => clusterAt(forward, node);
-    const leadersChosen = () => this.#reconciler?.leadersChosen();
+    const nodes = withDeparted(membership, streams, () => driver.core.group(metaGroup));
     /** Asks another node at its peer port. Undefined if its address isn't known. */
     const ask = async <T>(node: NodeId, question: (transport: Transport) => Promise<T>) => {
       const address = membership.members().find(({ id }) => id === node)?.peerAddress;
       return address === undefined ? undefined : await question(this.#transports.to(address, node));
     };
     const askHealthOf = (node: NodeId) => ask(node, (transport) => askHealth(transport, node));
-    const copiesOf = async (node: NodeId, nodes: readonly NodeId[]) =>
-      node === driver.options.node
-        ? this.#copies(nodes)
-        : await ask(node, (transport) => askCopies(transport, clusterId, node, nodes));
-    const askDiskOf = (node: NodeId) => ask(node, (transport) => askDisk(transport, clusterId, node));
-    const askWhetherReads = (node: NodeId, need: CatalogueNeed) =>
-      ask(node, (transport) => askWhetherReadsAt(transport, node, need));
-    const caughtUp = (client: Client, what: string) =>
-      present(this.#routed, "a node that serves has streams").caughtUp(client, "", what);
-    const { health } = this.#options;
-    const told = {
+    const changes = new ClusterAdmin({
+      driver,
+      streams,
+      nodes,
+      health,
+      askHealthOf,
+      clock: systemClock,
+      at: (node) => clusterAt(forward, node),
+      leadersChosen: () => this.#reconciler?.leadersChosen(),
+      askWhetherReads: (node, need) => ask(node, (transport) => askWhetherReads(transport, node, need)),
+      copiesOf: async (node, voters) =>
+        node === driver.options.node
+          ? this.#copies(voters)
+          : await ask(node, (transport) => askCopies(transport, clusterId, node, voters)),
+    });
+    const view = new LocalView({
       clusterId,
       driver,
       streams,
-      nodes: membership,
-      votersWanted,
+      nodes,
       health,
-      askHealthOf,
-      copiesOf,
-      askDiskOf,
-      askWhetherReads,
-      caughtUp,
-      blockedSerialNumberOf: (node: NodeId) => this.#port.blockedSerialNumberOf(node),
-      leadersChosen,
-      at,
-    };
-    this.#view = this.#telling.begin(told);
-    return this.#view;
+      changes,
+      clock: systemClock,
+      votersWanted: cluster.votersWanted,
+      watch: this.#watch,
+      healths: new PeerHealthCache(askHealthOf, systemClock),
+      streamOf: (id) => streams.byId(id),
+      askDiskOf: (node) => ask(node, (transport) => askDisk(transport, clusterId, node)),
+      caughtUp: (client, what) =>
+        present(this.#clusterStreams, "a node that serves has streams").caughtUp(client, "", what),
+      blockedSerialNumberOf: (node) => this.#port.blockedSerialNumberOf(node),
+    });
+    this.#view = view;
+    const underReplicated = () => view.underReplicated();
+    const source = metricsSource({
+      driver,
+      streams,
+      watch: this.#watch,
+      underReplicated,
+      members: () => nodes.members(),
+    });
+    this.#metrics = registerClusterMetrics(registry, source);
+    return view;
   }
 
   /** Whether an operator declared a disk lost, `NODE/DISK`. */
@@ -409,7 +428,7 @@ export class ClusterNode {
     return this.#streams?.chosenVoters.lostDisks.includes(disk) ?? false;
   }
 
-  /** The audit's stream, for other nodes. Undefined until this one has opened its streams. */
+  /** Lets other nodes use the audit stream. Undefined until this node has opened its streams. */
   #ledAudit(): LedAudit | undefined {
     const streams = this.#streams;
     return (
@@ -421,23 +440,23 @@ export class ClusterNode {
     );
   }
 
-  /** The copies here of streams with a voter on one of these nodes. */
+  /** The local copies of the streams that have a voter on one of `nodes`. */
   #copies(nodes: readonly NodeId[]): NodeCopies {
-    const { driver } = this.#taken().parts;
+    const { driver } = this.#joined().parts;
     const copies = [...(this.#streams?.stored() ?? [])].flatMap(({ id }) => {
       const g = driver.core.group(id);
       const log = driver.group(id)?.log;
       if (!g || !log || !g.log.voters.some((voter) => nodes.includes(nodeOf(voter)))) return [];
       const { term, end: endIndex } = g.log.last;
       const { offset: endOffset } = log.durableEnd;
-      // A replica without a vote may follow another one that has no leader.
+      // A non-voter may be following another replica that has no leader.
       const hasLeader = g.log.voters.includes(g.self) && leaderOf(g) !== undefined;
       return [{ group: id, replica: g.self, voters: g.log.voters, term, endIndex, endOffset, isLed: hasLeader }];
     });
     return { disk: `${driver.options.node}/${driver.options.disk}`, copies };
   }
 
-  /** Nodes that have a group, the one to ask first in front: those that are up. */
+  /** The nodes that hold a group, in the order in which to ask them: live nodes first. */
   #holders(group: number): readonly NodeId[] {
     const named = this.#streams?.nodesOf(group) ?? [];
     const voters = (this.#parts?.driver.core.group(group)?.log.voters ?? []).map(nodeOf);
@@ -449,40 +468,39 @@ export class ClusterNode {
     return [...all.filter((node) => up.has(node)), ...all.filter((node) => !up.has(node))];
   }
 
-  /** Whether it has heard from a leader which streams there are. */
+  /** Whether a leader has confirmed that this node's catalogue is current. */
   #knowsCatalogue(): boolean {
     return this.#parts?.driver.core.group(metaGroup)?.commitIsCurrent === true;
   }
 
-  /** Where clients find another node that is up, of the same region where there is one; empty: none is known. */
+  /** The API URL of another live node, preferably in the same region. Empty if none is known. */
   get elsewhere(): string {
     const members = this.#membership?.members() ?? [];
     const others = members.filter(({ isSelf, state, apiUrl }) => !isSelf && state === "alive" && apiUrl !== "");
     const near = others.filter(({ region }) => region === this.#options.cluster.region);
     const choice = near.length > 0 ? near : others;
-    return choice[Math.floor(fraction() * choice.length)]?.apiUrl ?? "";
+    return choice[Math.floor(randomFraction() * choice.length)]?.apiUrl ?? "";
   }
 
-  /** The latest callers with these names that a token has identified at other nodes. Never rejects. */
+  /** The callers with these subjects that most recently authenticated at other nodes with a token. Never rejects. */
   async latestCallers(subjects: readonly string[]): Promise<readonly Caller[]> {
-    const isAsked = ({ isSelf, state }: KnownNode) => !isSelf && (state === "alive" || state === "suspect");
-    const others = (this.#membership?.members() ?? []).filter(isAsked);
-    const ask = ({ id, peerAddress }: KnownNode) => askLatestCallers(this.#transports.to(peerAddress, id), subjects);
+    const others = (this.#membership?.members() ?? []).filter((member) => !member.isSelf && mayBeUp(member));
+    const ask = ({ id, peerAddress }: Member) => askLatestCallers(this.#transports.to(peerAddress, id), subjects);
     return (await Promise.all(others.map(ask))).flat();
   }
 
-  /** The access policy has changed: ends connections with nodes that it blocks, in both directions. */
+  /** Closes the connections to and from nodes that the changed access policy blocks. */
   endBlocked(): void {
     this.#port.endBlocked();
     const { isBlocked } = this.#options;
-    for (const { certificate, close } of [...this.#toOthers]) {
+    for (const { certificate, close } of [...this.#outgoingTls]) {
       if (checkPeerServer("", certificate, { isBlocked }) !== undefined) close(blockedCallsMaxMs);
     }
   }
 
-  /** From now on, hands over whatever it leads. Everything else goes on. */
+  /** From now on, transfers leadership of every group away from this node. The node keeps serving. */
   drainLeadership(): void {
-    const { driver } = this.#taken().parts;
+    const { driver } = this.#joined().parts;
     this.#drain ??= new LeadershipDrain({
       led: () => this.#led().flatMap((group) => driver.group(group) ?? []),
       canLead: (node) => this.#canLead(node),
@@ -495,7 +513,7 @@ export class ClusterNode {
     return address === undefined || canLead(await askHealth(this.#transports.to(address, node), node));
   }
 
-  /** Hands over what it leads, as far as that can be done in so many milliseconds. */
+  /** Transfers leadership of as many groups as it can within `graceMs`. */
   async handOver(graceMs: number): Promise<void> {
     this.#drain?.stop();
     this.#reconciler?.stop();
@@ -511,23 +529,23 @@ export class ClusterNode {
     }
   }
 
-  /** Ends all requests that wait for a leader, a majority or another node: their outcome is unknown. */
+  /** Fails all requests that are waiting for a leader, a majority or another node. Their outcome is unknown. */
   giveUp(): void {
-    this.#routed?.giveUp();
+    this.#clusterStreams?.giveUp();
     this.#parts?.driver.stop();
     this.#forward?.close();
   }
 
   /**
-   * Tells the other nodes that this one leaves, so that they don't take it for dead, and closes its connections.
-   * @param maxMs Connections of nodes that don't answer are cut off after this.
+   * Announces that this node leaves, so that its peers don't declare it dead, and closes its connections.
+   * @param maxMs Connections that are still open after this time are aborted.
    */
   async close(maxMs: number): Promise<void> {
     const endMs = systemClock.monotonicMs() + maxMs;
     this.#isClosed = true;
     this.#reconciler?.stop();
     this.#readiness?.stop();
-    this.#telling.stop();
+    this.#view?.stop();
     const late = new Promise<void>((resolve) => systemClock.after(maxMs, resolve));
     await Promise.race([this.#membership?.leave(), late]);
     this.#membership?.stop();
@@ -538,9 +556,9 @@ export class ClusterNode {
     await this.#port.close(Math.max(endMs - systemClock.monotonicMs(), 0));
   }
 
-  /** Groups that are led here and have another voter. */
+  /** The groups that this node leads and that have another voter. */
   #led(): number[] {
-    const { parts } = this.#taken();
+    const { parts } = this.#joined();
     const led: number[] = [];
     for (const replica of parts.logs.replicas()) {
       const g = parts.driver.core.group(replica.group);
@@ -549,10 +567,10 @@ export class ClusterNode {
     return led;
   }
 
-  #taken() {
+  #joined() {
     const parts = this.#parts;
     const membership = this.#membership;
-    if (!parts || !membership) throw new Error("a node serves once it is of a cluster");
+    if (!parts || !membership) throw new Error("join() has not resolved yet");
     return { parts, membership };
   }
 
@@ -583,7 +601,7 @@ export class ClusterNode {
 
   #replicate(
     folder: DataFolder,
-    { clusterId, isOld }: { clusterId: string; isOld: boolean },
+    { clusterId, mayServeLeaderless }: { clusterId: string; mayServeLeaderless: boolean },
     membership: Membership,
   ): ClusterReplicas {
     const { cluster, logger, broken, traces } = this.#options;
@@ -606,31 +624,31 @@ export class ClusterNode {
     );
     const driver: RaftDriver = new RaftDriver({
       ...{ node: folder.nodeId, disk: hexOf(folder.diskId), incarnation: folder.incarnation, folder, net: network },
-      ...{ clock: systemClock, hash: systemHash, random: fraction, settings: lanSettings, broken },
+      ...{ clock: systemClock, hash: systemHash, random: randomFraction, settings: lanSettings, broken },
       traces,
       stepped: (input, effects) => {
-        this.#telling.watch.stepped(input, effects);
-        tellEvents(effects, logger, (id) => this.#shown(id));
+        this.#watch.stepped(input, effects);
+        logRaftEvents(effects, logger, (id) => this.#describeStream(id));
       },
     });
     const logs = new ClusterReplicas({
       ...{ driver, folder, isObserver: cluster.role === "observer", shared: sharedLimits(this.#options.limits) },
       place: ({ replicationFactor }) => this.#placeNew(replicationFactor, driver, membership),
       endLog: (group, replica) =>
-        this.#routed?.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
+        this.#clusterStreams?.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
       rebuilt: (group) => {
-        this.#telling.watch.renewed += 1;
+        this.#watch.renewed += 1;
         logger.warn(
           { streamId: group },
-          `The log of ${this.#shown(group)} is corrupt on this node: it is copied again from another node`,
+          `The log of ${this.#describeStream(group)} is corrupt on this node: it is copied again from another node`,
         );
       },
       repairFailed: (group, { offset, why, isElsewhere }) => {
-        const what = `The log of ${this.#shown(group)} is corrupt from offset ${offset} on, and batches of other nodes can't repair it`;
+        const what = `The log of ${this.#describeStream(group)} is corrupt from offset ${offset} on, and batches of other nodes can't repair it`;
         logger.warn({ streamId: group, offset, why, isElsewhere }, `${what}: ${why}`);
       },
       left: ({ id, creation }) => {
-        this.#telling.watch.left += 1;
+        this.#watch.left += 1;
         logger.info(
           { streamId: id },
           `The stream "${creation.name}" was moved to other nodes: the copy on this node was removed`,
@@ -638,7 +656,7 @@ export class ClusterNode {
       },
     });
     this.#network = network;
-    this.#parts = { driver, logs, isOld, clusterId };
+    this.#parts = { driver, logs, mayServeLeaderless, clusterId };
     return logs;
   }
 
@@ -660,12 +678,12 @@ export class ClusterNode {
   }
 }
 
-/** Whether a data folder that is open is still at its path. */
+/** Whether an open data folder is still at its path. */
 async function isAtPath({ diskId }: DataFolder, path: string): Promise<boolean> {
   const found = await loadId(nodeDisk(), path, systemHash);
   return found !== undefined && sameBytes(found.diskId, diskId);
 }
 
-function fraction(): number {
+function randomFraction(): number {
   return new DataView(systemRandom.bytes(4).buffer).getUint32(0) / 2 ** 32;
 }

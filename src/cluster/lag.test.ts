@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type LedGroup, lagsOf } from "./lag.ts";
 
-/** A stream that a leads, and that is placed on a and b. Nobody fetches. */
+/** A stream that is placed on a and b, and led by a. No follower fetches. */
 function led(name: string, voters: readonly string[]): LedGroup {
   const log = { voters: voters.map((node) => `${node}/01/0`), commit: 5 };
   const group = { self: "a/01/0", role: { kind: "leader", progress: new Map() }, log, pendingFetches: new Map() };

@@ -1,48 +1,48 @@
 /**
- * How far nodes are behind in what is led here.
+ * Computes how far other nodes lag in the groups that this node leads.
  * @module
  */
 import type { GroupLog } from "../log/types.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { ServerLag } from "../server/api/cluster-view.ts";
-import { behind, type FollowerFacts, followersOf } from "./group-facts.ts";
+import { behind, type FollowerStatus, followersOf } from "./group-status.ts";
 
-/** A group that may be led here. */
+/** A group that this node may be leading. */
 export interface LedGroup {
   readonly name: string;
   readonly group: Group;
   readonly log: GroupLog;
-  /** Nodes that are to hold it. */
+  /** The nodes that should hold it. */
   readonly placement: readonly NodeId[];
 }
 
-/** Where a node is the furthest behind. */
+/** The group in which a node lags most. */
 interface Worst {
   readonly led: LedGroup;
-  /** Undefined: the stream was placed on the node, whose replica has no vote and has not fetched yet. */
-  readonly follower: FollowerFacts | undefined;
+  /** Undefined if the stream was placed on the node, but its replica has no vote and has not fetched yet. */
+  readonly follower: FollowerStatus | undefined;
   readonly batches: number | undefined;
   streams: number;
 }
 
-/** Lags by node; one that lacks nothing is not there. @param nowMicros Microseconds since 1970. */
+/** Returns the lag of each node that is behind. @param nowMicros Microseconds since 1970. */
 export async function lagsOf(groups: Iterable<LedGroup>, nowMicros: number): Promise<ReadonlyMap<NodeId, ServerLag>> {
   const worst = new Map<NodeId, Worst>();
   for (const led of groups) {
-    if (led.group.role.kind === "leader") look(led, worst);
+    if (led.group.role.kind === "leader") recordLags(led, worst);
   }
   const lags = [...worst].map(async ([node, found]) => [node, await lagOf(found, nowMicros)] as const);
   return new Map(await Promise.all(lags));
 }
 
-function look(led: LedGroup, worst: Map<NodeId, Worst>): void {
+function recordLags(led: LedGroup, worst: Map<NodeId, Worst>): void {
   const { group, placement } = led;
-  const byNode = new Map<NodeId, FollowerFacts | undefined>();
+  const byNode = new Map<NodeId, FollowerStatus | undefined>();
   for (const node of placement) byNode.set(node, undefined);
   for (const follower of followersOf(group)) {
-    // Of a node that was wiped, the replica that it was may be a voter still.
-    if (byNode.get(follower.node)?.isStanding !== true) byNode.set(follower.node, follower);
+    // The old replica of a wiped node may still be a voter. Prefer the one that is following.
+    if (byNode.get(follower.node)?.isFollowing !== true) byNode.set(follower.node, follower);
   }
   byNode.delete(nodeOf(group.self));
   for (const [node, follower] of byNode) {
@@ -55,44 +55,44 @@ function look(led: LedGroup, worst: Map<NodeId, Worst>): void {
   }
 }
 
-/** A replica that is yet to be made must not hide a voter that is missing. */
-function rankOf(follower: FollowerFacts | undefined, batches: number | undefined): number {
+/** Ranks a replica that doesn't exist yet lowest, so that it can't hide a missing voter. */
+function rankOf(follower: FollowerStatus | undefined, batches: number | undefined): number {
   return follower === undefined ? -1 : (batches ?? 0);
 }
 
-function reasonOf(follower: FollowerFacts | undefined): ServerLag["reason"] {
+function reasonOf(follower: FollowerStatus | undefined): ServerLag["reason"] {
   if (follower === undefined) return "catching_up";
-  if (!follower.isStanding) return "not_following";
+  if (!follower.isFollowing) return "not_following";
   return follower.isFull ? "slow" : "catching_up";
 }
 
 async function lagOf({ led, follower, batches, streams }: Worst, nowMicros: number): Promise<ServerLag> {
   const { group, log } = led;
-  const held = follower?.held;
+  const durableEnd = follower?.durableEnd;
   const end = group.log.commit;
   const reason = reasonOf(follower);
-  const appendedMicros = held === undefined ? undefined : await appendTimeAt(log, held, end);
+  const appendedMicros = durableEnd === undefined ? undefined : await appendTimeAt(log, durableEnd, end);
   return {
     ...{ stream: led.name, reason, streams },
     ...(batches === undefined ? {} : { batches }),
-    ...(held === undefined ? {} : { bytes: bytesBetween(log, held, end) }),
+    ...(durableEnd === undefined ? {} : { bytes: bytesBetween(log, durableEnd, end) }),
     ...(appendedMicros === undefined ? {} : { ms: Math.max(nowMicros - appendedMicros, 0) / 1000 }),
   };
 }
 
-/** When the first batch at or above an index was appended; undefined: it can't be read. */
+/** The append time of the first batch at or above `index`. Undefined if it can't be read. */
 async function appendTimeAt(log: GroupLog, index: number, end: number): Promise<number | undefined> {
   const from = Math.max(index, log.base.index);
   try {
     const [batch] = await log.read({ from: { index: from }, belowIndex: Math.min(from + 1, end), maxBytes: 1 });
     return batch?.appendTimeMicros;
   } catch {
-    // The files may be going, or damaged: their owner is told of that.
+    // The files may be corrupt or being removed. The log reports that itself.
     return undefined;
   }
 }
 
-/** Bytes of the batches between, about: those of a segment are taken to be of one size. */
+/** Estimates the size of the batches from `from` to `end`, assuming that all batches of a segment are equally large. */
 function bytesBetween(log: GroupLog, from: number, end: number): number {
   const sizes = log.segmentSizes();
   let bytes = 0;

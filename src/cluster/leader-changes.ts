@@ -1,6 +1,6 @@
 /**
- * Who leads in a cluster, as a person says: placements are written to `_meta`, the preferred leader first, and leadership goes
- * there by what brings groups there in any case (`reconciler.ts`). For the node that leads `_meta`.
+ * Transfers leadership at an operator's request. The leader of `_meta` writes new placements, with the preferred leader
+ * first, and the reconciler (`placement/reconciler.ts`) carries them out.
  * @module
  */
 import { TailraceError } from "../base/errors.ts";
@@ -9,48 +9,50 @@ import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { LeadershipMoved, LeadershipRequest } from "../server/api/cluster-view.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { Placement, StoredStream } from "../wire/catalogue.ts";
-import { type ChangeGround, refused, startedMaxMs } from "./change-ground.ts";
-import { leaderOf } from "./group-facts.ts";
+import { type AdminContext, rejected, startedMaxMs } from "./admin-context.ts";
+import { leaderOf } from "./group-status.ts";
 
 const what = "Cannot change the leader";
 
-/** Resolves when leadership has gone where it can go for now. @throws {TailraceError} */
-export async function transfer(ground: ChangeGround, request: LeadershipRequest): Promise<LeadershipMoved> {
+/** Resolves when all transfers have completed or timed out. @throws {TailraceError} */
+export async function transfer(context: AdminContext, request: LeadershipRequest): Promise<LeadershipMoved> {
   switch (request.kind) {
     case "stream":
-      if (request.name === metaName) return await transferMeta(ground, request.to);
-      return await setPlaces(ground, [handOver(ground, streamOf(ground, request.name), request.to, leadsOf(ground))]);
+      if (request.name === metaName) return await transferMeta(context, request.to);
+      return await applyPlacements(context, [
+        withNewLeader(context, streamOf(context, request.name), request.to, leadsOf(context)),
+      ]);
     case "node":
-      return await leaveNode(ground, request);
+      return await drainNode(context, request);
     case "spread":
-      return await setPlaces(ground, spread(ground));
+      return await applyPlacements(context, spread(context));
   }
 }
 
-/** All that one node leads. `_meta` comes last, since who leads that does the rest. */
-async function leaveNode(
-  ground: ChangeGround,
+/** Moves all leadership away from a node. `_meta` comes last, because its leader makes the other changes. */
+async function drainNode(
+  context: AdminContext,
   { id, to }: Extract<LeadershipRequest, { kind: "node" }>,
 ): Promise<LeadershipMoved> {
-  ground.known(id);
-  if (to !== undefined) ground.known(to);
+  context.member(id);
+  if (to !== undefined) context.member(to);
   const placements: Placement[] = [];
-  const leads = leadsOf(ground);
+  const leads = leadsOf(context);
   let failure: string | undefined;
   let failed = 0;
-  for (const stored of placed(ground)) {
-    if (leaderOfStream(ground, stored) !== id) continue;
+  for (const stored of liveStreams(context)) {
+    if (leaderOfStream(context, stored) !== id) continue;
     try {
-      placements.push(handOver(ground, stored, to, leads));
+      placements.push(withNewLeader(context, stored, to, leads));
     } catch (error) {
       if (!(error instanceof TailraceError)) throw error;
       failed += 1;
       failure ??= error.message;
     }
   }
-  const moved = await setPlaces(ground, placements);
-  const isMeta = id === ground.self;
-  const meta = isMeta ? await transferMeta(ground, to).catch(failedMove) : nothingMoved;
+  const moved = await applyPlacements(context, placements);
+  const isMeta = id === context.self;
+  const meta = isMeta ? await transferMeta(context, to).catch(failedMove) : nothingMoved;
   return {
     moved: moved.moved + meta.moved,
     failed: failed + moved.failed + meta.failed,
@@ -58,62 +60,65 @@ async function leaveNode(
   };
 }
 
-async function transferMeta(ground: ChangeGround, to: NodeId | undefined): Promise<LeadershipMoved> {
-  const { driver } = ground;
-  const meta = ground.meta(what);
-  if (to === ground.self) return nothingMoved;
+async function transferMeta(context: AdminContext, to: NodeId | undefined): Promise<LeadershipMoved> {
+  const { driver } = context;
+  const meta = context.meta(what);
+  if (to === context.self) return nothingMoved;
   const chosen = to === undefined ? undefined : meta.log.voters.findLast((voter) => nodeOf(voter) === to);
-  if (to !== undefined && chosen === undefined) throw refused(what, `node "${to}" is not a voter`, "Name a voter");
-  if (to !== undefined && !ground.isUp(to)) throw refused(what, `node "${to}" is down`, "Start it, then try again");
+  if (to !== undefined && chosen === undefined) throw rejected(what, `node "${to}" is not a voter`, "Name a voter");
+  if (to !== undefined && !context.isUp(to)) throw rejected(what, `node "${to}" is down`, "Start it, then try again");
   // After a change of leader, the others need a moment to follow the new one.
-  await ground.until(
+  await context.until(
     () => (chosen === undefined ? meta.pendingFetches.size > 0 : meta.pendingFetches.has(chosen)),
     startedMaxMs,
   );
-  await ground.written(what, driver.group(metaGroup)?.transfer(chosen) ?? Promise.resolve());
+  await context.committed(what, driver.group(metaGroup)?.transfer(chosen) ?? Promise.resolve());
   return { moved: 1, failed: 0, failure: undefined };
 }
 
-/** A placement whose first node is `to`, or else the one that is up and leads the least; it is counted in `leads`. */
-function handOver(
-  ground: ChangeGround,
+/**
+ * Returns the stream's placement with a new preferred leader, and counts that in `leads`. The new leader is `to`, or
+ * else the live node that leads the fewest streams.
+ */
+function withNewLeader(
+  context: AdminContext,
   { id, creation, nodes }: StoredStream,
   to: NodeId | undefined,
   leads: Map<NodeId, number>,
 ): Placement {
-  const now = leaderOfStream(ground, { id, nodes });
+  const current = leaderOfStream(context, { id, nodes });
   if (to !== undefined && !nodes.includes(to)) {
-    throw refused(what, `node "${to}" is not a voter of "${creation.name}"`, `Name one of ${nodes.join(", ")}`);
+    throw rejected(what, `node "${to}" is not a voter of "${creation.name}"`, `Name one of ${nodes.join(", ")}`);
   }
-  if (to !== undefined && !ground.isUp(to)) throw refused(what, `node "${to}" is down`, "Start it, then try again");
-  const up = nodes.filter((node) => node !== now && ground.isUp(node));
+  if (to !== undefined && !context.isUp(to)) throw rejected(what, `node "${to}" is down`, "Start it, then try again");
+  const up = nodes.filter((node) => node !== current && context.isUp(node));
   const led = (node: NodeId) => leads.get(node) ?? 0;
   const chosen = to ?? up.sort((a, b) => led(a) - led(b))[0];
   if (chosen === undefined) {
-    throw refused(what, `no other node with a copy of "${creation.name}" is up`, "Start one of them, or add a voter");
+    throw rejected(what, `no other node with a copy of "${creation.name}" is up`, "Start one of them, or add a voter");
   }
   leads.set(chosen, led(chosen) + 1);
   return { id, nodes: [chosen, ...nodes.filter((node) => node !== chosen)] };
 }
 
-function spread(ground: ChangeGround): readonly Placement[] {
-  const groups = placed(ground).map(({ id, nodes }) => ({ id, factor: 0, nodes }));
-  const cluster = { voters: ground.voters(), alive: (node: NodeId) => ground.isUp(node) };
+function spread(context: AdminContext): readonly Placement[] {
+  const groups = liveStreams(context).map(({ id, nodes }) => ({ id, factor: 0, nodes }));
+  const cluster = { voters: context.voters(), alive: (node: NodeId) => context.isUp(node) };
   return evenLeaders(groups, cluster, groups.length).map(({ id, nodes }) => ({ id, nodes }));
 }
 
-/** Says where streams are led, and waits until they are. */
-async function setPlaces(ground: ChangeGround, placements: readonly Placement[]): Promise<LeadershipMoved> {
+/** Writes placements, and waits until their preferred leaders lead. */
+async function applyPlacements(context: AdminContext, placements: readonly Placement[]): Promise<LeadershipMoved> {
   if (placements.length === 0) return nothingMoved;
-  const { streams, driver } = ground;
-  ground.leadersChosen();
-  await ground.written(what, streams.place(placements));
+  const { streams, driver } = context;
+  context.leadersChosen();
+  await context.committed(what, streams.place(placements));
   const isDone = ({ id, nodes: [first] }: Placement) => {
     const g = driver.core.group(id);
-    // Of one that is not here nobody here can say more.
+    // Without a local replica, this node can't check the result.
     return g === undefined || leaderOf(g) === first;
   };
-  await ground.until(() => placements.every(isDone));
+  await context.until(() => placements.every(isDone));
   const late = placements.filter((placement) => !isDone(placement));
   const [first] = late;
   return {
@@ -123,29 +128,29 @@ async function setPlaces(ground: ChangeGround, placements: readonly Placement[])
   };
 }
 
-function streamOf(ground: ChangeGround, name: string): StoredStream {
-  const found = placed(ground).find(({ creation }) => creation.name === name);
+function streamOf(context: AdminContext, name: string): StoredStream {
+  const found = liveStreams(context).find(({ creation }) => creation.name === name);
   if (found) return found;
   throw new TailraceError("stream_not_found", {
     ...{ what: `Cannot find stream "${name}"`, why: "no stream has that name", todo: "See tailrace streams ls" },
   });
 }
 
-function placed(ground: ChangeGround): readonly StoredStream[] {
-  return [...ground.streams.stored()].filter(({ isDeleting }) => !isDeleting);
+function liveStreams(context: AdminContext): readonly StoredStream[] {
+  return [...context.streams.stored()].filter(({ isDeleting }) => !isDeleting);
 }
 
 /** The leader of a stream, or the preferred one if the present one is unknown here. */
-function leaderOfStream(ground: ChangeGround, { id, nodes }: Pick<StoredStream, "id" | "nodes">): NodeId | undefined {
-  const g = ground.driver.core.group(id);
+function leaderOfStream(context: AdminContext, { id, nodes }: Pick<StoredStream, "id" | "nodes">): NodeId | undefined {
+  const g = context.driver.core.group(id);
   return (g && leaderOf(g)) ?? nodes[0];
 }
 
-/** How many groups each node leads. */
-function leadsOf(ground: ChangeGround): Map<NodeId, number> {
+/** The number of streams that each node leads. */
+function leadsOf(context: AdminContext): Map<NodeId, number> {
   const leads = new Map<NodeId, number>();
-  for (const stored of placed(ground)) {
-    const leader = leaderOfStream(ground, stored);
+  for (const stored of liveStreams(context)) {
+    const leader = leaderOfStream(context, stored);
     if (leader !== undefined) leads.set(leader, (leads.get(leader) ?? 0) + 1);
   }
   return leads;

@@ -1,12 +1,13 @@
 /**
- * Keeps leadership away from a node that is about to stop, but still serves. Other nodes transfer none to it, because its health is
- * `stopping`. It can still win an election or be the first leader of a new stream, so it checks again and again.
+ * Keeps leadership away from a node that is about to stop but still serves. Peers don't transfer leadership to it,
+ * because its health is `stopping`. It can still win an election or be the first leader of a new stream, so the check
+ * is repeated.
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { ReplicaGroup } from "../replica/replica-group.ts";
-import { type FollowerFacts, followersOf } from "./group-facts.ts";
+import { type FollowerStatus, followersOf } from "./group-status.ts";
 
 export interface LeadershipDrainOptions {
   /** The groups that this node leads, and that have another voter. */
@@ -16,7 +17,7 @@ export interface LeadershipDrainOptions {
   readonly clock: Clock;
 }
 
-/** Leaderships that are handed over at once. */
+/** Most concurrent transfers of leadership. */
 export const transfersAtOnce = 64;
 const checkIntervalMs = 250;
 
@@ -42,7 +43,7 @@ export class LeadershipDrain {
     for (let at = 0; at < led.length && !this.#isStopped; at += transfersAtOnce) {
       const transfers = led.slice(at, at + transfersAtOnce).map((group) => {
         const candidates = followingVoters(group).filter(({ node }) => able.has(node));
-        const [best] = candidates.sort((a, b) => (b.held ?? 0) - (a.held ?? 0));
+        const [best] = candidates.sort((a, b) => (b.durableEnd ?? 0) - (a.durableEnd ?? 0));
         return best && group.transfer(best.replica);
       });
       // The next check repeats a transfer that failed.
@@ -57,7 +58,7 @@ export class LeadershipDrain {
   }
 }
 
-function followingVoters({ state }: Pick<ReplicaGroup, "state">): FollowerFacts[] {
+function followingVoters({ state }: Pick<ReplicaGroup, "state">): FollowerStatus[] {
   if (state === undefined) return [];
-  return followersOf(state).filter(({ replica, isStanding }) => isStanding && state.log.voters.includes(replica));
+  return followersOf(state).filter(({ replica, isFollowing }) => isFollowing && state.log.voters.includes(replica));
 }

@@ -19,90 +19,90 @@ interface Case {
   readonly copies: Readonly<Record<string, StreamCopy | undefined>>;
   readonly disks?: Readonly<Record<string, string>>;
   readonly unsure?: readonly string[];
-  /** Undefined: the stream did not lose its majority. */
+  /** Undefined if the stream did not lose its majority. */
   readonly expected:
     | { readonly best?: string; readonly missing?: readonly string[]; readonly isPending?: true }
     | undefined;
 }
 
-describe("of a stream whose copies are on lost disks", () => {
+describe("recovery of a stream with copies on lost disks", () => {
   const three = [a, d, e];
   const five = [a, b, c, d, e];
   /** Its log names the stream's first voter. */
   const blank = copy("a/01/1", [b], { term: 0, endIndex: 1, endOffset: 0 });
   const moved = { nodes: ["a"], lost: ["d"], disks: { b: "02" } };
   const cases: readonly Case[] = [
-    { name: "the one that is left continues", copies: { a: copy(a, three) }, expected: { best: a } },
+    { name: "the surviving copy continues", copies: { a: copy(a, three) }, expected: { best: a } },
     {
-      name: "a leader that has not noticed yet that the others are gone is waited for",
+      name: "it waits for a leader that has not noticed the loss yet",
       copies: { a: copy(a, three, { isLed: true }) },
       expected: { best: a, isPending: true },
     },
-    { name: "nothing is given up while a majority is left", copies: { a: copy(a, [a, b, d]) }, expected: undefined },
+    { name: "nothing is lost while a majority survives", copies: { a: copy(a, [a, b, d]) }, expected: undefined },
     {
-      name: "nothing is given up where the nodes answer with their disks",
+      name: "nothing is lost if the nodes answer with their disks",
       copies: { a: copy(a, three), d: copy(d, three) },
       expected: undefined,
     },
     {
-      name: "one whose node came back with an empty disk is lost",
+      name: "a copy is lost if its node came back with an empty disk",
       copies: { a: copy(a, three), d: copy("d/14/0", three, { term: 0, endIndex: 1 }) },
       disks: { d: "14" },
       expected: { best: a },
     },
     {
-      name: "the one with the last term continues, though another is longer",
+      name: "the copy with the highest term continues, even if another is longer",
       lost: ["c", "d", "e"],
       copies: { a: copy(a, five, { term: 2, endIndex: 200 }), b: copy(b, five) },
       expected: { best: b },
     },
     {
-      name: "of one term the longest continues, also where it has no vote",
+      name: "within a term the longest copy continues, even without a vote",
       lost: ["c", "d", "e"],
       copies: { a: copy(a, five), b: copy(b, five), o: copy("o/09/0", five, { endIndex: 101 }) },
       expected: { best: "o/09/0" },
     },
     {
-      name: "none continues while another one may have more",
+      name: "no copy continues while another may have more records",
       lost: ["c", "d", "e"],
       copies: { a: copy(a, five) },
       expected: { best: a, missing: ["b"], isPending: true },
     },
     {
-      name: "a decision stands until it is done",
+      name: "a decision stands until it is carried out",
       soleVoter: { replica: a, endIndex: 100, number: 1 },
       copies: { a: copy(a, three), o: copy("o/09/0", three, { endIndex: 101 }) },
       expected: { best: a, isPending: true },
     },
     {
-      name: "no second one continues while the first that was chosen is out of reach",
+      name: "no other copy continues while the chosen one is unreachable",
       soleVoter: { replica: "b/02/0", endIndex: 100, number: 1 },
       copies: { a: copy(a, three) },
       expected: { missing: ["b"], isPending: true },
     },
     {
-      name: "another one continues when the first that was chosen is lost, too",
+      name: "another copy continues if the chosen one is lost too",
       soleVoter: { replica: e, endIndex: 100, number: 1 },
       copies: { a: copy(a, three) },
       expected: { best: a },
     },
     {
-      name: "nothing is decided while the one that was chosen is being opened",
+      name: "nothing is decided while the chosen copy is being opened",
       soleVoter: { replica: a, endIndex: 100, number: 1 },
       copies: { a: undefined, o: copy("o/09/0", three) },
       disks: { a: "01" },
       expected: { isPending: true },
     },
     {
-      name: "another one continues when the first that was chosen has led since, and may have given the stream away",
+      name: "another copy continues if the chosen one has led since, and may have moved the stream",
       soleVoter: { replica: "", endIndex: 0, number: 2 },
       copies: { a: copy(a, three), b: undefined },
       disks: { b: "02" },
       expected: { best: a },
     },
-    { name: "all may be lost", nodes: ["d", "e"], copies: {}, expected: {} },
+    { name: "all copies may be lost", nodes: ["d", "e"], copies: {}, expected: {} },
     {
-      name: "all are lost where only a new replica is there",
+      name: "all copies are lost if only a new replica exists",
       nodes: ["d"],
       lost: ["d"],
       copies: { d: copy("d/14/0", [d], { term: 0, endIndex: 1, endOffset: 0 }) },
@@ -110,14 +110,14 @@ describe("of a stream whose copies are on lost disks", () => {
       expected: {},
     },
     {
-      name: "a node that does not answer may have one",
+      name: "a node that does not answer may have a copy",
       nodes: ["b", "d", "e"],
       copies: {},
       expected: { missing: ["b"], isPending: true },
     },
-    { name: "a majority may have one", nodes: ["b", "c", "d"], copies: {}, expected: undefined },
+    { name: "a majority may still have copies", nodes: ["b", "c", "d"], copies: {}, expected: undefined },
     {
-      name: "all are lost where a new replica knows only a voter from which the stream has moved away",
+      name: "all copies are lost if a new replica knows only a former voter",
       ...moved,
       copies: { a: blank, b: undefined },
       expected: {},
@@ -130,13 +130,13 @@ describe("of a stream whose copies are on lost disks", () => {
       expected: { missing: ["c"], isPending: true },
     },
     {
-      name: "nothing is given up while a stream moves from a node that answers",
+      name: "nothing is lost while the stream moves from a node that answers",
       ...moved,
       copies: { a: blank, c: copy(c, [c]) },
       expected: undefined,
     },
     {
-      name: "nothing is given up while its first voter is creating it",
+      name: "nothing is lost while the first voter is creating the stream",
       ...moved,
       nodes: ["b"],
       copies: { a: blank, b: undefined },

@@ -1,19 +1,19 @@
 /**
- * Streams that lost a majority of their copies for good, and the copy that each can continue with. Pure.
- * - The copy whose log ends last, by term and then by index, has every committed record that any other copy has: it is the one
- *   that would win an election among them (Raft, section 5.4.1).
- * - So all copies that are not lost must be compared. While one of them is out of reach nothing is decided.
- * Elsewhere: how that is asked for, decided and done (`stream-recovery.ts`).
+ * Finds the streams that have permanently lost a majority of their copies, and the copy that each can continue with.
+ * Pure; `stream-recovery.ts` collects the input and acts on the result.
+ * - The copy whose log ends last, by term and then by index, has every committed record that any other copy has. It
+ *   would win an election among them (Raft, section 5.4.1).
+ * - So all surviving copies must be compared. Nothing is decided while one of them is unreachable.
  * @module
  */
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { NodeCopies, StreamCopy } from "../server/peer/copies.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 
-/** The state on which the search for lost copies is based. */
+/** The input of the search. */
 export interface CopiesSeen {
   readonly streams: Iterable<StoredStream>;
-  /** Nodes whose disks are lost, as a person says. */
+  /** The nodes whose disks the operator has declared lost. */
   readonly lostNodes: readonly NodeId[];
   /** The copies of the nodes that answered. */
   readonly answers: ReadonlyMap<NodeId, NodeCopies>;
@@ -24,16 +24,19 @@ export interface CopiesSeen {
 /** A stream that lost a majority of its copies. */
 export interface LostMajority {
   readonly stream: StoredStream;
-  /** The most complete copy that is left; undefined: none is. */
+  /** The most complete surviving copy, if any. */
   readonly best: StreamCopy | undefined;
   readonly lost: readonly ReplicaId[];
   /** Nodes with another copy that do not answer. */
   readonly missing: readonly NodeId[];
-  /** Nothing is to be decided now: the best copy was told to continue and has not begun, a copy is being opened, or one is led. */
+  /**
+   * No decision is possible now: the chosen copy has not resumed yet, a copy is being opened, or a copy still has a
+   * leader.
+   */
   readonly isPending: boolean;
 }
 
-/** Whether a replica is on a disk that is lost: its node is named, and does not answer with that disk. */
+/** Whether a replica is on a lost disk: its node is declared lost, and does not answer with that disk. */
 export function isLostReplica(
   { lostNodes, answers }: Pick<CopiesSeen, "lostNodes" | "answers">,
   replica: ReplicaId,
@@ -42,18 +45,20 @@ export function isLostReplica(
   return lostNodes.includes(node) && diskOf(replica) !== answers.get(node)?.disk;
 }
 
-/** A replica of a node on a disk that is not known. */
+/** A placeholder for a node's replica whose disk is unknown. */
 export function replicaSomewhere(node: NodeId): ReplicaId {
   return `${node}//0`;
 }
 
-/** The copy that a stream continues with; undefined: none is left, only a new replica that was never given anything. */
+/**
+ * The copy that a stream continues with. Undefined if none survives, or only a new replica that never received data.
+ */
 export function copyLeft({ best, stream }: LostMajority): StreamCopy | undefined {
   const isNew = best?.term === 0 && best.endOffset === stream.creation.startOffset;
   return isNew ? undefined : best;
 }
 
-/** The streams that can't get a leader any more, in the order of their names. */
+/** The streams that can no longer elect a leader, ordered by name. */
 export function lostMajorities(seen: CopiesSeen): LostMajority[] {
   const copiesOf = new Map<number, StreamCopy[]>();
   for (const { copies } of seen.answers.values()) {
@@ -71,12 +76,12 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
   const hasMajority = 2 * left.length > newest.voters.length;
   if (hasMajority && !isStranded(stream, copies, left)) return undefined;
   const lost = hasMajority ? seen.lostNodes.map(replicaSomewhere) : lostVoters;
-  // The leader has not noticed yet that it lost its majority, or the others that they lost their leader.
+  // The leader has not yet noticed that it lost its majority, or the followers that they lost their leader.
   if (copies.some(({ isLed }) => isLed)) return lossWith(stream, newest, lost, { missing: [], isPending: true });
   const { soleVoter } = stream;
   const chosen = copies.find(({ replica }) => replica === soleVoter?.replica);
   if (soleVoter && soleVoter.replica !== "" && !isLostReplica(seen, soleVoter.replica)) {
-    // It may have been done there, which only that copy can tell. Another one must not continue beside it.
+    // Only the chosen copy can tell whether it has already resumed. A second copy must not resume beside it.
     if (chosen === undefined) return lossWith(stream, undefined, lost, unseen(seen, [soleVoter.replica]));
     if (chosen.endIndex === soleVoter.endIndex) return lossWith(stream, chosen, lost, { missing: [], isPending: true });
   }
@@ -86,8 +91,8 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
 }
 
 /**
- * Whether the stream has only new replicas that found nothing to copy from. Their logs name the voters of an earlier time, from
- * which the stream has moved away since. So its present voters are on nodes that don't answer.
+ * Whether the stream has only new replicas that found nothing to copy from. Their logs name earlier voters, from which
+ * the stream has since moved away. So its current voters are on nodes that don't answer.
  */
 function isStranded({ nodes }: StoredStream, copies: readonly StreamCopy[], voters: readonly ReplicaId[]): boolean {
   if (copies.some(({ replica, voters: own }) => own.includes(replica))) return false;
@@ -96,13 +101,19 @@ function isStranded({ nodes }: StoredStream, copies: readonly StreamCopy[], vote
   return !voters.map(nodeOf).some(mayVote) && !copies.some(({ replica }) => voters.includes(replica));
 }
 
-/** Of replicas that nobody told of: nodes that don't answer with their disks. The others are just being opened. */
+/**
+ * Classifies replicas that no node reported: missing if their node doesn't answer with that disk, otherwise still being
+ * opened.
+ */
 function unseen({ answers }: CopiesSeen, replicas: readonly ReplicaId[]): Pick<LostMajority, "missing" | "isPending"> {
   const missing = replicas.filter((replica) => answers.get(nodeOf(replica))?.disk !== diskOf(replica)).map(nodeOf);
   return { missing: [...new Set(missing)], isPending: replicas.length > 0 };
 }
 
-/** No node that answers has the stream: it is lost if all that were to hold it are, and another node may have it. */
+/**
+ * Handles a stream that no answering node has. It is lost if its placed nodes are, unless a silent node still has a
+ * copy.
+ */
 function withoutCopies(stream: StoredStream, { lostNodes, answers }: CopiesSeen): LostMajority | undefined {
   const { nodes } = stream;
   const lost = nodes.filter((node) => lostNodes.includes(node));

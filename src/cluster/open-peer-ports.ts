@@ -1,40 +1,40 @@
 /**
- * Whether nodes take others without TLS. Whoever reaches such a port can say for whom a request is forwarded, so an access
- * policy would protect nothing.
+ * Checks that no peer port accepts connections without certificates. Anyone who reaches such a port can forward a
+ * request in any caller's name, so an access policy would protect nothing.
  * @module
  */
+
 import type { Exposure } from "../base/exposure.ts";
+import { mayBeUp } from "../base/member.ts";
 import type { NodeId } from "../raft/types.ts";
-import { type ChangeGround, refused } from "./change-ground.ts";
+import { type AdminContext, rejected } from "./admin-context.ts";
 
 /** Most nodes that an error names for each reason. */
 const namesMax = 10;
 
 /**
- * Asks all nodes that are up. Those that their operator has declared open don't count.
- * @throws {TailraceError} `cluster_refused`, naming the nodes and their flags.
+ * Asks all nodes that are up. Nodes that were started with the `--insecure-*` flags pass.
+ * @throws {TailraceError} `cluster_refused`, naming the nodes and the flags to change.
  */
-export async function checkPeerPorts(ground: ChangeGround, what: string): Promise<void> {
-  const others = ground
-    .members()
-    .filter(({ id, state }) => id !== ground.self && (state === "alive" || state === "suspect"));
-  const told = await Promise.all(others.map(async ({ id }) => ({ id, health: await ground.askHealthOf(id) })));
-  const nodes = [{ id: ground.self, health: ground.health() }, ...told].sort((a, b) => (a.id < b.id ? -1 : 1));
+export async function checkPeerPorts(context: AdminContext, what: string): Promise<void> {
+  const others = context.members().filter((member) => member.id !== context.self && mayBeUp(member));
+  const answers = await Promise.all(others.map(async ({ id }) => ({ id, health: await context.askHealthOf(id) })));
+  const nodes = [{ id: context.self, health: context.health() }, ...answers].sort((a, b) => (a.id < b.id ? -1 : 1));
   const having = (exposure: Exposure) =>
     nodes.filter(({ health }) => health?.exposures?.includes(exposure)).map(({ id }) => id);
   const plain = having("peers_without_certificates");
   const optional = having("peer_certificates_optional");
   if (plain.length + optional.length === 0) return;
   const changes = [
-    ...(plain.length === 0 ? [] : [`${shown(plain)} with --peer-cert, --peer-key and --peer-ca`]),
-    ...(optional.length === 0 ? [] : [`${shown(optional)} without --tls-mode optional`]),
+    ...(plain.length === 0 ? [] : [`${listed(plain)} with --peer-cert, --peer-key and --peer-ca`]),
+    ...(optional.length === 0 ? [] : [`${listed(optional)} without --tls-mode optional`]),
   ];
-  const why = `whoever reaches the peer port of ${shown([...plain, ...optional])} can act for every caller`;
+  const why = `whoever reaches the peer port of ${listed([...plain, ...optional])} can act for every caller`;
   const todo = `Start ${changes.join(", and ")}. If open peer ports are meant, add --insecure-no-tls and --insecure-no-authentication`;
-  throw refused(what, why, todo);
+  throw rejected(what, why, todo);
 }
 
-function shown(nodes: readonly NodeId[]): string {
+function listed(nodes: readonly NodeId[]): string {
   const more = nodes.length > namesMax ? ` and ${nodes.length - namesMax} more` : "";
   return nodes.slice(0, namesMax).join(", ") + more;
 }

@@ -12,7 +12,7 @@ const end = 5_000;
 interface Replica {
   readonly self?: string;
   readonly voters?: readonly string[];
-  /** The node that it follows; left out: nobody. */
+  /** The node that it follows, if any. */
   readonly follows?: string;
   /** Committed batches that it lacks. */
   readonly lacks?: number;
@@ -105,22 +105,22 @@ describe("after its start a node is", () => {
     { name: "ready when it follows one", groups: { 0: led }, reason: undefined },
     { name: "ready when it is the only voter", groups: { 0: { voters: [a] } }, reason: undefined },
     {
-      name: "not ready while it lacks much of the cluster's log",
+      name: "not ready while it is far behind in the cluster's log",
       groups: { 0: { follows: "b", lacks: 1001 } },
       reason: /catching up with the cluster's own log$/,
     },
     {
-      name: "not ready while the disk that it had before has its vote",
+      name: "not ready while its previous disk has its vote",
       groups: { 0: { ...led, self: "a/09/0" } },
       reason: /catching up with the cluster's own log$/,
     },
     {
-      name: "nor while both have one",
+      name: "not ready while both disks have a vote",
       groups: { 0: { ...led, self: "a/09/0", voters: [a, b, c, "a/09/0"] } },
       reason: /catching up with the cluster's own log$/,
     },
     {
-      name: "not ready while it lacks much of a stream",
+      name: "not ready while it is far behind in a stream",
       groups: { 0: led, 7: { follows: "c", lacks: 1001 }, 8: led },
       streams: [stream(7), stream(8)],
       reason: /catching up with the stream s7$/,
@@ -156,9 +156,9 @@ describe("after its start a node is", () => {
 });
 
 describe("a node that was ready", () => {
-  test("stays so while a leader is elected, and no longer than appends wait for one", () => {
+  test("stays ready during an election, but no longer than appends wait for a leader", () => {
     const node = new Node({ 0: { follows: "b" } });
-    // Nobody asks meanwhile.
+    // No request arrives meanwhile.
     node.pass(60_000);
     node.set(0, {});
     node.pass(leaderlessMaxMs - 1_000);
@@ -169,7 +169,7 @@ describe("a node that was ready", () => {
     assert.equal(node.reason, undefined);
   });
 
-  test("and has no vote is not, when a majority of the voters is down", () => {
+  test("becomes unready as a non-voter when a majority of the voters is down", () => {
     const node = new Node({ 0: { voters: [b, c, "d/04/0"], follows: "b" } });
     node.up.add("d");
     assert.equal(node.reason, undefined);

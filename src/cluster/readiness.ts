@@ -1,36 +1,39 @@
 /**
- * Whether `/readyz` sends clients to a node, and lets a rolling restart go on to the next one.
- * - After a start the node has to know a leader of the cluster, vote where it voted before, and have caught up in its streams.
- *   Only then can the next node be stopped without losing a majority.
- * - From then on it is ready while the cluster has a leader. An election takes a second or two, in which appends wait: all nodes
- *   would become unready together, and a load balancer would have none left. So it counts after `leaderlessMaxMs`.
+ * Decides whether `/readyz` sends clients to this node and lets a rolling restart continue.
+ * - After a start, the node must know a leader of the cluster, have its votes back, and have caught up in its streams.
+ *   Only then can the next node stop without the loss of a majority.
+ * - After that it is ready while the cluster has a leader. An election takes a second or two, during which appends
+ *   wait. All nodes would become unready together and leave a load balancer with none, so a missing leader only counts
+ *   after `leaderlessMaxMs`.
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import { leaderOf } from "./group-facts.ts";
+import { leaderOf } from "./group-status.ts";
 
 export interface ReadinessOptions {
   readonly node: NodeId;
   readonly meta: () => Group | undefined;
   readonly group: (id: number) => Group | undefined;
   readonly streams: () => Iterable<StoredStream>;
-  /** Whether gossip takes a node for alive. */
+  /** Whether a node is alive according to gossip. */
   readonly isUp: (node: NodeId) => boolean;
-  /** For so long a cluster without a leader leaves the node ready. */
+  /** The node stays ready for this long after the cluster has lost its leader. */
   readonly leaderlessMaxMs: number;
   /** Batches that a replica may lack and still count as caught up. */
   readonly catchUpMaxBatches: number;
   readonly clock: Clock;
 }
 
-/** How often it is checked whether the cluster has a leader, milliseconds. */
+/** Interval at which the node checks whether the cluster has a leader. */
 const checkIntervalMs = 250;
-/** After a start, streams that nobody leads are waited for so long: a majority of their replicas may be lost for good. */
+/**
+ * After a start, the node waits this long for leaderless streams. A majority of their replicas may be permanently lost.
+ */
 const streamLeaderMaxMs = 30_000;
-/** Streams that are named in one reason. */
+/** Most streams that a reason names. */
 const namesMax = 3;
 
 export class Readiness {
@@ -38,13 +41,13 @@ export class Readiness {
   readonly ready: Promise<void>;
   #becameReady: () => void = () => {};
   readonly #options: ReadinessOptions;
-  /** When the cluster last had a leader; undefined: not since the start. */
+  /** When the cluster last had a leader. Undefined if it has had none since the start. */
   #ledAtMs: number | undefined;
-  /** When it first had one. */
+  /** When it first had one after the start. */
   #firstLedAtMs: number | undefined;
   /** The node has caught up since its start. */
   #hasCaughtUp = false;
-  /** Streams in which it has. */
+  /** The streams in which the node has caught up. */
   readonly #caughtUp = new Set<number>();
   #timer: Timer | undefined;
 
@@ -60,7 +63,7 @@ export class Readiness {
     this.#timer?.cancel();
   }
 
-  /** Why the node is not ready; undefined: it is. */
+  /** Why the node is not ready. Undefined if it is ready. */
   get reason(): string | undefined {
     const nowMs = this.#options.clock.monotonicMs();
     const isLed = this.#isLed();
@@ -81,7 +84,7 @@ export class Readiness {
     return undefined;
   }
 
-  /** Requests may be rare, and it has to be known since when there is no leader. */
+  /** Checks periodically, because `/readyz` may be called too rarely to notice when the leader was lost. */
   #schedule(): void {
     this.#timer = this.#options.clock.after(checkIntervalMs, () => {
       void this.reason;
@@ -93,12 +96,12 @@ export class Readiness {
     const meta = this.#options.meta();
     if (meta === undefined) return false;
     if (leaderOf(meta) !== undefined) return true;
-    // A replica without a vote may follow any other one, also where that has no leader.
+    // A non-voter may follow any other replica, even one that has no leader.
     const voters = meta.log.voters.map(nodeOf);
     return upstreamOf(meta)?.isAccepted === true && 2 * voters.filter(this.#options.isUp).length > voters.length;
   }
 
-  /** Logs in which the node still has to catch up. @param isLate Don't wait for streams without a leader. */
+  /** Describes the logs in which the node is still behind, if any. @param isLate Don't wait for leaderless streams. */
   #behind(isLate: boolean): string | undefined {
     const { meta, group, streams, node } = this.#options;
     const cluster = meta();
@@ -123,16 +126,16 @@ export class Readiness {
     return `the node is catching up with ${count === 1 ? "the stream" : `${count} streams:`} ${names.join(", ")}${more}`;
   }
 
-  /** Whether this replica leads, or follows closely, and has the vote if its node has one. */
+  /** Whether this replica leads or follows closely, and holds its node's vote if the node has one. */
   #isCurrent(g: Group): boolean {
     const { log, self, role } = g;
     const { node, catchUpMaxBatches } = this.#options;
-    // After its disk was replaced the node is another replica. The old one counts until this one has taken its place.
+    // With a new disk the node has a new replica. The old one keeps the vote until the new one has replaced it.
     if (log.voters.some((voter) => voter !== self && nodeOf(voter) === node)) return false;
     if (role.kind === "leader" || log.voters.every((voter) => voter === self)) return true;
-    const source = upstreamOf(g);
-    if (source?.isAccepted !== true || source.restartAt !== undefined) return false;
-    return source.reportedCommit - log.commit <= catchUpMaxBatches;
+    const upstream = upstreamOf(g);
+    if (upstream?.isAccepted !== true || upstream.restartAt !== undefined) return false;
+    return upstream.reportedCommit - log.commit <= catchUpMaxBatches;
   }
 }
 

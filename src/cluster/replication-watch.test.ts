@@ -8,7 +8,7 @@ import { ReplicationWatch } from "./replication-watch.ts";
 const hello = (from: string): Hello => ({ from, disk: "d", incarnation: 1, number: 1 });
 const tick = { kind: "tick" } as const;
 
-/** A watch, and what it is told. */
+/** A watch, and the round trips that it reports. */
 class World {
   nowMs = 0;
   readonly trips: [string, number][] = [];
@@ -44,7 +44,7 @@ class World {
 }
 
 describe("ReplicationWatch", () => {
-  test("measures from a beat to its echo, for each node", () => {
+  test("measures the round trip of heartbeats to each node", () => {
     const world = new World();
     world.beats("b", 1);
     world.beats("c", 1);
@@ -61,7 +61,7 @@ describe("ReplicationWatch", () => {
     assert.deepEqual([...world.watch.missed], []);
   });
 
-  test("a beat that an echo passed over is not missed, and is measured no more", () => {
+  test("a heartbeat covered by a later response is neither missed nor measured", () => {
     const world = new World();
     world.beats("b", 1);
     world.beats("b", 2);
@@ -73,7 +73,7 @@ describe("ReplicationWatch", () => {
     assert.deepEqual([...world.watch.missed], []);
   });
 
-  test("a beat that does not come back in time is missed, once; one that comes late is not measured", () => {
+  test("a heartbeat without a timely response is missed once, and a late response is not measured", () => {
     const world = new World();
     world.beats("b", 1);
     world.nowMs = 100;
@@ -91,7 +91,7 @@ describe("ReplicationWatch", () => {
     assert.deepEqual([...world.watch.missed], [["b", 2]]);
   });
 
-  test("what a session did not bring back when it ended is not missed", () => {
+  test("heartbeats that are unanswered when a session ends are not missed", () => {
     const world = new World();
     world.beats("b", 1);
     world.watch.stepped({ kind: "ended", hello: hello("b") }, []);
@@ -100,7 +100,7 @@ describe("ReplicationWatch", () => {
     assert.deepEqual([...world.watch.missed], []);
   });
 
-  test("beats that are waited for are not ever more", () => {
+  test("the number of tracked heartbeats is limited", () => {
     const world = new World();
     for (let n = 1; n <= 1000; n++) world.beats("b", n);
     world.nowMs = 1000;
@@ -108,7 +108,7 @@ describe("ReplicationWatch", () => {
     assert.deepEqual([...world.watch.missed], [["b", 256]]);
   });
 
-  test("counts elections, leaders by term, and what became of replicas", () => {
+  test("counts elections, leaders by term, and events of replicas", () => {
     const world = new World();
     world.happens(1, 1, "started an election", "became leader");
     world.happens(2, 1, "follows", "follows");
@@ -123,20 +123,20 @@ describe("ReplicationWatch", () => {
     );
   });
 
-  test("a reelection is an election won after a leader was lost, and no handover", () => {
+  test("a reelection is an election won after the loss of a leader, not a transfer", () => {
     const world = new World();
     world.happens(1, 1, "started an election", "became leader");
     world.happens(1, 2, "follows", "stepped up");
     world.happens(1, 3, "started an election", "became leader without a batch");
     assert.equal(world.watch.reelections, 0);
-    // This handover fails.
+    // This transfer fails.
     world.happens(1, 4, "follows", "stepped up");
     world.happens(1, 5, "started an election");
     world.happens(1, 6, "started an election", "became leader");
     assert.equal(world.watch.reelections, 1);
   });
 
-  test("a group that is gone is forgotten", () => {
+  test("a closed group is forgotten", () => {
     const world = new World();
     world.happens(1, 1, "follows");
     world.watch.stepped({ kind: "close", group: 1 }, []);
@@ -144,7 +144,7 @@ describe("ReplicationWatch", () => {
     assert.equal(world.watch.leaders, 2);
   });
 
-  test("tells who listens when leaders or voters change, and of nothing else", () => {
+  test("notifies listeners only when leaders or voters change", () => {
     const world = new World();
     const stop = world.watch.onChange(() => {
       world.changes += 1;

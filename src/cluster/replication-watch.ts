@@ -1,6 +1,6 @@
 /**
- * What happens in the replication of a node: it listens to the driver's steps. Numbers since the start are for metrics; who
- * shows the cluster is told when leaders or voters change.
+ * Observes the steps of the Raft driver. It counts events for the metrics, and notifies listeners when leaders or
+ * voters change.
  * @module
  */
 
@@ -8,91 +8,93 @@ import type { Effect } from "../raft/effects.ts";
 import type { Hello, Input } from "../raft/inputs.ts";
 import type { FollowerMessage, LeaderMessage, NodeId } from "../raft/types.ts";
 
-/** Beats of one node that have not come back, oldest first. */
-type Beats = Map<number, number>;
+/** The send times of a node's unanswered heartbeats, by number, oldest first. */
+type Heartbeats = Map<number, number>;
 
-/** Dependencies. */
 export interface ReplicationWatchOptions {
-  /** A beat that has not come back within it counts as missed. */
+  /** A heartbeat without a response within this time counts as missed. */
   readonly missedAfterMs: number;
   readonly nowMs: () => number;
-  /** Told how long a beat took to a node and back. */
+  /** Called with the round-trip time of each heartbeat. */
   readonly roundTrip: (node: NodeId, ms: number) => void;
 }
 
-/** Beats to one node that are waited for: linearizable reads send more than time does. */
-const beatsMax = 256;
+/** Most unanswered heartbeats tracked for a node. Linearizable reads send more of them than the timer does. */
+const heartbeatsMax = 256;
 
 export class ReplicationWatch {
-  /** Elections that a replica of this node stood for, and won. */
+  /** Elections that local replicas have started, and those that they have won. */
   elections = 0;
   electionsWon = 0;
-  /** Leaders that replicas of this node came to know, themselves among them: one a group and term. */
+  /** Leaders that local replicas have seen, including themselves. Each group and term counts once. */
   leaders = 0;
-  /** Elections won here after a leader was lost: not the first one of a new stream or after a start, and no handover. */
+  /**
+   * Elections won after the loss of a leader. Transfers don't count, nor does a group's first election after its
+   * creation or a start.
+   */
   reelections = 0;
-  /** Replicas that were begun anew at a checkpoint, since they were too far behind. */
+  /** Replicas that restarted at a checkpoint because they were too far behind. */
   restarted = 0;
-  /** Replicas whose damaged bytes were replaced in place. */
+  /** Replicas whose corrupt bytes were repaired in place. */
   repaired = 0;
-  /** Replicas whose log was lost or damaged beyond that: they are other replicas now. */
+  /** Replicas that were rebuilt as a new generation, because their log was lost or beyond repair. */
   renewed = 0;
-  /** Replicas that were removed, since their streams were moved away. */
+  /** Replicas that were removed because their streams moved to other nodes. */
   left = 0;
-  /** Voters of groups led here whose place another replica of their node took: that was wiped, or lost its log. */
+  /** Voters that this leader replaced with a new replica on the same node, after the node was wiped or lost its log. */
   replaced = 0;
-  /** Beats that did not come back in time, by node. */
+  /** Missed heartbeats, by node. */
   readonly missed = new Map<NodeId, number>();
   readonly #options: ReplicationWatchOptions;
-  readonly #beats = new Map<NodeId, Beats>();
+  readonly #heartbeats = new Map<NodeId, Heartbeats>();
   readonly #terms = new Map<number, number>();
-  /** By group, the term for which its leader has asked the replica here to take over. */
-  readonly #handovers = new Map<number, number>();
+  /** By group, the term in which the local replica was asked to take over leadership. */
+  readonly #transfers = new Map<number, number>();
   readonly #listeners = new Set<() => void>();
 
   constructor(options: ReplicationWatchOptions) {
     this.#options = options;
   }
 
-  /** Calls `listener` when a replica here comes to know, or loses, its leader, or voters change; until the returned function is called. */
+  /** Calls `listener` when a group's leader or voters change, until the returned function is called. */
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
 
-  /** The driver took a step. */
+  /** Called after each step of the driver. */
   stepped(input: Input, effects: readonly Effect[]): void {
-    if (input.kind === "fromFollower") this.#heard(input.hello, input.messages);
-    else if (input.kind === "ended") this.#beats.delete(input.hello.from);
+    if (input.kind === "fromFollower") this.#onReceived(input.hello, input.messages);
+    else if (input.kind === "ended") this.#heartbeats.delete(input.hello.from);
     else if (input.kind === "close") {
       this.#terms.delete(input.group);
-      this.#handovers.delete(input.group);
+      this.#transfers.delete(input.group);
     }
     for (const effect of effects) {
-      if (effect.kind === "toFollower") this.#said(effect.hello, effect.messages);
-      else if (effect.kind === "event") this.#happened(effect);
+      if (effect.kind === "toFollower") this.#onSent(effect.hello, effect.messages);
+      else if (effect.kind === "event") this.#onEvent(effect);
     }
   }
 
-  #happened({ event, group, term }: Extract<Effect, { kind: "event" }>): void {
+  #onEvent({ event, group, term }: Extract<Effect, { kind: "event" }>): void {
     if (event.startsWith("stepped down") || event.startsWith("stopped")) this.#changed();
     switch (event) {
       case "started an election":
         this.elections += 1;
         return;
       case "stepped up":
-        this.#handovers.set(group, term + 1);
+        this.#transfers.set(group, term + 1);
         return;
       case "became leader":
       case "became leader without a batch":
         this.electionsWon += 1;
         // Only the winner knows whether leadership was handed over, so followers don't count.
-        if (this.#terms.has(group) && this.#handovers.get(group) !== term) this.reelections += 1;
-        this.#handovers.delete(group);
-        this.#led(group, term);
+        if (this.#terms.has(group) && this.#transfers.get(group) !== term) this.reelections += 1;
+        this.#transfers.delete(group);
+        this.#onLeader(group, term);
         return;
       case "follows":
-        this.#led(group, term);
+        this.#onLeader(group, term);
         return;
       case "restarted at a checkpoint":
         this.restarted += 1;
@@ -108,8 +110,8 @@ export class ReplicationWatch {
     }
   }
 
-  /** A fetch is answered again and again in one term: that is one leader. */
-  #led(group: number, term: number): void {
+  /** Counts one leader for each term: "follows" is raised for many fetches within a term. */
+  #onLeader(group: number, term: number): void {
     if (term <= (this.#terms.get(group) ?? -1)) return;
     this.#terms.set(group, term);
     this.leaders += 1;
@@ -120,35 +122,35 @@ export class ReplicationWatch {
     for (const listener of this.#listeners) listener();
   }
 
-  #said({ from }: Hello, messages: readonly LeaderMessage[]): void {
+  #onSent({ from }: Hello, messages: readonly LeaderMessage[]): void {
     for (const message of messages) {
       if (message.kind !== "beat") continue;
       const nowMs = this.#options.nowMs();
-      const beats: Beats = this.#beats.get(from) ?? new Map();
-      this.#beats.set(from, beats);
-      this.#giveUp(from, beats, nowMs - this.#options.missedAfterMs);
-      beats.set(message.n, nowMs);
-      const [oldest] = beats.keys();
-      if (beats.size > beatsMax && oldest !== undefined) beats.delete(oldest);
+      const heartbeats: Heartbeats = this.#heartbeats.get(from) ?? new Map();
+      this.#heartbeats.set(from, heartbeats);
+      this.#countMissed(from, heartbeats, nowMs - this.#options.missedAfterMs);
+      heartbeats.set(message.n, nowMs);
+      const [oldest] = heartbeats.keys();
+      if (heartbeats.size > heartbeatsMax && oldest !== undefined) heartbeats.delete(oldest);
     }
   }
 
-  #heard({ from }: Hello, messages: readonly FollowerMessage[]): void {
+  #onReceived({ from }: Hello, messages: readonly FollowerMessage[]): void {
     for (const message of messages) {
-      const beats = message.kind === "echo" ? this.#beats.get(from) : undefined;
-      if (message.kind !== "echo" || beats === undefined) continue;
+      const heartbeats = message.kind === "echo" ? this.#heartbeats.get(from) : undefined;
+      if (message.kind !== "echo" || heartbeats === undefined) continue;
       const nowMs = this.#options.nowMs();
-      this.#giveUp(from, beats, nowMs - this.#options.missedAfterMs);
-      const sentAtMs = beats.get(message.n);
+      this.#countMissed(from, heartbeats, nowMs - this.#options.missedAfterMs);
+      const sentAtMs = heartbeats.get(message.n);
       if (sentAtMs !== undefined) this.#options.roundTrip(from, nowMs - sentAtMs);
-      for (const n of beats.keys()) if (n <= message.n) beats.delete(n);
+      for (const n of heartbeats.keys()) if (n <= message.n) heartbeats.delete(n);
     }
   }
 
-  #giveUp(node: NodeId, beats: Beats, sentBeforeMs: number): void {
-    for (const [n, sentAtMs] of beats) {
+  #countMissed(node: NodeId, heartbeats: Heartbeats, sentBeforeMs: number): void {
+    for (const [n, sentAtMs] of heartbeats) {
       if (sentAtMs >= sentBeforeMs) return;
-      beats.delete(n);
+      heartbeats.delete(n);
       this.missed.set(node, (this.missed.get(node) ?? 0) + 1);
     }
   }

@@ -3,15 +3,15 @@ import { describe, test } from "node:test";
 import { systemClock } from "../host/clock.ts";
 import type { NodeCopies, StreamCopy } from "../server/peer/copies.ts";
 import type { SoleVoter, StoredStream } from "../wire/catalogue.ts";
-import { ChangeGround } from "./change-ground.ts";
+import { AdminContext } from "./admin-context.ts";
 import { recoverStreams } from "./stream-recovery.ts";
 
 const lostNodes = ["d", "e"];
 const emptyDisks = new Map(["d", "e"].map((node): [string, NodeCopies] => [node, { disk: `${node}/new`, copies: [] }]));
 
 /**
- * A cluster whose nodes d and e are back with empty disks; s1 has its last copy on a, s2 on c.
- * @param answers What c answers at first, one call after the other; then it answers as it should.
+ * A cluster whose nodes d and e came back with empty disks. The last copy of s1 is on a, and that of s2 on c.
+ * @param answers The first answers of c, one for each call. After them it answers correctly.
  */
 function clusterWith(
   answers: readonly (((copy: StreamCopy) => NodeCopies | undefined) | undefined)[],
@@ -35,7 +35,7 @@ function clusterWith(
   };
   const answer = (node: string): NodeCopies => ({ disk: `${node}/disk`, copies: [copyOn(node)] });
   const chosenVoters = { number: 0, added: [], removed: [], lostDisks: [] };
-  const ground = new ChangeGround({
+  const context = new AdminContext({
     driver: { options: { node: "a" }, core: { group: () => undefined } } as never,
     streams: {
       ...{ chosenVoters, chooseVoters: async () => {}, stored: () => streams.values() },
@@ -62,7 +62,7 @@ function clusterWith(
       return first ? first(copyOn(node)) : (disks.get(node) ?? answer(node));
     },
   });
-  return { ground, decided, names: () => streams.map(({ creation }) => creation.name) };
+  return { context, decided, names: () => streams.map(({ creation }) => creation.name) };
 }
 
 describe("streams that lost a majority are all recovered", () => {
@@ -71,12 +71,12 @@ describe("streams that lost a majority are all recovered", () => {
   const cases = [
     { name: "when a leader has not noticed the loss yet", answers: [led, led, led] },
     { name: "when a node that is up did not answer at once", answers: [silent, silent] },
-    { name: "when a node does not answer after the first look", answers: [led, silent, led] },
+    { name: "when a node stops answering after the first scan", answers: [led, silent, led] },
   ];
   for (const { name, answers } of cases) {
     test(name, async () => {
-      const { ground, decided } = clusterWith(answers);
-      const recovered = await recoverStreams(ground, lostNodes, true);
+      const { context, decided } = clusterWith(answers);
+      const recovered = await recoverStreams(context, lostNodes, true);
       // From now on no replica continues alone, not even one whose folder is restored from an older snapshot.
       const done = { replica: "", endIndex: 0, number: 2 };
       assert.deepEqual([decided.get(1), decided.get(2)], [done, done]);
@@ -92,23 +92,23 @@ describe("streams that lost a majority are all recovered", () => {
 });
 
 test("a stream whose deletion waited for a leader is deleted", async () => {
-  const { ground, names } = clusterWith([], { deleting: "c" });
-  const recovered = await recoverStreams(ground, lostNodes, true);
+  const { context, names } = clusterWith([], { deleting: "c" });
+  const recovered = await recoverStreams(context, lostNodes, true);
   assert.deepEqual([names(), recovered.map(({ name }) => name)], [["s1"], ["s1"]]);
 });
 
-test("a stream whose new copy is not made yet is waited for", async () => {
+test("recovery waits for a stream whose new copy doesn't exist yet", async () => {
   const none = (): NodeCopies => ({ disk: "c/disk", copies: [] });
-  const { ground, decided } = clusterWith([undefined, none, none]);
-  const recovered = await recoverStreams(ground, lostNodes, true);
+  const { context, decided } = clusterWith([undefined, none, none]);
+  const recovered = await recoverStreams(context, lostNodes, true);
   assert.deepEqual([...decided.keys()].sort(), [1, 2]);
   assert.ok(recovered.every(({ isRecovered }) => isRecovered));
 });
 
-test("a node that is up is not taken for lost before gossip knows it", async () => {
+test("a live node doesn't count as lost before gossip knows it", async () => {
   const beginMs = performance.now();
   const known = (node?: string) => node !== "d" || performance.now() > beginMs + 300;
   const disks = new Map(lostNodes.map((node): [string, NodeCopies] => [node, { disk: `${node}/old`, copies: [] }]));
-  const { ground } = clusterWith([], { known, disks });
-  await assert.rejects(recoverStreams(ground, ["d"], true), /node "d" answers, and its data is not lost/);
+  const { context } = clusterWith([], { known, disks });
+  await assert.rejects(recoverStreams(context, ["d"], true), /node "d" answers, and its data is not lost/);
 });

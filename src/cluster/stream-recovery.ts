@@ -1,11 +1,13 @@
 /**
- * Lets streams continue that lost a majority of their copies for good. For the node that leads `_meta`. Each step is safe to repeat:
- * 1. The lost nodes lose their votes, so that their streams are placed on others.
- * 2. `_meta` names the lost disks. From then on no node takes anything from a node with such a disk: two of them could come back,
- *    be a majority of a stream as it was, and elect a leader.
- * 3. `_meta` names for each stream the one copy that continues. Its node makes it the only voter (`reconciler.ts`), and others
- *    copy the stream from there.
- * 4. Once the stream has a leader, `_meta` says that this was done. A stream whose deletion waited for a leader is deleted.
+ * Recovers streams that have permanently lost a majority of their copies. Runs on the leader of `_meta`. Each step is
+ * safe to repeat:
+ * 1. The lost nodes lose their votes, so that their streams are placed on other nodes.
+ * 2. `_meta` records the lost disks. From then on, all nodes reject messages from those disks. Otherwise two of them
+ *    could come back, form a majority of a stream's old voters, and elect a leader.
+ * 3. `_meta` names the one copy that each stream continues with. Its node makes it the only voter
+ *    (`placement/reconciler.ts`), and other nodes copy the stream from it.
+ * 4. Once the stream has a leader, `_meta` records that the decision was carried out. A stream whose deletion was
+ *    waiting for a leader is deleted.
  * @module
  */
 import { diskOf, type NodeId, nodeOf } from "../raft/types.ts";
@@ -13,125 +15,131 @@ import type { RecoveredStream } from "../server/api/cluster-view.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { ChosenVoters, Placement, StoredStream } from "../wire/catalogue.ts";
-import { type ChangeGround, notYet, refused } from "./change-ground.ts";
+import { type AdminContext, notReady, rejected } from "./admin-context.ts";
 import { type CopiesSeen, copyLeft, isLostReplica, type LostMajority, lostMajorities } from "./lost-copies.ts";
-import { takeVote } from "./voter-changes.ts";
+import { revokeVote } from "./voter-changes.ts";
 
 const what = "Cannot recover streams";
-/** How long streams are waited for, milliseconds: each of thousands gets a new term. */
+/** Time to wait for the recovered streams. There may be thousands, and each needs an election. */
 const recoveryMaxMs = 30_000;
-/** How long gossip may take to find the nodes that are named, milliseconds. A node that died before this one started stays unknown. */
+/** Time for gossip to find the named nodes. A node that died before this one started stays unknown. */
 const gossipMaxMs = 5_000;
-/** Decisions in one batch of `_meta`. */
+/** Most decisions in one batch of `_meta`. */
 const decisionsMax = 500;
 
-/** Resolves with the streams that lost their majority, and what became of them. @throws {TailraceError} */
+/** Resolves with the streams that lost their majority, and the result for each. @throws {TailraceError} */
 export async function recoverStreams(
-  ground: ChangeGround,
+  context: AdminContext,
   lostNodes: readonly NodeId[],
   acceptLoss: boolean,
 ): Promise<readonly RecoveredStream[]> {
-  const look = async () => {
-    const { answers, unsure } = await askAll(ground, lostNodes);
-    return { answers, found: lostMajorities({ streams: ground.streams.stored(), lostNodes, answers, unsure }) };
+  const scan = async () => {
+    const { answers, unsure } = await askAll(context, lostNodes);
+    return { answers, found: lostMajorities({ streams: context.streams.stored(), lostNodes, answers, unsure }) };
   };
   // Right after a start, gossip doesn't know all nodes yet: one that is up must not count as lost.
-  const isKnown = (node: NodeId) => ground.members().some(({ id, state }) => id === node && state !== "suspect");
-  await ground.until(() => lostNodes.every(isKnown), gossipMaxMs);
-  let seen = await look();
-  const isSilent = (answers: ReadonlyMap<NodeId, NodeCopies>, node: NodeId) => !answers.has(node) && ground.isUp(node);
-  // A node that has just started answers in a moment, and tells then which copies it has.
+  const isKnown = (node: NodeId) => context.members().some(({ id, state }) => id === node && state !== "suspect");
+  await context.until(() => lostNodes.every(isKnown), gossipMaxMs);
+  let seen = await scan();
+  const isSilent = (answers: ReadonlyMap<NodeId, NodeCopies>, node: NodeId) => !answers.has(node) && context.isUp(node);
+  // A node that has just started will report its copies in a moment.
   const isOpening = ({ best, missing, isPending }: LostMajority) => !best && isPending && missing.length === 0;
-  await ground.until(async () => {
+  await context.until(async () => {
     const { answers, found } = seen;
-    if (!ground.members().some(({ id }) => isSilent(answers, id)) && !found.some(isOpening)) return true;
-    seen = await look();
+    if (!context.members().some(({ id }) => isSilent(answers, id)) && !found.some(isOpening)) return true;
+    seen = await scan();
     return false;
   });
   const { answers, found } = seen;
-  checkLost(ground, lostNodes, answers);
+  checkLost(context, lostNodes, answers);
   if (!acceptLoss) return found.filter(({ stream }) => !stream.isDeleting).map((loss) => recovered(loss, false));
-  checkDisksKnown(ground, lostNodes, answers, found);
-  await giveUpDisks(ground, lostNodes, answers);
-  return await letContinue(ground, lostNodes, found);
+  checkDisksKnown(context, lostNodes, answers, found);
+  await declareLost(context, lostNodes, answers);
+  return await resumeStreams(context, lostNodes, found);
 }
 
 /** Chooses the copy that each stream continues with, and waits until the stream has a leader there. */
-async function letContinue(
-  ground: ChangeGround,
+async function resumeStreams(
+  context: AdminContext,
   lostNodes: readonly NodeId[],
   found: readonly LostMajority[],
 ): Promise<readonly RecoveredStream[]> {
-  /** As each was when it was found. More may follow: a leader needs a moment to notice that it has lost its majority. */
+  /**
+   * Each loss as it was first seen. More may follow: a leader needs a moment to notice that it has lost its majority.
+   */
   const losses = new Map(found.map((loss) => [loss.stream.id, loss]));
   const open = new Set<number>();
-  await ground.until(async () => {
-    const streams = [...ground.streams.stored()];
-    const { answers, unsure } = await askAll(ground, lostNodes);
+  await context.until(async () => {
+    const streams = [...context.streams.stored()];
+    const { answers, unsure } = await askAll(context, lostNodes);
     const left = new Map(lostMajorities({ streams, lostNodes, answers, unsure }).map((loss) => [loss.stream.id, loss]));
     for (const [id, loss] of left) if (!losses.has(id)) losses.set(id, loss);
-    await decide(ground, [...left.values()]);
-    await endDeletions(ground, [...left.values()]);
+    await decide(context, [...left.values()]);
+    await completeDeletions(context, [...left.values()]);
     const led = new Set(
       [...answers.values()].flatMap(({ copies }) => copies).flatMap(({ group, isLed }) => (isLed ? group : [])),
     );
-    // That nothing is wrong with the copies there are does not tell that one continues: its node may have yet to make it.
+    // No loss among the existing copies doesn't prove recovery: the chosen node may still have to create its copy.
     const continues = ({ id }: StoredStream) => led.has(id) && !left.has(id);
-    await endDecisions(ground, streams.filter(continues));
+    await completeDecisions(context, streams.filter(continues));
     open.clear();
     for (const stream of streams) {
       if (losses.has(stream.id) && !stream.isDeleting && !continues(stream)) open.add(stream.id);
     }
-    return [...open].every((id) => left.get(id)?.missing.some((node) => !ground.isUp(node)));
+    return [...open].every((id) => left.get(id)?.missing.some((node) => !context.isUp(node)));
   }, recoveryMaxMs);
-  const kept = new Set([...ground.streams.stored()].flatMap(({ id, isDeleting }) => (isDeleting ? [] : id)));
+  const kept = new Set([...context.streams.stored()].flatMap(({ id, isDeleting }) => (isDeleting ? [] : id)));
   return [...losses.values()]
     .filter(({ stream }) => kept.has(stream.id))
     .map((loss) => recovered(loss, !open.has(loss.stream.id)));
 }
 
-/** All copies on nodes that answer, this one too. */
+/** Asks all nodes, including this one, for their copies. */
 async function askAll(
-  ground: ChangeGround,
+  context: AdminContext,
   lostNodes: readonly NodeId[],
 ): Promise<Pick<CopiesSeen, "answers" | "unsure">> {
   const answers = new Map<NodeId, NodeCopies>();
   const started = new Set<NodeId>();
-  const members = ground.members().map(({ id }) => id);
+  const members = context.members().map(({ id }) => id);
   const all = [...new Set([...members, ...lostNodes])];
   const ask = async (node: NodeId) => {
     // A node that is starting lists only the copies that it has opened so far.
-    const health = node === ground.self ? ground.health() : await ground.askHealthOf(node);
+    const health = node === context.self ? context.health() : await context.askHealthOf(node);
     if (health?.kind === "serving" || health?.kind === "degraded") started.add(node);
-    const copies = await ground.copiesOf(node, all);
+    const copies = await context.copiesOf(node, all);
     if (copies) answers.set(node, copies);
   };
   await Promise.all(members.map(ask));
-  const isLost = (node: NodeId) => lostNodes.includes(node) || wasDeclaredLost(ground, node);
+  const isLost = (node: NodeId) => lostNodes.includes(node) || wasDeclaredLost(context, node);
   const isUnsure = (node: NodeId) => (answers.has(node) ? !started.has(node) : !isLost(node));
-  const unsure = ground.members().flatMap(({ id, role }) => (role === "voter" && isUnsure(id) ? id : []));
+  const unsure = context.members().flatMap(({ id, role }) => (role === "voter" && isUnsure(id) ? id : []));
   return { answers, unsure };
 }
 
-function wasDeclaredLost(ground: ChangeGround, node: NodeId): boolean {
-  return ground.streams.chosenVoters.lostDisks.some((disk) => disk.startsWith(`${node}/`));
+function wasDeclaredLost(context: AdminContext, node: NodeId): boolean {
+  return context.streams.chosenVoters.lostDisks.some((disk) => disk.startsWith(`${node}/`));
 }
 
-/** Refuses nodes that are not lost, and such as nobody has heard of. */
-function checkLost(ground: ChangeGround, lostNodes: readonly NodeId[], answers: ReadonlyMap<NodeId, NodeCopies>): void {
-  const replicas = replicasKnown(ground, answers);
+/** Rejects the request if a named node is unknown or still has its data. */
+function checkLost(
+  context: AdminContext,
+  lostNodes: readonly NodeId[],
+  answers: ReadonlyMap<NodeId, NodeCopies>,
+): void {
+  const replicas = replicasKnown(context, answers);
   const seen = { lostNodes, answers };
   for (const node of lostNodes) {
     const ofNode = replicas.filter((replica) => nodeOf(replica) === node);
-    const wasLost = wasDeclaredLost(ground, node);
-    if (ofNode.length === 0 && !wasLost) ground.known(node);
-    if (!answers.has(node) && ground.isUp(node)) {
+    const wasLost = wasDeclaredLost(context, node);
+    if (ofNode.length === 0 && !wasLost) context.member(node);
+    if (!answers.has(node) && context.isUp(node)) {
       const todo = "Run the command again in some seconds. If the node hangs, stop it first";
-      throw notYet(what, `node "${node}" is up, but does not tell which data it has`, todo);
+      throw notReady(what, `node "${node}" is up, but does not tell which data it has`, todo);
     }
     if (answers.has(node) && !wasLost && !ofNode.some((replica) => isLostReplica(seen, replica))) {
       const why = `node "${node}" answers, and its data is not lost`;
-      throw refused(
+      throw rejected(
         what,
         why,
         "Name only nodes whose disks are lost for good. See tailrace cluster status for what is wrong",
@@ -140,18 +148,18 @@ function checkLost(ground: ChangeGround, lostNodes: readonly NodeId[], answers: 
   }
 }
 
-/** A disk that no log names can't be declared lost. It could come back, and accept appends beside the copy that continues. */
+/** A disk that no log names can't be declared lost. It could come back and accept appends beside the recovered copy. */
 function checkDisksKnown(
-  ground: ChangeGround,
+  context: AdminContext,
   lostNodes: readonly NodeId[],
   answers: ReadonlyMap<NodeId, NodeCopies>,
   found: readonly LostMajority[],
 ): void {
-  const known = new Set(replicasKnown(ground, answers).map(nodeOf));
-  for (const node of lostNodes.filter((named) => !known.has(named) && !wasDeclaredLost(ground, named))) {
+  const known = new Set(replicasKnown(context, answers).map(nodeOf));
+  for (const node of lostNodes.filter((named) => !known.has(named) && !wasDeclaredLost(context, named))) {
     const loss = found.find(({ stream, lost }) => !stream.isDeleting && lost.some((one) => nodeOf(one) === node));
     if (loss === undefined) continue;
-    throw refused(
+    throw rejected(
       what,
       `node "${node}" was removed before "${loss.stream.creation.name}" had moved, and the cluster no longer knows its disk`,
       "Start it with its data. If that is lost for good, delete the streams that this command lists without --accept-loss, " +
@@ -160,66 +168,69 @@ function checkDisksKnown(
   }
 }
 
-/** The lost nodes vote no more, and their disks may not come back. */
-async function giveUpDisks(
-  ground: ChangeGround,
+/** Records the lost disks, so that they can't come back, and removes the lost nodes from the voters. */
+async function declareLost(
+  context: AdminContext,
   lostNodes: readonly NodeId[],
   answers: ReadonlyMap<NodeId, NodeCopies>,
 ): Promise<void> {
   const seen = { lostNodes, answers };
-  const disks = replicasKnown(ground, answers)
+  const disks = replicasKnown(context, answers)
     .filter((replica) => isLostReplica(seen, replica))
     .map(diskOf);
-  const { lostDisks: known } = ground.streams.chosenVoters;
+  const { lostDisks: known } = context.streams.chosenVoters;
   if (disks.some((disk) => !known.includes(disk))) {
     const change = (chosen: ChosenVoters): ChosenVoters => ({
       ...chosen,
       lostDisks: [...new Set([...chosen.lostDisks, ...disks])],
     });
-    await ground.written(what, ground.streams.chooseVoters(change));
+    await context.committed(what, context.streams.chooseVoters(change));
   }
-  // One that came back with an empty folder keeps its place, and is filled again.
+  // A node that came back with an empty folder stays a voter, and is filled again.
   const gone = lostNodes.filter((node) => !answers.has(node));
-  for (const node of gone) if (ground.voters().includes(node)) await takeVote(ground, node, true);
+  for (const node of gone) if (context.voters().includes(node)) await revokeVote(context, node, true);
 }
 
-function replicasKnown(ground: ChangeGround, answers: ReadonlyMap<NodeId, NodeCopies>): readonly string[] {
-  const meta = ground.driver.core.group(metaGroup)?.log.voters ?? [];
+function replicasKnown(context: AdminContext, answers: ReadonlyMap<NodeId, NodeCopies>): readonly string[] {
+  const meta = context.driver.core.group(metaGroup)?.log.voters ?? [];
   const voters = [...answers.values()].flatMap(({ copies }) => copies.flatMap((copy) => copy.voters));
   return [...new Set([...meta, ...voters])];
 }
 
-/** Names the copies that continue, where that can be said and was not. */
-async function decide(ground: ChangeGround, losses: readonly LostMajority[]): Promise<void> {
+/** Records which copy each stream continues with, where that can be decided and is still open. */
+async function decide(context: AdminContext, losses: readonly LostMajority[]): Promise<void> {
   const placements = losses.flatMap(({ stream, best, missing, isPending }) => {
     if (best === undefined || missing.length > 0 || isPending || stream.isDeleting) return [];
     const { id, nodes, soleVoter: last } = stream;
     const soleVoter = { replica: best.replica, endIndex: best.endIndex, number: (last?.number ?? 0) + 1 };
     return [{ id, nodes, soleVoter }];
   });
-  await place(ground, placements);
+  await place(context, placements);
 }
 
-/** Says of the decisions about these streams that they were carried out. */
-async function endDecisions(ground: ChangeGround, streams: readonly StoredStream[]): Promise<void> {
+/** Records that the decisions about these streams were carried out. */
+async function completeDecisions(context: AdminContext, streams: readonly StoredStream[]): Promise<void> {
   const placements = streams.flatMap(({ id, nodes, soleVoter: last }) =>
     last && last.replica !== ""
       ? [{ id, nodes, soleVoter: { replica: "", endIndex: 0, number: last.number + 1 } }]
       : [],
   );
-  await place(ground, placements);
+  await place(context, placements);
 }
 
-async function place(ground: ChangeGround, placements: readonly Placement[]): Promise<void> {
+async function place(context: AdminContext, placements: readonly Placement[]): Promise<void> {
   for (let at = 0; at < placements.length; at += decisionsMax) {
-    await ground.written(what, ground.streams.place(placements.slice(at, at + decisionsMax)));
+    await context.committed(what, context.streams.place(placements.slice(at, at + decisionsMax)));
   }
 }
 
-/** A deletion waits until the stream's leader takes no more appends. These streams will never have a leader. */
-async function endDeletions(ground: ChangeGround, losses: readonly LostMajority[]): Promise<void> {
+/**
+ * Completes pending deletions. A deletion waits for the stream's leader to stop appends, but these streams will never
+ * have one.
+ */
+async function completeDeletions(context: AdminContext, losses: readonly LostMajority[]): Promise<void> {
   const stuck = losses.filter(({ stream, missing }) => stream.isDeleting && missing.length === 0);
-  await Promise.all(stuck.map(({ stream }) => ground.written(what, ground.streams.endDeletion(stream.id))));
+  await Promise.all(stuck.map(({ stream }) => context.committed(what, context.streams.endDeletion(stream.id))));
 }
 
 function recovered(loss: LostMajority, isRecovered: boolean): RecoveredStream {

@@ -1,13 +1,13 @@
 /**
- * Finds streams with fewer voters than their replication factor asks for. A new replica gets its vote when it has caught up, so until
- * then the stream survives fewer lost disks than it should.
+ * Finds streams with fewer voters than their replication factor asks for. A new replica gets its vote when it has
+ * caught up, so until then the stream survives fewer lost disks than it should.
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";
-import { replicaCount } from "../placement/cluster.ts";
+import { replicaCount } from "../placement/candidates.ts";
 import type { Group } from "../raft/group.ts";
 import { nodeOf } from "../raft/types.ts";
-import { leaderOf } from "./group-facts.ts";
+import { leaderOf } from "./group-status.ts";
 
 /** A stream with a replica on this node. */
 export interface HeldStream {
@@ -15,16 +15,16 @@ export interface HeldStream {
   readonly group: Group;
   /** Number of nodes in its placement. */
   readonly placed: number;
-  /** Until `load` has resolved, that of the stream's creation. */
+  /** The stream's replication factor. Until `load` has resolved, it is the value at creation. */
   readonly replicationFactor: () => number;
   /** Reads the settings from the log, unless that was done since the start. */
   readonly load: () => Promise<void>;
 }
 
-/** A request for the status waits so long for settings. Loading goes on, so a later request is exact. */
+/** A status request waits this long for settings. Loading continues, so a later request gets an exact result. */
 const loadMaxMs = 500;
 
-/** Names of such streams among those that this node leads. So no stream is reported by two nodes. */
+/** Returns the names of under-replicated streams. Only their leader reports them, so no stream is reported twice. */
 export async function underReplicated(
   streams: readonly HeldStream[],
   clusterVoters: number,

@@ -1,6 +1,6 @@
 /**
- * Who votes in a cluster, as a person says: written to `_meta`, and done by what brings groups there in any case
- * (`reconciler.ts`). For the node that leads `_meta`.
+ * Adds and removes voters at an operator's request. The leader of `_meta` writes the choice to the catalogue, and the
+ * reconciler (`placement/reconciler.ts`) carries it out.
  * @module
  */
 import type { Group } from "../raft/group.ts";
@@ -8,24 +8,24 @@ import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { RejectedError } from "../replica/replica-errors.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { ChosenVoters } from "../wire/catalogue.ts";
-import { type ChangeGround, notYet, refused } from "./change-ground.ts";
-import { followersOf } from "./group-facts.ts";
+import { type AdminContext, notReady, rejected } from "./admin-context.ts";
+import { followersOf } from "./group-status.ts";
 
-/** Streams that are named in one error. */
+/** Most streams that an error names. */
 const namesMax = 5;
 
 /** Resolves with the voters, once the node is one. @throws {TailraceError} */
-export async function addVoter(ground: ChangeGround, node: NodeId): Promise<readonly NodeId[]> {
+export async function addVoter(context: AdminContext, node: NodeId): Promise<readonly NodeId[]> {
   const what = `Cannot add node "${node}" to the voters`;
-  const { streams } = ground;
-  const isVoter = ground.voters().includes(node);
+  const { streams } = context;
+  const isVoter = context.voters().includes(node);
   if (!isVoter) {
-    await ground.started(node);
-    const known = ground.known(node);
+    await context.waitUntilUp(node);
+    const known = context.member(node);
     if (known.role === "observer") {
-      throw refused(what, "it was started as an observer", "Start it again with --role voter");
+      throw rejected(what, "it was started as an observer", "Start it again with --role voter");
     }
-    if (known.state !== "alive") throw refused(what, `it is ${known.state}`, "Start it, then add it");
+    if (known.state !== "alive") throw rejected(what, `it is ${known.state}`, "Start it, then add it");
   }
   if (!isVoter || streams.chosenVoters.removed.includes(node)) {
     const change = ({ added, removed, lostDisks }: ChosenVoters): ChosenVoters => ({
@@ -33,39 +33,41 @@ export async function addVoter(ground: ChangeGround, node: NodeId): Promise<read
       removed: removed.filter((other) => other !== node),
       lostDisks,
     });
-    await ground.written(what, streams.chooseVoters(change));
+    await context.committed(what, streams.chooseVoters(change));
   }
-  const isDone = await ground.until(() => ground.voters().includes(node));
-  if (isDone) return ground.voters();
-  throw notYet(what, "it has not caught up with the cluster's own log", "It will become a voter when it has");
+  const isDone = await context.until(() => context.voters().includes(node));
+  if (isDone) return context.voters();
+  throw notReady(what, "it has not caught up with the cluster's own log", "It will become a voter when it has");
 }
 
-/** Resolves with the voters, once the node is none. `force`: whether or not the others are up. @throws {TailraceError} */
-export async function removeVoter(ground: ChangeGround, node: NodeId, force: boolean): Promise<readonly NodeId[]> {
-  if (ground.voters().includes(node)) await checkCopies(ground, node);
-  return await takeVote(ground, node, force);
+/**
+ * Resolves with the remaining voters. `force` skips the check that a majority of them is up. @throws {TailraceError}
+ */
+export async function removeVoter(context: AdminContext, node: NodeId, force: boolean): Promise<readonly NodeId[]> {
+  if (context.voters().includes(node)) await checkCopies(context, node);
+  return await revokeVote(context, node, force);
 }
 
-/** Like `removeVoter`, but also if streams lose their last copy with the node. @throws {TailraceError} */
-export async function takeVote(ground: ChangeGround, node: NodeId, force: boolean): Promise<readonly NodeId[]> {
+/** Like `removeVoter`, but even if the node has the last copy of a stream. @throws {TailraceError} */
+export async function revokeVote(context: AdminContext, node: NodeId, force: boolean): Promise<readonly NodeId[]> {
   const what = cannotRemove(node);
-  const { streams, self } = ground;
-  const meta = ground.meta(what);
-  const isVoter = ground.voters().includes(node);
-  if (!isVoter) ground.known(node);
-  const left = meta.log.voters.filter((voter) => nodeOf(voter) !== node);
-  if (left.length === 0) throw refused(what, "it is the only voter", "Add another one first");
-  if (isVoter && !force) checkMajority(what, meta, left);
+  const { streams, self } = context;
+  const meta = context.meta(what);
+  const isVoter = context.voters().includes(node);
+  if (!isVoter) context.member(node);
+  const remaining = meta.log.voters.filter((voter) => nodeOf(voter) !== node);
+  if (remaining.length === 0) throw rejected(what, "it is the only voter", "Add another one first");
+  if (isVoter && !force) checkMajority(what, meta, remaining);
   const change = ({ added, removed, lostDisks }: ChosenVoters): ChosenVoters => ({
     added: added.filter((other) => other !== node),
     removed: [...removed.filter((other) => other !== node), node],
     lostDisks,
   });
-  await ground.written(what, streams.chooseVoters(change));
-  if (force && node !== self) await ground.written(what, removeAnyhow(ground, node));
-  const isDone = await ground.until(() => !ground.voters().includes(node));
-  if (isDone) return ground.voters();
-  throw notYet(what, "the other voters have not confirmed it", "It will be removed when a majority of them is up");
+  await context.committed(what, streams.chooseVoters(change));
+  if (force && node !== self) await context.committed(what, forceRemove(context, node));
+  const isDone = await context.until(() => !context.voters().includes(node));
+  if (isDone) return context.voters();
+  throw notReady(what, "the other voters have not confirmed it", "It will be removed when a majority of them is up");
 }
 
 function cannotRemove(node: NodeId): string {
@@ -73,15 +75,15 @@ function cannotRemove(node: NodeId): string {
 }
 
 /**
- * The streams of a removed node are placed on others at once. If no node with a copy is up, they can't move, and the catalogue no
- * longer says where their records are.
+ * Rejects the removal if one of the node's streams has no copy on a live node. The stream would be placed on other
+ * nodes at once, with nothing to copy from, and the catalogue would no longer say where its records are.
  */
-async function checkCopies(ground: ChangeGround, node: NodeId): Promise<void> {
-  const placed = [...ground.streams.stored()].filter(({ nodes, isDeleting }) => nodes.includes(node) && !isDeleting);
+async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
+  const placed = [...context.streams.stored()].filter(({ nodes, isDeleting }) => nodes.includes(node) && !isDeleting);
   const holders = [...new Set(placed.flatMap(({ nodes }) => nodes))];
   // Gossip needs some seconds to notice that a node is down.
   const isServing = async (holder: NodeId) =>
-    holder === ground.self || (await ground.askHealthOf(holder)) !== undefined;
+    holder === context.self || (await context.askHealthOf(holder)) !== undefined;
   const serving = await Promise.all(holders.map(isServing));
   const down = new Set(holders.filter((_, at) => !serving[at]));
   const stranded = placed.filter(({ nodes }) => nodes.every((holder) => down.has(holder)));
@@ -90,7 +92,7 @@ async function checkCopies(ground: ChangeGround, node: NodeId): Promise<void> {
   const more = stranded.length > namesMax ? ` and ${stranded.length - namesMax} more` : "";
   const needed = [...new Set(stranded.flatMap(({ nodes }) => nodes))].sort();
   const has = needed.length === 1 ? "it has the only copy" : "no node that is up has a copy";
-  throw refused(
+  throw rejected(
     cannotRemove(node),
     `it does not answer, and ${has} of ${names.join(", ")}${more}`,
     `Start it with its data, remove it, and stop it when tailrace cluster status shows that it holds no stream. If the data is ` +
@@ -98,18 +100,21 @@ async function checkCopies(ground: ChangeGround, node: NodeId): Promise<void> {
   );
 }
 
-/** One replica at a time, whether or not the others are up. Where another change is under way, that one ends first. */
-async function removeAnyhow(ground: ChangeGround, node: NodeId): Promise<void> {
-  const { driver } = ground;
+/**
+ * Removes the node's replicas from `_meta` one at a time, even if other voters are down. Waits for a running change
+ * first.
+ */
+async function forceRemove(context: AdminContext, node: NodeId): Promise<void> {
+  const { driver } = context;
   let last: unknown;
-  const isDone = await ground.until(async () => {
+  const isDone = await context.until(async () => {
     const voters = driver.core.group(metaGroup)?.log.voters ?? [];
     const gone = voters.find((voter) => nodeOf(voter) === node);
     const replica = driver.group(metaGroup);
     if (gone === undefined || replica === undefined) return true;
-    const left = voters.filter((voter) => voter !== gone);
+    const remaining = voters.filter((voter) => voter !== gone);
     try {
-      await replica.change(left, true);
+      await replica.change(remaining, true);
     } catch (error) {
       if (!(error instanceof RejectedError)) throw error;
       last = error;
@@ -119,11 +124,11 @@ async function removeAnyhow(ground: ChangeGround, node: NodeId): Promise<void> {
   if (!isDone) throw last;
 }
 
-/** The remaining voters must have a majority that follows. Otherwise nothing could be committed. */
-function checkMajority(what: string, meta: Group, left: readonly ReplicaId[]): void {
-  const standing = new Set(followersOf(meta).flatMap(({ replica, isStanding }) => (isStanding ? [replica] : [])));
-  const missing = left.filter((voter) => voter !== meta.self && !standing.has(voter));
-  if (2 * (left.length - missing.length) > left.length) return;
+/** A majority of the remaining voters must be following the leader. Otherwise nothing could be committed. */
+function checkMajority(what: string, meta: Group, remaining: readonly ReplicaId[]): void {
+  const following = new Set(followersOf(meta).flatMap(({ replica, isFollowing }) => (isFollowing ? [replica] : [])));
+  const missing = remaining.filter((voter) => voter !== meta.self && !following.has(voter));
+  if (2 * (remaining.length - missing.length) > remaining.length) return;
   const names = [...new Set(missing.map(nodeOf))].join(", ");
-  throw refused(what, `without it, ${names} must be up for a majority`, `Start ${names}, or use --force`);
+  throw rejected(what, `without it, ${names} must be up for a majority`, `Start ${names}, or use --force`);
 }

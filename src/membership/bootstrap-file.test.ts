@@ -11,7 +11,7 @@ import { BootstrapFile } from "./bootstrap-file.ts";
 
 const nothing: BootstrapState = { accepted: undefined, refused: [] };
 
-/** Different ones, of different lengths, so that a mixture of two shows. */
+/** States of different lengths, so that a mixture of two is detected. */
 function promises(number: number): BootstrapState {
   const clusterId = `cluster ${number}`;
   const refused = Array.from({ length: (number * 7) % 40 }, (_, i) => `refused ${number}.${i}`);
@@ -30,8 +30,8 @@ async function opened(timeline: Timeline, disk: Disk): Promise<BootstrapState> {
   return (await passTime(timeline, BootstrapFile.open("/data", disk, systemHash))).promises;
 }
 
-describe("what was promised about a cluster", () => {
-  test("is there after a kill or a power cut at any moment, or what was promised after it; and what was read stays", async () => {
+describe("the bootstrap file", () => {
+  test("has the old or the new state after a kill or power cut at any moment, and a state that was read is durable", async () => {
     let cuts = 0;
     for (let seed = 0; seed < 300; seed++) {
       const { timeline, disk } = machine(seed);
@@ -70,7 +70,7 @@ describe("what was promised about a cluster", () => {
     assert.ok(cuts > 200, `${cuts} of 300 runs were cut in the middle`);
   });
 
-  test("of a file with any byte changed, or cut, is not believed: the message says what to do", async () => {
+  test("is rejected with a hint if any byte is changed or it is truncated", async () => {
     const { timeline, disk } = machine(1);
     const process = disk.attach();
     await passTime(timeline, process.makeFolder("/data"));
@@ -86,7 +86,7 @@ describe("what was promised about a cluster", () => {
       const flipped = bytes.slice();
       flipped[at] = (flipped[at] ?? 0) ^ 1;
       await passTime(timeline, stored.write([flipped], 0));
-      // Of a newer version is what says so, in a line that is whole.
+      // Only an intact first line can identify a newer version.
       if (at === "tailrace-bootstrap ".length) continue;
       await assert.rejects(opened(timeline, process), isDamage, `byte ${at}`);
     }

@@ -1,8 +1,8 @@
 /**
- * The file `bootstrap` in the data folder: what a node promised about clusters that may come to exist, and what it knows of copies of
- * its folder. The first line has the file's version and the CRC-32 of the rest, hexadecimal; the rest is JSON.
- * - The file is replaced as a whole: written under another name, synced, and renamed. After a kill it has the old or the new contents.
- * - Updates are written one after the other, so the last one counts.
+ * The file `bootstrap` in the data folder. It holds the node's decisions on bootstrap proposals, and the records of
+ * `disk-claims.ts`. The first line has the format version and the hexadecimal CRC-32 of the rest, which is JSON.
+ * - The file is replaced atomically: written under another name, synced, and renamed.
+ * - Updates are written one at a time, in order.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -11,9 +11,9 @@ import type { Disk, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import type { BootstrapState, Proposal } from "./bootstrap.ts";
 
-/** This folder is a copy: a node that has the same disk id took part in the cluster when this folder was started. */
+/** Records that this folder is a copy: a node with the same disk id was active when this folder was started. */
 export interface CopyRecord {
-  /** The disk id, hexadecimal. With another one the folder is no copy any more. */
+  /** The disk id, hexadecimal. The record no longer applies once the folder has another one. */
   readonly diskId: string;
   /** Peer address of the other node, `HOST:PORT`. */
   readonly original: string;
@@ -21,17 +21,16 @@ export interface CopyRecord {
 
 interface Contents {
   readonly promises: BootstrapState;
-  /** Instances of other processes that were started with this folder's disk id; the newest last. */
+  /** Instances of other processes that were started with this folder's disk id, oldest first. */
   readonly claims: readonly string[];
   readonly copy: CopyRecord | undefined;
 }
 
-const nothing: Contents = { promises: { accepted: undefined, refused: [] }, claims: [], copy: undefined };
+const empty: Contents = { promises: { accepted: undefined, refused: [] }, claims: [], copy: undefined };
 const magic = "tailrace-bootstrap 1";
-/** A process reads its claim within seconds, so only those of processes that start at the same time must fit. */
+/** A process looks for its claim within seconds, so the file only needs room for processes that start together. */
 const claimsMax = 64;
 
-/** The file of one node. */
 export class BootstrapFile {
   readonly #folder: string;
   readonly #disk: Disk;
@@ -47,53 +46,57 @@ export class BootstrapFile {
     this.#contents = contents;
   }
 
-  /** Reads it; a folder without the file has promised nothing. @throws {DataFolderError} It is damaged. */
+  /** Reads the file. A missing file counts as empty. @throws {DataFolderError} The file is corrupt. */
   static async open(folder: string, disk: Disk, hash: Hash): Promise<BootstrapFile> {
     const contents = await read(folder, disk, hash);
-    // The bytes were synced before the file got its name, but the name may not be on the disk yet: others will rely on it.
+    // The contents were synced before the rename, but the rename may not be durable yet. Peers will rely on the
+    // contents.
     if (contents) await disk.syncFolder(folder);
-    return new BootstrapFile(folder, disk, hash, contents ?? nothing);
+    return new BootstrapFile(folder, disk, hash, contents ?? empty);
   }
 
   get promises(): BootstrapState {
     return this.#contents.promises;
   }
 
-  /** Undefined: nobody found this folder to be a copy. */
+  /** Undefined unless this folder was found to be a copy. */
   get copy(): CopyRecord | undefined {
     return this.#contents.copy;
   }
 
-  /** Resolves when they are durable. @throws {NoRoomError | DiskError} They may not be. */
+  /** Resolves when the state is durable. @throws {NoRoomError | DiskError} It may not be durable. */
   async savePromises(promises: BootstrapState): Promise<void> {
     await this.#update((contents) => ({ ...contents, promises }));
   }
 
-  /** Another process was started with this disk id. Resolves when that is durable. @throws {NoRoomError | DiskError} It may not be. */
+  /** Durably records that another process was started with this disk id. @throws {NoRoomError | DiskError} */
   async addClaim(instance: string): Promise<void> {
     await this.#update((contents) => ({ ...contents, claims: [...contents.claims, instance].slice(-claimsMax) }));
   }
 
-  /** Whether a claim is in the file now, whichever process wrote it. @throws {DataFolderError | DiskError} It can't be read. */
+  /**
+   * Whether a claim is in the file now, whichever process wrote it. @throws {DataFolderError | DiskError} It can't be
+   * read.
+   */
   async hasClaim(instance: string): Promise<boolean> {
-    let isThere = false;
-    await this.#inTurn(async () => {
-      // A network file system may say from its cache that there is no such file, until this process changes the folder.
+    let isFound = false;
+    await this.#serialized(async () => {
+      // A network file system may cache that the file doesn't exist, until this process changes the folder.
       await (await this.#disk.open(`${this.#folder}/${fileName}.new`, { create: true }))?.close();
       await this.#disk.remove(`${this.#folder}/${fileName}.new`);
-      isThere = (await read(this.#folder, this.#disk, this.#hash))?.claims.includes(instance) === true;
+      isFound = (await read(this.#folder, this.#disk, this.#hash))?.claims.includes(instance) === true;
     });
-    return isThere;
+    return isFound;
   }
 
-  /** Resolves when it is durable. @param copy Undefined: the folder counts as the original. @throws {NoRoomError | DiskError} It may not be. */
+  /** Durably records that the folder is a copy. Undefined clears the record. @throws {NoRoomError | DiskError} */
   async saveCopy(copy: CopyRecord | undefined): Promise<void> {
     await this.#update((contents) => ({ ...contents, copy }));
   }
 
   async #update(change: (contents: Contents) => Contents): Promise<void> {
-    await this.#inTurn(async () => {
-      // Where two processes have one folder by mistake, the other one's claims must stay: they show the mistake.
+    await this.#serialized(async () => {
+      // If two processes share this folder by mistake, the other one's claims must survive: they reveal the mistake.
       const stored = await read(this.#folder, this.#disk, this.#hash).catch(() => undefined);
       const claims = stored?.claims ?? this.#contents.claims;
       const contents = change({ ...this.#contents, claims });
@@ -102,7 +105,7 @@ export class BootstrapFile {
     });
   }
 
-  #inTurn(work: () => Promise<void>): Promise<void> {
+  #serialized(work: () => Promise<void>): Promise<void> {
     const done = this.#idle.then(work);
     this.#idle = done.catch(() => {});
     return done;
@@ -111,10 +114,10 @@ export class BootstrapFile {
   async #replace(contents: Contents): Promise<void> {
     const [disk, path] = [this.#disk, `${this.#folder}/${fileName}`];
     const bytes = encode(contents, this.#hash);
-    const draft = present(await disk.open(`${path}.new`, { create: true }), "the bootstrap file could not be made");
+    const draft = present(await disk.open(`${path}.new`, { create: true }), "the bootstrap file could not be created");
     try {
       await draft.write([bytes], 0);
-      // An older draft that a kill left may be longer.
+      // A draft left by a crash may be longer.
       await draft.truncate(bytes.length);
       await draft.sync();
     } finally {
@@ -127,12 +130,12 @@ export class BootstrapFile {
 
 const fileName = "bootstrap";
 
-/** Undefined: nobody found the folder to be a copy. @throws {DataFolderError} The file is damaged. */
+/** Returns undefined unless the folder was found to be a copy. @throws {DataFolderError} The file is corrupt. */
 export async function readCopyRecord(folder: string, disk: DiskReads, hash: Hash): Promise<CopyRecord | undefined> {
   return (await read(folder, disk, hash))?.copy;
 }
 
-/** @returns Undefined: there is no such file. */
+/** Returns undefined if the file doesn't exist. */
 async function read(folder: string, disk: DiskReads, hash: Hash): Promise<Contents | undefined> {
   const file = await disk.open(`${folder}/${fileName}`, { create: false });
   if (!file) return undefined;
@@ -149,7 +152,7 @@ function encode({ promises, claims, copy }: Contents, hash: Hash): Uint8Array {
   const fields = {
     accepted: promises.accepted ?? null,
     refused: promises.refused,
-    // Both are left out where there is nothing to say, as in files of older versions.
+    // Empty fields are omitted, as in the files of older versions.
     claims: claims.length > 0 ? claims : undefined,
     copy,
   };

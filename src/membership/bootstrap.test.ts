@@ -29,7 +29,7 @@ class World {
     this.random = new SimRandom(seed);
   }
 
-  add(name: string, options: { taken?: string; expect?: number } = {}): Node {
+  add(name: string, options: { ineligible?: string; expect?: number } = {}): Node {
     const node = new Node(this, name, options);
     this.nodes.set(name, node);
     return node;
@@ -69,7 +69,7 @@ class Node {
   readonly #world: World;
   readonly name: string;
   readonly self: ReplicaId;
-  readonly #options: { taken?: string; expect?: number };
+  readonly #options: { ineligible?: string; expect?: number };
   state = nothing;
   #bootstrap: Bootstrap;
   #seen: readonly ReplicaId[] = [];
@@ -78,7 +78,7 @@ class Node {
   holdsSaves = false;
   ended: string[] = [];
 
-  constructor(world: World, name: string, options: { taken?: string; expect?: number }) {
+  constructor(world: World, name: string, options: { ineligible?: string; expect?: number }) {
     this.#world = world;
     this.name = name;
     this.self = `${name}/disk/0`;
@@ -116,13 +116,13 @@ class Node {
   }
 
   #start(): Bootstrap {
-    const { taken, expect = 3 } = this.#options;
+    const { ineligible, expect = 3 } = this.#options;
     const { random, nowMs } = this.#world;
     const newClusterId = () => {
       this.#world.ids += 1;
       return `cluster ${this.#world.ids}`;
     };
-    const options = { self: this.self, expect, taken, state: this.state, newClusterId };
+    const options = { self: this.self, expect, ineligible, state: this.state, newClusterId };
     return new Bootstrap({ ...options, random: () => random.fraction() }, nowMs);
   }
 
@@ -163,7 +163,7 @@ describe("forming a cluster", () => {
     const world = new World(2);
     const [a, b, c, d] = [world.add("a"), world.add("b"), world.add("c"), world.add("d")];
     a.see("a", "b", "c");
-    // b doesn't see a, so it takes itself for the node with the lowest name.
+    // b doesn't see a, so it believes that it has the lowest name.
     b.see("b", "c", "d");
     for (let i = 0; i < 40 && world.existing.size < 3; i++) {
       world.settle();
@@ -177,7 +177,7 @@ describe("forming a cluster", () => {
   test("C066. fails if a node already has a cluster, and reports its reason", () => {
     const world = new World(3);
     const [a, b] = [world.add("a"), world.add("b")];
-    world.add("c", { taken: "it is a voter of cluster X" });
+    world.add("c", { ineligible: "it is a voter of cluster X" });
     a.see("a", "b", "c");
     b.see("a", "b", "c");
     for (let i = 0; i < 20; i++) {
@@ -244,7 +244,7 @@ describe("forming a cluster", () => {
   test("a node that joins another cluster rejects proposals from then on", () => {
     const world = new World(7);
     const [a, b, c] = [world.add("a"), world.add("b"), world.add("c")];
-    c.take({ kind: "taken", why: "it joins cluster X" });
+    c.take({ kind: "ineligible", why: "it joins cluster X" });
     for (const node of [a, b, c]) node.see("a", "b", "c");
     world.settle();
     assert.equal(world.existing.size, 0);
@@ -258,7 +258,7 @@ describe("forming a cluster", () => {
       {
         self: "a/disk/0",
         expect: 3,
-        taken: undefined,
+        ineligible: undefined,
         state: nothing,
         random: () => 0.5,
         newClusterId: () => "own",

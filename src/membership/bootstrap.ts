@@ -1,12 +1,12 @@
 /**
- * Forms a cluster of N nodes without data. Gossip is no agreement, because each node may see different members. So a cluster
- * exists if and only if **all** N replicas of a proposal have durably accepted it.
- * - A node decides each proposal once and for good, and saves the decision before it answers. It accepts one proposal at a
- *   time.
- * - A single rejection ends a proposal. The nodes that accepted it are free again, because that cluster can never exist.
+ * Forms a cluster of N nodes without data. Discovery is not an agreement, because each node may see different peers. So
+ * a cluster exists if and only if **all** N replicas of a proposal have durably accepted it.
+ * - A node's decision on a proposal is final, and is saved before the node answers. It accepts one proposal at a time.
+ * - A single rejection ends a proposal. The nodes that accepted it are free again, because that cluster can never
+ *   exist.
  * - Nodes that accepted a proposal ask the others until they know the outcome, so the proposer may fail at any moment.
  * - A node that has a cluster or data rejects all proposals.
- * Like `RaftNode`, this is pure: inputs and the time come in, and the driver executes the returned effects in order.
+ * Like the Raft core, this is pure: inputs and the time come in, and the driver executes the returned effects in order.
  * @module
  */
 import { assert } from "../base/assert.ts";
@@ -36,13 +36,13 @@ export type BootstrapMessage =
 
 export type BootstrapInput =
   | { readonly kind: "tick" }
-  /** The replicas without a cluster that gossip sees now, including this one. */
+  /** The reachable replicas that have no cluster, including this one. */
   | { readonly kind: "seen"; readonly replicas: readonly ReplicaId[] }
   | { readonly kind: "message"; readonly message: BootstrapMessage }
   /** A member of the cluster was found, so all its replicas have accepted it. */
   | { readonly kind: "exists"; readonly clusterId: string }
-  /** This node may not take part any more. It must not have accepted a proposal. */
-  | { readonly kind: "taken"; readonly why: string }
+  /** This node rejects all proposals from now on. It must not have accepted one. */
+  | { readonly kind: "ineligible"; readonly why: string }
   /** The latest `save` is durable. */
   | { readonly kind: "saved" };
 
@@ -52,7 +52,7 @@ export type BootstrapEffect =
   | { readonly kind: "send"; readonly to: NodeId; readonly message: BootstrapMessage }
   /** The cluster exists, so its `_meta` stream can be created. Emitted once. */
   | { readonly kind: "exists"; readonly proposal: Proposal }
-  /** A proposal failed: for the node's log. */
+  /** A proposal has failed. The driver logs it. */
   | { readonly kind: "ended"; readonly proposal: Proposal; readonly by: ReplicaId; readonly why: string }
   | { readonly kind: "wake"; readonly atMs: number };
 
@@ -60,8 +60,8 @@ export interface BootstrapOptions {
   readonly self: ReplicaId;
   /** Number of voters in the new cluster. */
   readonly expect: number;
-  /** Why this node takes no part, if so: it has a cluster, or data. */
-  readonly taken: string | undefined;
+  /** If set, the reason why this node rejects all proposals: it has a cluster, or data. */
+  readonly ineligible: string | undefined;
   readonly state: BootstrapState;
   readonly random: () => number;
   readonly newClusterId: () => string;
@@ -76,33 +76,33 @@ const retryMaxMs = 3_000;
 const rejectedMax = 64;
 const exhausted = `${rejectedMax} proposals have failed. Start one node without --seeds, and let the others join it`;
 
-/** A node's part in forming a cluster. */
+/** One node's state machine for the bootstrap agreement. */
 export class Bootstrap {
   readonly #options: BootstrapOptions;
-  /** Why this node takes no part, if so. */
-  #taken: string | undefined;
+  /** If set, the reason why this node rejects all proposals. */
+  #ineligible: string | undefined;
   #accepted: Proposal | undefined;
-  #refused: readonly string[];
+  #rejected: readonly string[];
   #exists = false;
   #seen: readonly ReplicaId[] = [];
   /** Replicas that accepted the same proposal as this node. */
   #acceptedBy = new Set<ReplicaId>();
   #saving = 0;
-  #unsent: BootstrapEffect[] = [];
+  #heldBack: BootstrapEffect[] = [];
   #out: BootstrapEffect[] = [];
   #proposeAgainAtMs = Number.POSITIVE_INFINITY;
   #proposeAtMs: number;
   #nowMs = 0;
 
   constructor(options: BootstrapOptions, nowMs: number) {
-    const { state, taken } = options;
+    const { state, ineligible } = options;
     this.#options = options;
-    this.#taken = taken;
+    this.#ineligible = ineligible;
     this.#accepted = state.accepted;
-    this.#refused = state.refused;
+    this.#rejected = state.refused;
     this.#nowMs = nowMs;
     this.#proposeAtMs = nowMs;
-    if (this.#accepted && taken === undefined) this.#proposeAgainAtMs = nowMs;
+    if (this.#accepted && ineligible === undefined) this.#proposeAgainAtMs = nowMs;
   }
 
   /** Replicas that haven't answered the proposal which this node accepted. The cluster needs each of them. */
@@ -131,13 +131,13 @@ export class Bootstrap {
       case "exists":
         this.#onExists(input.clusterId);
         break;
-      case "taken":
+      case "ineligible":
         assert(this.#accepted === undefined, "a node that accepted a cluster may be a member of it");
-        this.#taken = input.why;
+        this.#ineligible = input.why;
         break;
       case "saved":
         this.#saving -= 1;
-        if (this.#saving === 0) this.#out.push(...this.#unsent.splice(0));
+        if (this.#saving === 0) this.#out.push(...this.#heldBack.splice(0));
         break;
     }
     this.#passTime();
@@ -159,7 +159,7 @@ export class Bootstrap {
         if (this.#accepted?.clusterId === message.clusterId) this.#countAcceptance(message.from);
         return;
       case "refused":
-        this.#onRefused(message);
+        this.#onRejected(message);
         return;
     }
   }
@@ -176,7 +176,7 @@ export class Bootstrap {
     const why = this.#rejectionOf(proposal);
     if (why !== undefined) {
       // Above the limit, rejections aren't stored: the node rejects every proposal then.
-      if (!this.#isExhausted && !this.#refused.includes(clusterId)) this.#reject(clusterId);
+      if (!this.#isExhausted && !this.#rejected.includes(clusterId)) this.#reject(clusterId);
       this.#send({ kind: "send", to, message: { kind: "refused", from: self, clusterId, why } });
       return;
     }
@@ -187,8 +187,8 @@ export class Bootstrap {
 
   #rejectionOf({ clusterId, replicas }: Proposal): string | undefined {
     const { self } = this.#options;
-    if (this.#taken !== undefined) return this.#taken;
-    if (this.#refused.includes(clusterId)) return "it rejected this cluster before";
+    if (this.#ineligible !== undefined) return this.#ineligible;
+    if (this.#rejected.includes(clusterId)) return "it rejected this cluster before";
     if (this.#isExhausted) return exhausted;
     if (this.#exists || this.#accepted) return `it agreed to begin cluster ${this.#accepted?.clusterId}`;
     return replicas.includes(self) ? undefined : "the proposal names another disk of its node";
@@ -202,14 +202,15 @@ export class Bootstrap {
   }
 
   #reject(clusterId: string): void {
-    // Rejections are permanent. A node that can't store more of them takes part in no further proposal.
-    if (!this.#isExhausted) this.#refused = [...this.#refused, clusterId];
+    // Rejections are permanent. A node that can't store more of them rejects every further proposal.
+    if (!this.#isExhausted) this.#rejected = [...this.#rejected, clusterId];
     this.#save();
   }
 
-  #onRefused({ from, clusterId, why }: Extract<BootstrapMessage, { kind: "refused" }>): void {
+  #onRejected({ from, clusterId, why }: Extract<BootstrapMessage, { kind: "refused" }>): void {
     const accepted = this.#accepted;
-    // Only the replicas of the proposal can reject it. If a node's disk was replaced, its former replica may have accepted.
+    // Only the replicas of the proposal can reject it. If a node's disk was replaced, its former replica may have
+    // accepted.
     if (accepted?.clusterId !== clusterId || !accepted.replicas.includes(from) || this.#exists) return;
     this.#giveUp(accepted, from, why);
   }
@@ -232,7 +233,7 @@ export class Bootstrap {
 
   #onExists(clusterId: string): void {
     const accepted = this.#accepted;
-    if (accepted?.clusterId !== clusterId || this.#taken !== undefined) return;
+    if (accepted?.clusterId !== clusterId || this.#ineligible !== undefined) return;
     // The cluster exists, so every replica has accepted it. Some may not be able to answer any more.
     for (const replica of accepted.replicas) this.#acceptedBy.add(replica);
     this.#checkAccepted(accepted);
@@ -254,7 +255,7 @@ export class Bootstrap {
       this.#accept({ clusterId: newClusterId(), replicas });
     }
     const accepted = this.#accepted;
-    if (!accepted || this.#taken !== undefined) return;
+    if (!accepted || this.#ineligible !== undefined) return;
     this.#acceptedBy.add(self);
     this.#checkAccepted(accepted);
     if (this.#nowMs < this.#proposeAgainAtMs) return;
@@ -268,23 +269,23 @@ export class Bootstrap {
   /** Whether this node proposes a cluster: it sees enough nodes, and has the lowest name among them. */
   #mayPropose(): boolean {
     const { self, expect } = this.#options;
-    if (this.#taken !== undefined || this.#isExhausted || this.#accepted || this.#exists) return false;
+    if (this.#ineligible !== undefined || this.#isExhausted || this.#accepted || this.#exists) return false;
     if (this.#seen.length < expect) return false;
     return [...this.#seen].sort()[0] === self;
   }
 
   get #isExhausted(): boolean {
-    return this.#refused.length >= rejectedMax;
+    return this.#rejected.length >= rejectedMax;
   }
 
   #save(): void {
     this.#saving += 1;
-    this.#out.push({ kind: "save", state: { accepted: this.#accepted, refused: this.#refused } });
+    this.#out.push({ kind: "save", state: { accepted: this.#accepted, refused: this.#rejected } });
   }
 
   /** Sends a message as soon as all earlier saves are durable. */
   #send(effect: BootstrapEffect): void {
-    if (this.#saving > 0) this.#unsent.push(effect);
+    if (this.#saving > 0) this.#heldBack.push(effect);
     else this.#out.push(effect);
   }
 }

@@ -48,7 +48,7 @@ class Machine {
 
 const isCopy = { kind: "copy", copy: { diskId: "d1", original: "a:1" } } as const;
 
-describe("a process that starts with the disk id of a node that takes part", () => {
+describe("a process that starts with the disk id of an active node", () => {
   test("has a copy, and stays out in all later starts, as does a copy of the copy", async () => {
     const machine = new Machine();
     const original = await machine.start("/original");
@@ -57,7 +57,7 @@ describe("a process that starts with the disk id of a node that takes part", () 
     const copy = await machine.start("/copy");
     assert.equal(copy.claims.copy, undefined);
     assert.ok(await original.claims.confirm(copy.own));
-    assert.deepEqual(await copy.claims.settle("a:1"), isCopy);
+    assert.deepEqual(await copy.claims.resolve("a:1"), isCopy);
     await machine.copy("/copy", "/second");
     for (const folder of ["/copy", "/second"]) {
       assert.deepEqual((await machine.start(folder)).claims.copy, isCopy.copy);
@@ -76,7 +76,7 @@ describe("a process that starts with the disk id of a node that takes part", () 
       accepted: undefined,
       refused: ["x"],
     });
-    assert.deepEqual(await second.claims.settle("a:1"), { kind: "sameFolder" });
+    assert.deepEqual(await second.claims.resolve("a:1"), { kind: "sameFolder" });
     assert.equal((await machine.start("/data")).claims.copy, undefined);
   });
 
@@ -96,13 +96,13 @@ describe("a process that starts with the disk id of a node that takes part", () 
     });
   }
 
-  test("is found to be a copy among many that start at once, and claims are not kept for ever", async () => {
+  test("is identified as a copy among many concurrent starts, and old claims are dropped", async () => {
     const machine = new Machine();
     const original = await machine.start("/original");
     for (let i = 0; i < 100; i++) assert.ok(await original.claims.confirm({ disk: "d1", instance: `other ${i}` }));
     const second = await machine.start("/original");
     assert.ok(await original.claims.confirm(second.own));
-    assert.deepEqual(await second.claims.settle("a:1"), { kind: "sameFolder" });
+    assert.deepEqual(await second.claims.resolve("a:1"), { kind: "sameFolder" });
     const file = await machine.disk.open("/original/bootstrap", { create: false });
     assert.ok(((await file?.size()) ?? 0) < 2_000);
   });

@@ -1,49 +1,59 @@
 /**
- * Tells a copy of a data folder from its original. Both have the same disk id, so both would be the same replica: only one of them may
- * take part in the cluster, and always the same one.
- * - A process that starts draws a random number, its *instance*. A node that takes part with the same disk id writes that number
- *   into its own data folder, and answers once it is durable there (`confirm`).
- * - The starting process then reads its own folder (`settle`). If the number is there, two processes use one folder. If it is not, there are
- *   two folders, and this one is the copy. It records that, so that it stays out after a restart too, with or without the original.
- * Without such an answer nothing is proven: the other process may have lost its volume to this one.
+ * Distinguishes a copy of a data folder from its original. Both have the same disk id and would act as the same
+ * replica, so only one of them may be active in the cluster, and always the same one.
+ * - A starting process draws a random number, its *instance*. An active node with the same disk id writes that number
+ *   into its own data folder, and answers once it is durable (`confirm`).
+ * - The starting process then reads its own folder (`resolve`). If the number is there, two processes share one folder.
+ *   Otherwise there are two folders, and this one is the copy. The process records that, so that it also stays out
+ *   after a restart, whether or not the original is running.
+ * Without a confirmation nothing is proven: the other process's volume may have been moved to this one.
  * @module
  */
 import type { BootstrapFile, CopyRecord } from "./bootstrap-file.ts";
 import type { DiskClaim } from "./types.ts";
 
-/** Dependencies. */
 export interface DiskClaimsOptions {
-  /** Of this process. */
+  /** The claim of this process. */
   readonly own: DiskClaim;
   readonly file: BootstrapFile;
-  /** Whether the data folder that this process opened is still at its path: it may have been moved, or its volume unmounted. */
+  /**
+   * Whether the data folder that this process opened is still at its path: it may have been moved, or its volume
+   * unmounted.
+   */
   readonly hasFolder: () => Promise<boolean>;
-  /** Told why a claim could not be confirmed. */
+  /** Called when a claim could not be written. */
   readonly failed: (error: unknown) => void;
 }
 
-/** `sameFolder`: two processes use this node's data folder. `copy`: this node's data folder is a copy, and has a record of that. */
+/**
+ * `sameFolder`: two processes share this data folder. `copy`: this data folder is a copy, and that is now recorded in
+ * it.
+ */
 export type Verdict = { readonly kind: "sameFolder" } | { readonly kind: "copy"; readonly copy: CopyRecord };
 
 const confirmedMax = 1_000;
 
-/** See the module's description. */
 export class DiskClaims {
   readonly #options: DiskClaimsOptions;
-  /** By instance. A process of an older version greets again every second. */
+  /**
+   * The writes of claims, by instance. Older versions repeat their handshake every second, and must not cause a write
+   * each time.
+   */
   readonly #confirmed = new Map<string, Promise<void>>();
 
   constructor(options: DiskClaimsOptions) {
     this.#options = options;
   }
 
-  /** Undefined: this folder was never found to be a copy with the disk id that it has now. */
+  /** The record that this folder is a copy, unless it has had a new disk id since. */
   get copy(): CopyRecord | undefined {
     const { file, own } = this.#options;
     return file.copy?.diskId === own.disk ? file.copy : undefined;
   }
 
-  /** Resolves with whether the claim is durable in this node's data folder. Only a node that takes part may be asked. */
+  /**
+   * Writes a claim into the data folder, and resolves with whether it is durable. Only an active node may call this.
+   */
   async confirm({ disk, instance }: DiskClaim): Promise<boolean> {
     const { own, file, hasFolder, failed } = this.#options;
     if (disk !== own.disk || instance === own.instance) return false;
@@ -63,10 +73,11 @@ export class DiskClaims {
   }
 
   /**
-   * A node that takes part has confirmed the claim of this process.
-   * @param original Where that node is. @throws {DataFolderError | NoRoomError | DiskError} The folder can't be read or written.
+   * Decides whether the folder is shared or a copy, after an active node has confirmed this process's claim.
+   * @param original The peer address of that node.
+   * @throws {DataFolderError | NoRoomError | DiskError} The folder can't be read or written.
    */
-  async settle(original: string): Promise<Verdict> {
+  async resolve(original: string): Promise<Verdict> {
     const { own, file } = this.#options;
     if (await file.hasClaim(own.instance)) return { kind: "sameFolder" };
     const copy = { diskId: own.disk, original };

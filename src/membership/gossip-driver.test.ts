@@ -5,10 +5,10 @@ import { presets } from "../gossip/settings.ts";
 import type { Message } from "../gossip/types.ts";
 import { GossipDriver } from "./gossip-driver.ts";
 
-test("tells when a member is suspected, and when it is no longer", async () => {
+test("reports when the suspicion of a member begins and ends", async () => {
   const clock = new ManualClock();
   const drivers = new Map<string, GossipDriver>();
-  const told: string[] = [];
+  const reported: string[] = [];
   let isCut = false;
   const suspects = () => [...(drivers.get("a")?.state.view.suspects ?? [])].join();
   for (const id of ["a", "b"]) {
@@ -18,8 +18,8 @@ test("tells when a member is suspected, and when it is no longer", async () => {
       send: (to: string, message: Message) => {
         if (!isCut) setImmediate(() => drivers.get(to)?.receive(message));
       },
-      doubted: () => {
-        if (id === "a") told.push(suspects());
+      suspicionChanged: () => {
+        if (id === "a") reported.push(suspects());
       },
       ...{ changed() {}, conflict() {}, refused() {} },
     });
@@ -32,5 +32,5 @@ test("tells when a member is suspected, and when it is no longer", async () => {
   isCut = false;
   await clock.pass(3_000);
   for (const driver of drivers.values()) driver.stop();
-  assert.deepEqual(told.slice(0, 2), ["b", ""]);
+  assert.deepEqual(reported.slice(0, 2), ["b", ""]);
 });

@@ -9,10 +9,9 @@ import { step, wakeAtMs } from "../gossip/step.ts";
 import type { Conflict, Effect, Input, MemberEvent, Message, NodeId, Refusal, Tags } from "../gossip/types.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 
-/** `Input` without its time, which is the driver's. */
-type Timeless<T> = T extends unknown ? Omit<T, "nowMs"> : never;
+/** `Input` without `nowMs`, which the driver adds. */
+type WithoutTime<T> = T extends unknown ? Omit<T, "nowMs"> : never;
 
-/** Dependencies of a driver. */
 export interface GossipDriverOptions {
   readonly id: NodeId;
   readonly peerAddress: string;
@@ -26,10 +25,10 @@ export interface GossipDriverOptions {
   /** Called for each change of the known members. */
   readonly changed: (event: MemberEvent) => void;
   /** Called when a suspicion of a member begins or ends. */
-  readonly doubted: () => void;
+  readonly suspicionChanged: () => void;
   /** Called when another process uses this node's name. */
   readonly conflict: (conflict: Conflict) => void;
-  /** Called when a limit has kept something out. */
+  /** Called when gossip drops data because of a limit. */
   readonly refused: (refusal: Refusal) => void;
 }
 
@@ -44,7 +43,7 @@ export class GossipDriver {
     const { id, peerAddress, tags, cluster, settings, random, clock } = options;
     this.#options = options;
     this.state = createGossip({ id, peerAddress, tags, cluster, settings, random, nowMs: clock.monotonicMs() });
-    this.#wake();
+    this.#schedule();
   }
 
   /** Handles a received message. */
@@ -52,7 +51,7 @@ export class GossipDriver {
     this.#step({ kind: "message", message });
   }
 
-  /** Addresses where members may be found now. */
+  /** Sets the addresses at which gossip looks for members. */
   seeds(addresses: readonly string[]): void {
     this.#step({ kind: "seeds", addresses });
   }
@@ -73,17 +72,17 @@ export class GossipDriver {
     this.#timer?.cancel();
   }
 
-  #step(input: Timeless<Input>): void {
+  #step(input: WithoutTime<Input>): void {
     if (this.#isStopped) return;
-    const { clock, doubted } = this.#options;
+    const { clock, suspicionChanged } = this.#options;
     const { suspects } = this.state.view;
     const before = [...suspects];
-    for (const effect of step(this.state, { ...input, nowMs: clock.monotonicMs() })) this.#do(effect);
-    if (before.length !== suspects.size || before.some((id) => !suspects.has(id))) doubted();
-    this.#wake();
+    for (const effect of step(this.state, { ...input, nowMs: clock.monotonicMs() })) this.#execute(effect);
+    if (before.length !== suspects.size || before.some((id) => !suspects.has(id))) suspicionChanged();
+    this.#schedule();
   }
 
-  #do(effect: Effect): void {
+  #execute(effect: Effect): void {
     const { send, changed, conflict, refused } = this.#options;
     switch (effect.kind) {
       case "send":
@@ -104,7 +103,7 @@ export class GossipDriver {
     }
   }
 
-  #wake(): void {
+  #schedule(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
     const atMs = wakeAtMs(this.state);

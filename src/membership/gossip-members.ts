@@ -1,16 +1,16 @@
 /**
- * Members of this node's cluster, as gossip knows them.
+ * Presents the state of gossip as `Member`s, and logs its events.
  * @module
  */
+
 import type { Logger } from "pino";
+import type { Member } from "../base/member.ts";
 import type { GossipSettings } from "../gossip/settings.ts";
 import type { MemberInfo, Message } from "../gossip/types.ts";
 import type { Clock } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
 import { GossipDriver } from "./gossip-driver.ts";
-import type { Member } from "./types.ts";
 
-/** Dependencies. */
 export interface GossipMembersOptions {
   readonly clusterId: string;
   readonly self: Omit<Member, "state" | "isSelf">;
@@ -20,11 +20,10 @@ export interface GossipMembersOptions {
   readonly logger: Logger;
   readonly send: (to: string, message: Message) => void;
   readonly changed: () => void;
-  /** Told that another process holds this node's name, and where it is. */
+  /** Called with the address of another process that has taken this node's id. */
   readonly displaced: (address: string) => void;
 }
 
-/** See the module's description. */
 export class GossipMembers {
   readonly driver: GossipDriver;
   #seeds: readonly string[] = [];
@@ -37,11 +36,11 @@ export class GossipMembers {
       changed: ({ kind, member }) => {
         logger.info(
           { node: member.id, peerAddress: member.peerAddress },
-          `Node "${member.id}" at ${member.peerAddress} ${words[kind]}`,
+          `Node "${member.id}" at ${member.peerAddress} ${eventTexts[kind]}`,
         );
         changed();
       },
-      doubted: changed,
+      suspicionChanged: changed,
       conflict: ({ id, ownAddress, otherAddress, heldBy }) => {
         const holder = heldBy === "self" ? "this one" : "the other one";
         logger.error(
@@ -59,24 +58,24 @@ export class GossipMembers {
     });
   }
 
-  /** Whether the other members know this process under its name, and no other one. */
-  get holdsName(): boolean {
+  /** Whether the other members know this process, and no other one, under its node id. */
+  get ownsNodeId(): boolean {
     return this.driver.state.standing.kind !== "displaced";
   }
 
-  /** How many others are thought to live. */
+  /** The number of other members that are alive or suspected. */
   get size(): number {
     return this.driver.state.view.size;
   }
 
-  /** Addresses where members may be. */
+  /** Sets the addresses at which gossip looks for members. */
   seeds(addresses: readonly string[]): void {
     if (addresses.length === this.#seeds.length && addresses.every((address, i) => address === this.#seeds[i])) return;
     this.#seeds = addresses;
     this.driver.seeds(addresses);
   }
 
-  /** All others, those that are gone too, in no order. */
+  /** All other members, including those that are dead or have left, in any order. */
   others(): Member[] {
     const { members, tombstones } = this.driver.state.view;
     return [
@@ -85,24 +84,24 @@ export class GossipMembers {
     ];
   }
 
-  /** Whether a node is thought to live, and not suspected. */
+  /** Whether a member is alive and not suspected. */
   isAlive(node: NodeId): boolean {
     return this.driver.state.view.members.get(node)?.standing.kind === "alive";
   }
 
-  /** Where a node that is thought to live is. */
-  livesAt(node: NodeId): string | undefined {
+  /** The peer address of a member that is alive or suspected. */
+  liveAddressOf(node: NodeId): string | undefined {
     return this.driver.state.view.members.get(node)?.info.peerAddress;
   }
 
-  /** Where a node's peer port is, or was. */
+  /** The last known peer address of a member, even if it is dead or has left. */
   addressOf(node: NodeId): string | undefined {
     const { members, tombstones } = this.driver.state.view;
     return (members.get(node) ?? tombstones.get(node))?.info.peerAddress;
   }
 }
 
-const words = {
+const eventTexts = {
   join: "is up",
   update: "has restarted or changed its address",
   leave: "has left the cluster",

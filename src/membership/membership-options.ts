@@ -1,5 +1,5 @@
 /**
- * What membership is told at a node's start.
+ * The settings and dependencies of `Membership`.
  * @module
  */
 import type { Logger } from "pino";
@@ -15,37 +15,37 @@ import type { Resolve } from "./seeds.ts";
 import type { Strangers } from "./strangers.ts";
 import type { JoinAnswer, MemberNet } from "./types.ts";
 
-/** Times in milliseconds. */
 export interface MembershipSettings {
-  /** How often the seeds are resolved and greeted while the node is alone. */
-  readonly greetIntervalMs: number;
-  /** And from then on. */
-  readonly slowGreetIntervalMs: number;
+  /** Interval at which the seeds are resolved and probed while gossip knows no other member. */
+  readonly probeIntervalMs: number;
+  /** The same interval once gossip knows another member. */
+  readonly slowProbeIntervalMs: number;
   readonly gossip: GossipSettings;
 }
 
-/** Dependencies. */
 export interface MembershipOptions {
   readonly nodeId: NodeId;
   /** Hexadecimal. */
   readonly diskId: string;
-  /** The cluster that the data folder has; left out: none. */
+  /** The cluster that the data folder belongs to, if any. */
   readonly clusterId?: string;
   readonly options: ClusterOptions;
   readonly version: string;
-  /** Where others find its peer port, `HOST:PORT`. */
+  /** The advertised peer address, `HOST:PORT`. */
   readonly peerAddress: string;
-  /** Where clients find its api port. */
+  /** The advertised URL of the API port. */
   readonly apiUrl: string;
-  /** The data folder, in which the file `bootstrap` has what was agreed about a cluster. */
+  /** Path of the data folder, which holds the file `bootstrap`. */
   readonly folder: string;
   /** Whether the data folder that was opened is still at its path, with the same disk id. */
   readonly hasFolder: () => Promise<boolean>;
-  /** Told that this process must end: another one uses its data folder, or has the original of it. */
+  /**
+   * Called when the process must exit: its data folder is in use by another process, is a copy, or was declared lost.
+   */
   readonly mustEnd: (why: DataFolderError) => void;
   /** Whether an operator declared the disk of a node lost; the disk's id is hexadecimal. */
   readonly isLost: (node: NodeId, diskId: string) => boolean;
-  /** The answer to a node that joins. Undefined while this node has no cluster. */
+  /** Returns the response to a join request, or undefined while this node has no cluster. */
   readonly birth: () => JoinAnswer | undefined;
   readonly net: MemberNet;
   readonly resolve: Resolve;
@@ -59,7 +59,7 @@ export interface MembershipOptions {
 }
 
 export const defaultMembershipSettings: MembershipSettings = {
-  greetIntervalMs: 1_000,
-  slowGreetIntervalMs: 30_000,
+  probeIntervalMs: 1_000,
+  slowProbeIntervalMs: 30_000,
   gossip: gossipSettings("lan"),
 };

@@ -1,36 +1,38 @@
 /**
- * Who is in the cluster, and how a node comes to be in one. docs/cluster.md has it in words.
- * - Every node greets its seeds: every second while it is alone, slowly from then on.
- * - A node without a cluster joins the one that it finds, or begins one together with others that have none (`bootstrapping.ts`).
- *   What it has agreed to begin comes first: it joins no other until that is refused.
- * - Gossip runs once the cluster is known, among those of the same cluster only.
- * - A node that comes back to its cluster takes part when one of the same has let it in, or none is there: where another process
- *   has its name, and perhaps a copy of its data, what that one promises and what it says itself would be of one replica.
- * - A node whose data folder is a copy stays out for good (`disk-claims.ts`).
+ * Tracks the members of the cluster, and gets a node into one. docs/cluster.md describes the behaviour.
+ * - Every node probes its seeds (`discovery.ts`): every second until it knows another member, and rarely after that.
+ * - A node without a cluster joins the one it finds, or bootstraps one with other new nodes (`bootstrap.ts`). An
+ *   accepted bootstrap proposal takes precedence: the node joins no other cluster until that proposal is rejected.
+ * - Gossip starts once the cluster is known, and never crosses clusters.
+ * - A restarted node becomes *active*, and so may vote and replicate, once a member has accepted it or no member
+ *   answers. Another process may be running with its node id and a copy of its data, and the two must not act as one
+ *   replica.
+ * - A node whose data folder is a copy stays out permanently (`disk-claims.ts`).
  * @module
  */
+
 import { newClusterId } from "../base/cluster-id.ts";
 import { foundersMax } from "../base/cluster-options.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import { invalidField, TailraceError } from "../base/errors.ts";
+import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
 import { infoBytes } from "../gossip/message-size.ts";
 import type { Message } from "../gossip/types.ts";
 import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";
+import { BootstrapDriver } from "./bootstrap-driver.ts";
 import { BootstrapFile, type CopyRecord } from "./bootstrap-file.ts";
-import { Bootstrapping } from "./bootstrapping.ts";
+import { Discovery } from "./discovery.ts";
 import { DiskClaims } from "./disk-claims.ts";
-import type { GossipDriver } from "./gossip-driver.ts";
 import { GossipMembers } from "./gossip-members.ts";
-import { Meeting } from "./meeting.ts";
 import { defaultMembershipSettings, type MembershipOptions, type MembershipSettings } from "./membership-options.ts";
-import type { Callback, Found, GreetAnswer, Greeting, JoinAnswer, Member, MemberService } from "./types.ts";
+import type { Callback, Found, GreetAnswer, Greeting, JoinAnswer, MemberService } from "./types.ts";
 
 /**
- * Begins to look for others; the peer port serves already.
- * @throws {DataFolderError} What was agreed about a cluster can't be read. @throws {TailraceError} `invalid_field`: the node's id
- * and addresses are too long for gossip. @throws {RangeError} A seed is not `HOST:PORT`, or
- * more voters are to begin a cluster than may.
+ * Starts looking for other nodes. The peer port must already be open.
+ * @throws {DataFolderError} The file `bootstrap` can't be read.
+ * @throws {TailraceError} `invalid_field`: the node's id and addresses are too long for gossip.
+ * @throws {RangeError} A seed is not `HOST:PORT`, or `bootstrapExpect` is too large.
  */
 export async function openMembership(options: MembershipOptions): Promise<Membership> {
   checkLength(options);
@@ -38,45 +40,47 @@ export async function openMembership(options: MembershipOptions): Promise<Member
   return new Membership(options, file);
 }
 
-/** See the module's description. */
-export class Membership implements MemberService {
+export class Membership implements MemberList, MemberService {
   /**
-   * Resolves for a node without a cluster once there is one; never without seeds and `bootstrapExpect`, who then makes its own is
-   * the caller's business.
+   * Resolves when a new node has bootstrapped or joined a cluster. Without seeds and `bootstrapExpect` it never
+   * resolves: the caller then creates a cluster of one node itself.
    */
   readonly found: Promise<Found>;
-  /** Resolves when this node, which is of a cluster, may take part in it. */
-  readonly letIn: Promise<void>;
-  /** Resolves when the data folder is known to be a copy: the node does nothing more, and its peer port is to be closed. */
+  /** Resolves when this node becomes active in its cluster. */
+  readonly becameActive: Promise<void>;
+  /**
+   * Resolves when the data folder turns out to be a copy. Membership has stopped then, and the caller must close the
+   * peer port.
+   */
   readonly staysOut: Promise<void>;
   readonly #options: MembershipOptions;
   readonly #settings: MembershipSettings;
-  readonly #bootstrapping: Bootstrapping;
-  readonly #meeting: Meeting;
+  readonly #bootstrap: BootstrapDriver;
+  readonly #discovery: Discovery;
   readonly #claims: DiskClaims;
   readonly #instance: string;
-  /** How many begin the cluster; 0: this node begins none. */
+  /** The number of nodes that bootstrap the cluster. 0 if this node only joins. */
   readonly #expect: number;
-  readonly #fraction: () => number;
+  readonly #randomFraction: () => number;
   readonly #listeners = new Set<() => void>();
-  /** Where answers go to nodes that asked before they were met. */
-  readonly #askedFrom = new Map<NodeId, string>();
+  /** Reply addresses of nodes that sent a bootstrap message before their first handshake. */
+  readonly #replyAddresses = new Map<NodeId, string>();
   #clusterId: string;
-  /** Nodes that have agreed to begin the cluster with this one: when they last greeted it was not there. */
+  /** The nodes that bootstrapped the cluster with this one. Their latest handshakes may not name the cluster yet. */
   #founders: readonly NodeId[] = [];
   #gossip: GossipMembers | undefined;
   #isJoining = false;
   #isStopped = false;
   #resolveFound: (found: Found) => void = () => {};
-  #resolveLetIn: () => void = () => {};
+  #resolveActive: () => void = () => {};
   #resolveStaysOut: () => void = () => {};
   /** Address of the node that has the original of this data folder. */
   #original: string | undefined;
-  /** Until then it is looked who has this node's name; names of seeds may be asked for in vain. */
-  readonly #lookUntilMs: number;
-  /** Until then it is waited for nodes that are there and don't answer. */
-  readonly #awaitUntilMs: number;
-  #told = "";
+  /** Until then a restarted node waits for the first probe of its seeds, whose names may never resolve. */
+  readonly #seedsDeadlineMs: number;
+  /** Until then a restarted node waits for peers that accept connections but don't answer. */
+  readonly #slowPeersDeadlineMs: number;
+  #loggedWait = "";
 
   constructor(options: MembershipOptions, file: BootstrapFile) {
     const { nodeId, diskId, clusterId, clock, random, logger, net } = options;
@@ -87,12 +91,12 @@ export class Membership implements MemberService {
     this.#clusterId = clusterId ?? "";
     this.#expect = role === "voter" ? bootstrapExpect : 0;
     this.#instance = [...random.bytes(8)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
-    this.#fraction = () => new DataView(random.bytes(4).buffer).getUint32(0) / 2 ** 32;
+    this.#randomFraction = () => new DataView(random.bytes(4).buffer).getUint32(0) / 2 ** 32;
     this.found = new Promise((resolve) => {
       this.#resolveFound = resolve;
     });
-    this.letIn = new Promise((resolve) => {
-      this.#resolveLetIn = resolve;
+    this.becameActive = new Promise((resolve) => {
+      this.#resolveActive = resolve;
     });
     this.staysOut = new Promise((resolve) => {
       this.#resolveStaysOut = resolve;
@@ -101,122 +105,116 @@ export class Membership implements MemberService {
       ...{ own: { disk: diskId, instance: this.#instance }, file, hasFolder: options.hasFolder },
       failed: (error) => logger.warn({ err: error }, "Cannot record that another process started with this disk id"),
     });
-    const lookMs = comeBackGreetings * this.#settings.greetIntervalMs;
-    this.#lookUntilMs = clock.monotonicMs() + lookMs;
-    this.#awaitUntilMs = clock.monotonicMs() + lateGreetings * this.#settings.greetIntervalMs;
-    if (clusterId !== undefined) clock.after(lookMs, () => this.#look());
+    const seedsWaitMs = seedsWaitIntervals * this.#settings.probeIntervalMs;
+    this.#seedsDeadlineMs = clock.monotonicMs() + seedsWaitMs;
+    this.#slowPeersDeadlineMs = clock.monotonicMs() + slowPeersWaitIntervals * this.#settings.probeIntervalMs;
+    if (clusterId !== undefined) clock.after(seedsWaitMs, () => this.#advance());
     if (this.#expect > 0 && this.#expect % 2 === 0) {
       logger.warn(
         { bootstrapExpect },
         `A cluster of ${bootstrapExpect} voters survives no more failures than one of ${bootstrapExpect - 1}. Use an odd number`,
       );
     }
-    this.#meeting = new Meeting({
+    this.#discovery = new Discovery({
       ...{ net, clock, logger, seeds, resolve: options.resolve, strangers: options.strangers },
-      presentMs: 5 * this.#settings.greetIntervalMs,
-      clusterPresentMs: 60 * this.#settings.greetIntervalMs,
+      presentMs: 5 * this.#settings.probeIntervalMs,
+      clusterPresentMs: 60 * this.#settings.probeIntervalMs,
       own: () => this.#greeting(),
-      livesAt: (node) => this.#gossip?.livesAt(node),
-      takesPart: () => this.#gossip !== undefined,
-      holdsName: () => this.#holdsName,
+      liveAddressOf: (node) => this.#gossip?.liveAddressOf(node),
+      isActive: () => this.#gossip !== undefined,
+      ownsNodeId: () => this.#ownsNodeId,
       confirm: (claim) => this.#claims.confirm(claim),
       isLost: ({ node, disk }) => options.isLost(node, disk),
       foundLost: (node) => this.#endAsLost(node),
-      foundOriginal: (address) => void this.#compare(address),
+      foundOriginal: (address) => void this.#resolveDuplicate(address),
       isSearching: () => this.#clusterId === "",
-      intervalMs: () => (this.#isAlone ? this.#settings.greetIntervalMs : this.#settings.slowGreetIntervalMs),
-      changed: () => this.#metChanged(),
-      onRound: () => this.#look(),
+      intervalMs: () => (this.#isAlone ? this.#settings.probeIntervalMs : this.#settings.slowProbeIntervalMs),
+      changed: () => this.#onPeersChanged(),
+      onRound: () => this.#advance(),
     });
-    this.#bootstrapping = new Bootstrapping({
+    this.#bootstrap = new BootstrapDriver({
       ...{ self: replicaId(nodeId, diskId, 0), expect: this.#expect, clusterId, file, clock, logger },
-      random: this.#fraction,
+      random: this.#randomFraction,
       newClusterId: () => newClusterId(clock.nowMicros(), random.bytes(16)),
       send: (to, message) => this.#propose(to, message),
-      exists: ({ clusterId: made, replicas }) => this.#decide({ kind: "made", clusterId: made, replicas }),
+      exists: ({ clusterId: made, replicas }) =>
+        this.#enterCluster({ kind: "bootstrapped", clusterId: made, replicas }),
     });
     const { copy } = this.#claims;
     if (copy) this.#stayOut(copy);
-    else this.#meeting.start();
+    else this.#discovery.start();
   }
 
-  /** The cluster that it is of, once that is known. */
+  /** The id of this node's cluster, once it is known. */
   get clusterId(): string | undefined {
     return this.#clusterId === "" ? undefined : this.#clusterId;
   }
 
-  /** Whether it takes no part, because its data folder is a copy. */
+  /** Whether this node stays out because its data folder is a copy. */
   get isCopy(): boolean {
     return this.#original !== undefined;
   }
 
-  /** What a node without a cluster waits for, as a sentence; `undefined`: for nothing. */
+  /** A sentence that says what keeps this node from becoming active. Undefined if nothing does. */
   get waitsFor(): string | undefined {
-    const { refusal } = this.#meeting;
+    const { rejection } = this.#discovery;
     if (this.#original !== undefined) return sentences(copyError(this.#options, this.#original));
     if (this.#clusterId !== "")
-      return refusal === undefined || this.#gossip ? undefined : `Stays out of the cluster for now: ${refusal}`;
-    const { waitsFor, accepted } = this.#bootstrapping;
+      return rejection === undefined || this.#gossip ? undefined : `Stays out of the cluster for now: ${rejection}`;
+    const { waitsFor, accepted } = this.#bootstrap;
     if (accepted && waitsFor.length > 0) {
       return `Waits for ${waitsFor.join(", ")} to agree to begin cluster ${accepted.clusterId}`;
     }
     const { seeds } = this.#options.options;
-    if (refusal !== undefined) return `Stays out of the cluster for now: ${refusal}`;
-    const clusters = this.#meeting.clusters();
+    if (rejection !== undefined) return `Stays out of the cluster for now: ${rejection}`;
+    const clusters = this.#discovery.clusters();
     if (clusters.size > 1)
       return `Found ${clusters.size} clusters and joins none of them: ${[...clusters.keys()].join(", ")}. Name seeds of one cluster`;
     const [cluster] = clusters.keys();
     if (cluster !== undefined) return `Joining cluster ${cluster}`;
-    const { wrongPort } = this.#meeting;
+    const { wrongPort } = this.#discovery;
     const hint = wrongPort === undefined ? "" : `. ${wrongPort}`;
     if (this.#expect === 0) return `Looking for a cluster at ${seeds.join(", ")}${hint}`;
-    const fresh = [this.#options.nodeId, ...this.#beginners().map(({ node }) => node)];
+    const fresh = [this.#options.nodeId, ...this.#bootstrapPeers().map(({ node }) => node)];
     return `Found ${fresh.length} of the ${this.#expect} nodes that begin the cluster: ${fresh.sort().join(", ")}${hint}`;
   }
 
-  /** For metrics; `undefined`: gossip does not run yet. */
-  get driver(): GossipDriver | undefined {
-    return this.#gossip?.driver;
-  }
-
-  /** All nodes that are known, this one too, in order of their names. */
   members(): readonly Member[] {
     const self: Member = { ...this.#self(), state: "alive", isSelf: true };
-    const others = this.#gossip?.others() ?? this.#meeting.present().map(memberOf);
+    const others = this.#gossip?.others() ?? this.#discovery.present().map(memberOf);
     const all = [self, ...others].map((member) => {
-      const copyAddress = this.#meeting.copyOf(member.id);
+      const copyAddress = this.#discovery.copyOf(member.id);
       return copyAddress === undefined ? member : { ...member, copyAddress };
     });
     return all.sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
-  /** Whether another node of the cluster is thought to live, and not suspected. */
+  /** Whether another member is alive and not suspected. */
   isAlive(node: NodeId): boolean {
     return this.#gossip?.isAlive(node) ?? false;
   }
 
-  /** URL of a node's peer port, such as `http://10.0.0.1:8500`; `undefined`: it is not known. */
+  /** URL of a node's peer port, such as `http://10.0.0.1:8500`. Undefined if unknown. */
   addressOf(node: NodeId): string | undefined {
-    const address = this.#gossip?.addressOf(node) ?? this.#meeting.addressOf(node);
+    const address = this.#gossip?.addressOf(node) ?? this.#discovery.addressOf(node);
     return address === undefined ? undefined : `http://${address}`;
   }
 
-  /** Calls `listener` after each change of who is there or suspected, until the returned function is called. */
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
 
   async greeted(greeting: Greeting, callback?: Callback): Promise<GreetAnswer> {
-    return await this.#meeting.greeted(greeting, callback);
+    return await this.#discovery.greeted(greeting, callback);
   }
 
   proposed(message: BootstrapMessage, address: string): void {
-    this.#askedFrom.set(nodeOf(message.from), address);
-    const [oldest] = this.#askedFrom.keys();
-    if (this.#askedFrom.size > askersMax && oldest !== undefined) this.#askedFrom.delete(oldest);
-    this.#meeting.hint(address);
-    this.#bootstrapping.receive(message);
+    this.#replyAddresses.set(nodeOf(message.from), address);
+    const [oldest] = this.#replyAddresses.keys();
+    if (this.#replyAddresses.size > replyAddressesMax && oldest !== undefined) this.#replyAddresses.delete(oldest);
+    this.#discovery.hint(address);
+    this.#bootstrap.receive(message);
   }
 
   joinAsked(clusterId: string, node: NodeId): JoinAnswer {
@@ -238,36 +236,39 @@ export class Membership implements MemberService {
 
   gossiped(message: Message): void {
     const { cluster, id, address } = message.sender;
-    if (this.#gossip && cluster !== this.#clusterId) this.#meeting.otherCluster(id, address, cluster);
+    if (this.#gossip && cluster !== this.#clusterId) this.#discovery.logOtherCluster(id, address, cluster);
     this.#gossip?.driver.receive(message);
   }
 
-  /** Says that this node goes; resolves when enough others know, or when it took too long. Then it does nothing more. */
+  /** Announces that this node leaves, then stops. Resolves when enough members know, or after a timeout. */
   async leave(): Promise<void> {
     await this.#gossip?.driver.leave();
     this.stop();
   }
 
-  /** Does nothing more, and says nothing of it. */
+  /** Stops without an announcement. */
   stop(): void {
     this.#isStopped = true;
-    this.#meeting.stop();
-    this.#bootstrapping.stop();
+    this.#discovery.stop();
+    this.#bootstrap.stop();
     this.#gossip?.driver.stop();
     this.#options.net.close();
   }
 
-  get #holdsName(): boolean {
-    return this.#original === undefined && this.#gossip?.holdsName === true;
+  get #ownsNodeId(): boolean {
+    return this.#original === undefined && this.#gossip?.ownsNodeId === true;
   }
 
-  /** A node that takes part has this disk id, too: this one takes no part from now on. */
-  async #compare(original: string): Promise<void> {
+  /**
+   * An active member has the same disk id, so this process must stay out. Finds out whether its folder is shared or a
+   * copy.
+   */
+  async #resolveDuplicate(original: string): Promise<void> {
     if (this.#original !== undefined || this.#isStopped) return;
     this.#original = original;
     const { logger, folder, clock, mustEnd } = this.#options;
     try {
-      const verdict = await this.#claims.settle(original);
+      const verdict = await this.#claims.resolve(original);
       if (verdict.kind === "copy") {
         this.#stayOut(verdict.copy);
         return;
@@ -281,12 +282,12 @@ export class Membership implements MemberService {
       );
       clock.after(recordAgainMs, () => {
         this.#original = undefined;
-        void this.#compare(original);
+        void this.#resolveDuplicate(original);
       });
     }
   }
 
-  /** Others go on without the data that this node has: what it says must not count. */
+  /** The cluster has continued without this node's data, so its votes and acknowledgements must not count. */
   #endAsLost(by: NodeId): void {
     const { folder, mustEnd } = this.#options;
     this.stop();
@@ -299,12 +300,12 @@ export class Membership implements MemberService {
 
   #stayOut({ original }: CopyRecord): void {
     const { logger, mustEnd } = this.#options;
-    const hasTakenPart = this.#gossip !== undefined;
+    const wasActive = this.#gossip !== undefined;
     this.#original = original;
     this.stop();
     this.#resolveStaysOut();
     const error = copyError(this.#options, original);
-    if (hasTakenPart) mustEnd(error);
+    if (wasActive) mustEnd(error);
     else logger.error({ original }, sentences(error));
   }
 
@@ -312,9 +313,9 @@ export class Membership implements MemberService {
     return (this.#gossip?.size ?? 0) === 0;
   }
 
-  /** Others that begin a cluster together with this one, as far as they can be reached. */
-  #beginners(): Greeting[] {
-    return this.#meeting
+  /** The reachable peers that want to bootstrap a cluster of the same size. */
+  #bootstrapPeers(): Greeting[] {
+    return this.#discovery
       .present()
       .filter((one) => one.clusterId === "" && one.role === "voter" && one.bootstrapExpect === this.#expect);
   }
@@ -327,75 +328,75 @@ export class Membership implements MemberService {
   #greeting(): Greeting {
     const { nodeId, diskId, clock } = this.#options;
     const { id: _, ...self } = this.#self();
-    const known = this.#gossip?.others().filter(({ state }) => state === "alive" || state === "suspect");
-    const acquaintances = known?.map(({ id, peerAddress }) => ({ node: id, peerAddress })) ?? this.#meeting.present();
+    const known = this.#gossip?.others().filter(mayBeUp);
+    const acquaintances = known?.map(({ id, peerAddress }) => ({ node: id, peerAddress })) ?? this.#discovery.present();
     return {
       ...{ node: nodeId, disk: diskId, instance: this.#instance, clusterId: this.#clusterId, ...self },
       nowMicros: clock.nowMicros(),
       bootstrapExpect: this.#clusterId === "" ? this.#expect : 0,
-      acquaintances: acquaintances.slice(0, acquaintancesMax),
+      acquaintances: acquaintances.slice(0, namedPeersMax),
     };
   }
 
-  #metChanged(): void {
+  #onPeersChanged(): void {
     if (this.#isStopped) return;
-    this.#look();
-    this.#gossip?.seeds(this.#companions());
+    this.#advance();
+    this.#gossip?.seeds(this.#gossipSeeds());
     if (!this.#gossip) this.#notify();
   }
 
-  /** The next step with the known nodes, while this node has no cluster or doesn't take part in it. */
-  #look(): void {
+  /** Takes the next step towards becoming active: bootstrapping, joining or rejoining. */
+  #advance(): void {
     if (this.#isStopped || this.#original !== undefined) return;
-    this.#tell();
+    this.#logWait();
     if (this.#clusterId !== "") {
-      this.#comeBack();
+      this.#rejoin();
       return;
     }
-    const clusters = this.#meeting.clusters();
-    const { accepted } = this.#bootstrapping;
+    const clusters = this.#discovery.clusters();
+    const { accepted } = this.#bootstrap;
     if (accepted && clusters.has(accepted.clusterId)) {
-      this.#bootstrapping.existing(accepted.clusterId);
+      this.#bootstrap.memberFound(accepted.clusterId);
       return;
     }
     // The first handshake may not find all nodes, and another node may still reject this one.
-    if (!this.#meeting.hasGreetedSeeds) return;
-    if (this.#meeting.refusal !== undefined) {
-      this.#bootstrapping.see([]);
+    if (!this.#discovery.hasProbedSeeds) return;
+    if (this.#discovery.rejection !== undefined) {
+      this.#bootstrap.setCandidates([]);
       return;
     }
     const [first, second] = clusters;
     if (first && second) {
-      this.#options.strangers.met("clusters", ambiguous([first, second]), "error");
-      this.#bootstrapping.see([]);
+      this.#options.strangers.met("clusters", severalClustersMessage([first, second]), "error");
+      this.#bootstrap.setCandidates([]);
       return;
     }
     if (first) {
-      this.#bootstrapping.see([]);
+      this.#bootstrap.setCandidates([]);
       const [clusterId, nodes] = first;
       if (!accepted) void this.#join(clusterId, nodes);
       return;
     }
     const { nodeId, diskId } = this.#options;
-    const others = this.#beginners().map(({ node, disk }) => replicaId(node, disk, 0));
-    this.#bootstrapping.see([replicaId(nodeId, diskId, 0), ...others]);
+    const others = this.#bootstrapPeers().map(({ node, disk }) => replicaId(node, disk, 0));
+    this.#bootstrap.setCandidates([replicaId(nodeId, diskId, 0), ...others]);
   }
 
-  /** The next step of a node that has a cluster, until it takes part in it. */
-  #comeBack(): void {
-    const { hasGreetedSeeds, isWelcome, refusal, awaitsAnswer } = this.#meeting;
+  /** Starts gossip on a restarted node as soon as no other process can be using its node id. */
+  #rejoin(): void {
+    const { hasProbedSeeds, isAccepted, rejection, awaitsAnswer } = this.#discovery;
     const nowMs = this.#options.clock.monotonicMs();
-    const isAlone = !awaitsAnswer && (hasGreetedSeeds || nowMs >= this.#lookUntilMs);
-    const isSure = isWelcome || isAlone || nowMs >= this.#awaitUntilMs;
-    if (!this.#gossip && isSure && refusal === undefined) this.#startGossip(this.#clusterId);
+    const isAlone = !awaitsAnswer && (hasProbedSeeds || nowMs >= this.#seedsDeadlineMs);
+    const isSure = isAccepted || isAlone || nowMs >= this.#slowPeersDeadlineMs;
+    if (!this.#gossip && isSure && rejection === undefined) this.#startGossip(this.#clusterId);
   }
 
-  /** Says what is waited for whenever that is something else. */
-  #tell(): void {
+  /** Logs what the node is waiting for, each time that changes. */
+  #logWait(): void {
     const waitsFor = this.waitsFor ?? "";
-    // Each refusal is logged where it comes in.
-    if (waitsFor === this.#told || waitsFor === "" || this.#meeting.refusal !== undefined) return;
-    this.#told = waitsFor;
+    // `Discovery` logs rejections when they arrive.
+    if (waitsFor === this.#loggedWait || waitsFor === "" || this.#discovery.rejection !== undefined) return;
+    this.#loggedWait = waitsFor;
     this.#options.logger.info(waitsFor);
   }
 
@@ -406,12 +407,12 @@ export class Membership implements MemberService {
     for (const { node, peerAddress } of nodes) {
       try {
         const answer = await net.join(peerAddress, clusterId, nodeId);
-        // It may have agreed to begin another cluster meanwhile, or found a second one.
+        // During the request, this node may have accepted a bootstrap proposal or found a second cluster.
         const isSure =
-          !this.#bootstrapping.accepted && this.#meeting.clusters().size === 1 && this.#meeting.refusal === undefined;
+          !this.#bootstrap.accepted && this.#discovery.clusters().size === 1 && this.#discovery.rejection === undefined;
         if (this.#isStopped || this.#clusterId !== "" || !isSure) break;
-        this.#bootstrapping.joins(clusterId);
-        this.#decide({ kind: "joined", clusterId, ...answer });
+        this.#bootstrap.joined(clusterId);
+        this.#enterCluster({ kind: "joined", clusterId, ...answer });
         break;
       } catch (error) {
         const why = error instanceof Error ? error.message : String(error);
@@ -424,41 +425,48 @@ export class Membership implements MemberService {
     this.#isJoining = false;
   }
 
-  #decide(found: Found): void {
+  #enterCluster(found: Found): void {
     const { logger } = this.#options;
     this.#clusterId = found.clusterId;
-    this.#founders = found.kind === "made" ? found.replicas.map(nodeOf) : [];
-    const what = found.kind === "made" ? `begun by ${found.replicas.join(", ")}` : "joined";
+    this.#founders = found.kind === "bootstrapped" ? found.replicas.map(nodeOf) : [];
+    const what = found.kind === "bootstrapped" ? `begun by ${found.replicas.join(", ")}` : "joined";
     logger.info({ clusterId: found.clusterId }, `This node belongs to cluster ${found.clusterId}, ${what}`);
     this.#startGossip(found.clusterId);
-    this.#meeting.settled();
+    this.#discovery.clusterFound();
     this.#resolveFound(found);
   }
 
   #startGossip(clusterId: string): void {
     const { clock, logger, net } = this.#options;
     this.#gossip = new GossipMembers({
-      ...{ clusterId, self: this.#self(), settings: this.#settings.gossip, clock, logger, random: this.#fraction },
+      ...{
+        clusterId,
+        self: this.#self(),
+        settings: this.#settings.gossip,
+        clock,
+        logger,
+        random: this.#randomFraction,
+      },
       send: (to, message) => net.gossip(to, message),
       changed: () => this.#notify(),
-      displaced: (address) => void this.#meeting.meet(address),
+      displaced: (address) => void this.#discovery.probe(address),
     });
-    this.#gossip.seeds(this.#companions());
-    this.#resolveLetIn();
+    this.#gossip.seeds(this.#gossipSeeds());
+    this.#resolveActive();
   }
 
-  /** Addresses where nodes of the cluster may be. */
-  #companions(): readonly string[] {
+  /** The addresses at which gossip looks for members. */
+  #gossipSeeds(): readonly string[] {
     const { nodeId } = this.#options;
     const founders = this.#founders
       .filter((node) => node !== nodeId)
-      .flatMap((node) => this.#meeting.addressOf(node) ?? []);
-    return [...new Set([...this.#meeting.addressesIn(this.#clusterId), ...founders])];
+      .flatMap((node) => this.#discovery.addressOf(node) ?? []);
+    return [...new Set([...this.#discovery.addressesIn(this.#clusterId), ...founders])];
   }
 
   #propose(to: NodeId, message: BootstrapMessage): void {
-    const address = this.#meeting.addressOf(to) ?? this.#askedFrom.get(to);
-    // Where it is will be known later: it is asked again.
+    const address = this.#discovery.addressOf(to) ?? this.#replyAddresses.get(to);
+    // If the address is still unknown, the message is dropped. Proposals are sent again.
     if (address !== undefined) this.#options.net.propose(address, message, this.#options.peerAddress);
   }
 
@@ -467,18 +475,18 @@ export class Membership implements MemberService {
   }
 }
 
-/** A node that comes back to its cluster waits for its seeds for so many greetings. */
-const comeBackGreetings = 5;
-/** And for so many for nodes that are there and too slow to answer. */
-const lateGreetings = 30;
-/** A data folder that can't be written is tried again after so long. */
+/** A restarted node waits this many probe intervals for its seeds. */
+const seedsWaitIntervals = 5;
+/** A restarted node waits this many probe intervals for peers that accept connections but don't answer. */
+const slowPeersWaitIntervals = 30;
+/** Delay before the next attempt to record that the data folder is a copy. */
 const recordAgainMs = 1_000;
-/** Most nodes that a greeting tells of. */
-const acquaintancesMax = 64;
-/** Most nodes that asked before they were met. */
-const askersMax = 64;
+/** Most peers that a handshake names. */
+const namedPeersMax = 64;
+/** Most entries in `#replyAddresses`. */
+const replyAddressesMax = 64;
 
-/** A message of gossip has room for what one node tells of itself, up to a limit. */
+/** Checks that the node's id, addresses and tags fit into a gossip message. */
 function checkLength({ nodeId, peerAddress, apiUrl, version, options, settings }: MembershipOptions): void {
   const { region, role } = options;
   const info = { id: nodeId, instance: "", peerAddress, apiAddress: apiUrl, region, role, version };
@@ -493,10 +501,10 @@ function checkLength({ nodeId, peerAddress, apiUrl, version, options, settings }
   });
 }
 
-/** Cluster ids have 32 bytes, and the names of processes 13 at most. */
+/** A cluster id takes 32 bytes, and a gossip instance at most 13. */
 const clusterAndInstanceBytes = 32 + 13;
 
-/** Why this node stays out, and what can be done about it. */
+/** The error for a data folder that is a copy. */
 function copyError({ folder, nodeId }: MembershipOptions, original: string): DataFolderError {
   return new DataFolderError(
     `The data folder ${folder} is a copy, and the node "${nodeId}" at ${original} has the original: this node stays out of the cluster`,
@@ -515,7 +523,7 @@ function memberOf({ node, peerAddress, apiUrl, region, role, version }: Greeting
   return { id: node, peerAddress, apiUrl, region, role, version, state: "alive", isSelf: false };
 }
 
-function ambiguous(clusters: readonly (readonly [string, readonly Greeting[]])[]): string {
+function severalClustersMessage(clusters: readonly (readonly [string, readonly Greeting[]])[]): string {
   const each = clusters.map(
     ([id, nodes]) => `${id} (${nodes.map(({ node, peerAddress }) => `${node} at ${peerAddress}`).join(", ")})`,
   );

@@ -1,23 +1,24 @@
 /**
- * The seeds, as their names resolve now: one name may stand for many nodes, and for others from time to time.
+ * Resolves the seeds. One host name may stand for many nodes, and its addresses may change.
  * @module
  */
 import { type HostPort, readHostPort, writeHostPort } from "../base/host-port.ts";
 
-/** All addresses of a name; of an address itself. @throws {Error} It is not found. */
+/**
+ * Resolves a host name to all its addresses. An IP address resolves to itself. @throws {Error} The name is not found.
+ */
 export type Resolve = (host: string) => Promise<readonly string[]>;
 
-/** Most addresses that are greeted. */
+/** Most seed addresses that are probed. */
 const addressesMax = 256;
 
-/** Where a node may be that is said to be at `HOST:PORT`: a name may have several addresses. Never rejects. */
+/** Resolves `HOST:PORT` to all its addresses, or returns it unchanged if that fails. Never rejects. */
 export async function addressesOf(address: string, resolve: Resolve): Promise<readonly string[]> {
   const found = readHostPort(address);
   const hosts = found && (await resolve(found.host).catch(() => []));
   return hosts && hosts.length > 0 ? hosts.map((host) => writeHostPort({ ...found, host })) : [address];
 }
 
-/** See the module's description. */
 export class Seeds {
   readonly #seeds: readonly HostPort[];
   readonly #resolve: Resolve;
@@ -26,7 +27,7 @@ export class Seeds {
   #resolving: Promise<void> | undefined;
 
   /**
-   * @param notFound Told of each name that does not resolve, each time.
+   * @param notFound Called each time a name fails to resolve.
    * @throws {RangeError} A seed is not `HOST:PORT`.
    */
   constructor(seeds: readonly string[], resolve: Resolve, notFound: (seed: string, error: unknown) => void) {
@@ -39,12 +40,12 @@ export class Seeds {
     this.#notFound = notFound;
   }
 
-  /** Where they are, `HOST:PORT`, by the last answer. */
+  /** The result of the last `refresh()`, as `HOST:PORT`. */
   get addresses(): readonly string[] {
     return this.#addresses;
   }
 
-  /** Asks again; one question at a time. Never rejects. */
+  /** Resolves the names again. Concurrent calls share one lookup. Never rejects. */
   refresh(): Promise<void> {
     this.#resolving ??= this.#refresh().finally(() => {
       this.#resolving = undefined;

@@ -11,8 +11,8 @@ function make(): { strangers: Strangers; clock: ManualClock; lines: string[] } {
   return { strangers: new Strangers(logger, clock), clock, lines };
 }
 
-describe("strangers", () => {
-  test("are named once a minute each, and counted each time", () => {
+describe("problems with peers", () => {
+  test("are logged once a minute for each peer, and counted each time", () => {
     const { strangers, clock, lines } = make();
     for (let i = 0; i < 1_000; i++) {
       strangers.met("a", "a says nonsense");
@@ -28,7 +28,7 @@ describe("strangers", () => {
     assert.equal(lines.length, 3);
   });
 
-  test("that come in thousands cost a hundred lines a minute, and one that says so", () => {
+  test("cost at most a hundred lines a minute, plus one about the limit", () => {
     const { strangers, clock, lines } = make();
     for (let i = 0; i < 5_000; i++) strangers.met(`peer ${i}`, `peer ${i} says nonsense`);
     assert.equal(lines.length, 101);
@@ -38,7 +38,7 @@ describe("strangers", () => {
     assert.equal(lines[101], "peer 4999 says nonsense");
   });
 
-  test("that say more than a line has room for are heard up to there", () => {
+  test("are truncated if the message is too long", () => {
     const { strangers, lines } = make();
     const name = "n".repeat(300);
     strangers.met(name, "x".repeat(1 << 20));

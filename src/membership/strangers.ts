@@ -1,5 +1,5 @@
 /**
- * Those who say what no node of this cluster says: each is named in the log once a minute, however often it comes.
+ * Logs problems with peers, such as invalid requests or unreachable addresses, at most once a minute for each peer.
  * @module
  */
 import type { Logger } from "pino";
@@ -7,19 +7,18 @@ import { withoutTokenSecrets } from "../base/token-secrets.ts";
 import type { Clock } from "../host/clock.ts";
 
 const intervalMs = 60_000;
-/** How many are remembered: more than this in a minute are no longer told apart. */
+/** Most peers that are logged within one interval. */
 const peersMax = 100;
-/** Longest name, and longest sentence, that is taken of what they say: it may be as long as a message. */
+/** Peer names and messages are truncated, because they may quote a request of any size. */
 const nameMaxLength = 255;
-const sentenceMaxLength = 2_000;
+const messageMaxLength = 2_000;
 
-/** See the module's description. */
 export class Strangers {
   readonly #logger: Logger;
   readonly #clock: Clock;
-  /** When each was named last; the oldest first. */
-  readonly #namedMs = new Map<string, number>();
-  #crowdMs = Number.NEGATIVE_INFINITY;
+  /** When each peer was last logged, oldest first. */
+  readonly #loggedAtMs = new Map<string, number>();
+  #overflowAtMs = Number.NEGATIVE_INFINITY;
   #count = 0;
 
   constructor(logger: Logger, clock: Clock) {
@@ -27,33 +26,33 @@ export class Strangers {
     this.#clock = clock;
   }
 
-  /** Number of strangers since the start, named or not. */
+  /** The number of reports since the start, logged or not. */
   get count(): number {
     return this.#count;
   }
 
-  /** @param peer Who it is: a node or an address. @param what A sentence for the log. */
+  /** @param peer The key for throttling, usually a node id or an address. @param what The message. */
   met(peer: string, what: string, level: "warn" | "error" = "warn"): void {
     this.#count += 1;
-    this.#name(peer.slice(0, nameMaxLength), withoutTokenSecrets(what).slice(0, sentenceMaxLength), level);
+    this.#log(peer.slice(0, nameMaxLength), withoutTokenSecrets(what).slice(0, messageMaxLength), level);
   }
 
-  #name(peer: string, what: string, level: "warn" | "error"): void {
+  #log(peer: string, what: string, level: "warn" | "error"): void {
     const nowMs = this.#clock.monotonicMs();
-    const last = this.#namedMs.get(peer);
+    const last = this.#loggedAtMs.get(peer);
     if (last !== undefined && nowMs - last < intervalMs) return;
-    this.#namedMs.delete(peer);
-    for (const [other, namedMs] of this.#namedMs) {
-      if (nowMs - namedMs < intervalMs) break;
-      this.#namedMs.delete(other);
+    this.#loggedAtMs.delete(peer);
+    for (const [other, loggedAtMs] of this.#loggedAtMs) {
+      if (nowMs - loggedAtMs < intervalMs) break;
+      this.#loggedAtMs.delete(other);
     }
-    if (this.#namedMs.size < peersMax) {
-      this.#namedMs.set(peer, nowMs);
+    if (this.#loggedAtMs.size < peersMax) {
+      this.#loggedAtMs.set(peer, nowMs);
       this.#logger[level]({ peer }, what);
       return;
     }
-    if (nowMs - this.#crowdMs < intervalMs) return;
-    this.#crowdMs = nowMs;
+    if (nowMs - this.#overflowAtMs < intervalMs) return;
+    this.#overflowAtMs = nowMs;
     this.#logger.warn(
       { peersMax },
       `More than ${peersMax} unexpected peers within a minute: the others are not logged`,

@@ -1,31 +1,17 @@
 /**
- * What membership speaks of: nodes as others know them, what they say to each other before they are of one cluster, and what a
- * node without a cluster finds.
+ * The types of membership: the handshake (`Greet`) that nodes exchange before they share a cluster, the result of
+ * finding a cluster, and the network interfaces.
  * @module
  */
+import type { Member } from "../base/member.ts";
 import type { Message } from "../gossip/types.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";
 
-/** One node as others know it. */
-export interface Member {
-  readonly id: NodeId;
-  /** `HOST:PORT`. */
-  readonly peerAddress: string;
-  readonly apiUrl: string;
-  readonly region: string;
-  readonly role: "voter" | "observer";
-  readonly version: string;
-  readonly state: "alive" | "suspect" | "dead" | "left";
-  readonly isSelf: boolean;
-  /** Peer address of a process that was started on a copy of its data folder a short while ago. */
-  readonly copyAddress?: string;
-}
-
-/** The next step of a new node. */
+/** The cluster that a new node has bootstrapped or joined. */
 export type Found =
-  /** Bootstrapped: all of `replicas` make `_meta` from this alone. */
-  | { readonly kind: "made"; readonly clusterId: string; readonly replicas: readonly ReplicaId[] }
+  /** Bootstrapped. Each of `replicas` creates an identical `_meta` from these values. */
+  | { readonly kind: "bootstrapped"; readonly clusterId: string; readonly replicas: readonly ReplicaId[] }
   | {
       readonly kind: "joined";
       readonly clusterId: string;
@@ -33,42 +19,37 @@ export type Found =
       readonly voters: readonly ReplicaId[];
     };
 
-/** Creates `_meta`, group 0: bytes of batch 0's checkpoint, from a node that has it. */
+/** Batch 0 of `_meta` (group 0). A joining node gets it from a member and creates its own log from it. */
 export interface ClusterBirth {
   readonly checkpoint: Uint8Array;
   readonly startOffset: number;
   readonly appendTimeMicros: number;
 }
 
-/** The answer to a node that wants to join. */
+/** The response to a join request. */
 export interface JoinAnswer {
   readonly birth: ClusterBirth;
   readonly voters: readonly ReplicaId[];
 }
 
 /** The handshake: a node introduces itself to another one, which may not know it. */
-export interface Greeting {
+export interface Greeting extends Pick<Member, "peerAddress" | "apiUrl" | "region" | "role" | "version"> {
   readonly node: NodeId;
-  /** Its disk's name, hexadecimal. */
+  /** The sender's disk id, hexadecimal. */
   readonly disk: string;
-  /** Drawn at random when the process started. */
+  /** Identifies the process: drawn at random when it started. */
   readonly instance: string;
-  readonly version: string;
-  /** Empty: none yet. */
+  /** Empty if the sender has no cluster yet. */
   readonly clusterId: string;
-  readonly peerAddress: string;
-  readonly apiUrl: string;
-  readonly region: string;
-  readonly role: "voter" | "observer";
-  /** Its wall clock. */
+  /** The sender's wall clock. */
   readonly nowMicros: number;
-  /** It begins a cluster together with so many, itself counted; 0: it begins none. */
+  /** The number of nodes that the sender wants to bootstrap a cluster with, including itself. 0 if it only joins. */
   readonly bootstrapExpect: number;
-  /** Others that it has met. */
+  /** The peers that the sender knows. */
   readonly acquaintances: readonly Acquaintance[];
 }
 
-/** A node that another one has met. */
+/** A peer named in a handshake. */
 export interface Acquaintance {
   readonly node: NodeId;
   readonly peerAddress: string;
@@ -77,68 +58,68 @@ export interface Acquaintance {
 /** The response to a handshake. */
 export interface GreetAnswer {
   readonly greeting: Greeting;
-  /** Why the one that greets can't be reached at the peer address that it says; empty: it can. */
+  /** Why the caller can't be reached at its advertised peer address. Empty if it can. */
   readonly unreachable: string;
-  /** Why it can't be known here; empty: it is. */
+  /** Why the caller is rejected. Empty if it is accepted. */
   readonly refused: string;
   /**
-   * Peer address of a node that takes part with the same disk id, and has written the instance of the one that greets, or of the
-   * claim, into its own data folder. Empty: no such node is known.
+   * Peer address of an active member that has the caller's disk id and has confirmed the caller's claim (in a callback,
+   * the enclosed claim). See `disk-claims.ts`. Empty if there is no such member.
    */
   readonly original: string;
-  /** The disk of the one that greets was declared lost. */
+  /** The caller's disk was declared lost. */
   readonly isLost: boolean;
 }
 
-/** A process was started on a data folder with this disk id. */
+/** States that a process was started on a data folder with this disk id. */
 export interface DiskClaim {
   /** Hexadecimal. */
   readonly disk: string;
-  /** Of that process. */
+  /** The instance of that process. */
   readonly instance: string;
 }
 
-/** The purpose of a handshake that only needs an answer. */
+/** Marks a handshake as a callback, which checks who answers at an address. The receiver doesn't call back in turn. */
 export interface Callback {
-  /** A process that greeted the sender under the name of the node that is called; undefined: none. */
+  /** The claim of a process that contacted the sender under the receiver's node id, if any. */
   readonly claim: DiskClaim | undefined;
 }
 
-/** A node is there, and did not answer in time. */
+/** The node accepted the connection, but did not answer in time. */
 export class LateAnswerError extends Error {
   override readonly name = "LateAnswerError";
 }
 
-/** A node has its client port at the address, not its peer port. */
+/** The address is a node's API port, not its peer port. */
 export class ClientPortError extends Error {
   override readonly name = "ClientPortError";
 
-  /** @param peerAddress Its peer port; empty: it has none, or doesn't say. */
+  /** @param peerAddress The node's peer address. Empty if it has none or doesn't report it. */
   constructor(address: string, peerAddress: string) {
     const what = `${address} is the port for clients of another node, not its peer port`;
     super(`${what}. Name ${peerAddress === "" ? "the port of its --peer-listen" : peerAddress} in --seeds`);
   }
 }
 
-/** The ways to other nodes, by the address of their peer port, `HOST:PORT`. Calls end within some seconds. */
+/** Sends requests to the peer ports (`HOST:PORT`) of other nodes. Every call ends within a few seconds. */
 export interface MemberNet {
-  /** @throws {LateAnswerError | ClientPortError} @throws {Error} Nobody is there, or no node of this version. */
+  /** @throws {LateAnswerError | ClientPortError | Error} `Error` if no compatible node answers at the address. */
   greet(address: string, greeting: Greeting, callback?: Callback): Promise<GreetAnswer>;
-  /** May be lost. @param ownAddress Where its answer is to be sent. */
+  /** The message may be lost. @param ownAddress Where the receiver sends its response. */
   propose(address: string, message: BootstrapMessage, ownAddress: string): void;
-  /** @throws {Error} It has no answer for now. */
+  /** @throws {Error} The node can't serve the request now. */
   join(address: string, clusterId: string, node: NodeId): Promise<JoinAnswer>;
-  /** May be lost. */
+  /** The message may be lost. */
   gossip(address: string, message: Message): void;
-  /** Ends all connections. */
+  /** Closes all connections. */
   close(): void;
 }
 
-/** Requests of other nodes. */
+/** Handles the requests of other nodes. */
 export interface MemberService {
   greeted(greeting: Greeting, callback?: Callback): Promise<GreetAnswer>;
   proposed(message: BootstrapMessage, address: string): void;
-  /** @throws {TailraceError} It is no node of that cluster, or not yet. */
+  /** @throws {TailraceError} This node is not a member of that cluster, or not yet. */
   joinAsked(clusterId: string, node: NodeId): JoinAnswer;
   gossiped(message: Message): void;
 }

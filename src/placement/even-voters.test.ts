@@ -1,13 +1,15 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { pino } from "pino";
-import { EvenVoters } from "./even-voters.ts";
+import { EvenVotersWarning } from "./even-voters.ts";
 
 /** Warnings of checks that find these voters, each so many seconds after the start. */
 function warnings(...looks: readonly { atS: number; voters: string | undefined }[]): string[] {
   const said: string[] = [];
-  const even = new EvenVoters(pino({ base: null }, { write: (line: string) => void said.push(JSON.parse(line).msg) }));
-  for (const { atS, voters } of looks) even.look(voters?.split(" "), 1000 * atS);
+  const even = new EvenVotersWarning(
+    pino({ base: null }, { write: (line: string) => void said.push(JSON.parse(line).msg) }),
+  );
+  for (const { atS, voters } of looks) even.check(voters?.split(" "), 1000 * atS);
   return said.map((line) => line.split(". ")[0] ?? "");
 }
 
@@ -17,13 +19,13 @@ const two = "The cluster has two voters, a, b: while one of them is down, nothin
 describe("an even number of voters", () => {
   const cases = [
     {
-      what: "is warned of when it stays, once",
+      what: "causes one warning if it lasts",
       looks: [0, 9, 10, 11, 60, 600].map((atS) => ({ atS, voters: "a b c d" })),
       said: [four],
     },
-    { what: "is not, when it is odd", looks: [0, 20, 40].map((atS) => ({ atS, voters: "a b c" })), said: [] },
+    { what: "causes no warning once it is odd", looks: [0, 20, 40].map((atS) => ({ atS, voters: "a b c" })), said: [] },
     {
-      what: "is not, when it is passed through",
+      what: "causes no warning during a change",
       looks: [
         { atS: 0, voters: "a" },
         { atS: 20, voters: "a b" },
@@ -34,7 +36,7 @@ describe("an even number of voters", () => {
       said: [],
     },
     {
-      what: "is warned of again when it is another set",
+      what: "causes another warning for another set of voters",
       looks: [
         { atS: 0, voters: "b a a d c" },
         { atS: 10, voters: "a b c d" },
@@ -45,7 +47,7 @@ describe("an even number of voters", () => {
       said: [four, two],
     },
     {
-      what: "is counted from when this node leads",
+      what: "is timed from when this node becomes the leader",
       looks: [
         { atS: 0, voters: "a b" },
         { atS: 5, voters: undefined },

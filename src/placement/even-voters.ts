@@ -1,35 +1,33 @@
 /**
- * Warns of an even number of voters while the cluster runs, on the node that leads it: once for each set of them that stays. One
- * that is passed through while voters are added and replaced is none.
- * Elsewhere: the same in `tailrace cluster status` (`cli/cluster/findings.ts`), and at the beginning (`membership/`).
+ * Logs a warning on the leader of `_meta` if the number of voters is even, once for each set of voters. Sets that exist
+ * only briefly during a change are ignored. `tailrace cluster status` and `membership/` have similar warnings.
  * @module
  */
 import type { Logger } from "pino";
 import type { NodeId } from "../raft/types.ts";
 
-/** A set of voters that is there for so long is meant to stay, milliseconds: a change takes some seconds. */
-const staysMs = 10_000;
+/** A set of voters that lasts this long counts as permanent. A change takes a few seconds. */
+const permanentAfterMs = 10_000;
 
-/** See the module's description. */
-export class EvenVoters {
+export class EvenVotersWarning {
   readonly #logger: Logger;
-  #seen: { readonly voters: string; readonly sinceMs: number; isTold: boolean } | undefined;
+  #seen: { readonly voters: string; readonly sinceMs: number; isLogged: boolean } | undefined;
 
   constructor(logger: Logger) {
     this.#logger = logger;
   }
 
-  /** Looks at the voters of the cluster; undefined: it is not led here. */
-  look(nodes: readonly NodeId[] | undefined, nowMs: number): void {
+  /** Checks the cluster's voters. @param nodes Undefined if this node doesn't lead `_meta`. */
+  check(nodes: readonly NodeId[] | undefined, nowMs: number): void {
     if (nodes === undefined) {
       this.#seen = undefined;
       return;
     }
     const voters = [...new Set(nodes)].sort();
     const names = voters.join(", ");
-    if (this.#seen?.voters !== names) this.#seen = { voters: names, sinceMs: nowMs, isTold: false };
-    if (voters.length % 2 === 1 || this.#seen.isTold || nowMs < this.#seen.sinceMs + staysMs) return;
-    this.#seen.isTold = true;
+    if (this.#seen?.voters !== names) this.#seen = { voters: names, sinceMs: nowMs, isLogged: false };
+    if (voters.length % 2 === 1 || this.#seen.isLogged || nowMs < this.#seen.sinceMs + permanentAfterMs) return;
+    this.#seen.isLogged = true;
     this.#logger.warn({ voters }, warning(voters.length, names));
   }
 }

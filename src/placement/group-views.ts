@@ -1,6 +1,6 @@
 /**
- * Groups that this node leads, as the placement's rules look at them (`placement/next-step.ts`): what the core knows now, and
- * for how long that has been so.
+ * Builds the input of `next-step.ts` for the groups that this node leads: the Raft core's current state, and how long
+ * it has lasted.
  * @module
  */
 
@@ -10,18 +10,18 @@ import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { FollowerView, GroupView } from "./next-step.ts";
 
 /** State of a group while this node leads it. */
-interface Led {
+interface LeaderState {
   readonly term: number;
   readonly sinceMs: number;
-  /** Since when followers stand and have caught up. */
+  /** Since when each follower has been connected and caught up. */
   readonly steadySinceMs: Map<ReplicaId, number>;
-  /** The commit index at the last look. */
+  /** The commit index in the previous round. */
   commit: number;
-  /** When a transfer to a replica was tried last. */
+  /** When a transfer to each replica was last attempted. */
   readonly triedAtMs: Map<ReplicaId, number>;
 }
 
-/** Pause between two transfers to one replica, milliseconds: the first one may have failed. */
+/** Pause between two transfers to the same replica: the first one may have failed. */
 const transferPauseMs = 10_000;
 
 /** Facts from the catalogue and from gossip. */
@@ -31,17 +31,16 @@ export interface Wanted {
   readonly alive: (node: NodeId) => boolean;
 }
 
-/** Views of one node's groups. */
 export class GroupViews {
   readonly #catchUpMaxBatches: number;
-  readonly #led = new Map<number, Led>();
+  readonly #led = new Map<number, LeaderState>();
 
-  /** @param catchUpMaxBatches How far a replica may be behind to be counted as caught up. */
+  /** @param catchUpMaxBatches The largest lag at which a replica counts as caught up. */
   constructor(catchUpMaxBatches: number) {
     this.#catchUpMaxBatches = catchUpMaxBatches;
   }
 
-  /** The group's view; undefined: it is not led here. */
+  /** Returns the group's view, or undefined if this node doesn't lead it. */
   of(g: Group, wanted: Wanted, nowMs: number): GroupView | undefined {
     const { role, term } = g;
     if (role.kind !== "leader") {
@@ -62,17 +61,22 @@ export class GroupViews {
     };
   }
 
-  /** Leadership is about to be transferred. */
+  /** Records an attempt to transfer leadership. */
   transferring(group: number, to: ReplicaId, nowMs: number): void {
     this.#led.get(group)?.triedAtMs.set(to, nowMs);
   }
 
-  /** Forgets the groups that are here no more. */
+  /** Forgets the groups that are no longer on this node. */
   keep(isHere: (group: number) => boolean): void {
     for (const group of this.#led.keys()) if (!isHere(group)) this.#led.delete(group);
   }
 
-  #followers(g: Group, role: LeaderRole, { steadySinceMs, commit, triedAtMs }: Led, nowMs: number): FollowerView[] {
+  #followers(
+    g: Group,
+    role: LeaderRole,
+    { steadySinceMs, commit, triedAtMs }: LeaderState,
+    nowMs: number,
+  ): FollowerView[] {
     const enough = g.log.end - this.#catchUpMaxBatches;
     const views: FollowerView[] = [];
     for (const [replica, { isLeaving }] of g.pendingFetches) {
@@ -82,7 +86,7 @@ export class GroupViews {
       else if (!steadySinceMs.has(replica)) steadySinceMs.set(replica, nowMs);
       const steadyMs = nowMs - (steadySinceMs.get(replica) ?? nowMs);
       const isTried = nowMs < (triedAtMs.get(replica) ?? Number.NEGATIVE_INFINITY) + transferPauseMs;
-      views.push({ replica, standing: true, caughtUp, steadyMs, mayLead: durable >= commit && !isTried });
+      views.push({ replica, isFollowing: true, caughtUp, steadyMs, mayLead: durable >= commit && !isTried });
     }
     for (const replica of steadySinceMs.keys()) if (!g.pendingFetches.has(replica)) steadySinceMs.delete(replica);
     return views;

@@ -1,17 +1,18 @@
 /**
- * Whom a replica asks for the leader if its log doesn't help: it is no voter, or the voters that it knows don't answer.
+ * Tells a replica which node to ask for the leader when its own log doesn't help: it is not a voter, or the voters that
+ * it knows don't answer.
  * @module
  */
 import { type Group, upstreamOf } from "../raft/group.ts";
 import type { GroupInput } from "../raft/inputs.ts";
 import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
 
-/** Pause between two hints for a replica that follows somebody. */
+/** Pause between two hints for a replica that already has an upstream. */
 const pauseMs = 2_000;
 
 export class Hints {
   readonly #node: NodeId;
-  /** Groups that got hints: when the next one is due, and how many they got. */
+  /** By group, when the next hint is due and how many were given. */
   readonly #given = new Map<number, { readonly nextMs: number; readonly count: number }>();
 
   /** @param node The node that the replicas are on. */
@@ -20,8 +21,8 @@ export class Hints {
   }
 
   /**
-   * The next hint for a replica, if it needs one now. Hints name one node after the other until one leads it on.
-   * @param nodes Nodes that may lead the group, or know who does.
+   * Returns the next hint for a replica, if it needs one now. Hints cycle through the nodes until one helps.
+   * @param nodes Nodes that may lead the group or know its leader.
    */
   next(g: Group, nodes: Iterable<NodeId>, nowMs: number): GroupInput | undefined {
     const isVoter = g.log.voters.includes(g.self);
@@ -30,7 +31,7 @@ export class Hints {
     const { nextMs, count } = this.#given.get(g.group) ?? { nextMs: 0, count: 0 };
     if (nowMs < nextMs && !isIdle) return undefined;
     this.#given.set(g.group, { nextMs: nowMs + pauseMs, count: count + 1 });
-    // A voter has asked the others of its log already.
+    // A voter has already asked the other voters in its log.
     const asked = new Set(isVoter ? g.log.voters.map(nodeOf) : []);
     const others = [...nodes].filter((node) => node !== this.#node && node !== "" && !asked.has(node));
     const node = others[count % others.length];

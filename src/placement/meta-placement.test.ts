@@ -1,24 +1,28 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { type Member, type MetaView, metaPlacement } from "./meta-placement.ts";
+import type { Member } from "../base/member.ts";
+import { type MetaView, metaPlacement } from "./meta-placement.ts";
 
-const member = (node: string, more: Partial<Member> = {}): Member => ({
-  ...{ node, role: "voter", region: "ams", alive: true },
+const member = (id: string, more: Partial<Member> = {}): MetaView["members"][number] => ({
+  id,
+  role: "voter",
+  region: "ams",
+  state: "alive",
   ...more,
 });
 const nobody: ReadonlySet<string> = new Set();
 
 describe("metaPlacement()", () => {
   const cases: readonly (Partial<MetaView> & { readonly name: string; readonly nodes: readonly string[] })[] = [
-    { name: "a lone node", nodes: ["a"] },
+    { name: "a single node", nodes: ["a"] },
     {
-      name: "nodes that join become voters, up to the number that is wanted",
+      name: "nodes that join become voters, up to the wanted number",
       members: [member("a"), member("d"), member("b"), member("c")],
       nodes: ["a", "b", "c"],
     },
     {
-      name: "observers and the dead do not",
-      members: [member("a"), member("b", { role: "observer" }), member("c", { alive: false }), member("d")],
+      name: "observers and dead nodes don't become voters",
+      members: [member("a"), member("b", { role: "observer" }), member("c", { state: "dead" }), member("d")],
       nodes: ["a", "d"],
     },
     {
@@ -27,31 +31,31 @@ describe("metaPlacement()", () => {
       nodes: ["a", "d", "b"],
     },
     {
-      name: "a voter that is down is not replaced by itself",
+      name: "a voter that is down is not replaced automatically",
       voters: ["a", "b", "c"],
-      members: [member("a"), member("b", { alive: false }), member("c"), member("d")],
+      members: [member("a"), member("b", { state: "dead" }), member("c"), member("d")],
       nodes: ["a", "b", "c"],
     },
     {
-      name: "one that was added by hand is one beyond the number",
+      name: "an added node votes beyond the wanted number",
       voters: ["a", "b", "c"],
       added: new Set(["d"]),
       nodes: ["a", "b", "c", "d"],
     },
     {
-      name: "one that was removed by hand does not come back by itself, and another takes its place",
+      name: "a removed node doesn't come back automatically, and another takes its place",
       voters: ["a", "b", "c"],
       members: [member("a"), member("b"), member("c"), member("d")],
       removed: new Set(["b"]),
       nodes: ["a", "c", "d"],
     },
     { name: "the leader may be removed too", voters: ["a", "b"], removed: new Set(["a"]), nodes: ["b"] },
-    { name: "who leads comes first", self: "c", voters: ["a", "b", "c"], nodes: ["c", "a", "b"] },
+    { name: "the leader comes first", self: "c", voters: ["a", "b", "c"], nodes: ["c", "a", "b"] },
   ];
   for (const { name, nodes, ...view } of cases) {
     test(name, () => {
-      const lone = { self: "a", voters: ["a"], members: [member("a")], wanted: 3, added: nobody, removed: nobody };
-      assert.deepEqual(metaPlacement({ ...lone, ...view }), nodes);
+      const single = { self: "a", voters: ["a"], members: [member("a")], wanted: 3, added: nobody, removed: nobody };
+      assert.deepEqual(metaPlacement({ ...single, ...view }), nodes);
     });
   }
 });

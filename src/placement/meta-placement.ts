@@ -1,44 +1,39 @@
 /**
- * Chooses the voters of `_meta`, and so of the cluster: the present ones, and nodes that joined, up to the wanted number. Manual
- * changes take precedence: a node that was added by hand votes whatever the number, and one that was removed does not become a
- * voter by itself, even if there are too few.
+ * Chooses the voters of `_meta`, and so of the cluster: the current ones, plus nodes that have joined, up to the wanted
+ * number. An operator's choices take precedence. An added node votes regardless of that number, and a removed node
+ * doesn't become a voter automatically, even if there are too few.
  * @module
  */
+import { type Member, mayBeUp } from "../base/member.ts";
 import type { NodeId } from "../raft/types.ts";
-import { crowd, least } from "./cluster.ts";
-
-/** A node that gossip tells of. */
-export interface Member {
-  readonly node: NodeId;
-  readonly role: "voter" | "observer";
-  readonly region: string;
-  readonly alive: boolean;
-}
+import { countInRegion, lowestRanked } from "./candidates.ts";
 
 /** The cluster, as the leader of `_meta` knows it. */
 export interface MetaView {
   readonly self: NodeId;
-  /** Nodes of the newest voters. */
+  /** The nodes in the latest set of voters. */
   readonly voters: readonly NodeId[];
-  readonly members: readonly Member[];
-  /** Up to so many are made voters by themselves. */
+  readonly members: readonly Pick<Member, "id" | "role" | "region" | "state">[];
+  /** Members become voters automatically up to this number. */
   readonly wanted: number;
-  /** Nodes that a person made voters, and that are not to be voters any more. */
+  /** The nodes that an operator has added and removed. */
   readonly added: ReadonlySet<NodeId>;
   readonly removed: ReadonlySet<NodeId>;
 }
 
-/** The placement of `_meta`. The present leader comes first and so stays the leader, because `_meta` has no preferred one. */
+/**
+ * Returns the placement of `_meta`. It has no preferred leader, so the current leader comes first and keeps leading.
+ */
 export function metaPlacement(view: MetaView): readonly NodeId[] {
   const { self, voters, members, wanted, added, removed } = view;
   const nodes = [...new Set([self, ...voters, ...added])].filter((node) => !removed.has(node));
-  const regions = new Map(members.map(({ node, region }) => [node, region]));
+  const regions = new Map(members.map(({ id, region }) => [id, region]));
   const candidates = members
-    .filter(({ node, role, alive }) => role === "voter" && alive && !removed.has(node))
-    .map(({ node }) => node);
+    .filter((member) => member.role === "voter" && mayBeUp(member) && !removed.has(member.id))
+    .map(({ id }) => id);
   while (nodes.length < wanted) {
     const others = candidates.filter((node) => !nodes.includes(node));
-    const next = least(others, (node) => [crowd({ regions }, nodes, node)]);
+    const next = lowestRanked(others, (node) => [countInRegion({ regions }, nodes, node)]);
     if (next === undefined) break;
     nodes.push(next);
   }

@@ -5,7 +5,7 @@ import { hasMovedAway, mayGo, saidCommit } from "./moved-away.ts";
 
 const [a, b, c, d] = ["a/01/0", "b/02/0", "c/03/0", "d/04/0"];
 
-/** A replica whose log ends at 3, and says so of voters: the later set is committed, or not. */
+/** A replica whose log ends at 3 and has two sets of voters. The later set may be uncommitted. */
 function groupOf(self: string, voters: readonly string[], commit = 3): Group {
   const log = {
     base: { index: 0, before: { term: 0, digest: new Uint8Array(32) } },
@@ -29,11 +29,16 @@ describe("a stream has moved away from a node", () => {
     readonly commit?: number;
     readonly away: boolean;
   }[] = [
-    { name: "when others hold it, and it votes no more", voters: [b, c, d], placement: ["b", "c", "d"], away: true },
-    { name: "but not where the node is to hold it", voters: [b, c, d], placement: ["a", "b", "c"], away: false },
+    {
+      name: "when it is placed on other nodes, and this one no longer votes",
+      voters: [b, c, d],
+      placement: ["b", "c", "d"],
+      away: true,
+    },
+    { name: "but not if the placement names the node", voters: [b, c, d], placement: ["a", "b", "c"], away: false },
     { name: "but not while it votes", voters: [a, b, c, d], placement: ["b", "c", "d"], away: false },
     {
-      name: "but not before it is committed that it votes no more",
+      name: "but not before the removal of its vote is committed",
       ...{ voters: [b, c, d], placement: ["b", "c", "d"], commit: 2, away: false },
     },
     {
@@ -41,22 +46,27 @@ describe("a stream has moved away from a node", () => {
       ...{ self: "a/01/1", voters: [a, b, c, d], placement: ["b", "c", "d"], away: false },
     },
     {
-      name: "nor one of an earlier disk",
+      name: "nor while a replica on an earlier disk votes",
       ...{ self: "a/09/0", voters: [a, b, c, d], placement: ["b", "c", "d"], away: false },
     },
     {
-      name: "nor one that its disk was called by while it was alone",
+      name: "nor while its replica from when it was standalone votes",
       ...{ voters: ["/01/0", b, c, d], placement: ["b", "c", "d"], away: false },
     },
-    { name: "but not before each that is to hold it votes", voters: [b, c], placement: ["b", "c", "d"], away: false },
-    { name: "but not where nobody says who is to hold it", voters: [b, c, d], placement: [], away: false },
+    {
+      name: "but not before every node of the placement votes",
+      voters: [b, c],
+      placement: ["b", "c", "d"],
+      away: false,
+    },
+    { name: "but not without a placement", voters: [b, c, d], placement: [], away: false },
   ];
   for (const { name, self = a, voters, placement, commit, away } of cases) {
     test(name, () => assert.equal(hasMovedAway(groupOf(self, voters, commit), placement), away));
   }
 });
 
-describe("its replica may go", () => {
+describe("its replica may leave", () => {
   const source: Upstream = {
     ...{
       node: "b",
@@ -85,22 +95,22 @@ describe("its replica may go", () => {
     return g;
   };
 
-  test("when it has all that was committed", () => assert.ok(mayGo(following(), 3)));
+  test("when it has everything that was committed", () => assert.ok(mayGo(following(), 3)));
 
-  test("also while more comes all the time", () =>
+  test("even while new batches keep coming", () =>
     assert.ok(mayGo(following({ reportedCommit: 9, behindSinceMs: 5 }), 3)));
 
   const cases: readonly { readonly name: string; readonly group: () => Group; readonly commit?: number }[] = [
-    { name: "but not before it has that", group: () => following({ reportedCommit: 4 }), commit: 4 },
-    { name: "nor when nobody answers", group: () => following({ isAccepted: false }) },
-    { name: "nor when it follows nobody", group: () => groupOf(a, [b, c, d]) },
-    { name: "nor when it begins anew at a checkpoint", group: () => following({ restartAt: 2 }) },
-    { name: "nor with a promise on its way", group: () => Object.assign(following(), { pendingSaves: 1 }) },
-    { name: "nor while it is mended", group: () => Object.assign(following(), { repairing: true }) },
+    { name: "but not before it has the committed batches", group: () => following({ reportedCommit: 4 }), commit: 4 },
+    { name: "nor when its upstream doesn't answer", group: () => following({ isAccepted: false }) },
+    { name: "nor without an upstream", group: () => groupOf(a, [b, c, d]) },
+    { name: "nor while it restarts at a checkpoint", group: () => following({ restartAt: 2 }) },
+    { name: "nor with a save under way", group: () => Object.assign(following(), { pendingSaves: 1 }) },
+    { name: "nor while it is being repaired", group: () => Object.assign(following(), { repairing: true }) },
   ];
   for (const { name, group, commit = 3 } of cases) test(name, () => assert.equal(mayGo(group(), commit), false));
 
-  test("what is committed is told by who is followed, if that is more", () => {
+  test("the commit index is that of the upstream, if that is higher", () => {
     assert.equal(saidCommit(following({ reportedCommit: 9 })), 9);
     assert.equal(saidCommit(following({ reportedCommit: 0 })), 3);
     assert.equal(saidCommit(following({ isAccepted: false })), undefined);

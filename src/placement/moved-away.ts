@@ -1,45 +1,50 @@
 /**
- * When a node deletes the log of a stream that was moved away from it: once the move is over, according to the group's own log.
- * - No current set of voters has a replica of this node, so its promises as a voter are no longer needed. To a node with an older
- *   set, the replica is down for good: it never comes back under that name.
+ * Decides when a node may delete its log of a stream that has moved to other nodes. The group's own log must show that
+ * the move is complete:
+ * - No current set of voters has a replica of this node, so its promises as a voter are no longer needed. To a node
+ *   with an older set, the replica is permanently down: it never comes back under that id.
  * - Every node of the placement has a voter, so no new replica depends on this copy.
- * - It follows, and has all that was committed some seconds ago: what it knows of the voters is what was so then, and since.
- * - The leader agrees, and doesn't make this replica a voter again. It may know already that the placement was reversed. With a
- *   voter that is deleted at that moment, the group might never have a majority again. Leaders of version 0.1 always agree.
- * Elsewhere: how the log goes (`replica/cluster-replicas.ts`).
+ * - The replica is following, and has everything that was committed a few seconds ago. So its set of voters is at least
+ *   that recent.
+ * - The leader agrees, and doesn't make this replica a voter again. The leader may already know that the move was
+ *   reversed, and a voter that is deleted at that moment could cost the group its majority forever. Leaders of version
+ *   0.1 always agree.
+ * `replica/cluster-replicas.ts` deletes the log.
  * @module
  */
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
-/** Whether a group is to be on the nodes of `placement`, and is, and this one is none of them. */
+/** Whether the group's voters match `placement`, which doesn't include this node. */
 export function hasMovedAway({ self, log }: Group, placement: readonly NodeId[]): boolean {
   const { voters, votersAreCommitted } = log;
   if (placement.length === 0 || placement.includes(nodeOf(self))) return false;
-  const isLeft = votersAreCommitted && !voters.some((voter) => isOfNode(voter, self));
-  return isLeft && placement.every((node) => voters.some((voter) => nodeOf(voter) === node));
+  const isRemoved = votersAreCommitted && !voters.some((voter) => isOfNode(voter, self));
+  return isRemoved && placement.every((node) => voters.some((voter) => nodeOf(voter) === node));
 }
 
-/** The commit index of a group according to the followed node. Undefined if there is none. */
+/** The group's commit index according to the upstream node. Undefined if the replica has no upstream. */
 export function saidCommit(g: Group): number | undefined {
-  const source = upstreamOf(g);
-  return source?.isAccepted === true ? Math.max(source.reportedCommit, g.log.commit) : undefined;
+  const upstream = upstreamOf(g);
+  return upstream?.isAccepted === true ? Math.max(upstream.reportedCommit, g.log.commit) : undefined;
 }
 
-/** Whether the replica has asked the leader for permission to go. If `mayGo` holds, too, the leader has agreed. */
+/** Whether the replica has asked the leader for permission to leave. If `mayGo` holds too, the leader has agreed. */
 export function isLeaving(g: Group): boolean {
   return upstreamOf(g)?.isLeaving === true;
 }
 
-/** Whether a replica here follows, has all below `commit`, and promises nothing just now. */
+/** Whether the local replica is following, has committed up to `commit`, and has no save or repair under way. */
 export function mayGo(g: Group, commit: number): boolean {
   const { log, role, pendingSaves, repairing } = g;
-  const source = upstreamOf(g);
-  const isFollowing = role.kind === "follower" && source?.isAccepted === true && source.restartAt === undefined;
+  const upstream = upstreamOf(g);
+  const isFollowing = role.kind === "follower" && upstream?.isAccepted === true && upstream.restartAt === undefined;
   return isFollowing && log.commit >= commit && pendingSaves === 0 && !repairing;
 }
 
-/** Whether a voter is a replica of the node that `self` is on; a node that was alone named its replica by the disk only. */
+/**
+ * Whether a voter is on the same node as `self`. A formerly standalone node identifies its replica by the disk alone.
+ */
 function isOfNode(voter: ReplicaId, self: ReplicaId): boolean {
   return nodeOf(voter) === nodeOf(self) || diskIdOf(voter) === diskIdOf(self);
 }

@@ -1,18 +1,18 @@
 /**
- * What a leader does next: each rule by hand, then random clusters whose nodes fail, are wiped and are moved, which must never
- * be put in need of a node that is down, and end in their placement.
+ * A directed case for each rule, then random clusters whose nodes fail, are wiped and are moved. No step may make a
+ * group depend on a node that is down, and each group must end in its placement.
  */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { chooseSeed } from "../../test/support/seeded.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { SimRandom } from "../sim/random.ts";
-import { type FollowerView, type GroupView, nextStep, type Step, settleMs } from "./next-step.ts";
+import { type FollowerView, type GroupView, nextStep, type Step, stableMs } from "./next-step.ts";
 
 /** `a` is the replica of node a on its first disk, `a2` the one on its second. */
 const replica = (name: string): ReplicaId => `${name.slice(0, 1)}/disk${name.slice(1)}/0`;
 const follows = (name: string, more: Partial<FollowerView> = {}): FollowerView => ({
-  ...{ replica: replica(name), standing: true, caughtUp: true, steadyMs: settleMs, mayLead: true },
+  ...{ replica: replica(name), isFollowing: true, caughtUp: true, steadyMs: stableMs, mayLead: true },
   ...more,
 });
 const add = (name: string): Step => ({ kind: "add", replica: replica(name) });
@@ -23,7 +23,7 @@ interface Case extends Partial<Omit<GroupView, "voters" | "followers">> {
   readonly name: string;
   /** Names of replicas. */
   readonly voters: readonly string[];
-  /** Replicas that follow, or how each does. */
+  /** The followers, as names or with their state. */
   readonly follow?: readonly (string | FollowerView)[];
   readonly step: Step | undefined;
 }
@@ -32,22 +32,28 @@ const abc = ["a", "b", "c"];
 
 describe("nextStep()", () => {
   const cases: readonly Case[] = [
-    { name: "all is as it should be", voters: abc, follow: ["b", "c"], placement: abc, step: undefined },
+    { name: "nothing to do", voters: abc, follow: ["b", "c"], placement: abc, step: undefined },
     { name: "grows by one", voters: ["a"], follow: ["b", "c"], placement: abc, step: add("b") },
     { name: "then by another", voters: ["a", "b"], follow: ["b", "c"], placement: abc, step: add("c") },
-    { name: "waits for who does not follow", voters: ["a", "b"], follow: ["b"], placement: abc, step: undefined },
     {
-      name: "waits for who is behind",
+      name: "waits for a replica that does not follow",
+      voters: ["a", "b"],
+      follow: ["b"],
+      placement: abc,
+      step: undefined,
+    },
+    {
+      name: "waits for a replica that is behind",
       ...{ voters: ["a", "b"], placement: abc, step: undefined },
       follow: ["b", follows("c", { caughtUp: false })],
     },
     {
-      name: "waits for who is not heard",
+      name: "waits for a replica that is silent",
       ...{ voters: ["a", "b"], placement: abc, step: undefined },
-      follow: ["b", follows("c", { standing: false })],
+      follow: ["b", follows("c", { isFollowing: false })],
     },
     {
-      name: "waits for who is dead, as gossip says",
+      name: "waits for a replica that gossip reports as dead",
       ...{ voters: ["a", "b"], follow: ["b", "c"], placement: abc, step: undefined },
       alive: (node) => node !== "c",
     },
@@ -56,19 +62,26 @@ describe("nextStep()", () => {
       ...{ voters: abc, follow: ["b", "c", "o"], placement: abc, step: undefined },
     },
     { name: "changes one at a time", voters: ["a"], follow: ["b"], placement: abc, isChanging: true, step: undefined },
-    { name: "lets go what is deleted", voters: ["a"], follow: ["b"], placement: abc, deleting: true, step: undefined },
+    {
+      name: "ignores a stream that is being deleted",
+      voters: ["a"],
+      follow: ["b"],
+      placement: abc,
+      deleting: true,
+      step: undefined,
+    },
 
     {
       name: "replacing adds first",
       ...{ voters: abc, follow: ["b", "c", "d"], placement: ["a", "b", "d"], step: add("d") },
     },
     {
-      name: "the one that is replaced stays while its replacement is behind",
+      name: "the replaced voter stays while its replacement is behind",
       ...{ voters: abc, placement: ["a", "b", "d"], step: undefined },
       follow: ["b", "c", follows("d", { caughtUp: false })],
     },
     {
-      name: "one of two stays, too",
+      name: "the same with two voters",
       ...{ voters: ["a", "b"], follow: ["b"], placement: ["a", "d"], step: undefined },
     },
     {
@@ -76,29 +89,29 @@ describe("nextStep()", () => {
       ...{ voters: [...abc, "d"], follow: ["b", "c", "d"], placement: ["a", "b", "d"], step: remove("c") },
     },
     {
-      name: "of two that are replaced, one goes before the next comes",
+      name: "with two replacements, one voter is removed before the next is added",
       ...{ voters: [...abc, "d"], follow: ["b", "c", "d", "e"], placement: ["a", "d", "e"], step: remove("b") },
     },
-    { name: "who is down goes first", voters: abc, follow: ["b"], placement: ["a"], step: remove("c") },
+    { name: "a voter that is down is removed first", voters: abc, follow: ["b"], placement: ["a"], step: remove("c") },
     {
-      name: "before one that might go too",
+      name: "even before another removable voter",
       ...{ voters: [...abc, "d"], follow: ["b", "c"], placement: ["a", "c"], step: remove("d") },
     },
     {
-      name: "who is up stays while one that is needed is down",
+      name: "a live voter stays while a needed one is down",
       ...{ voters: [...abc, "d", "e"], follow: ["b", "d", "e"], placement: abc, step: undefined },
     },
     {
-      name: "of an even number one that is up may go: as many may fail as before",
+      name: "with an even number of voters a live one may be removed: as many may fail as before",
       ...{ voters: [...abc, "d"], follow: ["b", "d"], placement: abc, step: remove("d") },
     },
     {
-      name: "nothing goes when the rest has no majority",
+      name: "no voter is removed if the rest has no majority",
       ...{ voters: abc, follow: ["b"], placement: ["a", "c"], step: undefined },
     },
-    { name: "nor when there is none now", voters: abc, placement: ["a", "b"], step: undefined },
+    { name: "nor if there is no majority now", voters: abc, placement: ["a", "b"], step: undefined },
     {
-      name: "with too many voters and none that may go, the next one comes in any case",
+      name: "with too many voters and none removable, the next one is added anyway",
       voters: ["a", "b", "x", "y", "z"],
       ...{ follow: ["c", "x", "y", "z"], placement: abc, step: add("c") },
     },
@@ -108,11 +121,11 @@ describe("nextStep()", () => {
       ...{ voters: abc, follow: ["b", "c2"], placement: abc, step: add("c2") },
     },
     {
-      name: "and the one that it was is removed",
+      name: "and its old replica is removed",
       ...{ voters: [...abc, "c2"], follow: ["b", "c2"], placement: abc, step: remove("c") },
     },
     {
-      name: "the one that it was stays while the new one does not follow",
+      name: "the old replica stays while the new one does not follow",
       ...{ voters: [...abc, "c2"], follow: ["b"], placement: abc, step: undefined },
     },
 
@@ -123,45 +136,45 @@ describe("nextStep()", () => {
     {
       name: "not before it has been caught up for some time",
       ...{ self: "b", voters: abc, placement: abc, step: undefined },
-      follow: [follows("a", { steadyMs: settleMs - 1 }), "c"],
+      follow: [follows("a", { steadyMs: stableMs - 1 }), "c"],
     },
     {
-      name: "not to one that lacks committed batches, or could not take it a moment ago",
+      name: "not to a replica that lacks committed batches, or whose last transfer just failed",
       ...{ self: "b", voters: abc, placement: abc, step: undefined },
       follow: [follows("a", { mayLead: false }), "c"],
     },
     {
-      name: "not before this one has led for some time",
-      ...{ self: "b", voters: abc, follow: ["a", "c"], placement: abc, leadingForMs: settleMs - 1, step: undefined },
+      name: "not before the current leader has led for some time",
+      ...{ self: "b", voters: abc, follow: ["a", "c"], placement: abc, leadingForMs: stableMs - 1, step: undefined },
     },
     {
-      name: "not to one that is dead, as gossip says",
+      name: "not to a replica that gossip reports as dead",
       ...{ self: "b", voters: ["a", "b"], follow: ["a"], placement: ["a", "b"], step: undefined },
       alive: (node) => node !== "a",
     },
     {
-      name: "voters change before leadership goes",
+      name: "voters change before leadership moves",
       ...{ self: "b", voters: ["b", "c"], follow: ["a", "c"], placement: ["c", "b", "a"], step: add("a") },
     },
     {
-      name: "a leader that is not to hold it hands over, without waiting",
+      name: "a leader outside the placement transfers leadership without waiting",
       ...{ voters: [...abc, "d"], follow: [follows("b", { steadyMs: 0 }), "c", "d"], leadingForMs: 0 },
       ...{ placement: ["b", "c", "d"], step: transfer("b") },
     },
     {
-      name: "to another that stays, where the preferred one can't",
+      name: "to another placed replica if the preferred one can't lead",
       ...{ voters: [...abc, "d"], follow: [follows("b", { caughtUp: false }), "c", "d"] },
       ...{ placement: ["b", "c", "d"], step: transfer("c") },
     },
     {
-      name: "to nobody where nobody can",
+      name: "not at all if no replica can lead",
       ...{ voters: ["a"], follow: [follows("b", { caughtUp: false })], placement: ["b"], step: undefined },
     },
   ];
   for (const { name, voters, follow = [], step, self = "a", ...rest } of cases) {
     test(name, () => {
       const view: GroupView = {
-        ...{ group: 7, isChanging: false, placement: [], alive: () => true, leadingForMs: settleMs, deleting: false },
+        ...{ group: 7, isChanging: false, placement: [], alive: () => true, leadingForMs: stableMs, deleting: false },
         ...rest,
         self: replica(self),
         voters: voters.map(replica),
@@ -171,14 +184,14 @@ describe("nextStep()", () => {
     });
   }
 
-  test("what a dead node led comes to be led by all that are left, and each group settles", () => {
+  test("a dead node's groups are spread over all survivors, and each leader is stable", () => {
     const placement = ["a", "b", "c", "d"];
     const alive = (node: NodeId) => node !== "a";
     const leads = new Map<NodeId, number>();
     for (let group = 2; group < 1002; group++) {
       const led = (leader: string): GroupView => ({
         ...{ group, self: replica(leader), voters: placement.map(replica), placement, alive, deleting: false },
-        ...{ isChanging: false, leadingForMs: settleMs },
+        ...{ isChanging: false, leadingForMs: stableMs },
         followers: ["b", "c", "d"].filter((name) => name !== leader).map((name) => follows(name)),
       });
       const step = nextStep(led("b"));
@@ -192,7 +205,7 @@ describe("nextStep()", () => {
     }
   });
 
-  test("random clusters end in their placement, and no step makes a group need who is down", {
+  test("random clusters end in their placement, and no step makes a group depend on a node that is down", {
     timeout: 60_000,
   }, () => {
     const seed = chooseSeed("next steps");
@@ -211,7 +224,7 @@ describe("nextStep()", () => {
   });
 });
 
-/** A group on nodes that fail, are wiped, and are told to hold it or not. */
+/** A group whose nodes fail, are wiped, and enter or leave its placement. */
 class World {
   readonly name: string;
   readonly #random: SimRandom;
@@ -233,7 +246,7 @@ class World {
     this.#voters = [this.#leader];
   }
 
-  /** Something happens. */
+  /** Applies a random event. */
   change(): void {
     const random = this.#random;
     const node = this.#nodes[random.between(0, this.#nodes.length - 1)] ?? "a";
@@ -245,7 +258,7 @@ class World {
         this.#down.delete(node);
         return;
       case 2: {
-        // A majority that forgets is lost, and with it the group: no rule helps there.
+        // Wiping a majority would lose the group, which no rule can prevent.
         const kept = this.#voters.filter((voter) => nodeOf(voter) !== node && voter === this.#replicaOf(nodeOf(voter)));
         if (2 * kept.length > this.#voters.length) this.#disks.set(node, (this.#disks.get(node) ?? 1) + 1);
         return;
@@ -300,7 +313,7 @@ class World {
     assert.equal(this.#leader, wanted[0], this.name);
   }
 
-  /** How many voters that are up may fail, with a majority left; below 0: there is none. */
+  /** The number of further failures that leave a majority. Negative if there is no majority. */
   #tolerated(voters: readonly ReplicaId[]): number {
     return voters.filter((voter) => this.#isUp(voter)).length - Math.floor(voters.length / 2) - 1;
   }
@@ -311,9 +324,9 @@ class World {
       const caughtUp = !this.#behind.has(node);
       return {
         replica: this.#replicaOf(node),
-        standing: true,
+        isFollowing: true,
         caughtUp,
-        steadyMs: caughtUp ? settleMs : 0,
+        steadyMs: caughtUp ? stableMs : 0,
         mayLead: caughtUp,
       };
     });
@@ -323,7 +336,7 @@ class World {
         group: 7,
         isChanging: false,
         alive: (node) => !this.#down.has(node),
-        leadingForMs: settleMs,
+        leadingForMs: stableMs,
         deleting: false,
       },
     };

@@ -1,22 +1,22 @@
 /**
- * Chooses the next step of a group's leader towards the voters that the placement names. One replica changes at a time, as Raft
- * allows (Ongaro's thesis, section 4.1). The steps preserve the number of further nodes that may fail:
+ * Chooses a leader's next step towards the voters that the placement names. One replica changes at a time, as Raft
+ * requires (Ongaro's thesis, section 4.1). No step reduces the number of further failures that the group survives:
  *
- * - Replacing is adding, then removing: a group has one voter more than the placement for a while, never one less.
- * - Only a replica that follows and has caught up is added: one that is down would be needed for a majority and not be there.
+ * - A replacement adds first and removes second, so a group may briefly have one voter too many, but never one too few.
+ * - Only a replica that is following and caught up is added. One that is down would raise the quorum without helping to
+ *   reach it.
  * - A replica that is down is removed before one that is up.
- * - One that is up is removed only if as many are left as the placement names, and either all of them are up or the number
- *   of voters was even: then as many may fail as before. So it stays until its replacement has caught up, and while another
- *   voter is down.
- * - Nothing is removed when what is left has no majority that is up.
- * - A leader does not remove itself: it hands over to a replica that stays, and that one removes it.
- * - Leadership goes to the preferred leader once that has been caught up for some seconds, so that a node which comes
- *   and goes does not take it each time; and not before this leader has led for as long. While the preferred leader is down,
- *   who is first in rank to be elected stands in for it: what one dead node led is led by all that are left, though one of
- *   them may have been so much faster that it was elected everywhere.
+ * - A replica that is up is removed only if enough voters remain for the placement, and either all of them are up or
+ *   the number of voters was even. So it stays until its replacement has caught up, and while another voter is down.
+ * - No replica is removed unless a majority of the remaining voters is up.
+ * - A leader does not remove itself. It transfers leadership to a replica that stays, which then removes it.
+ * - Leadership moves to the preferred leader once that has been caught up for `stableMs`, and the current leader has
+ *   led for as long. So a flapping node doesn't take it each time.
+ * - While the preferred leader is down, the voter with the best election rank stands in. That spreads a dead node's
+ *   groups over all survivors, even if the fastest one won every election.
  *
- * A replica stands for its node's disk (`types.ts`): a wiped node comes back as another one. That one is added as any other,
- * and the one that it was before is removed, since the placement's node has a voter that is up.
+ * A replica is bound to its node's disk (`raft/types.ts`), so a wiped node comes back as a new replica. That is added
+ * like any other, and the old replica is then removed.
  * @module
  */
 import { rankHash } from "../raft/rank-hash.ts";
@@ -25,15 +25,15 @@ import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 /** A replica that fetches from this leader. */
 export interface FollowerView {
   readonly replica: ReplicaId;
-  /** Its fetch stands, and its node is heard. */
-  readonly standing: boolean;
-  /** It holds nearly all: a change of voters would count it. */
+  /** It has an open fetch at this leader. */
+  readonly isFollowing: boolean;
+  /** It is close enough to the end of the log to become a voter. */
   readonly caughtUp: boolean;
-  /** For how long both are true, milliseconds; 0 where one is not. */
+  /** How long it has been both following and caught up. 0 if it isn't. */
   readonly steadyMs: number;
   /**
-   * It keeps up with the commits, and no transfer to it was tried a moment ago. Appends are rejected while leadership is
-   * transferred, for long if the replica lacks something that its disk doesn't take.
+   * It keeps up with the commits, and no transfer to it was attempted recently. Appends are rejected during a transfer,
+   * which takes long if the replica is behind and its disk accepts no writes.
    */
   readonly mayLead: boolean;
 }
@@ -42,17 +42,17 @@ export interface FollowerView {
 export interface GroupView {
   readonly group: number;
   readonly self: ReplicaId;
-  /** The newest set, committed or not. */
+  /** The latest set of voters, committed or not. */
   readonly voters: readonly ReplicaId[];
-  /** A change of voters is under way, or leadership is being handed over. */
+  /** A change of voters or a transfer of leadership is under way. */
   readonly isChanging: boolean;
-  /** Where it is to be, the preferred leader first. */
+  /** The nodes that should hold the group, with the preferred leader first. */
   readonly placement: readonly NodeId[];
   readonly followers: readonly FollowerView[];
-  /** Whether a node is up, as gossip says. */
+  /** Whether a node is up according to gossip. */
   readonly alive: (node: NodeId) => boolean;
   readonly leadingForMs: number;
-  /** It is being deleted: nobody moves what goes anyway. */
+  /** The stream is being deleted, so it is not worth moving. */
   readonly deleting: boolean;
 }
 
@@ -62,23 +62,23 @@ export type Step =
   | { readonly kind: "remove"; readonly replica: ReplicaId }
   | { readonly kind: "transfer"; readonly to: ReplicaId };
 
-/** So long the preferred leader must have been caught up, and this one have led, before leadership goes there. */
-export const settleMs = 5000;
+/** Leadership moves once the preferred leader has been caught up, and the current one has led, for this long. */
+export const stableMs = 5000;
 
-/** The next step; undefined: all is as it should be, or nothing can be done now. */
+/** Returns the next step, or undefined if nothing needs to be done or can be done now. */
 export function nextStep(view: GroupView): Step | undefined {
   if (view.deleting || view.isChanging || view.placement.length === 0) return undefined;
   const add = nextAdded(view);
-  // With one voter too many already, what can go goes before the next one comes.
+  // With one voter too many already, a removal comes before the next addition.
   const mayGrow = view.voters.length <= view.placement.length;
   return (mayGrow ? add : undefined) ?? nextRemoved(view) ?? add ?? nextLeader(view);
 }
 
-/** A replica of a node of the placement that is no voter yet. */
+/** Adds a replica that the placement names and that is not a voter yet. */
 function nextAdded(view: GroupView): Step | undefined {
   const { voters, placement, followers, alive } = view;
-  const isCandidate = ({ replica, standing, caughtUp }: FollowerView) =>
-    standing && caughtUp && !voters.includes(replica) && alive(nodeOf(replica));
+  const isCandidate = ({ replica, isFollowing, caughtUp }: FollowerView) =>
+    isFollowing && caughtUp && !voters.includes(replica) && alive(nodeOf(replica));
   for (const node of placement) {
     if (voters.some((voter) => nodeOf(voter) === node && isUp(view, voter))) continue;
     const found = followers.find((follower) => nodeOf(follower.replica) === node && isCandidate(follower));
@@ -87,16 +87,16 @@ function nextAdded(view: GroupView): Step | undefined {
   return undefined;
 }
 
-/** A voter that is not to be one, and may go now. */
+/** Removes a surplus voter, if that is safe now. */
 function nextRemoved(view: GroupView): Step | undefined {
   const { voters, self } = view;
   const surplus = voters.filter((voter) => voter !== self && !belongs(view, voter));
   const down = surplus.filter((voter) => !isUp(view, voter));
-  const replica = [...down, ...surplus.filter((voter) => isUp(view, voter))].find((voter) => mayGo(view, voter));
+  const replica = [...down, ...surplus.filter((voter) => isUp(view, voter))].find((voter) => mayRemove(view, voter));
   return replica === undefined ? undefined : { kind: "remove", replica };
 }
 
-/** Whether the placement names its node, and no newer replica of that node has taken its place. */
+/** Whether the placement names the voter's node, and no newer replica on that node has replaced it. */
 function belongs(view: GroupView, voter: ReplicaId): boolean {
   const { voters, placement } = view;
   const node = nodeOf(voter);
@@ -104,44 +104,44 @@ function belongs(view: GroupView, voter: ReplicaId): boolean {
   return isUp(view, voter) || !voters.some((other) => other !== voter && nodeOf(other) === node && isUp(view, other));
 }
 
-function mayGo(view: GroupView, voter: ReplicaId): boolean {
-  const left = view.voters.filter((other) => other !== voter);
-  const up = left.filter((other) => isUp(view, other)).length;
-  if (2 * up <= left.length) return false;
+function mayRemove(view: GroupView, voter: ReplicaId): boolean {
+  const remaining = view.voters.filter((other) => other !== voter);
+  const up = remaining.filter((other) => isUp(view, other)).length;
+  if (2 * up <= remaining.length) return false;
   if (!isUp(view, voter)) return true;
   // Its replacement may still be catching up.
-  if (left.length < view.placement.length) return false;
-  return up === left.length || view.voters.length % 2 === 0;
+  if (remaining.length < view.placement.length) return false;
+  return up === remaining.length || view.voters.length % 2 === 0;
 }
 
-/** The step that hands leadership over, if another replica should lead. */
+/** Transfers leadership, if another replica should lead. */
 function nextLeader(view: GroupView): Step | undefined {
   const { self, voters, placement, followers, alive, leadingForMs } = view;
-  const isReady = ({ replica, standing, caughtUp, mayLead }: FollowerView) =>
-    standing && caughtUp && mayLead && voters.includes(replica) && alive(nodeOf(replica));
+  const isReady = ({ replica, isFollowing, caughtUp, mayLead }: FollowerView) =>
+    isFollowing && caughtUp && mayLead && voters.includes(replica) && alive(nodeOf(replica));
   if (!placement.includes(nodeOf(self))) {
     for (const node of placement) {
-      const heir = followers.find((follower) => nodeOf(follower.replica) === node && isReady(follower));
-      if (heir) return { kind: "transfer", to: heir.replica };
+      const successor = followers.find((follower) => nodeOf(follower.replica) === node && isReady(follower));
+      if (successor) return { kind: "transfer", to: successor.replica };
     }
     return undefined;
   }
   const preferred = preferredOf(view);
-  if (nodeOf(self) === preferred || leadingForMs < settleMs) return undefined;
-  const heir = followers.find((follower) => nodeOf(follower.replica) === preferred && isReady(follower));
-  return heir && heir.steadyMs >= settleMs ? { kind: "transfer", to: heir.replica } : undefined;
+  if (nodeOf(self) === preferred || leadingForMs < stableMs) return undefined;
+  const successor = followers.find((follower) => nodeOf(follower.replica) === preferred && isReady(follower));
+  return successor && successor.steadyMs >= stableMs ? { kind: "transfer", to: successor.replica } : undefined;
 }
 
-/** The first of the placement, or who stands in for it. */
+/** The preferred leader or, while that is down, its stand-in. */
 function preferredOf({ group, self, voters, placement, alive }: GroupView): NodeId | undefined {
   const [first] = placement;
   if (first === undefined || first === nodeOf(self) || alive(first)) return first;
-  const left = voters.filter((voter) => placement.includes(nodeOf(voter)));
-  const up = left.filter((voter) => voter === self || alive(nodeOf(voter)));
+  const remaining = voters.filter((voter) => placement.includes(nodeOf(voter)));
+  const up = remaining.filter((voter) => voter === self || alive(nodeOf(voter)));
   const [standIn] = up.sort((a, b) => rankHash(group, a) - rankHash(group, b));
   return standIn === undefined ? undefined : nodeOf(standIn);
 }
 
 function isUp({ self, followers }: GroupView, replica: ReplicaId): boolean {
-  return replica === self || followers.some((follower) => follower.replica === replica && follower.standing);
+  return replica === self || followers.some((follower) => follower.replica === replica && follower.isFollowing);
 }

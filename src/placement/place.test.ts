@@ -1,10 +1,8 @@
-/**
- * Where new groups go: what a few come to, and that many are spread evenly.
- */
+/** The placement of new groups: directed cases, and the even spread of many. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { SimRandom } from "../sim/random.ts";
-import type { Load } from "./cluster.ts";
+import type { Load } from "./candidates.ts";
 import { type PlaceRequest, place } from "./place.ts";
 
 type Case = Partial<PlaceRequest> & { readonly name: string; readonly nodes: readonly string[] };
@@ -21,13 +19,13 @@ const regions = new Map([
 
 describe("place()", () => {
   const cases: readonly Case[] = [
-    { name: "a lone node has all", voters: ["a"], nodes: ["a"] },
-    { name: "three by default, of which two are there", voters: ["a", "b"], nodes: ["a", "b"] },
+    { name: "a single node holds everything", voters: ["a"], nodes: ["a"] },
+    { name: "two replicas if there are only two voters", voters: ["a", "b"], nodes: ["a", "b"] },
     { name: "three by default", voters: ["a", "b", "c", "d"], nodes: ["a", "b", "c"] },
-    { name: "one where one was asked for", voters: three, factor: 1, nodes: ["a"] },
-    { name: "no more than there are", voters: three, factor: 5, nodes: ["a", "b", "c"] },
+    { name: "one replica if the factor is 1", voters: three, factor: 1, nodes: ["a"] },
+    { name: "no more replicas than voters", voters: three, factor: 5, nodes: ["a", "b", "c"] },
     {
-      name: "who leads the least comes first, who holds the least then",
+      name: "the node that leads the fewest comes first, then those that hold the fewest",
       ...{ voters: ["a", "b", "c", "d"], factor: 2, nodes: ["d", "b"] },
       load: new Map([
         ["a", holds(9, 2)],
@@ -37,20 +35,20 @@ describe("place()", () => {
       ]),
     },
     {
-      name: "a region that has none of it comes before a node that holds less",
+      name: "a region without a replica beats a node with less load",
       ...{ voters: ["a", "b", "c", "d"], factor: 2, regions, nodes: ["a", "d"] },
       load: new Map([["d", holds(9, 9)]]),
     },
-    { name: "regions come again when all have one", voters: ["a", "b", "d"], regions, nodes: ["a", "d", "b"] },
+    { name: "regions are reused once each has a replica", voters: ["a", "b", "d"], regions, nodes: ["a", "d", "b"] },
     {
-      name: "who is down comes last, and is one where there are no others",
+      name: "a dead node comes last, if there are no others",
       ...{ voters: three, alive: (node) => node !== "a", nodes: ["b", "c", "a"] },
     },
     {
-      name: "who is down is none where there are others",
+      name: "a dead node is skipped if there are others",
       ...{ voters: ["a", "b", "c", "d"], alive: (node) => node !== "b", nodes: ["a", "c", "d"] },
     },
-    { name: "without voters nowhere", voters: [], nodes: [] },
+    { name: "no nodes without voters", voters: [], nodes: [] },
   ];
   for (const { name, nodes, ...request } of cases) {
     test(name, () => assert.deepEqual(place({ factor: 0, voters: [], load: none, ...request }), nodes));
@@ -70,7 +68,7 @@ describe("place()", () => {
     });
   }
 
-  test("groups of many sizes are as even", () => {
+  test("groups of mixed sizes are spread evenly too", () => {
     const random = new SimRandom(7);
     const load = filled(6, () => random.between(1, 5), 1000);
     assert.ok(spread(load, "replicas") <= 1, `replicas differ by ${spread(load, "replicas")}`);

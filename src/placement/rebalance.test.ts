@@ -1,11 +1,9 @@
-/**
- * Which placements change when nodes come and go: a few by hand, and random clusters that must come to rest evenly.
- */
+/** Rebalancing when nodes come and go: directed cases, and random clusters that must converge to an even spread. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { chooseSeed } from "../../test/support/seeded.ts";
 import { SimRandom } from "../sim/random.ts";
-import { replicaCount, type Voters } from "./cluster.ts";
+import { type Candidates, replicaCount } from "./candidates.ts";
 import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
 
 const three = ["a", "b", "c"];
@@ -14,7 +12,7 @@ const nodesOf = (changes: readonly PlacedGroup[]) => changes.map(({ id, nodes })
 
 interface Case {
   readonly name: string;
-  readonly cluster: Voters;
+  readonly cluster: Candidates;
   readonly groups: readonly PlacedGroup[];
   readonly changes: readonly [number, readonly string[]][];
 }
@@ -22,13 +20,13 @@ interface Case {
 describe("rebalance()", () => {
   const cases: readonly Case[] = [
     {
-      name: "what is right stays",
+      name: "correct placements stay",
       cluster: { voters: three },
       groups: [group(1, ["a", "b", "c"]), group(2, ["b", "c", "a"]), group(3, ["c"], 1)],
       changes: [],
     },
     {
-      name: "a group of a lone node grows, and is led where it was",
+      name: "a group on a single node grows, and keeps its leader",
       cluster: { voters: three },
       groups: [group(1, ["a"])],
       changes: [[1, ["a", "b", "c"]]],
@@ -40,25 +38,25 @@ describe("rebalance()", () => {
       changes: [[1, ["a", "b", "d"]]],
     },
     {
-      name: "where it came first, another leads: who leads the least",
+      name: "if it was the preferred leader, the node that leads the fewest takes over",
       cluster: { voters: ["a", "b", "d"] },
       groups: [group(1, ["c", "b", "a"]), group(2, ["a"], 1), group(3, ["b"], 1)],
       changes: [[1, ["d", "b", "a"]]],
     },
     {
-      name: "one too many is dropped, never the first while it is up",
+      name: "a surplus replica is dropped, but never a live preferred leader",
       cluster: { voters: three },
       groups: [group(1, ["a", "b", "c"], 1)],
       changes: [[1, ["a"]]],
     },
     {
-      name: "of those too many, one that is down goes first",
+      name: "a surplus replica that is down is dropped first",
       cluster: { voters: three, alive: (node) => node !== "a" },
       groups: [group(1, ["a", "b", "c"], 2)],
       changes: [[1, ["b", "c"]]],
     },
     {
-      name: "a node that is down keeps what it has",
+      name: "a node that is down keeps its replicas",
       cluster: { voters: ["a", "b", "c", "d"], alive: (node) => node !== "a" },
       groups: [group(1, ["a", "b", "c"]), group(2, ["b", "a", "d"]), group(3, ["c", "d", "a"])],
       changes: [],
@@ -78,12 +76,12 @@ describe("rebalance()", () => {
       changes: [[1, ["d", "b", "c"]]],
     },
     {
-      name: "preferred leaders of groups that are right stay, however many of them one node is",
+      name: "correct placements keep their preferred leaders, however uneven they are",
       cluster: { voters: three },
       groups: [group(1, ["a", "b", "c"]), group(2, ["a", "b", "c"]), group(3, ["a", "b", "c"])],
       changes: [],
     },
-    { name: "without voters nothing is said", cluster: { voters: [] }, groups: [group(1, ["a"])], changes: [] },
+    { name: "nothing changes without voters", cluster: { voters: [] }, groups: [group(1, ["a"])], changes: [] },
   ];
   for (const { name, cluster, groups, changes } of cases) {
     test(name, () => assert.deepEqual(nodesOf(rebalance(groups, cluster, 100)), changes));
@@ -102,7 +100,7 @@ describe("rebalance()", () => {
     assertEven(after, cluster, "leaders");
   });
 
-  test("at most so many change at once, and in the end it is the same as all at once", () => {
+  test("changes come in limited steps, with the same result as in one step", () => {
     const groups = Array.from({ length: 40 }, (_, id) => group(id, rotated(three, id)));
     const cluster = { voters: ["b", "c", "d", "e"] };
     let now: readonly PlacedGroup[] = groups;
@@ -116,7 +114,7 @@ describe("rebalance()", () => {
     assertRight(now, cluster);
   });
 
-  test("groups of a lone node that grows to three are led evenly when all have grown", () => {
+  test("leaders are even after a single node has grown to three", () => {
     let groups: readonly PlacedGroup[] = Array.from({ length: 31 }, (_, id) => group(id, ["a"]));
     const cluster = { voters: three };
     for (let calls = 0; calls < 11; calls++) groups = applied(groups, rebalance(groups, cluster, 3));
@@ -124,7 +122,7 @@ describe("rebalance()", () => {
     assertEven(groups, cluster, "leaders");
   });
 
-  test("leaders become even without data, at most so many at once, when that is asked for", () => {
+  test("on request, leaders are balanced in limited steps without moving data", () => {
     const groups = Array.from({ length: 3 }, (_, id) => group(id, three));
     const changes = evenLeaders(groups, { voters: three }, 100);
     assert.deepEqual(nodesOf(changes), [
@@ -136,7 +134,7 @@ describe("rebalance()", () => {
     assert.deepEqual(nodesOf(evenLeaders(groups, { voters: three, alive }, 100)), [[0, ["c", "a", "b"]]]);
   });
 
-  test("random clusters come to rest: right, spread over regions, and even", { timeout: 60_000 }, () => {
+  test("random clusters converge: complete, spread over regions, and even", { timeout: 60_000 }, () => {
     const seed = chooseSeed("rebalance");
     for (let run = 0; run < 300; run++) {
       const random = SimRandom.of(seed, run);
@@ -174,8 +172,8 @@ function applied(groups: readonly PlacedGroup[], changes: readonly PlacedGroup[]
   return groups.map((found) => changes.find(({ id }) => id === found.id) ?? found);
 }
 
-/** Each group is on as many different voters as it should be; nothing could be spread further by one move. */
-function assertRight(groups: readonly PlacedGroup[], cluster: Voters): void {
+/** Checks that each group has the right number of distinct voters, and that no single move would spread it further. */
+function assertRight(groups: readonly PlacedGroup[], cluster: Candidates): void {
   const { voters, regions, alive = () => true } = cluster;
   for (const { factor, nodes } of groups) {
     assert.equal(new Set(nodes).size, nodes.length);
@@ -202,7 +200,7 @@ function assertRight(groups: readonly PlacedGroup[], cluster: Voters): void {
   }
 }
 
-function assertEven(groups: readonly PlacedGroup[], { voters }: Voters, what: "replicas" | "leaders"): void {
+function assertEven(groups: readonly PlacedGroup[], { voters }: Candidates, what: "replicas" | "leaders"): void {
   const counts = voters.map((node) => count(groups, what, node));
   assert.ok(Math.max(...counts) - Math.min(...counts) <= 1, `${what}: ${counts}`);
 }

@@ -28,8 +28,8 @@ const never = () => Promise.reject(new Error("no test asks for it"));
 describe("Reconciler", () => {
   const fault = new AssertionError("an invariant does not hold");
   const cases = [
-    { name: "a fault of ours in a round ends the node", error: fault, broken: [fault] },
-    { name: "what is refused in a round is tried in the next", error: new NotLeaderError(1, null), broken: [] },
+    { name: "a bug in a round stops the node", error: fault, broken: [fault] },
+    { name: "a rejected step is retried in the next round", error: new NotLeaderError(1, null), broken: [] },
   ];
   for (const { name, error, broken } of cases) {
     test(name, async () => {
@@ -224,7 +224,7 @@ describe("a replica of the catalogue without a leader", () => {
     assert.deepEqual([...(await tried("g", role))].sort(), ["a", "b", "c", "d", "e", "f"]);
   });
 
-  test("does so also as a voter, once it campaigns: all the others may have been replaced while it was off", async () => {
+  test("does so as a voter too, once it campaigns: all other voters may have been replaced while it was down", async () => {
     assert.deepEqual([...(await tried("a", { kind: "prospective", upstream: undefined }))].sort(), ["d", "e", "f"]);
     assert.deepEqual([...(await tried("a", { kind: "follower", upstream: undefined }))], []);
   });

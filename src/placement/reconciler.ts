@@ -1,17 +1,20 @@
 /**
- * Brings the groups of a node towards what the catalogue says: voters and leaders of those that it leads, one step of each at a
- * time; whom to fetch from where it is no voter; logs of streams that were moved away; and, where it leads `_meta`, where streams
- * are held and what is to end. Steps that can't be taken now are tried again in the next round. Elsewhere: which step is next
- * (`placement/`), how it is taken (`raft/`), when a log may go (`moved-away.ts`).
+ * Brings this node's groups in line with the catalogue. In each round it:
+ * - changes the voters and leaders of the groups that it leads, one step for each group (`next-step.ts`);
+ * - tells replicas without a leader where to look (`leader-hints.ts`);
+ * - deletes the logs of streams that have moved away (`moved-away.ts`);
+ * - on the leader of `_meta`, updates placements (`rebalance.ts`) and completes deletions.
+ * A step that can't be taken now is retried in a later round.
  * @module
  */
+
 import type { Logger } from "pino";
 import { isBug } from "../base/assert.ts";
 import { DiskError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
+import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { Clock, Timer } from "../host/clock.ts";
-import type { Membership } from "../membership/membership.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import { firstVotersOf } from "../replica/checkpoints.ts";
@@ -21,78 +24,85 @@ import type { ReplicaGroup } from "../replica/replica-group.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import { replicaCount } from "./cluster.ts";
-import { EvenVoters } from "./even-voters.ts";
+import { replicaCount } from "./candidates.ts";
+import { EvenVotersWarning } from "./even-voters.ts";
 import { GroupViews } from "./group-views.ts";
 import { Hints } from "./leader-hints.ts";
 import { metaPlacement } from "./meta-placement.ts";
 import { hasMovedAway, isLeaving, mayGo, saidCommit } from "./moved-away.ts";
 import { nextStep, type Step } from "./next-step.ts";
 import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
-import { WantedReplicas } from "./wanted-replicas.ts";
+import { ReplicationFactors } from "./replication-factors.ts";
 
-/** Dependencies. */
 export interface ReconcilerOptions {
   readonly driver: RaftDriver;
   readonly streams: Pick<
     LocalStreams,
     "stored" | "reconcile" | "place" | "leave" | "continueAlone" | "delete" | "chosenVoters" | "caughtUp"
   >;
-  readonly membership: Pick<Membership, "members" | "onChange">;
+  readonly membership: MemberList;
   readonly votersWanted: number;
   /** Whether the node was started with seeds. */
   readonly hasSeeds: boolean;
-  /** The node has every stream, wherever that is placed. */
+  /** An observer holds every stream, regardless of its placement. */
   readonly isObserver: boolean;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Settings of a stream as they are now. @param matters Whether they lead to a change: then they are asked of its leader. */
+  /**
+   * Fetches a stream's settings. @param matters Whether the settings would cause a change. If so, the stream's leader
+   * is asked.
+   */
   readonly settingsOf: (
     stream: StoredStream,
     matters: (settings: VersionedSettings) => boolean,
   ) => Promise<VersionedSettings>;
   /** Asks another node whether it can lead: it serves, and its disk has room for appends. */
   readonly canLead: (node: NodeId) => Promise<boolean>;
-  /** Told that a voter is one no more, since another replica of its node is: the node was wiped, or its log lost. */
+  /** Called when a voter was replaced by a new replica on the same node, which was wiped or lost its log. */
   readonly replaced: () => void;
 }
 
 const intervalMs = 500;
-/** A round that took long is followed by a pause so many times as long: thousands of groups cost no more than a fiftieth of a core. */
-const pauseShare = 50;
-/** Steps that are under way at once: each is a batch and a round trip. */
+/**
+ * The pause after a round is at least this many times its duration, so thousands of groups cost at most 2 % of a core.
+ */
+const pauseFactor = 50;
+/** Most concurrent steps. Each costs a batch and a round trip. */
 const stepsMax = 64;
-/** Deletions that are under way at once. Each may take seconds, and fail, while nodes of the stream are down. */
+/** Most concurrent deletions. Each may take seconds, and fail, while nodes of the stream are down. */
 const deletionsMax = 16;
-/** Placements that one batch of `_meta` changes. */
+/** Most placements in one batch of `_meta`. */
 const placementsMax = 500;
-/** So long after a voter came up leaders are made even: it is to lead its share. Later they stay as somebody may want them. */
-const evenForMs = 5_000;
-/** So long a stream must have been moved away until its log goes: should it come back at once, nothing is fetched again. */
-const awayForMs = 5_000;
+/**
+ * Leaders are balanced for this long after a voter comes up. After that they stay, because an operator may have chosen
+ * them.
+ */
+const balanceForMs = 5_000;
+/** A moved stream's log is kept for this long. If the stream comes back at once, nothing has to be fetched again. */
+const keepMovedForMs = 5_000;
 
 export class Reconciler {
   readonly #options: ReconcilerOptions;
   readonly #views: GroupViews;
-  readonly #evenVoters: EvenVoters;
-  readonly #wanted: WantedReplicas;
-  /** Groups of which a step is under way. */
+  readonly #evenVoters: EvenVotersWarning;
+  readonly #factors: ReplicationFactors;
+  /** Groups with a step under way. */
   readonly #busy = new Set<number>();
   /** Streams that are being deleted. */
   readonly #deletions = new Set<number>();
-  /** The stream of the last deletion that began: the next one is that of a later stream. */
+  /** The stream whose deletion began last. Deletions take turns in the order of their ids. */
   #lastDeletion = 0;
   readonly #hints: Hints;
-  /** Groups here of streams that were moved away: since when, and what was committed then. */
+  /** Local groups whose streams have moved away: since when, and the commit index at that time. */
   readonly #away = new Map<number, { readonly sinceMs: number; readonly commit: number }>();
   /** Nodes that were up in the last round. */
   #upNodes: ReadonlySet<NodeId> = new Set();
-  /** Those of them that may vote, and when one came up that was not. */
+  /** Those with the role `voter`, and when one of them last came up. */
   #upVoters: ReadonlySet<NodeId> = new Set();
-  #cameAtMs = Number.NEGATIVE_INFINITY;
+  #voterCameUpAtMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
   #isPlacing = false;
-  #hasToldOfSeeds = false;
+  #hasWarnedOfSeeds = false;
   /** The catalogue has all changes from before this node started. */
   #hasCaughtUp = false;
   #isStopped = false;
@@ -101,26 +111,26 @@ export class Reconciler {
     this.#options = options;
     this.#hints = new Hints(options.driver.options.node);
     this.#views = new GroupViews(options.driver.options.settings.catchUpMaxBatches);
-    this.#evenVoters = new EvenVoters(options.logger);
-    this.#wanted = new WantedReplicas({ clock: options.clock, ask: (stream) => this.#settingsOf(stream) });
+    this.#evenVoters = new EvenVotersWarning(options.logger);
+    this.#factors = new ReplicationFactors({ clock: options.clock, ask: (stream) => this.#settingsOf(stream) });
     this.#schedule();
   }
 
-  /** No step begins any more. */
+  /** Starts no further steps. */
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
   }
 
-  /** Somebody said who is to lead: that stays, though a node came up just now. */
+  /** Called when an operator has chosen leaders. The choice stands even if a node has just come up. */
   leadersChosen(): void {
-    this.#cameAtMs = Number.NEGATIVE_INFINITY;
+    this.#voterCameUpAtMs = Number.NEGATIVE_INFINITY;
   }
 
   #schedule(lastRoundMs = 0): void {
     if (this.#isStopped) return;
     const { clock } = this.#options;
-    this.#timer = clock.after(Math.max(intervalMs, pauseShare * lastRoundMs), () => {
+    this.#timer = clock.after(Math.max(intervalMs, pauseFactor * lastRoundMs), () => {
       const beginMs = clock.monotonicMs();
       try {
         this.#round();
@@ -133,15 +143,15 @@ export class Reconciler {
   #round(): void {
     const { driver, streams, clock } = this.#options;
     const members = this.#options.membership.members();
-    const up = new Set(members.filter(({ state }) => state === "alive" || state === "suspect").map(({ id }) => id));
+    const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
     const alive = (node: NodeId) => up.has(node);
     const upVoters = new Set(members.filter(({ id, role }) => role === "voter" && up.has(id)).map(({ id }) => id));
-    if ([...upVoters].some((node) => !this.#upVoters.has(node))) this.#cameAtMs = clock.monotonicMs();
+    if ([...upVoters].some((node) => !this.#upVoters.has(node))) this.#voterCameUpAtMs = clock.monotonicMs();
     this.#upNodes = up;
     this.#upVoters = upVoters;
     const meta = driver.core.group(metaGroup);
     const isLeader = meta?.role.kind === "leader";
-    this.#evenVoters.look(isLeader ? meta.log.voters.map(nodeOf) : undefined, clock.monotonicMs());
+    this.#evenVoters.check(isLeader ? meta.log.voters.map(nodeOf) : undefined, clock.monotonicMs());
     if (!this.#hasCaughtUp && meta?.commitIsCurrent) {
       const caughtUp = () => {
         this.#hasCaughtUp = true;
@@ -151,31 +161,31 @@ export class Reconciler {
     if (meta) {
       this.#checkSeeds(meta);
       if (isLeader) this.#leadMeta(meta, alive);
-      else this.#wanted.forget();
-      const placement = this.#metaPlacement(meta, alive);
-      this.#look(meta, { placement, deleting: false, alive });
+      else this.#factors.forget();
+      const placement = this.#metaPlacement(meta, members);
+      this.#reconcile(meta, { placement, deleting: false, alive });
     }
     for (const stored of streams.stored()) {
       const g = driver.core.group(stored.id);
-      if (!g || this.#continuesAlone(g, stored)) continue;
-      this.#look(g, { placement: this.#nodesOf(stored), deleting: stored.isDeleting, alive });
-      if (!stored.isDeleting) this.#letGo(g, stored);
+      if (!g || this.#recoverIfChosen(g, stored)) continue;
+      this.#reconcile(g, { placement: this.#nodesOf(stored), deleting: stored.isDeleting, alive });
+      if (!stored.isDeleting) this.#removeIfMoved(g, stored);
     }
     const isHere = (group: number) => driver.group(group) !== undefined;
     this.#views.keep(isHere);
     this.#hints.keep(isHere);
     for (const group of this.#away.keys()) if (!isHere(group)) this.#away.delete(group);
-    streams.reconcile().catch((error: unknown) => this.#failed("making and removing logs", error));
+    streams.reconcile().catch((error: unknown) => this.#failed("creating and removing logs", error));
   }
 
-  /** The first node of a cluster needs no seeds until there are others. */
+  /** Warns once if this node has no seeds. The first node of a cluster needs none until others have joined. */
   #checkSeeds(meta: Group): void {
     const { hasSeeds, membership, logger } = this.#options;
-    if (hasSeeds || this.#hasToldOfSeeds) return;
+    if (hasSeeds || this.#hasWarnedOfSeeds) return;
     const voters = new Set(meta.log.voters.map(nodeOf));
     const others = membership.members().filter(({ id, isSelf }) => !isSelf && voters.has(id));
     if (others.length === 0) return;
-    this.#hasToldOfSeeds = true;
+    this.#hasWarnedOfSeeds = true;
     const seeds = others.map(({ peerAddress }) => peerAddress).join(",");
     logger.warn(
       { seeds },
@@ -184,15 +194,18 @@ export class Reconciler {
     );
   }
 
-  /** One group of this node. */
-  #look(g: Group, wanted: { placement: readonly NodeId[]; deleting: boolean; alive: (node: NodeId) => boolean }): void {
+  /** Reconciles one local group. */
+  #reconcile(
+    g: Group,
+    wanted: { placement: readonly NodeId[]; deleting: boolean; alive: (node: NodeId) => boolean },
+  ): void {
     const { clock, driver } = this.#options;
     const found = driver.group(g.group);
     if (!found || this.#busy.has(g.group)) return;
     const view = this.#views.of(g, wanted, clock.monotonicMs());
     if (view) {
-      const step = this.#busy.size < stepsMax ? (nextStep(view) ?? this.#call(g, wanted.placement)) : undefined;
-      if (step) this.#do(g.group, () => this.#take(found, step));
+      const step = this.#busy.size < stepsMax ? (nextStep(view) ?? this.#invite(g, wanted.placement)) : undefined;
+      if (step) this.#start(g.group, () => this.#takeStep(found, step));
       return;
     }
     // A sole voter campaigns only on request, and only a leader can move a stream.
@@ -201,8 +214,8 @@ export class Reconciler {
     this.#hint(g, wanted.placement);
   }
 
-  /** Most replicas of a stream are lost for good, and the catalogue chose this one to continue: it becomes the only voter. */
-  #continuesAlone(g: Group, { id, soleVoter, creation, isDeleting }: StoredStream): boolean {
+  /** If the catalogue chose this replica to recover a stream, makes it the only voter and returns true. */
+  #recoverIfChosen(g: Group, { id, soleVoter, creation, isDeleting }: StoredStream): boolean {
     const { driver, streams, logger } = this.#options;
     const { log, self, pendingSaves, repairing } = g;
     const isChosen = soleVoter?.replica === self && soleVoter.endIndex === log.end;
@@ -210,7 +223,7 @@ export class Reconciler {
     const isQuiet = log.durable === log.end && pendingSaves === 0 && !repairing && driver.group(id)?.changing === 0;
     // In a restored folder, the decision may be one that was carried out long ago.
     if (isQuiet && this.#hasCaughtUp) {
-      this.#do(id, async () => {
+      this.#start(id, async () => {
         await streams.continueAlone(id);
         const what = `The stream "${creation.name}" continues with the copy on this node: most of the others were declared lost`;
         logger.warn({ streamId: id, endIndex: log.end }, what);
@@ -219,8 +232,8 @@ export class Reconciler {
     return true;
   }
 
-  /** A log of a stream that was moved away goes; until then it follows. */
-  #letGo(g: Group, { nodes }: StoredStream): void {
+  /** Deletes the log of a stream that has moved away, once that is safe. Until then the replica keeps following. */
+  #removeIfMoved(g: Group, { nodes }: StoredStream): void {
     const { clock, driver, isObserver, streams } = this.#options;
     const { group } = g;
     if (isObserver || !hasMovedAway(g, nodes)) {
@@ -235,17 +248,17 @@ export class Reconciler {
       if (commit !== undefined) this.#away.set(group, { sinceMs: nowMs, commit });
       return;
     }
-    if (nowMs < away.sinceMs + awayForMs || this.#busy.size >= stepsMax) return;
+    if (nowMs < away.sinceMs + keepMovedForMs || this.#busy.size >= stepsMax) return;
     if (driver.group(group)?.changing !== 0 || !mayGo(g, away.commit)) return;
-    if (isLeaving(g)) this.#do(group, () => streams.leave(group));
+    if (isLeaving(g)) this.#start(group, () => streams.leave(group));
     else driver.feed({ kind: "group", group, input: { kind: "leave" } });
   }
 
   /**
-   * A replica of a node that is to vote, and does not fetch here: it may fetch from another, and does not know who leads. By
-   * being named it is told, though it is refused for now.
+   * Invites a placed node whose replica doesn't fetch from this leader: it may fetch from a follower without knowing
+   * the leader. The attempt to add it fails for now, but tells it who leads.
    */
-  #call(g: Group, placement: readonly NodeId[]): Step | undefined {
+  #invite(g: Group, placement: readonly NodeId[]): Step | undefined {
     const meta = this.#options.driver.core.group(metaGroup);
     for (const node of placement) {
       const isHere = [...g.log.voters, ...g.pendingFetches.keys()].some((replica) => nodeOf(replica) === node);
@@ -260,20 +273,20 @@ export class Reconciler {
     return undefined;
   }
 
-  async #take(found: ReplicaGroup, step: Step): Promise<void> {
+  async #takeStep(found: ReplicaGroup, step: Step): Promise<void> {
     const { logger } = this.#options;
     const voters = found.state?.log.voters ?? [];
     const what = { streamId: found.group, step: step.kind, replica: "replica" in step ? step.replica : step.to };
-    // One node has two replicas among the voters only while the new one takes the place of the other.
+    // A node has two voters only while its new replica is replacing the old one.
     const isOther = (voter: ReplicaId) => voter !== what.replica && nodeOf(voter) === nodeOf(what.replica);
-    const takesPlace = step.kind !== "transfer" && voters.some(isOther);
+    const isReplacement = step.kind !== "transfer" && voters.some(isOther);
     switch (step.kind) {
       case "add":
         await found.change([...voters, step.replica]);
         break;
       case "remove":
         await found.change(voters.filter((voter) => voter !== step.replica));
-        if (takesPlace) this.#options.replaced();
+        if (isReplacement) this.#options.replaced();
         break;
       case "transfer":
         this.#views.transferring(found.group, step.to, this.#options.clock.monotonicMs());
@@ -281,26 +294,26 @@ export class Reconciler {
         await found.transfer(step.to);
         break;
     }
-    logger.info(what, said(found.group, step, takesPlace));
+    logger.info(what, stepMessage(found.group, step, isReplacement));
   }
 
-  /** Where streams are held, and which of them are to end. */
+  /** The duties of the leader of `_meta`: completing deletions and updating placements. */
   #leadMeta(meta: Group, alive: (node: NodeId) => boolean): void {
     const { streams, clock } = this.#options;
-    this.#endDeleted();
-    this.#wanted.look(streams.stored());
+    this.#completeDeletions();
+    this.#factors.poll(streams.stored());
     if (this.#isPlacing || !meta.log.votersAreCommitted) return;
     const groups: PlacedGroup[] = [];
     for (const stored of streams.stored()) {
       const nodes = this.#nodesOf(stored);
       if (stored.isDeleting || nodes.length === 0) continue;
-      groups.push({ id: stored.id, factor: this.#wanted.factorOf(stored.id) ?? nodes.length, nodes });
+      groups.push({ id: stored.id, factor: this.#factors.factorOf(stored.id) ?? nodes.length, nodes });
     }
     const voters = [...new Set(meta.log.voters.map(nodeOf))];
     const cluster = { voters, regions: this.#regions(), alive };
     const moved = rebalance(groups, cluster, placementsMax);
-    const hasCome = clock.monotonicMs() < this.#cameAtMs + evenForMs;
-    const placements = moved.length === 0 && hasCome ? evenLeaders(groups, cluster, placementsMax) : moved;
+    const isBalancing = clock.monotonicMs() < this.#voterCameUpAtMs + balanceForMs;
+    const placements = moved.length === 0 && isBalancing ? evenLeaders(groups, cluster, placementsMax) : moved;
     if (placements.length === 0) return;
     this.#isPlacing = true;
     streams
@@ -311,19 +324,22 @@ export class Reconciler {
       });
   }
 
-  /** Ends streams that are to be deleted, one after the other: some may have to wait for a node. */
-  #endDeleted(): void {
+  /** Completes pending deletions in rotation, so that those waiting for a node don't block the others. */
+  #completeDeletions(): void {
     const { streams } = this.#options;
     const waiting = [...streams.stored()].filter(({ id, isDeleting }) => isDeleting && !this.#deletions.has(id));
     const later = waiting.filter(({ id }) => id > this.#lastDeletion);
     const next = [...later, ...waiting.slice(0, waiting.length - later.length)];
     for (const { id, creation } of next.slice(0, deletionsMax - this.#deletions.size)) {
       this.#lastDeletion = id;
-      this.#do(id, async () => void (await streams.delete(creation.name, id)), this.#deletions);
+      this.#start(id, async () => void (await streams.delete(creation.name, id)), this.#deletions);
     }
   }
 
-  /** That a stream is held as its settings say anybody may tell who has it; what changes it only its leader. */
+  /**
+   * Any replica may confirm that the settings match the placement. Settings that would change it must come from the
+   * leader.
+   */
   #settingsOf(stored: StoredStream): Promise<VersionedSettings> {
     const { driver, settingsOf } = this.#options;
     const voters = new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf)).size;
@@ -331,25 +347,25 @@ export class Reconciler {
     return settingsOf(stored, ({ replicationFactor }) => replicaCount(replicationFactor, voters) !== held);
   }
 
-  #metaPlacement(meta: Group, alive: (node: NodeId) => boolean): readonly NodeId[] {
-    const { driver, membership, streams, votersWanted: wanted } = this.#options;
+  #metaPlacement(meta: Group, members: readonly Member[]): readonly NodeId[] {
+    const { driver, streams, votersWanted: wanted } = this.#options;
     const { added, removed } = streams.chosenVoters;
-    const members = membership
-      .members()
-      .map(({ id: node, role, region }) => ({ node, role, region, alive: alive(node) }));
     return metaPlacement({
       ...{ self: driver.options.node, voters: meta.log.voters.map(nodeOf), members, wanted },
       ...{ added: new Set(added), removed: new Set(removed) },
     });
   }
 
-  /** The streams of a standalone node have no placement until they get a second replica. They are where their only voter is. */
+  /**
+   * The nodes of a stream. A stream created by a standalone node has no placement until it gets a second replica, so
+   * its only voter is returned.
+   */
   #nodesOf({ id, nodes, creation }: StoredStream): readonly NodeId[] {
     if (nodes.length > 0) return nodes;
     const { core } = this.#options.driver;
     const voters = core.group(id)?.log.voters;
     if (voters !== undefined) return voters.map(nodeOf).filter((node) => node !== "");
-    // The log is on another node, which the voters of the catalogue name.
+    // The log is on another node. Its disk id identifies it among the voters of `_meta`.
     const disks = firstVotersOf(creation).map(({ diskId }) => hexOf(diskId));
     const members = core.group(metaGroup)?.log.voters ?? [];
     return [...new Set(members.filter((member) => disks.includes(member.split("/").at(-2) ?? "")).map(nodeOf))];
@@ -371,7 +387,7 @@ export class Reconciler {
     if (input) driver.feed({ kind: "group", group: g.group, input });
   }
 
-  #do(group: number, work: () => Promise<void>, underWay = this.#busy): void {
+  #start(group: number, work: () => Promise<void>, underWay = this.#busy): void {
     if (underWay.has(group)) return;
     underWay.add(group);
     work()
@@ -379,30 +395,30 @@ export class Reconciler {
       .finally(() => underWay.delete(group));
   }
 
-  /** It is tried again; a fault of ours ends the node. */
+  /** The next round retries the work. A bug stops the node. */
   #failed(what: string, error: unknown): void {
     const { logger, driver } = this.#options;
     if (this.#isStopped) return;
     if (isBug(error)) driver.broken(error);
     else if (!(error instanceof DiskError) && !(error instanceof TailraceError)) {
-      logger.debug({ why: String(error) }, `Will be tried again: ${what}`);
+      logger.debug({ why: String(error) }, `Will retry: ${what}`);
     }
   }
 }
 
-/** @param takesPlace Another replica of its node is a voter, too: the node was wiped, or its log lost. */
-function said(group: number, step: Step, takesPlace: boolean): string {
+/** The log line for a step. @param isReplacement The node has another voter, because it was wiped or lost its log. */
+function stepMessage(group: number, step: Step, isReplacement: boolean): string {
   const of = group === metaGroup ? "the cluster" : `the stream with id ${group}`;
   switch (step.kind) {
     case "add": {
       const node = nodeOf(step.replica);
-      return takesPlace
+      return isReplacement
         ? `${node} came back without its data: its new replica is now a voter of ${of}`
         : `${node} is now a voter of ${of}`;
     }
     case "remove": {
       const node = nodeOf(step.replica);
-      return takesPlace
+      return isReplacement
         ? `The old replica of ${node} is no longer a voter of ${of}`
         : `${node} is no longer a voter of ${of}`;
     }

@@ -64,7 +64,7 @@ test("an access token works at once on every node, and ends on all when it is re
     const { credential } = await create(node);
     for (const other of nodes) {
       assert.equal(await read(other, credential), 200, other.output());
-      // Only one node can serve it, and knows the caller from the others.
+      // Only one node can serve it, and the other nodes pass the caller on to that one.
       const append = { method: "POST", path: "/v1/streams/mine/records", body: "a" };
       assert.equal((await ask(other.url, append, credential)).status, 200, other.output());
     }
@@ -81,7 +81,7 @@ test("an access token works at once on every node, and ends on all when it is re
   assert.ok(end.atMs - revokedAtMs < 1_000, `the tail ended after ${end.atMs - revokedAtMs} ms`);
   for (const node of nodes) assert.equal(await read(node, credential), 401);
 
-  // A node without the others can't hear of a revocation.
+  // An isolated node can't learn of a revocation.
   const { credential: left } = await create(first);
   const alone = await tail(first, left);
   for (const node of [second, third]) node.pause();

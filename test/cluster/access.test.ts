@@ -89,7 +89,7 @@ test("C107: a caller with rights on one stream gets the same answers through eve
   await Promise.all(nodes.map((node) => node.end("SIGTERM")));
 });
 
-test("a tail goes on through every node when its client shows a later token to any of them", {
+test("a tail continues through every node when its client presents a newer token to any of them", {
   timeout: 180_000,
 }, async () => {
   const folder = temporaryFolder();
@@ -125,7 +125,7 @@ test("a tail goes on through every node when its client shows a later token to a
   await Promise.all(nodes.map((node) => node.end("SIGTERM")));
 });
 
-test("no node shows secrets of requests that others forward to it, or that strangers send to its peer port", {
+test("no node reveals secrets from forwarded requests, or from requests of outsiders to its peer port", {
   timeout: 180_000,
 }, async () => {
   const folder = temporaryFolder();

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, text } from "../../src/client/index.ts";
-import { settleMs } from "../../src/placement/next-step.ts";
+import { stableMs } from "../../src/placement/next-step.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
@@ -20,7 +20,7 @@ const untilLeadsNothing = (node: ClusterNode) =>
     servers.some(({ isSelf, isLeader, leads }) => isSelf && !isLeader && leads === 0n),
   );
 
-test("nodes that are about to stop hand over what they lead, also later, and still serve", { timeout }, async () => {
+test("nodes that are about to stop keep transferring their leadership away, and still serve", { timeout }, async () => {
   await withCluster({ nodes: 3 }, async (cluster) => {
     const [a, b, c] = [cluster.node("a"), cluster.node("b"), cluster.node("c")];
     await using client = connect(a.url);
@@ -43,7 +43,7 @@ test("nodes that are about to stop hand over what they lead, also later, and sti
     await until(async () => !(await isReady(c.url)));
     const termAt = async () => (await serversAt(c))?.cluster?.term ?? 0n;
     const before = await termAt();
-    await sleep(settleMs);
+    await sleep(stableMs);
     // An overloaded machine may cause an election, but not one in each check.
     assert.ok((await termAt()) - before < 4n);
     assert.equal((await append("first")).startOffset, 1n);

@@ -10,7 +10,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { until } from "../support/until.ts";
 import { startSecuredCluster } from "./support/secured-cluster.ts";
 
-test("a cluster of three has one _audit, with what each node was asked, once", { timeout: 180_000 }, async () => {
+test("a cluster of three has one _audit, which records each node's requests once", { timeout: 180_000 }, async () => {
   const folder = temporaryFolder();
   const known = await Credentials.create(path.join(folder, "certs"));
   const nodes = await startSecuredCluster(folder, known, { roles: new Map(), rules: [] }, ["a"]);

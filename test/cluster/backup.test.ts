@@ -12,7 +12,7 @@ import { votesIn } from "./support/servers.ts";
 
 const folder = temporaryFolder();
 const place = path.join(folder, "backups");
-/** A node has a copy of some of them only. */
+/** Each node has only some of the streams. */
 const replicationFactors = { "one-0": 1n, "one-1": 1n, "one-2": 1n, three: 3n };
 const names = Object.keys(replicationFactors);
 
@@ -30,7 +30,7 @@ interface Copied {
   readonly digest: string;
 }
 
-test("it has all that was acknowledged before, with equal digests, and readers go on where they were", {
+test("it has everything acknowledged before it, with equal digests, and readers resume where they were", {
   timeout: 300_000,
 }, async () => {
   const data = path.join(folder, "restored");

@@ -52,7 +52,7 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     return { code, lines: stdout.toString().trimEnd().split("\n") };
   };
 
-  test("they begin, and one joins", { timeout }, async () => {
+  test("three nodes bootstrap, and one joins", { timeout }, async () => {
     const ports = await freePorts(3);
     seeds = ports.map((port) => `127.0.0.1:${port}`);
     await Promise.all(
@@ -62,11 +62,11 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     await start("o1", { role: "observer" });
   });
 
-  test("all nodes tell of all, and nothing is wrong", { timeout }, async () => {
+  test("every node reports all members, and nothing is wrong", { timeout }, async () => {
     for (const asked of [...founders, "o1"]) {
       await until(async () => {
         const { cluster, servers } = await told(asked);
-        // An observer may follow another than the leader, and not know who leads.
+        // An observer may follow another follower without knowing the leader.
         const knowsLeader = cluster?.leader !== "" || asked === "o1";
         const areWell = servers.every(({ health }) => health === ServerHealth.SERVING);
         return servers.length === 4 && areWell && knowsLeader && cluster?.leaderless === 0n && cluster.streams === 9n;
@@ -112,7 +112,7 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     });
   });
 
-  test("a stream's leader is another one, whoever is asked, and appends go on", { timeout }, async () => {
+  test("a stream's leadership is transferred through any node, and appends continue", { timeout }, async () => {
     for (const [at, to] of ["n2", "n3", "n1", "n3"].entries()) {
       const asked = [...founders, "o1"][at] ?? "";
       const { code, stdout, stderr } = await runCli(url(asked), ["cluster", "transfer", "s4", "--to", to]);
@@ -122,7 +122,7 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     }
   });
 
-  test("all that a node leads goes to others, and spreads again when that is asked for", { timeout }, async () => {
+  test("all of a node's leadership moves to others, and is spread again on request", { timeout }, async () => {
     const gone = await runCli(url("n2"), ["cluster", "transfer", "--from", "n1", "--json"]);
     assert.deepEqual([gone.code, gone.stderr], [0, ""]);
     await until(async () => row(await told("n1"), "n1")?.leads === 0n);
@@ -135,7 +135,7 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     });
   });
 
-  test("a node joins, is made a voter, and another one's vote is taken; streams move", { timeout }, async () => {
+  test("a node joins and becomes a voter, another is removed, and streams move", { timeout }, async () => {
     await start("n4", {});
     await until(async () => row(await told("n1"), "n4")?.state === ServerState.ALIVE);
     assert.equal(row(await told("n1"), "n4")?.isVoter, false);
@@ -154,11 +154,11 @@ describe("a cluster of three nodes, an observer, and one more", () => {
       return n1?.holds === 0n && row(await told("n2"), "n4")?.holds === 9n && row(await told("n1"), "n1")?.leads === 0n;
     });
     for (const stream of streams) await client("n1").log.append({ stream, records: [{ value: new Uint8Array(1) }] });
-    // Three are wanted, and three vote: one that was removed stays one that does not.
+    // Three voters are wanted and three vote, so the removed node doesn't become one again.
     assert.deepEqual((await told("n3")).cluster?.voters, ["n2", "n3", "n4"]);
   });
 
-  test("every node tells a watch of the streams that another one creates and deletes", { timeout }, async () => {
+  test("a watch at any node sees the streams that another node creates and deletes", { timeout }, async () => {
     const abort = new AbortController();
     const stories = [...nodes.keys()].map((id) => {
       const story: string[] = [];
@@ -178,8 +178,8 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     for (const story of stories) assert.deepEqual(story, ["open", "+watched", "-watched"]);
   });
 
-  test("a node that stops has left, and status says what to do about a voter that is away", { timeout }, async () => {
-    // A node that leaves on a busy machine may be taken for dead before that is heard.
+  test("a stopped node is shown as left, and status says what to do about the missing voter", { timeout }, async () => {
+    // On a busy machine, a leaving node may be declared dead before its announcement arrives.
     const gone: readonly (ServerState | undefined)[] = [ServerState.LEFT, ServerState.DEAD];
     const watch = new AbortController();
     let seen = 0;
@@ -211,7 +211,7 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     );
   });
 
-  test("metrics tell of groups, leaders, lags and members", { timeout }, async () => {
+  test("metrics report groups, leaders, lag and members", { timeout }, async () => {
     const text = await (await fetch(`${url("n3")}/metrics`)).text();
     for (const name of [
       'tailrace_groups{role="leader"} ',
@@ -226,21 +226,21 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     }
   });
 
-  test("they stop", { timeout }, async () => {
+  test("all nodes stop", { timeout }, async () => {
     for (const { close } of connections.values()) close();
     await Promise.all([...nodes.values()].map((node) => node.close()));
     fs.rmSync(folder, { recursive: true });
   });
 });
 
-test("a node without room for appends says so", { timeout }, async () => {
+test("a node without space for appends reports that", { timeout }, async () => {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-service-"));
   const start = (freeSpaceReserve: number) =>
     createNode({
       ...{ dataFolder: folder, logger: pino({ level: "silent" }), log: { freeSpaceReserve } },
       listen: { host: "127.0.0.1", port: 0 },
     });
-  // Its first start takes some room.
+  // Its first start uses some space.
   await (await start(0)).close();
   const node = await start(0.9999);
   const { code, stdout } = await runCli(node.url, ["cluster", "status"]);
@@ -253,7 +253,7 @@ test("a node without room for appends says so", { timeout }, async () => {
   );
 });
 
-/** Ports that nobody has now. */
+/** Returns ports that are currently free. */
 async function freePorts(count: number): Promise<readonly number[]> {
   const { createServer } = await import("node:net");
   const servers = Array.from({ length: count }, () => createServer());

@@ -1,6 +1,4 @@
-/**
- * Copies of a node's data folder that are started beside the cluster that the node is in.
- */
+/** Copies of a node's data folder that are started next to the original's cluster. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -37,7 +35,7 @@ describe("a copy of a node's data folder", () => {
       disguised.start({ id: "b", args: ["--advertise-peer", b.peerAddress] });
       for (const one of [copy, disguised]) {
         await until(async () => {
-          // On a machine that is too slow to answer, a copy may come in first; it ends as soon as it meets its original.
+          // On a slow machine the copy may get in first. It exits as soon as it finds its original.
           if (!one.isUp) one.start();
           const answer = await readiness(one);
           return (
@@ -58,7 +56,7 @@ describe("a copy of a node's data folder", () => {
       await append(a, 64);
       await Promise.all([a.end("SIGKILL"), b.end("SIGKILL")]);
       c.start();
-      // The same process, and one that starts now, when nobody is left who knows the original.
+      // The running copy stays out, and so does one that starts now, when no running node knows the original.
       disguised.start({ args: [] });
       await until(async () => /stays out/.test(await readiness(disguised)));
       assert.match(await readiness(copy), /stays out/);
@@ -74,7 +72,7 @@ describe("a copy of a node's data folder", () => {
       }
 
       if (!isLong) return;
-      // The ways on that it names: another node, and the original's place.
+      // The two remedies that the error names: becoming another node, and replacing the original.
       assert.equal(await copy.end("SIGTERM"), 0);
       assert.equal(await disguised.end("SIGTERM"), 0);
       assert.equal(repair(disguised, "--new-disk-id").status, 0);
@@ -95,13 +93,15 @@ describe("a copy of a node's data folder", () => {
   });
 });
 
-test("a node that had an access policy tells strangers nothing while it stays out", { timeout }, async () => {
+test("a node that had an access policy reveals nothing to anonymous callers while it stays out", {
+  timeout,
+}, async () => {
   const folder = temporaryFolder();
   const [data, copiedData] = [path.join(folder, "original"), path.join(folder, "copy")];
   await storePolicy(data, { roles: new Map(), rules: [] }, []);
   const [port] = await freePorts("127.0.0.1", 1);
   const startOriginal = () => startNode({ data, args: ["--peer-listen", `127.0.0.1:${port}`] });
-  // A node with a policy has written that down before it is ready.
+  // A node records that it has a policy before it becomes ready.
   const first = await startOriginal();
   assert.equal(await first.end("SIGTERM"), 0);
   fs.cpSync(data, copiedData, { recursive: true });
@@ -128,7 +128,7 @@ function repair({ data }: ClusterNode, ...flags: string[]) {
   return spawnSync(command, rest, { encoding: "utf8" });
 }
 
-/** Appends so many records, each on its own. */
+/** Appends records, one per batch. */
 async function append({ url }: ClusterNode, count: number): Promise<void> {
   const { client, close } = connectTo(url);
   try {

@@ -1,4 +1,4 @@
-/** Cursors in a cluster of processes: every committed position stays, whichever node leads their stream. */
+/** Cursors in a cluster of processes: no committed position is lost, whichever node leads their stream. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
@@ -83,7 +83,7 @@ async function append({ url }: ClusterNode): Promise<void> {
   close();
 }
 
-/** Commits one offset after the other, through one node after the other, and checks what it finds there. */
+/** Commits consecutive offsets through the nodes in turn, and checks the position that each node returns. */
 class Consumer {
   readonly name: string;
   committed = 0;
@@ -123,7 +123,7 @@ class Consumer {
         }
       } catch (error) {
         const { kind, code } = toRequestError(error);
-        // The node was killed, or waited for the one that was.
+        // The node was killed, or was waiting for the killed one.
         if (kind === "refused" && code !== Code.Unavailable && code !== Code.DeadlineExceeded) throw error;
       } finally {
         close();

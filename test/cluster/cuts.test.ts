@@ -15,7 +15,7 @@ const silences = 7;
 const flaps = 25;
 
 describe("links that are cut", () => {
-  test(`${silences} times the leader's machine falls silent: appends go on within 2.5 s, mostly`, options, async () => {
+  test(`${silences} times the leader's machine goes silent: appends usually resume within 2.5 s`, options, async () => {
     const machine = await Machine.look();
     const timesMs: number[] = [];
     await underLoad("silent machine", { nodes: 3 }, async ({ cluster, load, stream }) => {
@@ -32,25 +32,21 @@ describe("links that are cut", () => {
     assert.ok(medianMs < 2_500 * machine.factor, `median ${medianMs} ms`);
   });
 
-  test(
-    "a leader that clients reach, and no other node does, acknowledges nothing; the others go on",
-    options,
-    async () => {
-      await underLoad("leader cut off", { nodes: 3 }, async (scene) => {
-        const { cluster, load, stream } = scene;
-        const leader = await cluster.leaderOf(stream);
-        load.readAt(leader);
-        await whileCut(scene, cluster.linksBetween([leader], cluster.others(leader)), async () => {
-          await load.nextAck(backMaxMs);
-          assert.notEqual(await cluster.leaderOf(stream, cluster.others(leader)), leader);
-        });
+  test("a leader that only clients can reach acknowledges nothing, and the other nodes continue", options, async () => {
+    await underLoad("leader cut off", { nodes: 3 }, async (scene) => {
+      const { cluster, load, stream } = scene;
+      const leader = await cluster.leaderOf(stream);
+      load.readAt(leader);
+      await whileCut(scene, cluster.linksBetween([leader], cluster.others(leader)), async () => {
+        await load.nextAck(backMaxMs);
+        assert.notEqual(await cluster.leaderOf(stream, cluster.others(leader)), leader);
       });
-    },
-  );
+    });
+  });
 
   for (const way of ["to", "from"] as const) {
     test(
-      `a leader whose packets ${way === "to" ? "reach no other node" : "arrive, and who hears of no other node,"} is replaced`,
+      `a leader whose packets ${way === "to" ? "reach no other node" : "arrive, but that receives none,"} is replaced`,
       options,
       async () => {
         await underLoad(`one way ${way} the others`, { nodes: 3 }, async (scene) => {
@@ -69,7 +65,7 @@ describe("links that are cut", () => {
     );
   }
 
-  test("one link between the leader and a follower is cut, or the followers' own: appends go on", options, async () => {
+  test("appends continue with a cut between the leader and a follower, or between the followers", options, async () => {
     await underLoad("one link", { nodes: 3 }, async (scene) => {
       const { cluster, load, stream } = scene;
       for (let time = 0; time < 2; time++) {
@@ -83,7 +79,7 @@ describe("links that are cut", () => {
     });
   });
 
-  test("a follower hears the others, and is not heard: the leader stays, and appends go on", options, async () => {
+  test("a follower can receive but not send: the leader stays, and appends continue", options, async () => {
     await underLoad("follower not heard", { nodes: 3 }, async (scene) => {
       const { cluster, load, stream } = scene;
       const leader = await cluster.leaderOf(stream);
@@ -98,7 +94,7 @@ describe("links that are cut", () => {
     });
   });
 
-  test("links that flap stop nothing for long, and harm nothing", options, async () => {
+  test("flapping links cause no long outage and no harm", options, async () => {
     await underLoad("flapping", { nodes: 3 }, async ({ cluster, load, stream }) => {
       const leader = await cluster.leaderOf(stream);
       const links = cluster.linksBetween([leader], cluster.others(leader));
@@ -114,16 +110,20 @@ describe("links that are cut", () => {
     });
   });
 
-  test("three nodes that can't hear each other acknowledge nothing, and elect one when they can", options, async () => {
-    await underLoad("all apart", { nodes: 3 }, async (scene) => {
-      const { cluster, load } = scene;
-      await whileCut(scene, cluster.linksBetween(cluster.nodes, cluster.nodes), async () => {
-        await assert.rejects(load.nextAck(cutMs), "an append was acknowledged by one alone");
+  test(
+    "three isolated nodes acknowledge nothing, and elect a leader when they are connected again",
+    options,
+    async () => {
+      await underLoad("all apart", { nodes: 3 }, async (scene) => {
+        const { cluster, load } = scene;
+        await whileCut(scene, cluster.linksBetween(cluster.nodes, cluster.nodes), async () => {
+          await assert.rejects(load.nextAck(cutMs), "an append was acknowledged by one alone");
+        });
       });
-    });
-  });
+    },
+  );
 
-  test("clients that reach one follower only append and read through it", options, async () => {
+  test("clients that reach only one follower append and read through it", options, async () => {
     await underLoad("behind a follower", { nodes: 3 }, async (scene) => {
       const { cluster, load, stream } = scene;
       const leader = await cluster.leaderOf(stream);

@@ -1,5 +1,5 @@
 /**
- * A node whose disk lost or spoiled a part of a stream: it mends it from the others, or begins it anew, and says so.
+ * A node's disk has lost or corrupted part of a stream. The node repairs or rebuilds it from its peers, and logs that.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -15,12 +15,12 @@ import { lead, votesIn } from "./support/servers.ts";
 import { flipByte } from "./support/spoil.ts";
 
 const stream = "large";
-/** So large that each goes to a segment at once. */
+/** Large enough that each batch is written directly to a segment. */
 const valueBytes = 400_000;
 
 interface Case {
   readonly what: string;
-  /** Spoils the segment of a stopped node. */
+  /** Corrupts a segment of a stopped node. */
   readonly spoil: (file: string) => void;
   readonly says: RegExp;
   readonly batches?: number;
@@ -70,7 +70,7 @@ for (const { what, spoil, says, batches = 12 } of cases) {
       const last = others.at(-1);
       assert.ok(last);
       await append(first, batches);
-      // Until it holds the stream another node answers for it: that all agree is no sign of it.
+      // Until the node holds the stream, another node answers for it, so equal answers prove nothing.
       await until(() => votesIn(last, stream));
       await agreed(nodes, stream);
       const before = await recordsAt(first);
@@ -83,7 +83,8 @@ for (const { what, spoil, says, batches = 12 } of cases) {
       await until(() => says.test(last.output));
       await until(() => votesIn(last, stream));
       await agreed(nodes, stream);
-      // As the leader it knows that the append is committed. A follower may not have heard that yet when the others die.
+      // As the leader it knows that the append is committed. A follower may not have heard that yet when the others
+      // die.
       await lead(last, stream);
       await append(last, 1);
       await agreed(nodes, stream);
@@ -108,13 +109,13 @@ async function append(node: ClusterNode, count: number): Promise<void> {
   }
 }
 
-/** The batches with records. Where a replica takes the place of another, the log gets others in between. */
+/** The batches with records. Replacing a replica adds control batches between them. */
 async function recordsAt(node: ClusterNode): Promise<string> {
   const log = await finalLog(node, stream);
   return JSON.stringify(log.filter(({ count }) => count > 0));
 }
 
-/** Reads it all at one node until that gives the records that were there. */
+/** Reads the whole stream at one node until it returns the original records. */
 async function untilSame(node: ClusterNode, wanted: string): Promise<void> {
   await until(async () => (await recordsAt(node).catch(String)) === wanted);
 }

@@ -1,5 +1,6 @@
 /**
- * A node's journal is damaged: what it promised may be gone, so it does not start, and says what to do. That is done.
+ * A node with a corrupt journal may have lost its promises, so it doesn't start. The test follows the hint in its
+ * error.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -11,13 +12,13 @@ import { lead } from "./support/servers.ts";
 import { flipByte } from "./support/spoil.ts";
 import { backMaxMs, underLoad } from "./support/under-load.ts";
 
-test("a journal with a flipped byte in its middle: the node says what to do; with an empty folder it has all again", {
+test("a node with a flipped byte in its journal says what to do, and recovers everything with an empty folder", {
   timeout: 120_000,
 }, async () => {
   await underLoad("journal damaged", { nodes: 3 }, async ({ cluster, load, stream }) => {
     const node = cluster.node("c");
     await node.end("SIGKILL");
-    // In the second of many frames: each begins at a border of 4 KiB.
+    // In the second of many frames. Frames begin at multiples of 4 KiB.
     flipByte(path.join(node.data, "journal", "0"), 4096 + 20);
     node.start();
     await until(() => !node.isUp);
@@ -32,7 +33,7 @@ test("a journal with a flipped byte in its middle: the node says what to do; wit
     node.start();
     await node.ready();
     await caughtUp(node, cluster.others(node), stream);
-    // It has a vote again: else it could not lead.
+    // Only a voter can lead, so this shows that it has its vote back.
     await lead(node, stream);
     await load.nextAck(backMaxMs);
   });

@@ -1,6 +1,4 @@
-/**
- * A part of the cluster's own log is damaged on a node: it fetches that log anew from the others, and says so.
- */
+/** Part of `_meta` is corrupt on a node. The node fetches the log again from its peers, and logs that. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -8,7 +6,7 @@ import { withCluster } from "./support/cluster.ts";
 import { flipByte } from "./support/spoil.ts";
 import { smallJournal as args, fill, spoilMeta } from "./support/spoil-meta.ts";
 
-test("the cluster's own log is cut short on one node, and has a flipped byte on another: each fetches it anew", {
+test("_meta is truncated on one node and has a flipped byte on another: each fetches it again", {
   timeout: 120_000,
 }, async () => {
   await withCluster({ nodes: 3, args }, async (cluster) => {

@@ -1,4 +1,6 @@
-/** Deadlines are kept at the leader and through a follower. Calls are raw, so that no client library keeps them instead. */
+/**
+ * Deadlines are enforced at the leader and through a follower. Calls are raw, so that no client library enforces them.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { after, before, describe, test } from "node:test";
@@ -22,7 +24,7 @@ const appendRequest = { stream, records: [{}] };
 
 let cluster: TestCluster;
 let nodes: ServedNode[] = [];
-/** Syncs of all nodes wait for it. */
+/** While it is pending, the syncs of all nodes wait. */
 let held: Promise<void> = Promise.resolve();
 /** The deadlines of forwarded appends. */
 const forwardedMs: number[] = [];
@@ -97,7 +99,7 @@ for (const role of ["leader", "follower"])
         return all.every((metrics) => metrics.get("tailrace_open_calls") === 0);
       });
 
-    // A busy machine may need another try to be in time. A node that doesn't keep the deadline never is.
+    // A busy machine may need several tries to answer in time. A node that ignores the deadline never does.
     test("C043: an append whose sync is held fails on time, with an unknown outcome", { timeout }, async () => {
       await until(async () => {
         const node = await ready();

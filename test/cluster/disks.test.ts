@@ -1,6 +1,4 @@
-/**
- * A node loses its disk, or has no room on it.
- */
+/** A node's disk is lost or full. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -22,7 +20,7 @@ const skip = unless(mounted instanceof SmallVolume, `no tmpfs can be mounted: ${
 
 describe("a node's disk", () => {
   for (const which of ["a follower", "the leader"]) {
-    test(`is wiped: ${which} comes back as a new replica, and has all again`, { timeout }, async () => {
+    test(`is wiped: ${which} comes back as a new replica, and catches up`, { timeout }, async () => {
       await underLoad(`${which} wiped`, { nodes: 3 }, async ({ cluster, load, stream }) => {
         const leader = await cluster.leaderOf(stream);
         const node = which === "the leader" ? leader : cluster.others(leader)[0];
@@ -33,14 +31,14 @@ describe("a node's disk", () => {
         node.start();
         await node.ready();
         await caughtUp(node, cluster.others(node), stream);
-        // It has a vote again: else it could not lead.
+        // Only a voter can lead, so this shows that it has its vote back.
         await lead(node, stream);
         await load.nextAck(backMaxMs);
         assert.match(
           node.output,
           /was a voter of this cluster with another disk\. With this empty one it is a new replica/,
         );
-        // One line and one count for each log that it voted in: of the stream, and of the cluster itself.
+        // One line and one count for each log that it voted in: the stream's, and `_meta`.
         for (const of of ["the cluster", "the stream with id \\d+"]) {
           await untilLogged(cluster, `${node.id} came back without its data: its new replica is now a voter of ${of}`);
           await untilLogged(cluster, `The old replica of ${node.id} is no longer a voter of ${of}`);
@@ -51,7 +49,7 @@ describe("a node's disk", () => {
   }
 
   for (const which of ["a follower's", "the leader's"]) {
-    test(`is full, and it is ${which}: what is said stays true, and the node has all when there is room`, {
+    test(`is full, and it is ${which}: all answers stay true, and the node catches up when there is space`, {
       ...skip,
       timeout,
     }, async () => {
@@ -78,12 +76,12 @@ describe("a node's disk", () => {
   }
 });
 
-/** Resolves when a node's log has such a line. */
+/** Resolves when a node has logged a matching line. */
 async function untilLogged({ nodes }: Cluster, line: string): Promise<void> {
   await until(() => nodes.some(({ output }) => new RegExp(line).test(output)));
 }
 
-/** Voters whose place a new replica took, over all groups and nodes. */
+/** The number of voters that a new replica has replaced, over all groups and nodes. */
 async function replaced({ nodes }: Cluster): Promise<number> {
   const counts = await Promise.all(
     nodes.map(async ({ url }) => (await Metrics.of(url)).get("tailrace_replicas_replaced_total")),

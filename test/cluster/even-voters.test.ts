@@ -1,6 +1,4 @@
-/**
- * An even number of voters that stays is warned of while the cluster runs.
- */
+/** A running cluster warns of a lasting even number of voters. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runCli } from "../support/cli.ts";

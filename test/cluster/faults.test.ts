@@ -1,6 +1,6 @@
 /**
- * One fault of each kind, one after the other, while clients append and read: what `npm test` shows of a cluster of processes.
- * The other files try each kind of fault more often, in more ways and on more nodes.
+ * One fault of each kind in turn, while clients append and read. This is the part of the cluster tests that `npm test`
+ * runs. The other files try each kind of fault more often, in more ways and on more nodes.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -28,7 +28,7 @@ test("a killed leader, a cut link, a lost disk and a new node cost no acknowledg
       await killed.ready();
       await caughtUp(killed, founders, stream);
 
-      // Where the machine has no network namespaces, the leader is held still instead.
+      // Without network namespaces, the leader is paused instead.
       const silent = await cluster.leaderOf(stream, founders);
       const others = founders.filter((node) => node !== silent);
       const links = cluster.linksBetween([silent], others);

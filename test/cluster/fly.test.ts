@@ -1,6 +1,6 @@
 /**
- * A cluster from fly.toml's very command, environment, ports and checks: machines in network namespaces that find each other
- * by the AAAA records of a name, as these change. The tests follow docs/fly.md, and each continues with the app of the one before.
+ * A cluster with the exact command, environment, ports and checks of fly.toml. Its machines run in network namespaces,
+ * and find each other by a name whose AAAA records change. The tests follow docs/fly.md and build on each other.
  */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
@@ -27,7 +27,9 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
   });
   after(() => app.close());
 
-  test("machines that come one after the other find each other by name, and are one cluster", { timeout }, async () => {
+  test("machines that start one after the other find each other by name, and form one cluster", {
+    timeout,
+  }, async () => {
     await app.add(["m1"]);
     await app.until(() => app.machine("m1").output.includes("Listening at"));
     assert.equal(await app.machine("m1").passesChecks(), false);
@@ -36,7 +38,7 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
     await app.run(["cluster", "status"], /3 nodes, 3 voters.*\nnothing is wrong\n/);
   });
 
-  test("the nodes are known by what the platform calls them", { timeout }, async () => {
+  test("the nodes have the platform's names", { timeout }, async () => {
     // A node that is ready knows a leader. It hears of the others by gossip.
     await app.until(async () => (await app.serversAt("m1")).servers.length === app.machines.length);
     const { servers } = await app.serversAt("m1");
@@ -48,7 +50,7 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
     );
   });
 
-  test("strangers get nothing, and a machine's private name is in the certificate", { timeout }, async () => {
+  test("anonymous callers get nothing, and a machine's private name is in the certificate", { timeout }, async () => {
     for (const page of ["/v1/streams", "/v1/cluster", "/metrics"]) {
       const { status } = await getSecurely(`${app.machine("m1").url}${page}`, { rejectUnauthorized: false });
       assert.equal(status, 401, page);
@@ -60,7 +62,7 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
     }
   });
 
-  test("a machine without the authority of its callers ends instead of serving everybody", { timeout }, async () => {
+  test("a machine without the CA for its callers exits instead of serving everyone", { timeout }, async () => {
     const authority = app.secrets.get("CA_CRT") ?? "";
     app.secrets.set("CA_CRT", "");
     await app.add(["open"]);
@@ -118,7 +120,7 @@ describe("fly.toml", { ...unless(whyNot === undefined, whyNot ?? "") }, () => {
     const paths = files.map((file) => path.join(file.parentPath, file.name));
     const having = (text: string) => paths.filter((file) => fs.readFileSync(file).includes(text));
     assert.notDeepEqual(having("load/a"), []);
-    // Not any address of the network: the audit has that of the administrator.
+    // It can't check for every address of the network, because the audit has the administrator's.
     assert.deepEqual([...addresses, machine.ipv6].flatMap(having), []);
   });
 

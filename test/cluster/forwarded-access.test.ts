@@ -1,6 +1,6 @@
 /**
- * Requests that one node forwards to another. The node that executes a request decides by its own policy, which may be newer than
- * that of the node that the client called.
+ * Requests that one node forwards to another. The node that executes a request decides by its own policy, which may be
+ * newer than that of the node that the client called.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
@@ -42,7 +42,7 @@ interface TestedNode {
   readonly node: ServedNode;
   readonly permissions: Permissions;
   readonly caller: RpcCaller;
-  /** How far the clock is ahead by which credentials expire there. */
+  /** How far the clock for the expiry of credentials is ahead at that node. */
   readonly ahead: { micros: number };
 }
 
@@ -124,7 +124,7 @@ test("an open AppendStream call ends when the policy of the node that stores the
   assert.equal(call.answers.length, 1);
 });
 
-test("a forwarded request without a caller comes from nobody whom the policy allows anything", async () => {
+test("a forwarded request without a caller has no rights", async () => {
   await createStream("mine");
   const { leader } = await rolesFor("mine");
   const headers = { [forwardedHeader]: "x" };
@@ -141,7 +141,7 @@ test("a forwarded request without a caller comes from nobody whom the policy all
   caller.close();
 });
 
-test("a node that takes a token for expired leaves an AppendStream call to the node that the client has called", async () => {
+test("a node that considers a token expired leaves the AppendStream call to the node that the client called", async () => {
   await createStream("late");
   const { leader, follower } = await rolesFor("late");
   leader.ahead.micros = 24 * 3600e6;

@@ -1,4 +1,4 @@
-/** Appends when the disks of all voters are full: each gets that answer, and soon. */
+/** When the disks of all voters are full, every append gets that error promptly. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { newCluster, ServedNode } from "./support/served-node.ts";
 const ids = ["a", "b", "c"];
 const client = { address: "test" };
 
-test("a producer is told that the disks are full, without one election after the other", {
+test("a producer learns that the disks are full, without repeated elections", {
   timeout: 60_000,
 }, async () => {
   const cluster = await newCluster(await temporaryFolder(), ids);

@@ -19,7 +19,7 @@ import { until } from "../support/until.ts";
 const timeout = 120_000;
 const settings = gossipSettings("lan", { probeIntervalMs: 200, probeTimeoutMs: 100, gossipIntervalMs: 50 });
 
-class Member {
+class GossipNode {
   readonly address: string;
   readonly driver: GossipDriver;
   readonly events: MemberEvent[] = [];
@@ -46,13 +46,13 @@ class Member {
       send: (to, message) => sendGossip(transports, to, message),
       changed: (event) => this.events.push(event),
       conflict: ({ otherAddress }) => this.conflicts.push(otherAddress),
-      ...{ refused() {}, doubted() {} },
+      ...{ refused() {}, suspicionChanged() {} },
     });
   }
 
-  static async start(id: string, seeds: readonly string[], cluster = "test"): Promise<Member> {
+  static async start(id: string, seeds: readonly string[], cluster = "test"): Promise<GossipNode> {
     const transports = new Transports((url) => new Http2Client(url, { clock: systemClock }));
-    let member: Member | undefined;
+    let member: GossipNode | undefined;
     const service = gossipService((message) => member?.driver.receive(message));
     const server = http2.createServer(
       connectNodeAdapter({ routes: (router) => router.service(GossipService, service) }),
@@ -60,12 +60,12 @@ class Member {
     const sockets = new Set<Socket>();
     server.on("connection", (socket: Socket) => sockets.add(socket));
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
-    member = new Member(id, cluster, server, transports, sockets);
+    member = new GossipNode(id, cluster, server, transports, sockets);
     member.driver.seeds(seeds);
     return member;
   }
 
-  /** Ids of those that it takes for alive, itself not counted. */
+  /** Ids of the other members that it considers alive. */
   get others(): string[] {
     const alive = new Set<string>();
     for (const { kind, member } of this.events) {
@@ -84,15 +84,15 @@ class Member {
 }
 
 describe("gossip over sockets", () => {
-  let members: Member[] = [];
+  let members: GossipNode[] = [];
 
   afterEach(() => {
     for (const member of members) member.kill();
     members = [];
   });
 
-  const start = async (id: string, ...seeds: Member[]) => {
-    const member = await Member.start(
+  const start = async (id: string, ...seeds: GossipNode[]) => {
+    const member = await GossipNode.start(
       id,
       seeds.map(({ address }) => address),
     );
@@ -100,7 +100,7 @@ describe("gossip over sockets", () => {
     return member;
   };
 
-  test("members that know one seed find all, one that dies is said dead, one that leaves left", {
+  test("members with one seed find all others, and detect one that dies and one that leaves", {
     timeout,
   }, async () => {
     const a = await start("a");
@@ -116,7 +116,7 @@ describe("gossip over sockets", () => {
     assert.equal(b.events.findLast(({ member }) => member.id === "c")?.kind, "leave");
   });
 
-  test("one that comes back with another address is found there", { timeout }, async () => {
+  test("a member that comes back with another address is found there", { timeout }, async () => {
     const a = await start("a");
     const b = await start("b", a);
     const c = await start("c", a);
@@ -131,9 +131,9 @@ describe("gossip over sockets", () => {
     await until(() => again.others.length === 2);
   });
 
-  test("members of another cluster are strangers", { timeout }, async () => {
+  test("members of another cluster are ignored", { timeout }, async () => {
     const a = await start("a");
-    const stranger = await Member.start("s", [a.address], "another");
+    const stranger = await GossipNode.start("s", [a.address], "another");
     members.push(stranger);
     await until(() => a.driver.state.counters.foreign > 0);
     assert.deepEqual([a.others, stranger.others], [[], []]);

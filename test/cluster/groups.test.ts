@@ -1,4 +1,7 @@
-/** Groups in a cluster while workers and leaders are killed: each record is worked on, and those with one key in order, one at a time. */
+/**
+ * Consumer groups while workers and leaders are killed. Every record is processed, and records with the same key are
+ * processed in order, one at a time.
+ */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
@@ -25,12 +28,12 @@ const leaseMs = 3_000;
 const workersCount = 8;
 const keysCount = 40;
 const batchRecords = 20;
-/** Each round appends so many batches, and kills the leader of one of these, or of both. */
+/** Each round appends this many batches, then kills the leader of one of these streams, or of both. */
 const roundBatches = 5;
 const killedLeaders = [["_consumers", stream], ["_consumers"], [stream]];
 const rounds = isLong ? 20 : 1;
 
-test("each record is worked on, in the order of its key, while workers and leaders are killed", {
+test("every record is processed in the order of its key, while workers and leaders are killed", {
   timeout: isLong ? 900_000 : 300_000,
 }, async () => {
   const random = seeded(chooseSeed("groups"), 4);
@@ -140,11 +143,11 @@ async function appended(
 
 /** The offsets that workers finished, and the rules that they broke. */
 class Work {
-  /** The workers end. */
+  /** Tells the workers to stop. */
   isOver = false;
   readonly done = new Set<bigint>();
   readonly faults: string[] = [];
-  /** The last record of each key that somebody began to work on. */
+  /** The last record of each key that a worker has started on. */
   readonly #last = new Map<string, bigint>();
   readonly #active = new Map<string, bigint>();
 
@@ -171,7 +174,7 @@ class Work {
   }
 }
 
-/** Works through one node after the other, and dies now and then: it says no more of what it has begun. */
+/** A worker that uses the nodes in turn. Now and then it dies, and never acknowledges what it has started. */
 class Worker {
   fault: string | undefined;
   readonly #running: Promise<void>;

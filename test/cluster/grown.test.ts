@@ -1,6 +1,4 @@
-/**
- * A standalone node becomes the first one of a cluster, with all its streams.
- */
+/** A standalone node becomes the first node of a cluster, with all its streams. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connectTo } from "../../src/cli/connection.ts";
@@ -19,7 +17,7 @@ import { votesIn } from "./support/servers.ts";
 
 const stream = "kept";
 
-/** A folder of a standalone node that has dropped the beginning of its catalogue. */
+/** The folder of a standalone node whose catalogue was trimmed. */
 async function trimmedFolder(): Promise<string> {
   const data = temporaryFolder();
   const folder = await openDataFolder({

@@ -1,6 +1,4 @@
-/**
- * How a node is, seen from the others: one whose disk is full, and one that is up and not ready.
- */
+/** The health of a node as its peers report it: with a full disk, and while it is up but not ready. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { describe, test } from "node:test";
@@ -17,8 +15,8 @@ const timeout = 120_000;
 const mounted = SmallVolume.mount(64 << 20);
 const skip = unless(mounted instanceof SmallVolume, `no tmpfs can be mounted: ${mounted}`);
 
-describe("any node tells how another one is", () => {
-  test("whose disk is full: that it takes no appends, and why, until there is room", { ...skip, timeout }, async () => {
+describe("any node reports the health of another node", () => {
+  test("whose disk is full: it accepts no appends until there is space", { ...skip, timeout }, async () => {
     assert.ok(mounted instanceof SmallVolume);
     const volume = mounted;
     volume.clear();
@@ -42,7 +40,7 @@ describe("any node tells how another one is", () => {
     });
   });
 
-  test("that waits for a leader: that it is starting, and what it waits for", { timeout }, async () => {
+  test("that waits for a leader: it is starting, and says what it waits for", { timeout }, async () => {
     await withCluster({ nodes: 4, start: 3, voters: 3 }, async (cluster) => {
       const [a, b, asked] = cluster.nodes;
       const waiting = cluster.node("d");
@@ -72,7 +70,7 @@ async function untilAll(asked: ClusterNode, count: number, holds: (server: Serve
   await untilSaid(asked, "all are well", ({ servers }) => servers.length === count && servers.every(holds));
 }
 
-/** It may be refused: the disk is to be met. */
+/** The append may be rejected. It only has to run into the full disk. */
 async function append({ url }: ClusterNode): Promise<void> {
   const { client, close } = connectTo(url);
   try {

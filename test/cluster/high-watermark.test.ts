@@ -1,6 +1,6 @@
 /**
- * The high watermark that a node has shown never goes back there, over any restart: a node that does not know yet what is
- * committed waits for a leader, or says that it is not ready.
+ * The high watermark that a node has shown never decreases there, even across restarts. A node that doesn't know the
+ * commit index yet waits for a leader, or answers that it is not ready.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,12 +12,12 @@ import type { ClusterNode } from "./support/node-process.ts";
 
 const streams = ["a", "b", "c"];
 const records = 5;
-/** An election takes two seconds; a busy machine takes its time. */
+/** An election takes two seconds, and longer on a busy machine. */
 const waitMaxMs = 100_000;
 
 type Client = Connection["client"];
 
-/** Each way in which a client can be told where a stream ends. */
+/** Each way in which a client can learn where a stream ends. */
 const questions: Readonly<Record<string, (client: Client, stream: string) => Promise<bigint | undefined>>> = {
   read: async ({ log }, stream) => {
     const { batches, highWatermark } = await log.read({ stream, start: { at: { case: "offset", value: 0n } } });
@@ -76,11 +76,11 @@ test("no node shows less of a stream after a restart than before", { timeout: 30
   });
 });
 
-/** Asks every node for every stream all the time, and compares each answer with those before. */
+/** Keeps asking every node for every stream, and compares each answer with the earlier ones. */
 class Watch {
-  /** What was shown, by node and stream. */
+  /** The highest offset shown, by node and stream. */
   readonly #shown = new Map<string, bigint>();
-  /** Questions that were answered with all records, since all were asked for. */
+  /** The requests that have returned all records since the test began to wait for that. */
   #complete = new Set<string>();
   readonly #loops: readonly Promise<void>[];
   readonly #count: number;
@@ -92,7 +92,7 @@ class Watch {
     this.#count = cluster.nodes.length * streams.length * Object.keys(questions).length;
   }
 
-  /** Resolves once each question is answered with all records, by each node and for each stream. */
+  /** Resolves once every kind of request has returned all records, at each node and for each stream. */
   async seesAll(): Promise<void> {
     const beginMs = performance.now();
     this.#complete = new Set();

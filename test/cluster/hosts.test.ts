@@ -1,6 +1,4 @@
-/**
- * What the tests of clusters stand on: hosts that hear each other, until a link is cut.
- */
+/** Tests the simulated hosts that the cluster tests run on: they reach each other until a link is cut. */
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -13,7 +11,7 @@ const timeout = 30_000;
 const cuts = { ...unless(whyNoCuts === undefined, whyNoCuts ?? ""), timeout };
 const weathers = { ...unless(whyNoWeather === undefined, whyNoWeather ?? ""), timeout };
 const port = 9000;
-/** A request over a link that is cut is given up after so long. */
+/** Timeout of a request over a cut link. */
 const silenceMs = 700;
 
 const program = `
@@ -24,7 +22,7 @@ const program = `
     else asking(to).then((said) => response.end(said), (error) => response.end(error.name));
   }).listen(${port}, "::", () => console.log("listens"));`;
 
-/** Something on a host that answers, and asks others when it is told to. */
+/** A server on a host that answers requests, and calls other hosts on demand. */
 class Asker {
   readonly host: Host;
   readonly #child: ChildProcess;
@@ -72,7 +70,7 @@ async function ask(url: string): Promise<string> {
 describe("hosts", () => {
   for (const switched of [false, true]) {
     test(
-      `on a ${switched ? "switch in user space" : "bridge"} hear each other until a link is cut, in that direction`,
+      `on a ${switched ? "switch in user space" : "bridge"} reach each other until a link is cut in that direction`,
       switched ? weathers : cuts,
       async () => {
         const hosts = await makeHosts({ switched });
@@ -97,7 +95,7 @@ describe("hosts", () => {
     );
   }
 
-  test("on a switch in user space have links as slow as they are told to be", weathers, async () => {
+  test("on a switch in user space have links with the configured delay", weathers, async () => {
     const hosts = await makeHosts({ switched: true });
     const a = await Asker.start(await hosts.add("a"));
     const timeMs = async () => {

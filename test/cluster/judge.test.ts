@@ -1,6 +1,4 @@
-/**
- * Clients that keep histories, and who judges them: a node that keeps its word passes, one that forgets does not.
- */
+/** Tests the check of client histories: a node that keeps its data passes, and one that loses data fails. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -18,7 +16,7 @@ import { backMaxMs, passed } from "./support/under-load.ts";
 const timeout = 60_000;
 const stream = "judged";
 
-describe("who judges histories", () => {
+describe("the check of histories", () => {
   let folder = "";
   let hosts: Hosts | undefined;
   let running: ClusterNode | undefined;
@@ -42,7 +40,7 @@ describe("who judges histories", () => {
 
   test("finds nothing wrong with a node that was killed", { timeout }, async () => {
     const load = await startLoad("killed");
-    // The first kill comes before anybody who follows has an answer.
+    // The first kill comes before any tail has had a response.
     for (let kill = 0; kill < 4; kill++) {
       await node().end("SIGKILL");
       node().start();

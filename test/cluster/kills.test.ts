@@ -1,6 +1,4 @@
-/**
- * More nodes are killed than may be, and come back.
- */
+/** More nodes are killed than the cluster tolerates, and then come back. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { until } from "../support/until.ts";
@@ -13,8 +11,10 @@ const timeout = 240_000;
 /** Longer than any election takes. */
 const waitMs = 3_000;
 
-describe("with more nodes killed than may be", () => {
-  test("nothing is acknowledged while a majority is dead, and appends go on when it is back", { timeout }, async () => {
+describe("with more nodes killed than the cluster tolerates", () => {
+  test("nothing is acknowledged while a majority is dead, and appends resume when it is back", {
+    timeout,
+  }, async () => {
     await underLoad("majority killed", { nodes: 3 }, async ({ cluster, load, stream }) => {
       const leader = await cluster.leaderOf(stream);
       const [other] = cluster.others(leader);
@@ -26,7 +26,7 @@ describe("with more nodes killed than may be", () => {
     });
   });
 
-  test("all are killed at once, and all that was acknowledged is there when they start", { timeout }, async () => {
+  test("all are killed at once, and every acknowledged record is there after the restart", { timeout }, async () => {
     await underLoad("all killed", { nodes: 3 }, async ({ cluster, load }) => {
       for (let time = 0; time < 3; time++) {
         await Promise.all(cluster.nodes.map((node) => node.end("SIGKILL")));
@@ -39,7 +39,7 @@ describe("with more nodes killed than may be", () => {
     });
   });
 
-  test("five replicas go on without the leader and another", { timeout }, async () => {
+  test("five replicas continue without the leader and one follower", { timeout }, async () => {
     const options = { nodes: 5, replicationFactor: 5 };
     await underLoad("two of five replicas killed", options, async ({ cluster, load, stream }) => {
       for (let time = 0; time < 2; time++) {
@@ -54,12 +54,12 @@ describe("with more nodes killed than may be", () => {
     });
   });
 
-  test("five nodes, over IPv6, go on without a stream's leader and one that does not hold it", {
+  test("five nodes, over IPv6, continue without a stream's leader and a node that does not hold it", {
     timeout,
   }, async () => {
     await underLoad("two of five killed", { nodes: 5, family: otherFamily }, async ({ cluster, load, stream }) => {
       for (let time = 0; time < 2; time++) {
-        // Those that came back may still have a replica that has been replaced.
+        // Restarted nodes may still have a replica that has been replaced.
         let [leader, idle] = [await cluster.leaderOf(stream), ""];
         await until(async () => {
           leader = await cluster.leaderOf(stream);

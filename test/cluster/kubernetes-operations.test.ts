@@ -1,6 +1,6 @@
 /**
- * The operations of docs/kubernetes.md on a cluster from the rendered Helm chart. Its pods have IPv6 addresses, certificates as from
- * cert-manager, and no zone labels. The tests build on each other.
+ * The operations of docs/kubernetes.md on a cluster from the rendered Helm chart. Its pods have IPv6 addresses,
+ * certificates as from cert-manager, and no zone labels. The tests build on each other.
  */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -190,7 +190,7 @@ describe("operations with the Helm chart", { ...unless(whyNot === undefined, why
   }
 });
 
-/** Stands for the API server of Kubernetes, which returns a Node object to a service account. */
+/** A stand-in for the Kubernetes API server, which returns a Node object to a service account. */
 async function serveNodes({ folder, address, secrets, environment }: Kubernetes): Promise<https.Server> {
   const request = `req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=kubernetes -addext subjectAltName=IP:${address}`;
   execFileSync("openssl", `${request} -keyout api.key -out api.crt`.split(" "), { cwd: folder, stdio: "pipe" });

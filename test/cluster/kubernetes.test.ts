@@ -1,4 +1,7 @@
-/** A cluster from the rendered Helm chart, installed as docs/kubernetes.md says for a laptop. The tests build on each other. */
+/**
+ * A cluster from the rendered Helm chart, installed as docs/kubernetes.md says for a laptop. The tests build on each
+ * other.
+ */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { call, clusterView, underLoad, untilVoters } from "../deploy/kubernetes/support/clients.ts";

@@ -1,6 +1,6 @@
 /**
- * A node that was held still while streams were deleted, and some created again: who names them there, as soon as it goes on, is
- * answered for whatever has the name.
+ * A node is paused while streams are deleted, and some created again. As soon as it resumes, requests by name must get
+ * the stream that now has that name.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -36,13 +36,13 @@ async function ask(node: ClusterNode, rpc: string, request: object): Promise<Ans
   return (await response.json()) as Answer;
 }
 
-test("a node that lags answers for whatever has a name", { timeout }, async () => {
+test("a lagging node answers for the stream that currently has a name", { timeout }, async () => {
   const { factor } = await Machine.look();
   await withCluster({ nodes: 3 }, async ({ nodes }) => {
     const [a, , c] = nodes;
     const one = present(a, "there are three");
     const held = present(c, "there are three");
-    // A new stream may be placed on the node that is held. Only an append with a producer is then sent to the next leader.
+    // A new stream may be placed on the paused node. Only an append with a producer is then sent to the next leader.
     const producer = { id: Buffer.alloc(16, 1).toString("base64") };
     const append = async (stream: string) =>
       present(
@@ -52,7 +52,7 @@ test("a node that lags answers for whatever has a name", { timeout }, async () =
     const asked = kinds.flatMap((kind) => [true, false].map((isAgain) => ({ ...kind, isAgain })));
     const names = asked.map(({ what, isAgain }) => `${what}-${isAgain ? "again" : "deleted"}`);
     await Promise.all(names.map(append));
-    // It knows them all, and has their records.
+    // The node knows all the streams, and has their records.
     for (const name of names)
       await ask(held, "LogService/Read", { stream: name, consistency: "CONSISTENCY_LINEARIZABLE" });
     held.pause();
@@ -63,7 +63,7 @@ test("a node that lags answers for whatever has a name", { timeout }, async () =
       assert.notEqual(deleted.streamId, undefined, JSON.stringify(deleted));
       now.set(name, isAgain ? await append(name) : undefined);
     }
-    // They wait for it to go on, and are the first that it sees.
+    // These requests wait for the node to resume, and are the first that it sees.
     const answers = asked.map(({ rpc, request }, at) => ask(held, rpc, request(names[at] ?? "")));
     await new Promise((resolve) => setTimeout(resolve, 200));
     const sinceMs = performance.now();

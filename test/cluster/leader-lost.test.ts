@@ -1,6 +1,6 @@
 /**
- * Leaders end in the middle of appends that go through other nodes: with a producer each batch is stored once, in order;
- * without one the answer says whether it may be sent again.
+ * Leaders die during appends that other nodes have forwarded. With a producer, each batch is stored once and in order.
+ * Without one, the error says whether the batch may be sent again.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
@@ -88,20 +88,20 @@ async function valuesIn(node: ServedNode): Promise<string[]> {
   return values;
 }
 
-/** All nodes have the same, by their digests. */
+/** Checks that all nodes have the same digests. */
 async function settled(): Promise<void> {
   await until(() => nodes.every((node) => node.has(stream)));
   await until(async () => new Set(await Promise.all(nodes.map((node) => node.digest(stream)))).size === 1);
 }
 
-/** A node that a client may talk to all the time: it is not the leader now, and does not end while it is not. */
+/** A node that stays available to a client: it is not the leader now, and only leaders are killed. */
 const others = async () => {
   const leads = await leader();
   return nodes.filter((node) => node !== leads);
 };
 
-describe("a producer whose leader ends", () => {
-  test("stores each batch once and in order, by each protocol and another node", { timeout }, async () => {
+describe("a producer whose leader dies", () => {
+  test("stores each batch once and in order, over each protocol and through another node", { timeout }, async () => {
     const protocols: Protocol[] = ["gRPC", "gRPC-Web", "Connect", "Connect JSON"];
     const acknowledged = new Map<Protocol, string[]>(protocols.map((protocol) => [protocol, []]));
     let isOver = false;
@@ -135,7 +135,7 @@ describe("a producer whose leader ends", () => {
     }
   });
 
-  test("keeps its order in a stream of appends by another node", { timeout }, async () => {
+  test("keeps its order in an AppendStream call through another node", { timeout }, async () => {
     const [one] = await others();
     const client = clientOf(present(one, "two do not lead"), "gRPC");
     let acknowledged = 0;
@@ -173,8 +173,8 @@ describe("a producer whose leader ends", () => {
   });
 });
 
-describe("who appends without a producer", () => {
-  test("is told what became of each append, and what is told holds", { timeout }, async () => {
+describe("a client without a producer", () => {
+  test("gets a true outcome for each append", { timeout }, async () => {
     const [one, two] = await others();
     const outcomes = new Map<string, "there" | "not there" | "unknown">();
     let isOver = false;

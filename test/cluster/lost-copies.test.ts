@@ -1,6 +1,6 @@
 /**
- * Two of five disks are lost for good: streams with two of their three copies there continue with the third one, when an operator
- * accepts the loss, and the lost disks never count again.
+ * Two of five disks are permanently lost. Once an operator accepts the loss, streams that had two of their three copies
+ * there continue with the third, and the lost disks never count again.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -49,7 +49,7 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
     const again = await run(asked, ["cluster", "recover", "d", "e", "--accept-loss"]);
     assert.match(again.stdout, /^No stream has lost a majority/);
 
-    // The disks were not lost after all: together they are a majority of these streams as they were.
+    // The disks were not lost after all. Together they are a majority of these streams' old voters.
     for (const node of lost) node.start();
     await until(() => lost.every(({ output }) => output.includes("was declared lost by")));
     await append(other, names, "third", 2);
@@ -61,7 +61,7 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
     fs.rmSync(fresh.data, { recursive: true });
     fresh.start();
     await fresh.ready();
-    // It may answer that the node has not caught up yet. Then that follows by itself.
+    // It may answer that the node has not caught up yet. The change then completes by itself.
     await runCli(asked.url, ["cluster", "add", "d"]);
     await untilSaid(asked, "d is a voter", ({ cluster: told }) => told?.voters.includes("d") === true);
   });
@@ -112,7 +112,7 @@ test("streams with one copy continue when other nodes have the addresses of the 
   });
 });
 
-/** Appends the record at `offset` of each stream, and tries again where nobody knows whether it was stored. */
+/** Appends the record at `offset` to each stream, and retries if the outcome is unknown. */
 async function append({ url }: ClusterNode, names: readonly string[], text: string, offset: number): Promise<void> {
   const { client, close } = connectTo(url);
   const records = [{ value: new TextEncoder().encode(text) }];

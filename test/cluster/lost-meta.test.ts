@@ -1,5 +1,6 @@
 /**
- * A node's disk has lost even which cluster it is of: the seeds tell, and it fetches the cluster's own log anew.
+ * Corruption has destroyed even the cluster id on a node's disk. The node learns it from its seeds, and fetches `_meta`
+ * again.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -13,8 +14,8 @@ const timeout = 120_000;
 /** In the first batch, which names the cluster. */
 const firstBatchAt = 200;
 
-describe("the beginning of the cluster's own log is lost", () => {
-  test("on a node that began the cluster: it is of the same one again, and all nodes have the same", {
+describe("the start of _meta is lost", () => {
+  test("on a node that bootstrapped the cluster: it rejoins, and all nodes have the same data", {
     timeout,
   }, async () => {
     await withCluster({ nodes: 3, args }, async (cluster) => {
@@ -25,7 +26,7 @@ describe("the beginning of the cluster's own log is lost", () => {
     });
   });
 
-  test("on a node that had joined: it is of the same one again, and all nodes have the same", { timeout }, async () => {
+  test("on a node that had joined: it rejoins, and all nodes have the same data", { timeout }, async () => {
     await withCluster({ nodes: 3, voters: 1, args }, async (cluster) => {
       const [first, , last] = cluster.nodes;
       assert.ok(first && last);

@@ -1,6 +1,6 @@
 /**
- * A majority of the disks is lost for good: what is left goes on in a cluster of its own, which others join, and which those
- * that come back after all are not of.
+ * A majority of the disks is permanently lost. The survivor continues as a new cluster, which other nodes join. Old
+ * nodes that come back after all don't belong to it.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -9,12 +9,12 @@ import { until } from "../support/until.ts";
 import { withCluster } from "./support/cluster.ts";
 import type { ClusterNode } from "./support/node-process.ts";
 
-test("the one that is left goes on with what it has, and grows", { timeout: 120_000 }, async () => {
+test("the survivor continues with its data, and grows", { timeout: 120_000 }, async () => {
   await withCluster({ nodes: 4, voters: 3, start: 3 }, async (cluster) => {
     const [left, lost, fresh] = [cluster.node("a"), cluster.node("b"), cluster.node("d")];
     const lines = Array.from({ length: 500 }, (_, i) => `line ${i}\n`);
     await done(lost, ["append", "s", "--quiet"], lines.join(""));
-    // So it is not only a majority that has them.
+    // Makes sure that every node has the records, not only a majority.
     assert.equal(await done(left, ["read", "s", "--at-least-offset", "500"]), lines.join(""));
     await Promise.all(cluster.nodes.map((node) => node.end("SIGKILL")));
 

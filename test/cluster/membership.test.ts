@@ -1,6 +1,4 @@
-/**
- * Nodes that find each other, begin a cluster or join one, over real sockets, in one process.
- */
+/** Nodes that find each other and bootstrap or join a cluster, over real sockets, in one process. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import * as net from "node:net";
@@ -43,7 +41,7 @@ describe("nodes that find each other", () => {
   const addresses = (...some: MemberNode[]) => some.map(({ address }) => address);
   const clusterOf = (node: MemberNode) => node.membership.clusterId;
 
-  test("three fresh nodes that know one of them begin a cluster, all three, and gossip sees them", {
+  test("three new nodes with one seed bootstrap a cluster together, and gossip sees them", {
     timeout,
   }, async () => {
     const a = await start("a", { bootstrapExpect: 3 });
@@ -53,12 +51,16 @@ describe("nodes that find each other", () => {
     const found = await Promise.all([a, b, c].map(({ membership }) => membership.found));
     assert.equal(new Set(found.map((one) => JSON.stringify(one))).size, 1);
     const [one] = found;
-    assert.equal(one?.kind, "made");
-    assert.deepEqual(one?.kind === "made" && one.replicas.map((replica) => replica.split("/")[0]), ["a", "b", "c"]);
+    assert.equal(one?.kind, "bootstrapped");
+    assert.deepEqual(one?.kind === "bootstrapped" && one.replicas.map((replica) => replica.split("/")[0]), [
+      "a",
+      "b",
+      "c",
+    ]);
     await until(() => [a, b, c].every(({ alive }) => alive.join() === "a,b,c"));
   });
 
-  test("one that is killed at any step of it and comes back is of the same cluster", { timeout }, async () => {
+  test("a node that is killed at any step of the bootstrap comes back in the same cluster", { timeout }, async () => {
     let kills = 0;
     for (let calls = 0; ; calls++) {
       const at = (id: string) => ({ folder: `${folder}/${calls}/${id}` });
@@ -80,7 +82,7 @@ describe("nodes that find each other", () => {
     assert.ok(kills >= 5, `it was killed at ${kills} steps`);
   });
 
-  test("one that is fresh joins the cluster that it finds, and has what makes _meta", { timeout }, async () => {
+  test("a new node joins the cluster that it finds, and gets the first batch of _meta", { timeout }, async () => {
     let open: () => void = () => {};
     const opensAfter = new Promise<void>((resolve) => {
       open = resolve;
@@ -90,10 +92,12 @@ describe("nodes that find each other", () => {
     const b = await start("b", { bootstrapExpect: 2, seeds: addresses(a) });
     const c = await start("c", { bootstrapExpect: 2, seeds: addresses(a, b) });
     const d = await start("d", { role: "observer", seeds: addresses(a) });
-    // Two fresh ones that see each other could begin another one: they wait for the one that is there.
+    // Two new nodes that see each other could bootstrap another cluster. They must wait for the existing one.
     await until(() => [b, c].every(({ alive }) => alive.join() === "a,b,c"));
     await until(() =>
-      [b, c].every((node) => node.said(/^Cannot join cluster .* yet: .*has not created its catalogue _meta yet/) === 1),
+      [b, c].every(
+        (node) => node.timesLogged(/^Cannot join cluster .* yet: .*has not created its catalogue _meta yet/) === 1,
+      ),
     );
     assert.deepEqual([b, c].map(clusterOf), [undefined, undefined]);
     open();
@@ -101,7 +105,7 @@ describe("nodes that find each other", () => {
     for (const found of joined) {
       assert.deepEqual(found, {
         ...{ kind: "joined", clusterId: made.clusterId },
-        ...{ voters: made.kind === "made" && made.replicas },
+        ...{ voters: made.kind === "bootstrapped" && made.replicas },
         birth: {
           checkpoint: new TextEncoder().encode(`cluster ${made.clusterId}`),
           ...{ startOffset: 0, appendTimeMicros: 7 },
@@ -113,7 +117,7 @@ describe("nodes that find each other", () => {
     assert.equal(a.membership.addressOf("d"), `http://${d.address}`);
   });
 
-  /** A node that began a cluster, and one that joined it; both see both. */
+  /** A node that bootstrapped a cluster and one that joined it. Each sees the other. */
   async function twoOfOne() {
     const a = await start("a", { bootstrapExpect: 1 });
     await a.membership.found;
@@ -123,7 +127,7 @@ describe("nodes that find each other", () => {
     return { a, b };
   }
 
-  test("one that comes back is of its cluster at once, with another address too, and one that leaves has left", {
+  test("a restarted node rejoins at once, even at another address, and one that leaves is shown as left", {
     timeout,
   }, async () => {
     const { a, b } = await twoOfOne();
@@ -142,7 +146,9 @@ describe("nodes that find each other", () => {
     forget();
   });
 
-  test("two halves that start apart stay two clusters, and who sees both joins neither", { timeout }, async () => {
+  test("two halves that start apart stay two clusters, and a node that sees both joins neither", {
+    timeout,
+  }, async () => {
     const a = await start("a", { bootstrapExpect: 2 });
     const b = await start("b", { bootstrapExpect: 2, seeds: addresses(a) });
     const c = await start("c", { bootstrapExpect: 2 });
@@ -154,15 +160,17 @@ describe("nodes that find each other", () => {
     await kill(b);
     const again = await start("b", { seeds: addresses(a, c) });
     const fresh = await start("e", { seeds: addresses(a, c) });
-    await until(() => fresh.said(/^The seeds belong to different clusters: .*This node joins neither/) === 1);
-    await until(() => again.said(/"c" at .* belongs to cluster .*: they don't exchange data\. Correct --seeds/) === 1);
+    await until(() => fresh.timesLogged(/^The seeds belong to different clusters: .*This node joins neither/) === 1);
+    await until(
+      () => again.timesLogged(/"c" at .* belongs to cluster .*: they don't exchange data\. Correct --seeds/) === 1,
+    );
     await until(() => again.alive.join() === "a,b");
     assert.equal(clusterOf(fresh), undefined);
     await until(() => [c, d].every(({ alive }) => alive.join() === "c,d"));
     assert.match(fresh.membership.waitsFor ?? "", /^Found 2 clusters and joins none of them: /);
   });
 
-  test("seeds by a name are asked for again while a node is alone, all that the name stands for", {
+  test("a seed name is resolved again while the node is alone, and all its addresses are probed", {
     timeout,
   }, async () => {
     const a = await start("a", { bootstrapExpect: 1 });
@@ -178,13 +186,13 @@ describe("nodes that find each other", () => {
     const b = await start("b", { seeds: [`nodes.test:${a.port}`], resolve });
     await until(() => asked > 4);
     assert.equal(clusterOf(b), undefined);
-    assert.equal(b.said(/^Cannot resolve the seed nodes\.test:\d+: no such name$/), 1);
+    assert.equal(b.timesLogged(/^Cannot resolve the seed nodes\.test:\d+: no such name$/), 1);
     answers = ["127.0.0.9", "127.0.0.1"];
     assert.equal((await b.membership.found).clusterId, clusterOf(a));
     await until(() => b.alive.length === 2);
   });
 
-  test("addresses of IPv6 do as well", { timeout }, async () => {
+  test("IPv6 addresses work too", { timeout }, async () => {
     const a = await start("a", { bootstrapExpect: 2, host: "::1" });
     const b = await start("b", { bootstrapExpect: 2, host: "::1", seeds: [`[::1]:${a.port}`] });
     const [one, other] = await Promise.all([a.membership.found, b.membership.found]);
@@ -193,26 +201,27 @@ describe("nodes that find each other", () => {
     assert.equal(a.membership.addressOf("b"), `http://[::1]:${b.port}`);
   });
 
-  test("an advertised address that nobody reaches is said, and when it is reached", { timeout }, async () => {
+  test("an unreachable advertised address is logged, and so is its recovery", { timeout }, async () => {
     const a = await start("a", { bootstrapExpect: 1 });
     const nobody = await start("x");
     await kill(nobody);
     const b = await start("b", { seeds: addresses(a), advertisePeer: nobody.address });
     const c = await start("c", { seeds: addresses(a), advertisePeer: a.address });
-    await until(() => b.said(/^Other nodes can't reach this node at .*\. Set --advertise-peer/) === 1);
-    await until(() => c.said(/Set --advertise-peer .* the node "a" answers there, not "c"\)$/) === 1);
-    for (const node of [b, c]) await until(() => node.said(new RegExp(nobody.address)) + node.said(/"a"/) > 0);
+    await until(() => b.timesLogged(/^Other nodes can't reach this node at .*\. Set --advertise-peer/) === 1);
+    await until(() => c.timesLogged(/Set --advertise-peer .* the node "a" answers there, not "c"\)$/) === 1);
+    for (const node of [b, c])
+      await until(() => node.timesLogged(new RegExp(nobody.address)) + node.timesLogged(/"a"/) > 0);
     const way = net.createServer((socket) => {
       const onward = net.connect(b.port, "127.0.0.1");
       for (const end of [socket, onward]) end.on("error", () => {});
       socket.pipe(onward).pipe(socket);
     });
     way.listen(nobody.port, "127.0.0.1");
-    await until(() => b.said(/^Node "a" at \S+ can reach this node at \S+ now$/) === 1);
+    await until(() => b.timesLogged(/^Node "a" at \S+ can reach this node at \S+ now$/) === 1);
     way.close();
   });
 
-  test("two nodes of one name are told so: the second one is not let in while the first one answers", {
+  test("of two nodes with one id, the second is rejected while the first answers, and both log it", {
     timeout,
   }, async () => {
     const a = await start("a", { bootstrapExpect: 3 });
@@ -220,24 +229,26 @@ describe("nodes that find each other", () => {
     await until(() => a.membership.members().length === 2);
     const other = await start("b", { bootstrapExpect: 3, seeds: addresses(a), folder: `${folder}/other` });
     await until(
-      () => other.said(/^Stays out of the cluster for now: node "a" at .* rejected this one: two processes run as/) > 0,
+      () =>
+        other.timesLogged(/^Stays out of the cluster for now: node "a" at .* rejected this one: two processes run as/) >
+        0,
     );
-    await until(() => a.said(/^Two processes run as node "b": one at .*, another at .*\. Stop one/) === 1);
+    await until(() => a.timesLogged(/^Two processes run as node "b": one at .*, another at .*\. Stop one/) === 1);
     assert.equal(clusterOf(a), undefined);
-    // Where the first one is gone, the second one may have the name.
+    // Once the first one is gone, the second one may use the id.
     await kill(b);
     await until(() => a.membership.addressOf("b") === `http://${other.address}`);
     const c = await start("c", { bootstrapExpect: 3, seeds: addresses(a) });
     await Promise.all([a, other, c].map(({ membership }) => membership.found));
-    // In a cluster gossip knows the name, whoever is asked.
+    // Within a cluster, every member knows the id from gossip.
     await until(() => [a, other, c].every(({ alive }) => alive.join() === "a,b,c"));
     // A node that returns to its cluster only contacts its seeds.
     await kill(c);
     const back = await start("c", { seeds: addresses(a) });
     await until(() => back.alive.join() === "a,b,c");
     const third = await start("b", { seeds: addresses(back), folder: `${folder}/third` });
-    await until(() => third.said(/^Stays out of the cluster for now: node "c" at .* rejected this one/) === 1);
-    // By now it may have greeted others, of whom the seed told it: whoever answered last is named.
+    await until(() => third.timesLogged(/^Stays out of the cluster for now: node "c" at .* rejected this one/) === 1);
+    // By now it may have probed other nodes that the seed named. The message names the one that answered last.
     assert.match(
       third.membership.waitsFor ?? "",
       /^Stays out of the cluster for now: node "[ac]" at .* two processes run as node "b"/,
@@ -264,38 +275,40 @@ describe("nodes that find each other", () => {
         socket.on("connect", () => socket.destroy());
       });
 
-    test("stays out for good, whoever else is there and whatever address it gives", { timeout }, async () => {
+    test("stays out permanently, whichever nodes are up and whatever address it advertises", { timeout }, async () => {
       const { a, b } = await twoAndCopy();
       const copy = await startCopy({ seeds: addresses(a) });
-      await until(() => copy.said(out) === 1);
+      await until(() => copy.timesLogged(out) === 1);
       assert.match(copy.membership.waitsFor ?? "", out);
       for (const way of ["with an empty data folder", "--new-disk-id", "--keep-disk-id --accept-loss"]) {
         assert.ok(copy.membership.waitsFor?.includes(way), way);
       }
       await until(async () => !(await isReached(copy.port)));
-      assert.ok(a.said(/^The node at .* was started on a copy of the data folder of node "b", which runs at/) === 1);
+      assert.ok(
+        a.timesLogged(/^The node at .* was started on a copy of the data folder of node "b", which runs at/) === 1,
+      );
       await kill(copy);
       await kill(b);
-      // Nobody has the name now, and the copy has another address, then the one of the original, and then no seeds.
+      // No process has the id now. The copy starts with another address, then with the original's, then without seeds.
       for (const options of [{ seeds: addresses(a) }, { seeds: addresses(a), port: b.port }, {}]) {
         const again = await startCopy(options);
-        assert.equal(again.said(out), 1);
+        assert.equal(again.timesLogged(out), 1);
         await until(async () => !(await isReached(again.port)));
         await kill(again);
       }
       const back = await start("b", { seeds: addresses(a) });
-      await back.membership.letIn;
-      assert.equal(back.said(out), 0);
+      await back.membership.becameActive;
+      assert.equal(back.timesLogged(out), 0);
     });
 
-    test("stays out, too, where its settings name the address of the original", { timeout }, async () => {
+    test("stays out if its settings name the address of the original", { timeout }, async () => {
       const { a, b } = await twoAndCopy();
       const copy = await startCopy({ seeds: addresses(a), advertisePeer: b.address });
-      await until(() => copy.said(out) === 1);
+      await until(() => copy.timesLogged(out) === 1);
       await kill(copy);
     });
 
-    test("stays out, too, where both have one name with two addresses", { timeout }, async () => {
+    test("stays out if both advertise one host name with two addresses", { timeout }, async () => {
       const a = await start("a", { bootstrapExpect: 1, resolve });
       await a.membership.found;
       const b = await start("b", { seeds: addresses(a), host: "127.0.0.3" });
@@ -308,29 +321,29 @@ describe("nodes that find each other", () => {
         seeds: addresses(a),
         advertisePeer: `localhost:${b.port}`,
       });
-      await until(() => copy.said(out) === 1);
+      await until(() => copy.timesLogged(out) === 1);
 
       async function resolve(host: string): Promise<readonly string[]> {
         return host === "localhost" ? ["127.0.0.2", "127.0.0.3"] : [host];
       }
     });
 
-    test("ends once it meets its original, if it came in while that was out of reach", { timeout }, async () => {
+    test("exits when it finds its original, if it got in while that was unreachable", { timeout }, async () => {
       const { a, b } = await twoAndCopy();
       let isCut = true;
       const resolve = async () => (isCut ? Promise.reject(new Error("no such name")) : ["127.0.0.1"]);
       const copy = await startCopy({ seeds: [`nodes.test:${a.port}`], resolve });
-      await copy.membership.letIn;
+      await copy.membership.becameActive;
       isCut = false;
-      await until(() => copy.said(out) === 1);
-      assert.equal(b.said(out), 0);
+      await until(() => copy.timesLogged(out) === 1);
+      assert.equal(b.timesLogged(out), 0);
       await until(() => a.membership.addressOf("b") === `http://${b.address}`);
       await kill(copy);
-      assert.equal((await startCopy({ seeds: addresses(a) })).said(out), 1);
+      assert.equal((await startCopy({ seeds: addresses(a) })).timesLogged(out), 1);
     });
   });
 
-  test("a data folder that exists once is let in, wherever it is moved and whoever has its old address", {
+  test("a data folder that exists only once is admitted, wherever it moves and whichever node has its old address", {
     timeout,
   }, async () => {
     const { a, b } = await twoOfOne();
@@ -340,52 +353,52 @@ describe("nodes that find each other", () => {
     await c.membership.found;
     await fs.rename(`${folder}/b`, `${folder}/moved`);
     const moved = await start("b", { seeds: addresses(a, c), folder: `${folder}/moved` });
-    await moved.membership.letIn;
+    await moved.membership.becameActive;
     const isThere = new RegExp(`^Node "b" at ${moved.address} (is up|has restarted or changed its address)`);
-    await until(() => a.said(isThere) > 0 && c.said(isThere) > 0);
-    // The process that had the folder still runs, as on a host that has lost the volume to another one.
+    await until(() => a.timesLogged(isThere) > 0 && c.timesLogged(isThere) > 0);
+    // The old process still runs, as on a host whose volume was moved to another one.
     await fs.rename(`${folder}/moved`, `${folder}/volume`);
     const next = await start("b", { seeds: addresses(a, c), folder: `${folder}/volume` });
-    await until(() => next.said(/^Stays out of the cluster for now: .* two processes run as node "b"/) === 1);
+    await until(() => next.timesLogged(/^Stays out of the cluster for now: .* two processes run as node "b"/) === 1);
     await kill(moved);
-    await next.membership.letIn;
+    await next.membership.becameActive;
   });
 
-  test("a second process on a data folder that is in use ends, and the folder stays the node's", {
+  test("a second process on a data folder in use exits, and the first one keeps the folder", {
     timeout,
   }, async () => {
     const { a, b } = await twoOfOne();
     const second = await start("b", { seeds: addresses(a), folder: `${folder}/b` });
     await until(
-      () => second.said(/^The data folder .* is in use by another process, which other nodes reach at/) === 1,
+      () => second.timesLogged(/^The data folder .* is in use by another process, which other nodes reach at/) === 1,
     );
     await kill(second);
     await kill(b);
-    await (await start("b", { seeds: addresses(a) })).membership.letIn;
+    await (await start("b", { seeds: addresses(a) })).membership.becameActive;
   });
 
-  test("clocks far apart are told of", { timeout }, async () => {
+  test("a large clock skew is logged", { timeout }, async () => {
     const a = await start("a", { bootstrapExpect: 1, aheadSeconds: -5 });
     const b = await start("b", { seeds: addresses(a), aheadSeconds: -4.5 });
     const c = await start("c", { seeds: addresses(a) });
     await Promise.all([b.membership.found, c.membership.found]);
     await until(
       () =>
-        c.said(
+        c.timesLogged(
           /^The clock of node "a" at .* is (4\.[5-9]|5\.0) s behind this node's\. Synchronize both with a time server$/,
         ) === 1,
     );
-    await until(() => a.said(/^The clock of node "c" at .* is (4\.[5-9]|5\.0) s ahead of this node's/) === 1);
-    assert.equal(a.said(/clock of node "b"/), 0);
+    await until(() => a.timesLogged(/^The clock of node "c" at .* is (4\.[5-9]|5\.0) s ahead of this node's/) === 1);
+    assert.equal(a.timesLogged(/clock of node "b"/), 0);
   });
 
-  test("an even number of voters is warned of", { timeout }, async () => {
+  test("an even number of voters causes a warning", { timeout }, async () => {
     const a = await start("a", { bootstrapExpect: 4 });
-    assert.equal(a.said(/^A cluster of 4 voters survives no more failures than one of 3/), 1);
+    assert.equal(a.timesLogged(/^A cluster of 4 voters survives no more failures than one of 3/), 1);
   });
 });
 
-describe("strangers at the peer port", () => {
+describe("unexpected callers at the peer port", () => {
   let folder = "";
   let node: MemberNode;
 
@@ -408,13 +421,13 @@ describe("strangers at the peer port", () => {
   for (const { name, bytes } of cases) {
     const isTold = !("Deno" in globalThis && bytes.startsWith("PRI"));
     const skip = unless(isTold, "on Deno a server is not told of frames that can't be read");
-    test(`${name}: refused, and named once`, { timeout, ...skip }, async () => {
+    test(`${name}: rejected, and logged once`, { timeout, ...skip }, async () => {
       for (let i = 0; i < 20; i++) await say(node.port, bytes);
-      await until(() => node.said(/^127\.0\.0\.1 (sent|requested) .* the peer port/) === 1);
+      await until(() => node.timesLogged(/^127\.0\.0\.1 (sent|requested) .* the peer port/) === 1);
     });
   }
 
-  test("a message that is none, and a node of another version: refused, and named once", { timeout }, async () => {
+  test("an invalid message, and a node of another version: rejected, and logged once", { timeout }, async () => {
     const session = new Http2Session(`http://${node.address}`);
     const transport = createConnectTransport({
       ...{ baseUrl: `http://${node.address}`, httpVersion: "2", sessionManager: session },
@@ -441,15 +454,15 @@ describe("strangers at the peer port", () => {
     }
     session.close();
     assert.equal(
-      node.said(
+      node.timesLogged(
         /^127\.0\.0\.1 sent a request to the peer port .*: it uses version 9 of the peer protocol, this node version 1$/,
       ),
       1,
     );
-    assert.equal(node.said(/^127\.0\.0\.1 (sent|requested) .* the peer port/), 1);
+    assert.equal(node.timesLogged(/^127\.0\.0\.1 (sent|requested) .* the peer port/), 1);
   });
 
-  test("what needs a cluster, before there is one, is to be asked again", { timeout }, async () => {
+  test("a request that needs a cluster gets a retryable error until there is one", { timeout }, async () => {
     const fresh = await MemberNode.start("b", { folder: `${folder}/b` });
     const session = new Http2Session(`http://${fresh.address}`);
     const transport = createConnectTransport({
@@ -461,7 +474,7 @@ describe("strangers at the peer port", () => {
   });
 });
 
-/** Says something to a port, and resolves when the connection is over. */
+/** Sends data to a port, and resolves when the connection has closed. */
 async function say(port: number, bytes: string): Promise<void> {
   const socket = net.connect(port, "127.0.0.1");
   socket.on("error", () => {});

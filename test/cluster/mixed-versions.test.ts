@@ -1,6 +1,6 @@
 /**
- * A rolling upgrade from the released version: a cluster of its nodes and of nodes of this version takes appends all the time,
- * loses none, and stores none twice that has a producer.
+ * A rolling upgrade from the released version. A cluster of both versions accepts appends throughout, loses none, and
+ * stores no producer's batch twice.
  */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
@@ -36,7 +36,7 @@ function releasedCommand(folder: string): string[] {
   return [process.execPath, path.join(folder, "src", "cli", "main.ts")];
 }
 
-/** Released nodes have no certificates, so a node that knows its callers must take other nodes without them. */
+/** Released nodes have no certificates, so a node that authenticates its callers must accept peers without one. */
 const openPeerPort = ["--insecure-no-tls", "--insecure-no-authentication"];
 
 const options = {
@@ -113,7 +113,7 @@ test("released and new nodes forward requests to each other, and store each batc
     await Promise.race([until(hasMore), ...producers.map(({ running }) => running)]);
   };
   await progress();
-  // Requests that are on their way meet a leader of the other version.
+  // Requests in flight arrive at a leader of the other version.
   await Promise.all([lead(current, "led-by-released"), lead(old, "led-by-new")]);
   await progress();
   for (const producer of producers) await producer.stop();
@@ -135,7 +135,10 @@ test("released and new nodes forward requests to each other, and store each batc
 
 /** More streams than nodes, each on one of them. */
 const streamsOnOneNode = 6;
-/** With these records, a batch has the size that the released version accepts at most: a message of 4 MiB has no room for it. */
+/**
+ * With these records, a batch has the largest size that the released version accepts. It doesn't fit into a message of
+ * 4 MiB.
+ */
 const largeValues = Array.from({ length: 8 }, (_, at) => String(at).repeat((512 << 10) - 16));
 const messageMaxBytes = 4 << 20;
 
@@ -226,7 +229,7 @@ test("the first access policy waits until the last node is upgraded", options, a
       stderr,
     );
   };
-  // The node that is asked names it, whichever version leads.
+  // The error names the old node, whichever version leads.
   for (const leader of [
     { id: "n2", url: old.url },
     { id: "n0", url: first.url },
@@ -247,7 +250,7 @@ test("the first access policy waits until the last node is upgraded", options, a
   const policy = { roles: {}, rules: [{ subject: "anonymous", allow: ["administer"] }] };
   for (const node of nodes) assert.deepEqual(JSON.parse(await shown(node)), { version: 1, policy });
 
-  // The released version can't come back, and lose the policy.
+  // The released version must not start again, because it would lose the policy.
   assert.equal(await nodes[2].end("SIGTERM"), 0);
   await endsBecauseOfMeta(start(2, released));
   nodes[2] = await start(2, cliCommand);
@@ -283,7 +286,7 @@ test("the first access token waits until the last node is upgraded", options, as
   const upgraded = await start(1, cliCommand);
   const created = await createToken();
   assert.equal(created.code, 0, created.stderr);
-  // The released version can't come back, and lose the tokens.
+  // The released version must not start again, because it would lose the tokens.
   assert.equal(await upgraded.end("SIGTERM"), 0);
   await endsBecauseOfMeta(start(1, released));
   await first.end("SIGKILL");
@@ -304,7 +307,7 @@ test("cursors and groups wait while a released node leads them, and none is lost
     [cliCommand, cliCommand, released].map((program, at) => start(at, program)),
   );
   assert.ok(first && second && old);
-  /** Runs a command until it says this: while a leader is elected, it may have to wait. */
+  /** Runs a command until it prints the expected text. It may have to wait for an election. */
   const says = async (node: NodeProcess, args: readonly string[], expected: RegExp, input?: string) => {
     let last = "";
     const isSaid = async () => {
@@ -329,7 +332,7 @@ test("cursors and groups wait while a released node leads them, and none is lost
   const { client, close } = connectTo(first.url);
   const received = client.consumers.receiveRecords({ stream: "orders", group: "billing" });
   await assert.rejects(received, /older version/);
-  // As any other stream, the released node has it.
+  // The released node holds it like any other stream.
   assert.equal(await old.end("SIGTERM"), 0, old.output());
   const upgraded = await start(2, cliCommand);
   await lead(upgraded, "_consumers");
@@ -342,7 +345,7 @@ test("cursors and groups wait while a released node leads them, and none is lost
   for (const node of [first, second, upgraded]) assert.equal(await node.end("SIGTERM"), 0, node.output());
 });
 
-test("a released node leaves the audit's stream alone, and gets it with all other streams", options, async () => {
+test("a released node ignores the audit stream, but replicates it like any other", options, async () => {
   const root = temporaryFolder();
   const released = releasedCommand(fs.mkdtempSync(path.join(root, "released-")));
   const known = await Credentials.create(path.join(root, "certs"));
@@ -375,7 +378,7 @@ test("a released node leaves the audit's stream alone, and gets it with all othe
     const entries = await storedEntries(first.url, admin);
     return entries.filter(({ operation }) => operation === "create").map(({ stream }) => stream);
   };
-  // A released node can't create the audit's stream.
+  // A released node can't create the audit stream.
   await ledBy("n0", "_meta");
   await create("a");
   await until(async () => (await created()).length === 1, output);
@@ -397,14 +400,14 @@ interface LoadPlace {
   readonly by: Protocol | "AppendStream";
 }
 
-/** Pause between the appends of a stream, which would take all the time of the nodes. */
+/** Pause between the appends of a stream, which would otherwise saturate the nodes. */
 const pipelinedEveryMs = 5;
 
 /** Appends numbered batches at one node, as a producer. */
 class ProducerLoad {
   readonly stream: string;
   readonly name: string;
-  /** Rejects if an append fails for good. */
+  /** Rejects if an append fails permanently. */
   readonly running: Promise<void>;
   acknowledged = 0;
   #isStopping = false;
@@ -465,7 +468,7 @@ class Writer {
     this.#running = this.#write();
   }
 
-  /** Resolves when so many more are acknowledged. */
+  /** Resolves when this many more are acknowledged. */
   async take(count: number): Promise<void> {
     const end = this.#acknowledged + count;
     await until(() => this.#acknowledged >= end);
@@ -495,7 +498,7 @@ class Writer {
   }
 }
 
-/** A released node ends when it reads an entry of a new kind. That may be just before or just after it is ready. */
+/** A released node exits when it reads an entry of a new kind. That may be just before or just after it is ready. */
 async function endsBecauseOfMeta(starting: Promise<NodeProcess>): Promise<void> {
   const output = await starting.then(
     async (node) => {

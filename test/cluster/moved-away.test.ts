@@ -1,5 +1,5 @@
 /**
- * Streams are moved away from a node and back: what it had of them goes, and comes again as another replica.
+ * Streams are moved away from a node and back. The node deletes its copies, and later gets them again as new replicas.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -16,15 +16,15 @@ import type { ClusterNode } from "./support/node-process.ts";
 import { lead, votesIn } from "./support/servers.ts";
 import { backMaxMs, passed } from "./support/under-load.ts";
 
-/** Of `large` each batch goes to a segment at once; `history` is in the journal only. */
+/** Each batch of `large` is written directly to a segment; `history` is only in the journal. */
 const [large, history] = ["large", "history"];
 const batches = 6;
 const valueBytes = 400_000;
 const changeMaxMs = 30_000;
-/** Voters change one after the other, and a log goes some seconds after that. */
+/** Voters change one at a time, and a log is deleted a few seconds after that. */
 const moveMaxMs = 90_000;
 
-test("a node that streams are moved away from gets its room back, and has them again as a new replica", {
+test("a node frees the space of streams that move away, and gets them back as a new replica", {
   timeout: 300_000,
 }, async () => {
   await withCluster({ nodes: 4 }, async (cluster) => {
@@ -38,9 +38,10 @@ test("a node that streams are moved away from gets its room back, and has them a
       load.abandon();
     }
     await agreed(nodes, large);
-    // Its own copy is the same. It can be read there while no other node answers.
+    // Its own copy is identical. That is what it serves while no other node answers.
     const away = await holderOfBoth(nodes);
-    // As the leader it knows that all of the log is committed. A follower may not have heard that yet when the others die.
+    // As the leader it knows that all of the log is committed. A follower may not have heard that yet when the others
+    // die.
     for (const stream of [large, history]) await lead(away, stream);
     const before = await Promise.all([large, history].map((stream) => finalLog(away, stream)));
     await Promise.all(cluster.others(away).map((node) => node.end("SIGKILL")));
@@ -70,7 +71,7 @@ async function moveAndBack({ nodes }: Cluster, load: Load): Promise<void> {
     await load.nextAck(backMaxMs);
     await readers.goOn();
   });
-  // A start finds that it has none of them, and asks for none.
+  // After a restart it has none of the streams, and fetches none.
   const told = away.output.length;
   await away.end("SIGKILL");
   away.start();
@@ -86,7 +87,7 @@ async function moveAndBack({ nodes }: Cluster, load: Load): Promise<void> {
   assert.doesNotMatch(away.output.slice(told), /was moved to other nodes/);
 }
 
-/** One who reads all of `large` again and again at a node, and one who follows both streams there. */
+/** One client reads all of `large` repeatedly at a node, and another tails both streams there. */
 class Readers {
   readonly failed: string[] = [];
   readonly #ending = new AbortController();
@@ -100,7 +101,7 @@ class Readers {
     this.#running = Promise.all([this.#loop(this.#read), this.#loop(this.#follow)]).then(() => {});
   }
 
-  /** Each is given something more. */
+  /** Each reader receives more records. */
   async goOn(): Promise<void> {
     const [reads, nextOffset] = [this.#reads, this.#nextOffset];
     await until(() => this.failed.length > 0 || (this.#reads > reads && this.#nextOffset > nextOffset));
@@ -143,7 +144,7 @@ class Readers {
   }
 }
 
-/** Readers at a node, none of which fails meanwhile. */
+/** Readers at a node. None of them may fail. */
 async function withReaders(node: ClusterNode, work: (readers: Readers) => Promise<void>): Promise<void> {
   const readers = new Readers(node);
   try {

@@ -1,6 +1,4 @@
-/**
- * A node comes back somewhere else.
- */
+/** A node comes back at another address. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { caughtUp } from "./support/judge.ts";

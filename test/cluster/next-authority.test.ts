@@ -14,10 +14,10 @@ import { cliCommand, type NodeProcess, startNode } from "../support/node-process
 const folder = temporaryFolder();
 const certs = path.join(folder, "certs");
 const read = (name: string) => fs.readFileSync(path.join(certs, name), "utf8");
-/** Each append needs both, and so their connection. */
+/** Each append needs both nodes, and so their connection. */
 const ids = ["n1", "n2"] as const;
 
-/** Runs a command as the page has it. */
+/** Runs a command as the page shows it. */
 async function run(command: string): Promise<void> {
   const tailrace = `tailrace() { ${cliCommand.map((word) => `'${word}'`).join(" ")} "$@"; }`;
   await promisify(execFile)("bash", ["-ec", `${tailrace}\n${command}`], { cwd: folder });
@@ -63,7 +63,7 @@ test("a cluster moves to another authority without a failed append", { timeout: 
   await load.appends(20);
   await load.stop();
 
-  // Nodes keep their connections to each other. A new one must work, too.
+  // Existing connections between nodes stay open. A new one must work too.
   await restart(0);
   load = new Load(nodes);
   await load.appends(20);
@@ -82,12 +82,15 @@ function optionsOf(id: string, peerPorts: readonly number[], at: number) {
   return { data: path.join(folder, id), args, ca: read("ca.crt") };
 }
 
-/** How often a node has begun to use changed files. */
+/** How often a node has reloaded changed files. */
 function reloads({ node, connections }: { node: NodeProcess; connections: string }): number {
   return node.output().split(`New connections ${connections} use the changed `).length - 1;
 }
 
-/** Appends through each node, and connects for each append. A failure is final, unless a slow machine has lost the leader for a moment. */
+/**
+ * Appends through each node, and connects for each append. A failure is final, unless a slow machine has lost the
+ * leader for a moment.
+ */
 class Load {
   #files: https.AgentOptions = {};
   #appended = 0;
@@ -106,7 +109,7 @@ class Load {
     this.#files = { ca: read("ca.crt"), cert: read("client-admin.crt"), key: read("client-admin.key") };
   }
 
-  /** Resolves after so many more appends. */
+  /** Resolves after this many more appends. */
   async appends(count: number): Promise<void> {
     const end = this.#appended + count;
     while (this.#appended < end) await Promise.race([pause(), this.#running]);

@@ -1,5 +1,6 @@
 /**
- * A node that comes back with an older copy of its data folder, as from a snapshot of its disk, and then another node dies.
+ * A node that comes back with an older copy of its data folder, as from a snapshot of its disk, and then another node
+ * dies.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -15,7 +16,7 @@ import { lead } from "./support/servers.ts";
 const stream = "s";
 const waitMaxMs = 60_000;
 
-test("a cluster goes on with a node that lost what it had stored, and loses nothing itself", {
+test("a cluster continues with a node that lost stored data, and loses nothing itself", {
   timeout: 240_000,
 }, async () => {
   await withCluster({ nodes: 3 }, async ({ nodes }) => {
@@ -28,7 +29,7 @@ test("a cluster goes on with a node that lost what it had stored, and loses noth
     fs.cpSync(restored.data, copy, { recursive: true });
     restored.start();
     await restored.ready();
-    // The leader counts the node for what it is about to lose.
+    // The leader counts the node's acknowledgement of the data that it is about to lose.
     await lead(first, stream);
     await append(first, "after the copy");
     await agreed(nodes, stream);
@@ -47,7 +48,7 @@ test("a cluster goes on with a node that lost what it had stored, and loses noth
   });
 });
 
-/** Appends a record once, however often that has to be tried. */
+/** Appends a record exactly once, however many tries that takes. */
 async function append({ url }: ClusterNode, value: string): Promise<void> {
   const { client, close } = connectTo(url);
   const records = [{ value: new TextEncoder().encode(value) }];

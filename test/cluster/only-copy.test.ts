@@ -1,5 +1,6 @@
 /**
- * A node with the only copy of a stream is removed. The stream has moved before, so new replicas know only voters of the past.
+ * A node with the only copy of a stream is removed. The stream has moved before, so new replicas know only former
+ * voters.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -12,7 +13,7 @@ import { lead, untilSaid, votesIn } from "./support/servers.ts";
 
 const stream = "single";
 
-test("the only copy of a stream is never given up without a word", { timeout: 400_000 }, async () => {
+test("the only copy of a stream is never abandoned silently", { timeout: 400_000 }, async () => {
   await withCluster({ nodes: 4, args: ["--voters-wanted", "5"] }, async (cluster) => {
     const holder = async () => {
       let found: ClusterNode[] = [];

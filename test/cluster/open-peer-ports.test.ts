@@ -1,4 +1,6 @@
-/** Peer ports without certificates: no web page can use them, and only nodes that are open to everybody have them. */
+/**
+ * Peer ports without certificates: no web page can use them, and only nodes that are open to everyone may have them.
+ */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { before, describe, test } from "node:test";
@@ -71,7 +73,7 @@ describe("a node does not start with an open peer port", () => {
     },
   ];
   for (const [at, { name, args, hasPolicy = false, says }] of cases.entries())
-    test(`${name}, unless this is said to be meant`, { timeout }, async () => {
+    test(`${name}, unless flags say that this is intended`, { timeout }, async () => {
       const data = path.join(folder, `data-${at}`);
       if (hasPolicy) await storePolicy(data, policy, []);
       const serve = [...cliCommand, "serve", "--data", data, "--listen", "127.0.0.1:0", ...args()];

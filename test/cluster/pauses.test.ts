@@ -1,6 +1,4 @@
-/**
- * Processes that are held still, and go on as if nothing had been.
- */
+/** Processes that are paused, and resume without noticing. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { backMaxMs, passed, underLoad } from "./support/under-load.ts";
@@ -8,8 +6,8 @@ import { backMaxMs, passed, underLoad } from "./support/under-load.ts";
 const timeout = 120_000;
 const pauseMs = 4_000;
 
-describe("a process that is held still (SIGSTOP) and let go", () => {
-  test("as the leader is replaced, and learns so when it goes on", { timeout }, async () => {
+describe("a process that is paused (SIGSTOP) and resumed", () => {
+  test("as the leader is replaced, and learns that when it resumes", { timeout }, async () => {
     await underLoad("leader paused", { nodes: 3 }, async ({ cluster, load, stream }) => {
       // Requests that arrive during the pause are answered before the node learns of the new leader.
       for (const node of cluster.nodes) load.readAt(node);
@@ -25,7 +23,7 @@ describe("a process that is held still (SIGSTOP) and let go", () => {
     });
   });
 
-  test("as a follower holds nobody up, and has all soon after it goes on", { timeout }, async () => {
+  test("as a follower delays no append, and catches up soon after it resumes", { timeout }, async () => {
     await underLoad("follower paused", { nodes: 3 }, async ({ cluster, load, stream }) => {
       const leader = await cluster.leaderOf(stream);
       for (const follower of cluster.others(leader)) {

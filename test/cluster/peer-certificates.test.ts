@@ -1,4 +1,4 @@
-/** A peer port with certificates serves the nodes of its cluster alone, and each only under its own name. */
+/** A peer port with certificates serves only the nodes of its cluster, and each only under its own id. */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
@@ -119,7 +119,7 @@ async function acl(...args: string[]): Promise<void> {
   assert.equal(code, 0, stderr);
 }
 
-test("the audit counts requests of others than nodes, and of nodes in the name of others", {
+test("the audit counts requests from non-nodes, and from nodes that use another node's id", {
   timeout: 60_000,
 }, async () => {
   const [port] = await freePorts("127.0.0.1", 1);
@@ -221,7 +221,7 @@ test("a node keeps its certificate when the files change to that of another node
   for (const [at, kind] of ["crt", "key"].entries()) writeFileSync(`${own}.${kind}`, before[at] ?? "");
 });
 
-/** Opens a call that lasts, as a follower does. */
+/** Opens a long-lived call, as a follower does. */
 function openSession({ cert, key }: CertificateFiles, hello: Uint8Array) {
   const own = { ca: authority.pem, cert: readFileSync(cert), key: readFileSync(key) };
   const connection = http2.connect(peerUrl, own);
@@ -237,7 +237,7 @@ function openSession({ cert, key }: CertificateFiles, hello: Uint8Array) {
   return { answered, closed };
 }
 
-test("a node at the address of another one answers for itself alone", { timeout: 120_000 }, async () => {
+test("a node at the address of another node is not mistaken for it", { timeout: 120_000 }, async () => {
   const ports = await freePorts("127.0.0.1", 2);
   const seeds = ports.map((port) => `127.0.0.1:${port}`).join(",");
   const start = async (id: string, port = 0) => {
@@ -322,7 +322,7 @@ describe("a node does not join", () => {
       await stranger.end("SIGTERM");
     });
 
-  test("and ends with the certificate of another node", { timeout: 60_000 }, async () => {
+  test("and exits with the certificate of another node", { timeout: 60_000 }, async () => {
     const stranger = serve("another", peerFlags(await authority.peer("n3"), authority));
     assert.equal(await stranger.ended, 1);
     assert.match(

@@ -1,5 +1,5 @@
 /**
- * Faults by chance, several at once, for a while: what nobody thought of. TAILRACE_TEST_FAULTS_S says how long.
+ * Random faults, several at once, to find cases that no directed test covers. TAILRACE_TEST_FAULTS_S sets the duration.
  */
 import { test } from "node:test";
 import { present } from "../../src/base/assert.ts";
@@ -14,10 +14,10 @@ import { passed, underLoad } from "./support/under-load.ts";
 const lastsS = Number(process.env["TAILRACE_TEST_FAULTS_S"] ?? 30);
 const faultMs = { least: 300, most: 4_000 };
 const restMs = { least: 100, most: 1_500 };
-/** Faults that are there at the same time, at most. */
+/** Most faults at the same time. */
 const atOnce = 2;
 
-/** Something that is wrong for a while; gives how it is made right. */
+/** Starts a fault, and returns the function that ends it. */
 type Fault = (cluster: Cluster, random: Seeded) => Promise<(() => void | Promise<void>) | undefined>;
 
 const killed: Fault = async (cluster, random) => {
@@ -60,7 +60,7 @@ const faults: Record<string, Fault> = {
   ...(whyNoCuts === undefined ? { cutOff, apart, oneWay } : {}),
 };
 
-test(`${lastsS} s of faults by chance, ${atOnce} at once: all that was said stays true`, {
+test(`${lastsS} s of random faults, ${atOnce} at once: all answers stay true`, {
   timeout: (lastsS + 120) * 1_000,
 }, async () => {
   const random = seeded(chooseSeed("which faults"), 16);
@@ -79,7 +79,7 @@ test(`${lastsS} s of faults by chance, ${atOnce} at once: all that was said stay
   });
 });
 
-/** Resolves when they are over, with how many of each kind there were. */
+/** Resolves when all faults are over, with the count of each kind. */
 async function faultsByChance(cluster: Cluster, random: Seeded): Promise<Map<string, number>> {
   const counts = new Map<string, number>();
   const end = performance.now() + lastsS * 1_000;
@@ -105,7 +105,7 @@ async function cut({ hosts }: Cluster, links: readonly Link[]): Promise<(() => P
   return () => hosts.mend(links);
 }
 
-/** Another fault may have ended and started it meanwhile. */
+/** Another fault may have killed and restarted it meanwhile. */
 function startAgain(node: ClusterNode): void {
   if (!node.isUp) node.start();
 }

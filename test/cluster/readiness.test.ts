@@ -1,6 +1,4 @@
-/**
- * What /readyz says to load balancers, and to whoever restarts one node after the other.
- */
+/** The answers of /readyz to load balancers and to rolling restarts. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { test } from "node:test";
@@ -32,7 +30,7 @@ test("a node is ready while its cluster has a leader, and after a restart when i
     });
     assert.deepEqual([...seen], [200]);
 
-    // Its disk is replaced: when it is ready again the next node can be stopped.
+    // Its disk is replaced. Once it is ready again, the next node can be stopped.
     fs.rmSync(leader.data, { recursive: true });
     leader.start();
     await leader.ready();

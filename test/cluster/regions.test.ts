@@ -1,6 +1,7 @@
 /**
- * fly.toml in three regions: voters in the primary one, observers at two edges, and links with the delays between them. Times are
- * compared with those delays, and with the same request in the primary region: that has the share of a busy machine.
+ * fly.toml in three regions: voters in the primary one, observers at two edges, and realistic delays between them.
+ * Times are compared with those delays, and with the same request in the primary region, which shows the overhead of a
+ * busy machine.
  */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
@@ -42,7 +43,7 @@ describe("three regions", { ...unless(whyNot === undefined, whyNot ?? "") }, () 
   });
   after(() => app.close());
 
-  test("machines outside the primary region are observers, and serve no strangers", { timeout }, async () => {
+  test("machines outside the primary region are observers, and serve no anonymous callers", { timeout }, async () => {
     await app.add(["fra1", "fra2", "fra3"]);
     await app.allPass();
     await app.ask("fra1", ({ log }) => log.append({ stream, records: [{}] }));
@@ -105,7 +106,7 @@ describe("three regions", { ...unless(whyNot === undefined, whyNot ?? "") }, () 
     }
   });
 
-  test("an edge that is cut off serves its copy, tells that it is old, fails its check, and catches up", {
+  test("an isolated edge serves its copy, reports that it is stale, fails its check, and catches up", {
     timeout,
   }, async () => {
     const others = app.machines.filter(({ id }) => id !== "sjc1").map(({ host }) => host.name);
@@ -118,14 +119,14 @@ describe("three regions", { ...unless(whyNot === undefined, whyNot ?? "") }, () 
     await app.hosts.cut(links);
     const cutMs = performance.now();
     const early = await read();
-    // The lag is absent only after the edge has given its upstream up.
+    // The lag is absent only after the edge has given up on its upstream.
     assert.ok(early.lagMs !== undefined || performance.now() - beforeCutMs > 500);
     const end = await append();
     await app.until(async () => {
       const sinceCutMs = performance.now() - cutMs;
       const { lagMs, ...answer } = await read();
       assert.equal(answer.highWatermark, highWatermark);
-      // Packets that were on their way still arrive, and a busy node handles them late.
+      // Packets in flight still arrive, and a busy node handles them late.
       assert.ok(lagMs === undefined || lagMs > sinceCutMs - 1000, `${lagMs} ms, ${sinceCutMs} ms after the cut`);
       return lagMs === undefined || lagMs > 2000;
     });

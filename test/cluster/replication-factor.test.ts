@@ -1,6 +1,4 @@
-/**
- * On how many nodes a stream is kept follows its setting as it is now, whoever leads it, and whoever leads the catalogue.
- */
+/** The number of a stream's replicas follows its current setting, whichever nodes lead the stream and the catalogue. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connectTo } from "../../src/cli/connection.ts";
@@ -9,11 +7,11 @@ import { withCluster } from "./support/cluster.ts";
 import { lead, serversAt } from "./support/servers.ts";
 
 const timeout = 180_000;
-/** So long a leader of the catalogue has had rounds enough to do what it should not. */
+/** Long enough for a leader of the catalogue to make a wrong change. */
 const roundsMs = 3_000;
 
 describe("the replication factor", () => {
-  test("is in force after it was changed, and stays so with each leader of the catalogue", { timeout }, async () => {
+  test("takes effect after a change, and stays in effect with each leader of the catalogue", { timeout }, async () => {
     await withCluster({ nodes: 3 }, async ({ nodes }) => {
       const [first] = nodes;
       assert.ok(first);

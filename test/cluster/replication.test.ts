@@ -46,7 +46,7 @@ describe("three replicas on sockets and disks", () => {
   };
   const digests = () => new Set(nodes.map(({ folder }) => folder.log(group)?.durableEnd.digest.join()));
 
-  test("one leads, appends are on all of them byte for byte", { timeout }, async () => {
+  test("one leads, and all have the appends byte for byte", { timeout }, async () => {
     await until(() => leaderOf() !== undefined);
     const leader = leaderOf();
     assert.ok(leader);

@@ -1,6 +1,4 @@
-/**
- * Nodes that stop in good order, one after the other, as at an upgrade.
- */
+/** Nodes that stop cleanly, one after the other, as in an upgrade. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defaultTriesMax } from "../../src/client/retry.ts";

@@ -1,6 +1,4 @@
-/**
- * Retention in a cluster: who leads a stream lets go what its settings do not keep, and all others what that says.
- */
+/** Retention in a cluster: a stream's leader trims what the settings don't retain, and the followers do the same. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -16,13 +14,13 @@ const timeout = 180_000;
 const args = ["--retention-interval", "1s"];
 const segmentMaxBytes = 1 << 20;
 const keptBytes = 2 * segmentMaxBytes;
-/** So large that each goes to a segment at once, and four fill one. */
+/** Large enough that each batch is written directly to a segment, and four fill one. */
 const valueBytes = 300_000;
 const rounds = 3;
 const aRound = 12;
 
-describe("what a stream's settings do not keep", () => {
-  test("goes on all nodes, whoever leads, and however often that changes", { timeout }, async () => {
+describe("data beyond a stream's retention", () => {
+  test("is removed on all nodes, however often the leader changes", { timeout }, async () => {
     await withCluster({ nodes: 3, args }, async ({ nodes }) => {
       const [first] = nodes;
       assert.ok(first);
@@ -43,7 +41,7 @@ describe("what a stream's settings do not keep", () => {
         assert.ok(leader);
         for (const name of ["by-bytes", "by-age"]) await lead(leader, name);
         for (let i = 0; i < aRound; i++) await Promise.all([append("by-bytes"), append("by-age")]);
-        // Each leads until it has let something go, and so have those that follow it.
+        // Each node leads until it and its followers have removed something.
         const before = begins;
         await until(() => nodes.every((node) => firstIndexOf(node, bytes) > before));
         begins = firstIndexOf(leader, bytes);
@@ -61,7 +59,7 @@ describe("what a stream's settings do not keep", () => {
     });
   });
 
-  test("goes from a stream with one voter, too, which nobody asks for anything after a start", {
+  test("is removed from a stream with one voter too, which gets no request after a start", {
     timeout,
   }, async () => {
     await withCluster({ nodes: 3, args }, async ({ nodes }) => {
@@ -83,7 +81,7 @@ describe("what a stream's settings do not keep", () => {
     });
   });
 
-  test("goes on all nodes when a client trims all records", { timeout }, async () => {
+  test("is removed on all nodes when a client trims all records", { timeout }, async () => {
     await withCluster({ nodes: 3 }, async ({ nodes }) => {
       const [first] = nodes;
       assert.ok(first);
@@ -107,13 +105,13 @@ function logsOf({ data }: ClusterNode, id: bigint | undefined): string[] {
   return files.map((file) => path.join(folder, file));
 }
 
-/** Index of the batch that the files of a stream begin with. */
+/** Index of the first batch in a stream's files. */
 function firstIndexOf(node: ClusterNode, id: bigint | undefined): number {
   return Math.min(...logsOf(node, id).map((file) => Number.parseInt(path.basename(file), 10)));
 }
 
 /** Bytes of a stream's files. */
 function storedIn(node: ClusterNode, id: bigint | undefined): number {
-  // One may go in between.
+  // A file may be deleted meanwhile.
   return logsOf(node, id).reduce((sum, file) => sum + (fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0), 0);
 }

@@ -1,6 +1,4 @@
-/**
- * Three nodes on real disks and sockets: any of them takes any request, whoever leads.
- */
+/** Three nodes on real disks and sockets. Each accepts any request, whichever node leads. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { after, before, describe, test } from "node:test";
@@ -61,7 +59,7 @@ async function leaderOf(name: string): Promise<ServedNode> {
   );
 }
 
-/** What a client that follows a stream is given, until the signal aborts. */
+/** The records that a tail of the stream receives, until the signal aborts. */
 function followed(url: string, stream: string, signal: AbortSignal): { values: string[]; ended: Promise<void> } {
   const { client, close } = connectTo(url);
   const values: string[] = [];
@@ -83,7 +81,7 @@ async function valuesAt(caller: Caller, stream: string): Promise<string[]> {
 }
 
 describe("any node", () => {
-  test("takes appends by every protocol, and reads give them on each", { timeout }, async () => {
+  test("accepts appends over every protocol, and every node returns them", { timeout }, async () => {
     const appended: string[] = [];
     const since = performance.now();
     for (const { node, all } of callers) {
@@ -101,8 +99,8 @@ describe("any node", () => {
   });
 });
 
-describe("who does not lead", () => {
-  test("refuses an append that is not to be passed on, and says who does", { timeout }, async () => {
+describe("a follower", () => {
+  test("rejects an append that must not be forwarded, and names the leader", { timeout }, async () => {
     await answer(first(0), "LogService/Append", { stream: "refusing", records: records("0") });
     const leader = await leaderOf("refusing");
     for (const { node, all } of callers) {
@@ -127,7 +125,7 @@ describe("who does not lead", () => {
     }
   });
 
-  test("tells the command line who does, or passes on", { timeout }, async () => {
+  test("names the leader to the command line, or forwards the request", { timeout }, async () => {
     const leader = await leaderOf("refusing");
     const { url } = present(
       nodes.find((node) => node !== leader),
@@ -149,7 +147,7 @@ describe("who does not lead", () => {
     }
   });
 
-  test("passes on fences, trims and settings, and shows at once what became of them", { timeout }, async () => {
+  test("forwards fences, trims and settings, and shows their effect at once", { timeout }, async () => {
     await answer(first(0), "LogService/Append", { stream: "changed", records: records("0", "1", "2") });
     for (const [at, { all }] of callers.entries()) {
       const [caller] = all;
@@ -181,7 +179,7 @@ describe("who does not lead", () => {
     }
   });
 
-  test("creates and deletes by way of the catalogue's leader, and knows it at once", { timeout }, async () => {
+  test("creates and deletes streams through the catalogue's leader, and shows that at once", { timeout }, async () => {
     for (const [at, { all, node }] of callers.entries()) {
       const [caller] = all;
       assert.ok(caller);
@@ -194,7 +192,7 @@ describe("who does not lead", () => {
       assert.equal(again?.["created"] ?? false, false);
       const { error: exists } = await other.call("StreamService/CreateStream", { name });
       assert.equal(exists?.detail?.reason, Reason.STREAM_EXISTS);
-      // Another node may not have heard of it: it asks before it says no.
+      // Another node may not know the stream yet. It asks the leader before it answers "not found".
       await answer(first((at + 2) % 3), "LogService/Append", { stream: name, records: records("0") });
       console.log(`a new stream took its first append after ${(performance.now() - sinceMs).toFixed(0)} ms`);
       const { error } = await caller.call("LogService/Read", { stream: `nothing/${node.id}` });
@@ -234,8 +232,8 @@ describe("a stream that nothing was appended to", () => {
   }
 });
 
-describe("a stream that others create in this moment", () => {
-  test("takes an append, whatever its settings are", { timeout }, async () => {
+describe("a stream that is being created through other nodes", () => {
+  test("accepts an append, whatever its settings are", { timeout }, async () => {
     for (let i = 0; i < 20; i++) {
       const name = `moment/${i}`;
       const request = { stream: name, records: records("0") };
@@ -248,7 +246,7 @@ describe("a stream that others create in this moment", () => {
 });
 
 describe("a read", () => {
-  test("of a follower has all that was acknowledged, when it is linearizable", { timeout }, async () => {
+  test("at a follower has every acknowledged record, if it is linearizable", { timeout }, async () => {
     for (let i = 0; i < 30; i++) {
       const [receipt] = await answer(first(i % 3), "LogService/Append", {
         stream: "fresh",
@@ -260,7 +258,7 @@ describe("a read", () => {
     }
   });
 
-  test("waits for an offset, and says what it has when that does not come", { timeout }, async () => {
+  test("waits for an offset, and reports the end of the stream if that offset doesn't come", { timeout }, async () => {
     for (let i = 0; i < 30; i++) {
       const [receipt] = await answer(first(i % 3), "LogService/Append", { stream: "own", records: records(String(i)) });
       const atLeastOffset = String(receipt?.["nextOffset"]);
@@ -277,13 +275,13 @@ describe("a read", () => {
         [error?.code, error?.detail?.reason, error?.detail?.nextOffset],
         ["unavailable", Reason.NOT_READY, 30n],
       );
-      // That nothing is there is said by the leader, or as it says.
+      // An empty result comes from the leader, or is confirmed by it.
       const past = await first(at).call("LogService/Read", { stream: "own", start: { offset: "31" } });
       assert.deepEqual([past.error?.code, past.error?.detail?.nextOffset], ["out_of_range", 30n]);
     }
   });
 
-  test("by REST chooses in the query", { timeout }, async () => {
+  test("over REST takes its consistency from the query", { timeout }, async () => {
     for (const { url } of nodes) {
       const sent = await fetch(`${url}/v1/streams/rest/records`, { method: "POST", body: "x" });
       const { nextOffset } = (await sent.json()) as { nextOffset: string };
@@ -298,7 +296,7 @@ describe("a read", () => {
 });
 
 describe("a stream that this node does not have", () => {
-  test("is created again with the settings that it has now, and with no others", { timeout }, async () => {
+  test("can be created again with its current settings, and with no others", { timeout }, async () => {
     for (const id of ids) {
       const name = `only/${id}`;
       cluster.place = () => [id];
@@ -316,7 +314,7 @@ describe("a stream that this node does not have", () => {
     }
   });
 
-  test("is read, followed, described and appended to all the same", { timeout }, async () => {
+  test("can still be read, tailed, described and appended to", { timeout }, async () => {
     cluster.place = () => ["a", "b"];
     await answer(first(0), "StreamService/CreateStream", { name: "elsewhere" });
     cluster.place = () => ids;
@@ -356,7 +354,7 @@ describe("a stream that this node does not have", () => {
     assert.deepEqual([below.error?.code, below.error?.detail?.logStart], ["out_of_range", 2n]);
   });
 
-  test("is in the list, with what the catalogue says where no node that has it answers", { timeout }, async () => {
+  test("is listed, with the catalogue's data if none of its nodes answers", { timeout }, async () => {
     const listed = async () => {
       const [page] = await answer(first(2), "StreamService/ListStreams", { prefix: "elsewhere" });
       return (page?.["streams"] ?? []) as { name: string; id: string; highWatermark?: string }[];
@@ -365,7 +363,7 @@ describe("a stream that this node does not have", () => {
     assert.equal(whole?.highWatermark, String(callers[2]?.all.length));
     const [a, b] = [cluster.peerUrls.get("a"), cluster.peerUrls.get("b")];
     assert.ok(a !== undefined && b !== undefined);
-    // Their addresses are forgotten, as if nobody knew where they are.
+    // Their addresses are removed, as if they were unknown.
     cluster.peerUrls.delete("a");
     cluster.peerUrls.delete("b");
     try {
@@ -376,7 +374,7 @@ describe("a stream that this node does not have", () => {
     }
   });
 
-  test("comes to it, goes from it, and comes back as another replica: who reads there is given no less than before", {
+  test("moves to it, away, and back as a new replica: its readers never get less than before", {
     timeout,
   }, async () => {
     const c = present(nodes[2], "there are three");
@@ -391,7 +389,7 @@ describe("a stream that this node does not have", () => {
       values.push(`${values.length}`);
       await answer(first(0), "LogService/Append", { stream: "moving", records: records(...values.slice(-1)) });
     };
-    /** By any means that asks no leader. */
+    /** Reads in every way that doesn't ask the leader. */
     const readsAll = async () => {
       const [read] = await answer(first(2), "LogService/Read", { stream: "moving", start: { earliest: true } });
       const batches = (read?.["batches"] ?? []) as unknown[];
@@ -411,7 +409,7 @@ describe("a stream that this node does not have", () => {
     await until(() => c.local.list({ prefix: "moving", limit: 1 }).streams.length === 1);
     const { id } = c.local.get("moving");
 
-    // The catalogue says that it is here: it begins empty, before it has heard of any leader.
+    // The catalogue places it here. The replica starts empty, before it has heard from a leader.
     await placed("a", "b", "c");
     await comesHere();
     assert.equal(c.driver.group(id)?.log.life, 0);
@@ -439,7 +437,7 @@ describe("a stream that this node does not have", () => {
       async () => (await c.digest("moving")) === (await present(nodes[0], "there are three").digest("moving")),
     );
 
-    // Deleted, nothing of it stays, nor of one that was let go.
+    // After the deletion nothing of it remains, nor of a stream that had moved away.
     await placed("a", "b");
     await c.local.leave(id);
     await answer(first(0), "StreamService/DeleteStream", { name: "moving" });

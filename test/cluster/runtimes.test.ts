@@ -1,6 +1,6 @@
 /**
- * One cluster of a node on Bun, one on Node and one on Deno: each takes every request, and each may lead. Node and Deno also with TLS and
- * access tokens, which other tests try on Bun.
+ * A cluster with one node each on Bun, Node and Deno. Each accepts every request, and each may lead. Node and Deno are
+ * also tested with TLS and access tokens, which other tests cover on Bun.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -23,7 +23,7 @@ after(() => {
   fs.rmSync(folder, { recursive: true, force: true });
 });
 
-test("nodes on Bun, Node and Deno are one cluster, and any two go on without the third", {
+test("nodes on Bun, Node and Deno form one cluster, and any two continue without the third", {
   ...unless(hasDeno, "npm did not install Deno"),
   timeout: 180_000,
 }, async () => {

@@ -1,6 +1,4 @@
-/**
- * Nodes whose seeds are of no use: names that no name server answers for, and ports for clients.
- */
+/** Nodes with useless seeds: names that no name server answers for, and API ports. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -14,11 +12,14 @@ import { useNameServer } from "./support/name-server.ts";
 import { ClusterNode } from "./support/node-process.ts";
 import { serversAt } from "./support/servers.ts";
 
-/** Three times as many as the node has threads. Each would hold one for 10 seconds, and the data folder could not be opened. */
+/**
+ * Three times as many names as the node has threads. If each blocked a thread for 10 s, the data folder could not be
+ * opened.
+ */
 const names = Array.from({ length: 48 }, (_, i) => `seed-${i}.example:8401`);
 const startMaxMs = 25_000;
 const appendMaxMs = 4_000;
-/** The names are asked for again and again meanwhile. */
+/** Meanwhile the node keeps trying to resolve the names. */
 const loadMs = 3_000;
 
 test("silent name servers hold up neither a start nor appends, and a seed that names a client port is reported", {

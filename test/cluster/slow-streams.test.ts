@@ -1,6 +1,4 @@
-/**
- * A follower that comes back to many streams, all of which went on without it.
- */
+/** A follower that comes back far behind in many streams. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { withCluster } from "./support/cluster.ts";
@@ -10,7 +8,7 @@ import { appendLarge, memoryOptions, Peaks } from "./support/memory.ts";
 const streams = Array.from({ length: 100 }, (_, i) => `stream-${i}`);
 
 test(
-  "a follower that is behind in a hundred streams costs who leads them no more memory than in one",
+  "a follower that is behind in a hundred streams costs their leader no more memory than in one",
   memoryOptions,
   async () => {
     await withCluster({ nodes: 3 }, async ({ nodes }) => {

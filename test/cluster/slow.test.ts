@@ -1,6 +1,4 @@
-/**
- * Followers that do not keep up: they hold nobody back, and neither they nor who leads keeps in memory what they lack.
- */
+/** Slow followers delay no append, and neither they nor the leader keep the backlog in memory. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { withCluster } from "./support/cluster.ts";
@@ -12,16 +10,16 @@ import { lead } from "./support/servers.ts";
 import { passed } from "./support/under-load.ts";
 
 const stream = "slow";
-/** Records, of about so many MiB. */
+/** The number of records, each of about 1 MiB. */
 const warmUp = 48;
 const behind = 160;
-/** A follower that is held still so long, and goes on for so long, again and again, is heard, and keeps up with little. */
+/** A follower that is repeatedly paused and resumed for these times stays connected, but falls behind. */
 const [stillMs, onMs] = [180, 20];
-/** Nobody waits for a slow follower: it would be as long as that one is slow. */
+/** Limit for an append. One that waited for the slow follower would take as long as that is slow. */
 const appendMaxMs = 3_000;
 
 test(
-  "a follower that does not keep up holds nobody back, and costs no node the memory of what it lacks, nor itself when it goes on",
+  "a slow follower delays no append, and no node keeps its backlog in memory, even while it catches up",
   memoryOptions,
   async () => {
     const { factor } = await Machine.look();
@@ -48,7 +46,7 @@ test(
   },
 );
 
-/** Holds a node still most of the time, until something is done; resolves with that. */
+/** Keeps a node paused most of the time until the work is done, and resolves with its result. */
 async function braked<T>(node: ClusterNode, work: Promise<T>): Promise<T> {
   let isDone = false;
   const end = () => {

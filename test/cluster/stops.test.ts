@@ -1,6 +1,4 @@
-/**
- * A node that is told to stop while clients have many appends in flight at it: all that it took is answered, truly.
- */
+/** A node is stopped while many appends are in flight at it. Every append that it accepted gets a true answer. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
@@ -18,21 +16,21 @@ import { lead } from "./support/servers.ts";
 
 const stream = "stopped";
 const timeout = 120_000;
-/** Appends that each protocol's clients have in flight, all the time. */
+/** The number of appends that each protocol's clients keep in flight. */
 const inFlight = 40;
-/** So many are answered before the node is told to stop. */
+/** This many are answered before the node is stopped. */
 const warmUp = 300;
 const graceMs = 8_000;
 /** Ending the process takes some time, too. */
 const lateMs = 1_000;
 
-/** What a client was told of an append. */
+/** The result of an append, as its client saw it. */
 type Told =
   | { readonly kind: "acknowledged"; readonly offset: number }
   | { readonly kind: "surely failed" | "fate unknown" | "not answered" };
 
 interface Sent {
-  /** No other has it. */
+  /** Unique to this append. */
   readonly value: string;
   readonly protocol: Protocol;
   readonly atMs: number;
@@ -41,7 +39,7 @@ interface Sent {
 
 describe("a node that stops (SIGTERM) with many appends in flight", () => {
   for (const which of ["the leader", "a follower, which passes them on"]) {
-    test(`answers each that it took: ${which}`, { timeout }, async () => {
+    test(`answers each append that it accepted: ${which}`, { timeout }, async () => {
       await withCluster({ nodes: 3 }, async ({ nodes }) => {
         const [first, second, third] = nodes;
         assert.ok(first && second && third);
@@ -60,7 +58,7 @@ describe("a node that stops (SIGTERM) with many appends in flight", () => {
     });
   }
 
-  test("that can't be committed answers that nobody knows what becomes of them, within its grace time", {
+  test("that can't be committed answers within its grace time that their outcome is unknown", {
     timeout,
   }, async () => {
     await withCluster({ nodes: 3, args: ["--shutdown-grace", `${graceMs / 1000}s`] }, async ({ nodes }) => {
@@ -94,7 +92,7 @@ async function createAt(node: ClusterNode): Promise<void> {
   close();
 }
 
-/** Appends at a node, many at once, until nobody is there any more. */
+/** Appends at a node, many at once, until the node is gone. */
 async function appendAt(node: ClusterNode, protocol: Protocol, sent: Sent[]): Promise<void> {
   const { client, close } = connect(protocol, node.url);
   let serial = 0;
@@ -122,13 +120,16 @@ function toldBy(error: unknown): Told {
   return { kind: nothingWritten ? "surely failed" : "fate unknown" };
 }
 
-/** Nobody listened. */
+/** The connection was refused. */
 function isRefused(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   return ("code" in error && error.code === "ECONNREFUSED") || isRefused(error.cause);
 }
 
-/** What was told is so, and all that the node took was answered: what came when it refused all is not there. */
+/**
+ * Checks that every answer is true, and that every accepted append was answered: those that the node rejected are not
+ * stored.
+ */
 function check(sent: readonly Sent[], log: readonly string[], stoppedAtMs: number): void {
   console.log(summary(sent, stoppedAtMs));
   assert.equal(new Set(log).size, log.length, "nothing is there twice");
@@ -145,7 +146,7 @@ function check(sent: readonly Sent[], log: readonly string[], stoppedAtMs: numbe
         break;
       default:
         assert.ok(atMs > stoppedAtMs, `${value} was not answered`);
-        // HTTP/1.1 has no way to say that a request which is on its way as the connection is closed was not looked at.
+        // HTTP/1.1 can't tell a client that a request was not processed if the connection closes while it is in flight.
         assert.notEqual(protocol, "gRPC", `${value} was not answered over HTTP/2`);
         assert.ok(!there.has(value), `${value} was not answered, and is there`);
     }
@@ -162,7 +163,7 @@ function summary(sent: readonly Sent[], stoppedAtMs: number): string {
   return lines.join("\n");
 }
 
-/** The values that nodes have, when that is settled: another append stands behind all that may still come true. */
+/** The final values on the nodes. One more append commits or discards everything that is still undecided. */
 async function valuesAt(nodes: readonly [ClusterNode, ClusterNode]): Promise<string[]> {
   const [node] = nodes;
   const { client, close } = connect("gRPC", node.url);

@@ -1,6 +1,4 @@
-/**
- * A node is started on a data folder of another cluster. Copies of a folder: copied-folders.test.ts.
- */
+/** A node is started on a data folder of another cluster. copied-folders.test.ts covers copies of a folder. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connectTo } from "../../src/cli/connection.ts";
@@ -13,7 +11,7 @@ import { serversAt } from "./support/servers.ts";
 const timeout = 120_000;
 
 describe("a node on a data folder", () => {
-  test("of another cluster: each side names the other, once, and keeps what it has", { timeout }, async () => {
+  test("of another cluster: each side logs the other once, and keeps its data", { timeout }, async () => {
     await withCluster({ nodes: 4, start: 3, voters: 3 }, async (cluster) => {
       const nodes = cluster.nodes.slice(0, 3);
       const [first, , moved] = nodes;
@@ -35,7 +33,7 @@ describe("a node on a data folder", () => {
           `"Node ."${node.id}." at ${node.peerAddress} belongs to cluster ${theirs}, this node to ${ours}: they don't exchange data`,
           "g",
         );
-      // Greeted once a second at the least until its own nodes have found it.
+      // It probes at least once a second until its own cluster's nodes have found it.
       await until(() => names(alone, ids.theirs, ids.ours).test(moved.output));
       await until(() => names(moved, ids.ours, ids.theirs).test(alone.output));
       await moved.ready();

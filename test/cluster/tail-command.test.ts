@@ -1,4 +1,4 @@
-/** `tailrace tail` at one node of a cluster, while another one is away. */
+/** `tailrace tail` at one node of a cluster, while another one is down. */
 import assert from "node:assert/strict";
 import * as path from "node:path";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ import { temporaryFolder } from "../support/data-folder.ts";
 import { cliCommand, ServerProcess } from "../support/node-process.ts";
 import { until } from "../support/until.ts";
 
-test("streams whose only copy is away don't hold up the others, and go on when it is back", {
+test("streams whose only copy is down don't hold up the others, and resume when it is back", {
   timeout: 400_000,
 }, async () => {
   const folder = temporaryFolder();

@@ -1,6 +1,4 @@
-/**
- * TLS between nodes: a cluster moves to it while it serves, and its peer port then takes nodes of the cluster alone.
- */
+/** TLS between nodes: a cluster switches to it while it serves, and its peer ports then accept only its own nodes. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -17,10 +15,10 @@ import { caughtUp } from "./support/judge.ts";
 import type { ClusterNode, NodeOptions } from "./support/node-process.ts";
 import { type Scene, underLoad } from "./support/under-load.ts";
 
-/** How many clients a load has. */
+/** The number of clients in a load. */
 const clients = 12;
 
-/** As docs/security.md has it, with rules for the clients of this test. */
+/** As in docs/security.md, with rules for the clients of this test. */
 const policy = {
   rules: [
     { subject: "anonymous", allow: ["append", "read", "create", "configure", "delete"], streams: ["*"] },
@@ -36,7 +34,7 @@ test("a cluster moves to TLS and an access policy as docs/security.md says, whil
   const authority = await TestAuthority.create(temporaryFolder());
   const file = path.join(temporaryFolder(), "policy.json");
   fs.writeFileSync(file, JSON.stringify(policy));
-  // Only nodes may ask at the peer port, as the test does when it compares their logs.
+  // Only nodes may call the peer port, which the test does to compare their logs.
   useCredentials({ ca: authority.ca, ...(await authority.peer("test")) });
   const { certificate: cert, key } = await authority.make({ kind: "client", name: "load", roles: [] });
   const admin = authority.write("admin", await authority.make({ kind: "client", name: "admin", roles: ["admin"] }));
@@ -59,7 +57,7 @@ test("a cluster moves to TLS and an access policy as docs/security.md says, whil
     for (const node of nodes) certificates.set(node, await flagsOf(node, authority));
     const withCertificates = (node: ClusterNode, ...more: string[]) => [...(certificates.get(node) ?? []), ...more];
 
-    // Where nodes have no hosts of their own, only this machine reaches them.
+    // Without separate hosts, only this machine can reach the nodes.
     const isRejected = !isLoopback(first.host.ipv4);
     if (isRejected) assert.match(await acl(first, "set", file), /Start .* with --peer-cert, --peer-key and --peer-ca/);
     await restartAll(scene, (node) => ({ args: withCertificates(node, "--tls-mode", "optional") }));

@@ -1,6 +1,4 @@
-/**
- * A follower that is away while the others trim a stream, and let go the files that it would have gone on with.
- */
+/** A follower is down while the others trim a stream and delete the files that it would need to catch up. */
 import assert from "node:assert/strict";
 import * as crypto from "node:crypto";
 import * as fs from "node:fs";
@@ -20,7 +18,7 @@ import type { ClusterNode } from "./support/node-process.ts";
 import { lead } from "./support/servers.ts";
 
 const segmentMaxBytes = 1 << 20;
-/** So large that each goes to a segment at once, and four fill one. */
+/** Large enough that each batch is written directly to a segment, and four fill one. */
 const valueBytes = 300_000;
 const before = 3;
 const meanwhile = 21;
@@ -29,7 +27,7 @@ const streams = [
   { name: "by-retention", trims: false, settings: { retentionBytes: BigInt(2 * segmentMaxBytes) } },
 ];
 
-test("a follower that the log start has passed begins anew at a checkpoint, and holds and serves what the others do", {
+test("a follower behind the log start restarts at a checkpoint, and then holds and serves the same data as the others", {
   timeout: 120_000,
 }, async () => {
   const args = ["--retention-interval", "1s"];
@@ -85,7 +83,7 @@ async function append({ log }: Client, stream: string, count: number): Promise<v
     await log.append({ stream, records: [{ value: new Uint8Array(valueBytes).fill(i) }] });
 }
 
-/** All that a node gives of a stream, from where it says that it begins. */
+/** Everything that a node returns of a stream, from its log start. */
 async function readAll(node: ClusterNode, stream: string) {
   const { client, close } = connectTo(node.url);
   try {
@@ -112,7 +110,7 @@ function sha256(bytes: Uint8Array): string {
   return crypto.createHash("sha256").update(bytes).digest("hex");
 }
 
-/** Index of the batch that the files of a stream begin with. */
+/** Index of the first batch in a stream's files. */
 function firstIndexOf({ data }: ClusterNode, id: bigint | undefined): number {
   const folder = path.join(data, "groups", `${id}`);
   const files = fs.readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".log"));

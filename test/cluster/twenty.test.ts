@@ -1,6 +1,4 @@
-/**
- * Many nodes: how long it takes them to agree that one is dead.
- */
+/** How long many nodes take to agree that one is dead. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServerState } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";

@@ -1,6 +1,7 @@
 /**
- * Which features rule out a downgrade, as docs/upgrades.md lists them: each is used, `cluster status` is asked, and the released version
- * is started on the data folder. upgrade-rolling.test.ts has what takes a cluster.
+ * The features that rule out a downgrade, as docs/upgrades.md lists them. Each test uses a feature, checks `cluster
+ * status`, and starts the released version on the data folder. upgrade-rolling.test.ts covers the cases that need a
+ * cluster.
  */
 import assert from "node:assert/strict";
 import * as path from "node:path";
@@ -117,7 +118,7 @@ async function stop(node: NodeProcess): Promise<void> {
   assert.equal(await node.end("SIGTERM"), 0, node.output());
 }
 
-/** A segment of `_meta` ends after a week, so this runs the node's streams by a clock that skips weeks. */
+/** A segment of `_meta` ends after a week, so this runs the node's streams with a clock that skips weeks. */
 async function writeTrimmedMeta(data: string): Promise<void> {
   let agoMicros = 100 * dayMicros;
   const clock: Clock = { ...systemClock, nowMicros: () => systemClock.nowMicros() - agoMicros };

@@ -35,7 +35,7 @@ test("a cluster is upgraded, downgraded and upgraded again, and no append fails"
   };
   await progress();
   await roll("current", async (at) => {
-    // The node that is asked doesn't tell, but the others do.
+    // The node that is asked doesn't report it, but the others do.
     if (at < 2) await cluster.says(2, ["cluster", "status"], /run versions 0\.1\.0 and [\s\S]*0\.1\.0: possible\n$/);
   });
   await cluster.says(0, ["cursors", "set", "from/n0", "billing", "7"], /^set billing/);
@@ -109,7 +109,7 @@ class ThreeNodes {
     this.nodes[at] = await startNode({ data: path.join(this.#root, `n${at}`), program, args });
   }
 
-  /** Runs a command until it prints this: it may have to wait for an election, or for gossip. */
+  /** Runs a command until it prints the expected text. It may have to wait for an election, or for gossip. */
   async says(at: number, args: readonly string[], expected: RegExp): Promise<void> {
     let output = "";
     const isSaid = async () => {

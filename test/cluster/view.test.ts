@@ -1,7 +1,8 @@
 /**
- * What nodes tell of their cluster, and what changes it, on real replicas with real sockets between them. The catalogue, what
- * gossip tells, and what follows the catalogue are the test's.
+ * The status and administration of a cluster, on real replicas connected by real sockets. The catalogue, gossip and the
+ * reconciler are fakes.
  */
+
 import assert from "node:assert/strict";
 import * as fs from "node:fs/promises";
 import { afterEach, beforeEach, describe, test } from "node:test";
@@ -10,9 +11,10 @@ import { present } from "../../src/base/assert.ts";
 import { BatchKind } from "../../src/base/batch.ts";
 import { TailraceError } from "../../src/base/errors.ts";
 import type { Exposure } from "../../src/base/exposure.ts";
-import { NodeChanges } from "../../src/cluster/cluster-changes.ts";
-import { type KnownNode, NodeCluster } from "../../src/cluster/cluster-view.ts";
-import { metricFacts } from "../../src/cluster/metric-facts.ts";
+import type { Member } from "../../src/base/member.ts";
+import { ClusterAdmin } from "../../src/cluster/cluster-admin.ts";
+import { LocalView } from "../../src/cluster/local-view.ts";
+import { metricsSource } from "../../src/cluster/metrics-source.ts";
 import { ReplicationWatch } from "../../src/cluster/replication-watch.ts";
 import { systemClock } from "../../src/host/clock.ts";
 import { nodeOf } from "../../src/raft/types.ts";
@@ -47,12 +49,12 @@ const names = new Map([
   [3, "clicks"],
 ]);
 
-/** How a node says that it is when it is asked by another. */
+/** The health that a node reports to its peers. */
 function healthOf(id: string): ServerHealth {
   return { kind: "degraded", why: `${id} was asked` };
 }
 
-/** What all nodes have in common. */
+/** The state that all nodes share. */
 class Catalogue {
   readonly placements = new Map<number, readonly string[]>([...names.keys()].map((id) => [id, founders]));
   chosen: ChosenVoters = noneChosen;
@@ -60,9 +62,9 @@ class Catalogue {
   tokens: StoredTokens | undefined;
   /** Nodes that can't read a policy. */
   readonly older = new Set<string>();
-  /** Nodes that take others without TLS. */
+  /** Nodes that accept peers without TLS. */
   readonly open = new Map<string, Exposure>();
-  readonly states = new Map<string, KnownNode["state"]>();
+  readonly states = new Map<string, Member["state"]>();
   readonly listeners = new Set<() => void>();
 
   *stored() {
@@ -77,17 +79,17 @@ class Catalogue {
     return { kind: "serving", exposures: exposure === undefined ? [] : [exposure] };
   }
 
-  become(node: string, state: KnownNode["state"]): void {
+  become(node: string, state: Member["state"]): void {
     this.states.set(node, state);
     for (const listener of this.listeners) listener();
   }
 }
 
-/** One node with all that tells of it. */
+/** A node with its view of the cluster and its metrics. */
 class ViewedNode {
   readonly node: TestNode;
   readonly watch: ReplicationWatch;
-  readonly cluster: NodeCluster;
+  readonly cluster: LocalView;
   readonly registry = new Registry();
   readonly #catalogue: Catalogue;
   readonly #timer: ReturnType<typeof setInterval>;
@@ -102,7 +104,7 @@ class ViewedNode {
     this.watch = watch;
     this.#catalogue = catalogue;
     const { driver, id } = node;
-    const members = (): KnownNode[] =>
+    const members = (): Member[] =>
       [...catalogue.states].map(([member, state]) => ({
         ...{
           id: member,
@@ -156,7 +158,7 @@ class ViewedNode {
         catalogue.policy = policy;
       },
     };
-    this.changes = new NodeChanges({
+    this.changes = new ClusterAdmin({
       driver,
       streams,
       nodes,
@@ -169,7 +171,7 @@ class ViewedNode {
       health: () => catalogue.healthOf(id),
       askHealthOf: async (other) => (catalogue.states.get(other) === "alive" ? catalogue.healthOf(other) : undefined),
     });
-    this.cluster = new NodeCluster({
+    this.cluster = new LocalView({
       ...{ clusterId: "c1", driver, streams, nodes, watch, changes: this.changes, votersWanted: 3, clock: systemClock },
       health: () => ({ kind: "serving" }),
       streamOf: () => undefined,
@@ -179,13 +181,13 @@ class ViewedNode {
       healths: { of: async (others) => new Map(others.map((other) => [other, healthOf(other)] as const)) },
     });
     const underReplicated = () => this.cluster.underReplicated();
-    const facts = metricFacts({ driver, streams, watch, underReplicated, members });
+    const facts = metricsSource({ driver, streams, watch, underReplicated, members });
     const metrics = registerClusterMetrics(this.registry, facts);
     this.roundTrip = metrics.roundTrip;
     this.#timer = setInterval(() => this.#follow(), 20);
   }
 
-  readonly changes: NodeChanges;
+  readonly changes: ClusterAdmin;
   readonly roundTrip: (node: string, ms: number) => void;
 
   static async start(
@@ -221,7 +223,7 @@ class ViewedNode {
     await this.node.driver.group(group)?.append(batch);
   }
 
-  /** A short version of the code that makes groups follow the catalogue. */
+  /** A minimal reconciler. */
   #follow(): void {
     const { driver, id: self } = this.node;
     for (const [group, [first]] of this.#catalogue.placements) {
@@ -304,7 +306,7 @@ describe("a cluster of three", () => {
     [nodes, catalogue, peers] = [new Map(), new Catalogue(), undefined];
     for (const id of founders) await start(id);
     for (const group of [0, ...names.keys()]) for (const id of founders) await make(get(id), group);
-    // All of them are led, each stream by its preferred leader.
+    // Waits until every group has a leader, and each stream its preferred one.
     await until(() => [0, 1, 2, 3].every((group) => leaderOf(group) !== undefined));
     await until(() => [1, 2, 3].every((group) => get("a").leads(group)));
     await until(async () => (await told("c")).leaderless.count === 0 && (await told("c")).leader !== undefined);
@@ -315,7 +317,7 @@ describe("a cluster of three", () => {
     await fs.rm(folder, { recursive: true });
   });
 
-  test("any of them tells who votes, who leads what, and who holds what", { timeout }, async () => {
+  test("any node reports the voters, and which node leads and holds which stream", { timeout }, async () => {
     for (const asked of founders) {
       // Under load leaders may change once more.
       await until(async () => {
@@ -341,11 +343,11 @@ describe("a cluster of three", () => {
     }
   });
 
-  test("a leader tells how far one is behind that is away: in what it acknowledged without it", {
+  test("a leader reports the lag of a node that is down: what was acknowledged without it", {
     timeout,
   }, async () => {
     const node = get("a");
-    // Of what it comes to lead when c is away, nobody could tell what c has.
+    // For a stream whose leader is elected while c is down, no node would know c's position.
     await node.cluster.transferLeadership({ kind: "stream", name: "_meta", to: "b" }, client);
     await until(() => get("b").leads(0));
     for (let at = 0; at < 10; at++) await node.append(1, 1000);
@@ -361,13 +363,13 @@ describe("a cluster of three", () => {
       { stream, batches, reason, streams },
       { stream: "orders", batches: 10, reason: "not_following", streams: 2 },
     );
-    // Batches before it are smaller: about half of what it lacks, at the least.
+    // Earlier batches are smaller, so the estimate is only sure to be about half of the real size.
     assert.ok(lag.bytes > 50_000 && lag.bytes < 110_000, `${lag.bytes} bytes`);
     assert.ok(lag.ms > 0 && lag.ms < 20_000, `${lag.ms} ms`);
     assert.equal((await server("a", "b")).lag, undefined);
   });
 
-  test("what nobody leads is told, and since when a node is dead", { timeout }, async () => {
+  test("leaderless streams are reported, and since when a node is dead", { timeout }, async () => {
     await kill("a");
     await kill("b");
     catalogue.become("a", "dead");
@@ -403,7 +405,7 @@ describe("a cluster of three", () => {
     await until(async () => (await told("a")).leaderless.count === 0);
   });
 
-  test("since when a node is suspect is not told, as nobody notes it", { timeout }, async () => {
+  test("the time at which a node became suspect is not reported unless it was recorded", { timeout }, async () => {
     catalogue.become("b", "dead");
     catalogue.become("b", "alive");
     assert.ok((await server("a", "b")).stateSinceMicros !== undefined);
@@ -411,7 +413,7 @@ describe("a cluster of three", () => {
     assert.equal((await server("a", "b")).stateSinceMicros, undefined);
   });
 
-  test("who listens hears of other leaders, and of nodes", { timeout }, async () => {
+  test("listeners are notified of changes of leaders and nodes", { timeout }, async () => {
     let heard = 0;
     const stop = get("b").cluster.onChange(() => {
       heard += 1;
@@ -426,7 +428,7 @@ describe("a cluster of three", () => {
     assert.equal(heard, before);
   });
 
-  test("leadership of a stream goes where it is told to, whoever is asked, and stays there", { timeout }, async () => {
+  test("leadership of a stream moves to the chosen node, through any node, and stays there", { timeout }, async () => {
     for (const asked of founders) {
       for (const to of founders) {
         const moved = await get(asked).cluster.transferLeadership({ kind: "stream", name: "users", to }, client);
@@ -439,7 +441,7 @@ describe("a cluster of three", () => {
     assert.ok(leaderOf(2) !== undefined && !get("c").leads(2), "another than c leads it");
   });
 
-  test("all that a node leads goes to the others evenly, and spreads again when that is asked for", {
+  test("all of a node's leadership moves evenly to the others, and is spread again on request", {
     timeout,
   }, async () => {
     await get("b").cluster.transferLeadership({ kind: "stream", name: "_meta", to: "a" }, client);
@@ -455,7 +457,7 @@ describe("a cluster of three", () => {
     assert.deepEqual([spread, led("a"), led("b"), led("c")], [{ moved: 1, failed: 0, failure: undefined }, 1, 1, 1]);
   });
 
-  test("voters are removed and added again, whoever is asked", { timeout }, async () => {
+  test("voters are removed and added again through any node", { timeout }, async () => {
     for (const asked of founders) {
       await until(async () => (await told(asked)).leader !== undefined);
       const left = founders.filter((id) => id !== "b");
@@ -467,8 +469,8 @@ describe("a cluster of three", () => {
     }
   });
 
-  test("a node is added although the one that is asked hears of it a moment later", { timeout }, async () => {
-    // The leader may have yet to hear from all voters, and rejects it until then.
+  test("a node is added even if the node that is asked learns of it a moment later", { timeout }, async () => {
+    // The leader rejects the change until it has heard from all voters.
     const removing = () => get("a").cluster.removeVoter("b", false, client);
     await until(() =>
       removing().then(
@@ -483,7 +485,7 @@ describe("a cluster of three", () => {
     assert.deepEqual(await added, founders);
   });
 
-  test("a voter that is down is removed, not another one while it is; and never the last one", {
+  test("a voter that is down can be removed, but no other one meanwhile, and never the last one", {
     timeout,
   }, async () => {
     const leader = present(leaderOf(0), "it is led").node.id;
@@ -569,38 +571,38 @@ describe("a cluster of three", () => {
   const refusals = [
     {
       name: "a node that nobody knows",
-      ask: (view: NodeCluster) => view.addVoter("x", client),
+      ask: (view: LocalView) => view.addVoter("x", client),
       reason: "invalid_field",
     },
     {
       name: "removing a node that nobody knows",
-      ask: (view: NodeCluster) => view.removeVoter("x", false, client),
+      ask: (view: LocalView) => view.removeVoter("x", false, client),
       reason: "invalid_field",
     },
-    { name: "an observer", ask: (view: NodeCluster) => view.addVoter("o", client), reason: "cluster_refused" },
-    { name: "a node that is dead", ask: (view: NodeCluster) => view.addVoter("d", client), reason: "cluster_refused" },
+    { name: "an observer", ask: (view: LocalView) => view.addVoter("o", client), reason: "cluster_refused" },
+    { name: "a node that is dead", ask: (view: LocalView) => view.addVoter("d", client), reason: "cluster_refused" },
     {
       name: "a stream that is not there",
-      ask: (view: NodeCluster) => view.transferLeadership({ kind: "stream", name: "none", to: "a" }, client),
+      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "none", to: "a" }, client),
       reason: "stream_not_found",
     },
     {
       name: "a node that does not hold the stream",
-      ask: (view: NodeCluster) => view.transferLeadership({ kind: "stream", name: "orders", to: "d" }, client),
+      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "orders", to: "d" }, client),
       reason: "cluster_refused",
     },
     {
       name: "a node that is dead to lead",
-      ask: (view: NodeCluster) => view.transferLeadership({ kind: "stream", name: "clicks", to: "b" }, client),
+      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "clicks", to: "b" }, client),
       reason: "cluster_refused",
     },
     {
       name: "_meta to one that does not vote",
-      ask: (view: NodeCluster) => view.transferLeadership({ kind: "stream", name: "_meta", to: "d" }, client),
+      ask: (view: LocalView) => view.transferLeadership({ kind: "stream", name: "_meta", to: "d" }, client),
       reason: "cluster_refused",
     },
   ];
-  test("refuses what can't be, and says why", { timeout }, async () => {
+  test("rejects impossible changes, and says why", { timeout }, async () => {
     catalogue.become("d", "dead");
     catalogue.become("o", "alive");
     catalogue.become("b", "dead");
@@ -608,7 +610,7 @@ describe("a cluster of three", () => {
       const reasons = await Promise.all(founders.map(async (asked) => (await refused(ask(get(asked).cluster))).reason));
       assert.deepEqual(reasons, [reason, reason, reason], name);
     }
-    // It may well hold the stream: what it has not is a vote.
+    // It may hold the stream, but it has no vote.
     const toObserver = { kind: "stream", name: "orders", to: "o" } as const;
     for (const asked of founders) {
       const { message } = await refused(get(asked).cluster.transferLeadership(toObserver, client));
@@ -637,7 +639,7 @@ describe("a cluster of three", () => {
     assert.deepEqual(served, [{ address: "192.0.2.1", identity: "somebody", trace, timeoutMs: 1234 }]);
   });
 
-  test("what was passed on goes no further; without a leader nothing is changed", { timeout }, async () => {
+  test("a forwarded change is not forwarded again, and nothing changes without a leader", { timeout }, async () => {
     const other = founders.find((id) => id !== leaderOf(0)?.node.id) ?? "";
     assert.equal((await refused(get(other).cluster.addVoter("a", forwarded))).reason, "not_leader");
     for (const id of founders) if (id !== other) await kill(id);
@@ -649,7 +651,7 @@ describe("a cluster of three", () => {
     assert.match(todo, /^Run tailrace cluster status/);
   });
 
-  test("metrics count what was led, elected, and how long beats took", { timeout }, async () => {
+  test("metrics count leaders and elections, and measure heartbeats", { timeout }, async () => {
     await until(() => get("a").watch.leaders >= 4);
     for (let at = 0; at < 5; at++) await get("a").append(1, 100);
     const text = async () => await get("a").registry.metrics();

@@ -1,6 +1,4 @@
-/**
- * Voters are added and removed while clients go on.
- */
+/** Voters are added and removed under load. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { runCli } from "../support/cli.ts";
@@ -14,8 +12,8 @@ const timeout = 180_000;
 const changeMaxMs = 30_000;
 
 describe("voters are", () => {
-  test("added and removed by hand: of three nodes all are replaced, and appends go on", { timeout }, async () => {
-    // The clients know all nodes from the beginning on, also those that are not there yet.
+  test("added and removed by hand: all three nodes are replaced, and appends continue", { timeout }, async () => {
+    // The clients know all nodes from the start, including those that don't run yet.
     const followAt = ({ nodes }: Cluster) => nodes.slice(3);
     await underLoad(
       "voters replaced",
@@ -43,7 +41,7 @@ describe("voters are", () => {
     );
   });
 
-  test("removed although they lead the catalogue: they hand over first. A new node finds those that are left", {
+  test("removed even if they lead the catalogue: they transfer leadership first. A new node finds the remaining ones", {
     timeout,
   }, async () => {
     await withCluster({ nodes: 5, start: 3, voters: 3 }, async ({ nodes }) => {
@@ -53,19 +51,19 @@ describe("voters are", () => {
       await fourth.ready();
       const founders = nodes.slice(0, 3);
       for (const { id } of founders) {
-        // On a slow machine the answer comes before the change, which goes on.
+        // On a slow machine the answer comes before the change is complete.
         await runCli(fourth.url, ["cluster", "remove", id]);
         await untilSaid(fourth, `${id} votes no more`, ({ cluster }) => cluster?.voters.includes(id) === false);
       }
       await untilSaid(fourth, "it votes alone", ({ cluster }) => cluster?.voters.join() === fourth.id);
       for (const founder of founders) assert.equal(await founder.end("SIGTERM"), 0);
-      // It learns who the founding voters were, and none of them is there.
+      // The new node learns of the founding voters, none of which is left.
       fifth.start();
       await fifth.ready();
     });
   });
 
-  test("added by themselves: one node grows to three while it serves, and then it dies", { timeout }, async () => {
+  test("added automatically: one node grows to three while it serves, and then dies", { timeout }, async () => {
     const followAt = ({ nodes }: Cluster) => nodes.slice(1);
     await underLoad("one grows", { nodes: 3, start: 1, voters: 1, followAt }, async ({ cluster, load, stream }) => {
       const [first, ...others] = cluster.nodes;
@@ -73,7 +71,7 @@ describe("voters are", () => {
       for (const node of others) node.start();
       for (const node of others) await node.ready();
       await untilSaid(first, "all three vote", ({ cluster }) => cluster?.voters.length === 3);
-      // The stream's voters come one after the other: who does not vote yet can't lead.
+      // The stream's voters are added one at a time, and a node can't lead before it votes.
       for (const node of others) await lead(node, stream);
       await first.end("SIGKILL");
       await load.nextAck(backMaxMs);

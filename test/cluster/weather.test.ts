@@ -18,7 +18,7 @@ describe("links with delay and loss", () => {
   ]) {
     const { delayMs, jitterMs, loss } = weather;
     test(
-      `of ${delayMs} to ${delayMs + jitterMs} ms and ${loss * 100} %: appends go on, also when the leader dies`,
+      `of ${delayMs} to ${delayMs + jitterMs} ms and ${loss * 100} %: appends continue, even when the leader dies`,
       options,
       async () => {
         await underLoad("weather", { nodes: 3, switched: true }, async ({ cluster, load, stream }) => {

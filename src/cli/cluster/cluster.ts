@@ -1,5 +1,5 @@
 /**
- * `tailrace cluster`: status, members, transfer, add, remove, recover.
+ * The subcommands of `tailrace cluster`. Each resolves with its exit code.
  * @module
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -25,7 +25,7 @@ export interface StatusOptions extends ClusterOptions {
 }
 
 export interface TransferOptions extends ClusterOptions {
-  /** One of these: a stream, a node, all. */
+  /** Exactly one of `stream`, `from` and `spread` is set. */
   readonly stream?: string;
   readonly from?: string;
   readonly spread?: boolean;
@@ -40,7 +40,7 @@ export interface RecoverOptions extends ClusterOptions {
   readonly acceptLoss?: boolean;
 }
 
-/** `tailrace cluster status`; resolves with the exit code: `failed` where there is a problem. */
+/** `tailrace cluster status`. The exit code is `failed` if there is a problem. */
 export async function clusterStatus(options: StatusOptions): Promise<number> {
   exitOnSignals();
   const output = standardOutput();
@@ -53,7 +53,6 @@ export async function clusterStatus(options: StatusOptions): Promise<number> {
   return hasProblem(seen, Date.now()) ? exitCodes.failed : exitCodes.ok;
 }
 
-/** `tailrace cluster members`; resolves with the exit code. */
 export async function clusterMembers(options: ClusterOptions): Promise<number> {
   const answer = await withClient(options.server, (client) => client.cluster.getServers({ namesMax }));
   const seen = assemble([answer], []);
@@ -62,20 +61,22 @@ export async function clusterMembers(options: ClusterOptions): Promise<number> {
   return exitCodes.ok;
 }
 
-/** `tailrace cluster add`; resolves with the exit code. */
+/** `tailrace cluster add`. */
 export async function addVoter(nodeId: string, options: ClusterOptions): Promise<number> {
   const { voters } = await withClient(options.server, (client) => client.cluster.addVoter({ nodeId }));
-  return await tellVoters(`node ${nodeId} is a voter`, voters, options);
+  return await printVoters(`node ${nodeId} is a voter`, voters, options);
 }
 
-/** `tailrace cluster remove`; resolves with the exit code. */
+/** `tailrace cluster remove`. */
 export async function removeVoter(nodeId: string, options: RemoveOptions): Promise<number> {
   const request = { nodeId, force: options.force ?? false };
   const { voters } = await withClient(options.server, (client) => client.cluster.removeVoter(request));
-  return await tellVoters(`node ${nodeId} is not a voter any more`, voters, options);
+  return await printVoters(`node ${nodeId} is not a voter any more`, voters, options);
 }
 
-/** `tailrace cluster recover`; resolves with the exit code: `failed` where the loss was accepted, and a stream takes no appends yet. */
+/**
+ * `tailrace cluster recover`. With `--accept-loss`, the exit code is `failed` if a stream doesn't accept appends yet.
+ */
 export async function recoverStreams(lostNodeIds: readonly string[], options: RecoverOptions): Promise<number> {
   const acceptLoss = options.acceptLoss ?? false;
   const request = { lostNodeIds: [...lostNodeIds], acceptLoss };
@@ -84,7 +85,7 @@ export async function recoverStreams(lostNodeIds: readonly string[], options: Re
   return !acceptLoss || streams.every(({ recovered }) => recovered) ? exitCodes.ok : exitCodes.failed;
 }
 
-/** `tailrace cluster transfer`; resolves with the exit code: `failed` where something was not moved. */
+/** `tailrace cluster transfer`. The exit code is `failed` if a transfer failed. */
 export async function transferLeadership(options: TransferOptions): Promise<number> {
   const request = { what: whatOf(options), to: options.to ?? "" };
   const answer = await withClient(options.server, (client) => client.cluster.transferLeadership(request));
@@ -92,8 +93,8 @@ export async function transferLeadership(options: TransferOptions): Promise<numb
   const failed = toPosition(answer.failed, "failed");
   const facts = { moved, failed, ...(answer.failure === "" ? {} : { failure: answer.failure }) };
   const line = `${moved} ${moved === 1 ? "stream has" : "streams have"} another leader`;
-  const but = failed === 0 ? "" : `; ${failed} ${failed === 1 ? "has" : "have"} not: ${sentences(answer.failure)}`;
-  await standardOutput().write(`${options.json ? JSON.stringify(facts) : `${line}${but}`}\n`);
+  const failures = failed === 0 ? "" : `; ${failed} ${failed === 1 ? "has" : "have"} not: ${sentences(answer.failure)}`;
+  await standardOutput().write(`${options.json ? JSON.stringify(facts) : `${line}${failures}`}\n`);
   return failed > 0 ? exitCodes.failed : exitCodes.ok;
 }
 
@@ -104,7 +105,7 @@ function whatOf({ stream, from }: TransferOptions): What {
   return from === undefined ? { case: "spread", value: true } : { case: "nodeId", value: from };
 }
 
-async function tellVoters(done: string, voters: readonly string[], { json }: ClusterOptions): Promise<number> {
+async function printVoters(done: string, voters: readonly string[], { json }: ClusterOptions): Promise<number> {
   const line = `${done}; the voters are ${voters.join(", ")}`;
   await standardOutput().write(`${json ? JSON.stringify({ voters }) : line}\n`);
   return exitCodes.ok;

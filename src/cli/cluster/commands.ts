@@ -1,5 +1,5 @@
 /**
- * `tailrace cluster` and what is below it: flags and help. The implementation is imported when a command runs.
+ * The flags and help of `tailrace cluster` and its subcommands. The implementation is imported when a command runs.
  * @module
  */
 import type { Command } from "commander";
@@ -7,7 +7,6 @@ import { CommandError, exitCodes } from "../exit.ts";
 import { type Ended, exitCodeHelp, serverOption } from "../options.ts";
 import type { ClusterOptions, RecoverOptions, RemoveOptions, StatusOptions, TransferOptions } from "./cluster.ts";
 
-/** Adds `cluster` and what is below it. */
 export function addCluster(program: Command, ended: Ended): void {
   const cluster = program
     .command("cluster")

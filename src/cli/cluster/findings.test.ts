@@ -1,4 +1,4 @@
-/** What is said of a cluster, by what its nodes tell. */
+/** The findings for a cluster, given the answers of its nodes. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
@@ -27,7 +27,7 @@ interface Case {
   readonly name: string;
   readonly voters?: readonly string[];
   readonly cluster?: MessageInitShape<typeof ClusterSchema>;
-  /** What of nodes is not as usual, by id; another id: one node more. */
+  /** Overrides for nodes, by id. An unknown id adds a node. */
   readonly nodes?: { readonly [id: string]: ServerInit };
   readonly answered?: readonly string[];
   readonly unreached?: readonly Unreached[];
@@ -50,8 +50,8 @@ const startOrRepair =
 
 const cases: readonly Case[] = [
   { name: "all is well", said: [] },
-  { name: "who is asked does not know the leader, but follows", cluster: { leader: "" }, said: [] },
-  { name: "a lone node", voters: ["a"], said: [] },
+  { name: "the node that is asked follows, but does not know the leader", cluster: { leader: "" }, said: [] },
+  { name: "a standalone node", voters: ["a"], said: [] },
   {
     name: "more streams lack replicas than the nodes name",
     cluster: { underReplicated: 2000n, underReplicatedStreams: ["orders", "users"] },
@@ -99,7 +99,7 @@ const cases: readonly Case[] = [
     said: [],
   },
   {
-    name: "a voter that nobody has heard of since the others started",
+    name: "a voter that has been down since the others started",
     voters: ["a", "b", "x"],
     said: [
       "warning: Voter x is down: not heard of | Start it again. If its disk is lost, start it with an empty data folder",
@@ -129,7 +129,7 @@ const cases: readonly Case[] = [
     said: [],
   },
   {
-    name: "a voter of whom nobody tells is missing too",
+    name: "a voter that no node reports is missing too",
     voters: ["a", "x", "y"],
     said: [
       "problem: The cluster has no majority: 1 of 3 voters is up, and 2 are needed. Missing: x (not heard of), y (not heard of) | " +
@@ -191,7 +191,7 @@ const cases: readonly Case[] = [
   },
   { name: "an observer may be dead", nodes: { o: { ...dead(10), role: ServerRole.OBSERVER } }, said: [] },
   {
-    name: "others do not hear one that answers",
+    name: "a node that answers, but that its peers can't reach",
     nodes: { c: { ...dead(10), peerAddress: "10.0.0.3:8401" } },
     answered: ["c"],
     said: [
@@ -199,7 +199,7 @@ const cases: readonly Case[] = [
         "Check that they can reach its peer port, 10.0.0.3:8401",
     ],
   },
-  { name: "a little behind is nothing", nodes: { b: lag(LagReason.UNSPECIFIED, 9999, 999) }, said: [] },
+  { name: "a small lag is not reported", nodes: { b: lag(LagReason.UNSPECIFIED, 9999, 999) }, said: [] },
   {
     name: "behind for long",
     nodes: { b: lag(LagReason.UNSPECIFIED, 10_000, 1) },
@@ -214,7 +214,7 @@ const cases: readonly Case[] = [
     ],
   },
   {
-    name: "does not follow, though it is up; nobody knows how far it is behind",
+    name: "a live node that does not follow, with an unknown lag",
     nodes: { b: { lag: create(LagSchema, { stream: "orders", reason: LagReason.NOT_FOLLOWING, streams: 1n }) } },
     said: [
       "warning: Node b is behind in orders: it does not follow the leader | " +
@@ -230,7 +230,7 @@ const cases: readonly Case[] = [
     ],
   },
   {
-    name: "of a node that is down it is not said that it is behind",
+    name: "the lag of a node that is down is not reported",
     nodes: { b: { ...dead(10), ...lag(LagReason.NOT_FOLLOWING, 99_000, 99_000) } },
     said: [
       "warning: Voter b is down: dead for 10 s | Start it again. If its disk is lost, start it with an empty data folder",
@@ -334,7 +334,7 @@ const cases: readonly Case[] = [
     said: ["warning: Node b is starting: 3 of 9 streams are read | Check again in some seconds"],
   },
   {
-    name: "a node that starts for long",
+    name: "a node that has been starting for too long",
     nodes: { b: { health: ServerHealth.STARTING, healthReason: "waiting for a leader", stateSince: ago(121) } },
     said: ["problem: Node b is starting: waiting for a leader | See the log of that node"],
   },
@@ -373,7 +373,7 @@ const cases: readonly Case[] = [
     said: ["warning: Nodes run versions 1.0.0 and 2.0.0 | Upgrade all nodes to the newer one"],
   },
   {
-    name: "nodes that strangers can use",
+    name: "nodes that are open to unauthenticated callers",
     nodes: {
       a: { exposures: [Exposure.CLIENTS_TLS_OPTIONAL, Exposure.PEERS_WITHOUT_CERTIFICATES] },
       c: { exposures: [Exposure.PEERS_WITHOUT_CERTIFICATES, 99 as Exposure] },

@@ -1,5 +1,5 @@
 /**
- * What is wrong with a cluster, and what to do about it.
+ * Diagnoses a cluster: each finding says what is wrong and what to do about it.
  * @module
  */
 import { exposureWords } from "../../base/exposure.ts";
@@ -16,42 +16,42 @@ import { toMicros } from "../../wire/timestamp.ts";
 import { formatBytes, formatCount, formatDuration } from "../units.ts";
 import type { Picture } from "./overview.ts";
 
-/** A `problem` stops somebody now; a `warning` may do so later. Each has a sentence or two without control characters. */
+/** A `problem` affects clients now; a `warning` may do so later. The texts contain no control characters. */
 export interface Finding {
   readonly severity: "problem" | "warning";
   readonly what: string;
   readonly todo: string;
 }
 
-/** A follower that is further behind than either is told of. */
+/** A follower is reported if its lag exceeds either limit. */
 const lagMaxMs = 10_000;
 const lagMaxBatches = 1000;
-/** A node that has been dead for so long doesn't come back by itself. */
+/** A node that has been dead for this long is unlikely to come back by itself. */
 const deadLongMs = 10 * 60_000;
-/** A node that starts for so long waits for something that does not come. */
+/** A node that has been starting for this long is probably stuck. */
 const startMaxMs = 2 * 60_000;
 const metaName = "_meta";
-/** Streams or nodes that are named in one sentence. */
+/** Most streams or nodes that one sentence names. */
 const namesMax = 5;
 
-/** All that is wrong, the worst first. @param nowMs Milliseconds since 1970. */
-export function findingsOf(picture: Picture, nowMs: number): readonly Finding[] {
+/** Returns all findings, problems first. @param nowMs Milliseconds since 1970. */
+export function findingsOf(overview: Picture, nowMs: number): readonly Finding[] {
   const found = [
-    ...quorum(picture, nowMs),
-    ...leaderless(picture),
-    ...picture.servers.flatMap((server) => health(server, nowMs)),
-    ...picture.servers.flatMap((server) => dead(picture, server, nowMs)),
-    ...unknownVoters(picture),
-    ...picture.servers.flatMap((server) => lagging(picture, server)),
-    ...underReplicated(picture),
-    ...voterCount(picture),
-    ...votingObservers(picture),
-    ...picture.servers.flatMap((server) => idle(picture, server)),
-    ...picture.servers.flatMap((server) => copied(picture, server)),
-    ...unreached(picture),
-    ...versions(picture),
-    ...exposed(picture),
-    ...noticed(picture),
+    ...quorum(overview, nowMs),
+    ...leaderless(overview),
+    ...overview.servers.flatMap((server) => health(server, nowMs)),
+    ...overview.servers.flatMap((server) => dead(overview, server, nowMs)),
+    ...unknownVoters(overview),
+    ...overview.servers.flatMap((server) => lagging(overview, server)),
+    ...underReplicated(overview),
+    ...voterCount(overview),
+    ...votingObservers(overview),
+    ...overview.servers.flatMap((server) => idle(overview, server)),
+    ...overview.servers.flatMap((server) => copied(overview, server)),
+    ...unreached(overview),
+    ...versions(overview),
+    ...exposed(overview),
+    ...noticed(overview),
   ];
   return [
     ...found.filter(({ severity }) => severity === "problem"),
@@ -60,8 +60,9 @@ export function findingsOf(picture: Picture, nowMs: number): readonly Finding[] 
 }
 
 /**
- * Whether a node is up. Gossip needs some seconds to tell that one has died, so what is known from asking it counts more. Where
- * other nodes have just asked it how it is, it is up, and only its URL is wrong.
+ * Whether a node is up. Gossip needs a few seconds to detect a failure, so a direct request takes precedence. If the
+ * node refuses this command's connection but has just reported its health to its peers, it is up, and only its URL is
+ * wrong.
  */
 export function isUp({ answered, unreached }: Picture, { id, state, health: known }: Server): boolean {
   if (answered.has(id)) return true;
@@ -70,20 +71,19 @@ export function isUp({ answered, unreached }: Picture, { id, state, health: know
   return state === ServerState.ALIVE && !(failure?.isRefused === true && known === ServerHealth.UNSPECIFIED);
 }
 
-/** How a node stands, by gossip and by what it answered. */
-export function standingWords(picture: Picture, server: Server, nowMs: number): string {
-  const isThoughtUp = server.state === ServerState.ALIVE || server.state === ServerState.SUSPECT;
-  return isThoughtUp && !isUp(picture, server) ? "no answer" : stateWords(server, nowMs);
+/** Describes a node's state according to gossip and to the direct request. */
+export function standingWords(overview: Picture, server: Server, nowMs: number): string {
+  const isUpByGossip = server.state === ServerState.ALIVE || server.state === ServerState.SUSPECT;
+  return isUpByGossip && !isUp(overview, server) ? "no answer" : stateWords(server, nowMs);
 }
 
-/** How a node stands by gossip, and since when: `dead for 5 min`. */
+/** Describes a node's state according to gossip, with its duration: `dead for 5 min`. */
 export function stateWords({ state, stateSince }: Server, nowMs: number): string {
   const name = stateName(state);
   if (state === ServerState.ALIVE || stateSince === undefined) return name;
   return `${name} for ${formatDuration(nowMs - toMicros(stateSince, "state_since") / 1000)}`;
 }
 
-/** Such as `alive`. */
 export function stateName(state: ServerState): string {
   switch (state) {
     case ServerState.UNSPECIFIED:
@@ -101,15 +101,15 @@ export function stateName(state: ServerState): string {
   }
 }
 
-function quorum(picture: Picture, nowMs: number): Finding[] {
-  const { voters } = picture.cluster;
-  const missing = missingVoters(picture);
+function quorum(overview: Picture, nowMs: number): Finding[] {
+  const { voters } = overview.cluster;
+  const missing = missingVoters(overview);
   const up = voters.length - missing.length;
-  if (!hasMajority(picture)) {
+  if (!hasMajority(overview)) {
     const needed = Math.floor(voters.length / 2) + 1;
     const which = missing.map((id) => {
-      const server = picture.servers.find((found) => found.id === id);
-      return server ? `${id} (${standingWords(picture, server, nowMs)})` : `${id} (not heard of)`;
+      const server = overview.servers.find((found) => found.id === id);
+      return server ? `${id} (${standingWords(overview, server, nowMs)})` : `${id} (not heard of)`;
     });
     return [
       {
@@ -123,7 +123,7 @@ function quorum(picture: Picture, nowMs: number): Finding[] {
       },
     ];
   }
-  if (hasLeader(picture)) return [];
+  if (hasLeader(overview)) return [];
   const what = `The cluster has no leader, though ${up} of ${voters.length} voters are up`;
   return [
     {
@@ -134,57 +134,60 @@ function quorum(picture: Picture, nowMs: number): Finding[] {
   ];
 }
 
-function missingVoters(picture: Picture): readonly string[] {
-  const up = new Set(picture.servers.filter((server) => isUp(picture, server)).map(({ id }) => id));
-  return picture.cluster.voters.filter((id) => !up.has(id));
+function missingVoters(overview: Picture): readonly string[] {
+  const up = new Set(overview.servers.filter((server) => isUp(overview, server)).map(({ id }) => id));
+  return overview.cluster.voters.filter((id) => !up.has(id));
 }
 
-function hasMajority(picture: Picture): boolean {
-  const { voters } = picture.cluster;
-  return voters.length === 0 || 2 * missingVoters(picture).length < voters.length;
+function hasMajority(overview: Picture): boolean {
+  const { voters } = overview.cluster;
+  return voters.length === 0 || 2 * missingVoters(overview).length < voters.length;
 }
 
-/** Whether voters can be changed, and streams recovered. An observer may follow another than the leader, and not know who leads. */
-function hasLeader(picture: Picture): boolean {
-  return hasMajority(picture) && !picture.cluster.leaderlessStreams.some(({ name }) => name === metaName);
+/**
+ * Whether the cluster has a leader, which changes and recoveries need. `cluster.leader` isn't enough: an observer may
+ * follow another follower without knowing the leader.
+ */
+function hasLeader(overview: Picture): boolean {
+  return hasMajority(overview) && !overview.cluster.leaderlessStreams.some(({ name }) => name === metaName);
 }
 
-function leaderless(picture: Picture): Finding[] {
-  const { leaderless: all, leaderlessStreams } = picture.cluster;
+function leaderless(overview: Picture): Finding[] {
+  const { leaderless: all, leaderlessStreams } = overview.cluster;
   const streams = leaderlessStreams.filter(({ name }) => !name.startsWith("_"));
-  // The cluster's own log is counted there, and is no stream of a user.
+  // The total includes system streams such as `_meta`, which aren't reported here.
   const count = all - BigInt(leaderlessStreams.length - streams.length);
   if (streams.length === 0) return [];
-  const up = new Set(picture.servers.filter((server) => isUp(picture, server)).map(({ id }) => id));
-  // A node that was removed may not be known any more, and one that came back with another disk has lost its copies.
+  const up = new Set(overview.servers.filter((server) => isUp(overview, server)).map(({ id }) => id));
+  // A removed node may no longer be known, and a node that came back with another disk has lost its copies.
   const down = new Set(
     streams.flatMap(({ voters, replacedVoters }) => voters.filter((id) => !up.has(id) || replacedVoters.includes(id))),
   );
   const missing = [...new Set(streams.flatMap(({ voters }) => voters.filter((id) => id !== "" && down.has(id))))];
-  const names = some(streams.map(({ name }) => name));
+  const names = listed(streams.map(({ name }) => name));
   const has = count === 1n ? "has" : "have";
   const what = `${counted(count, "stream")} ${has} no leader and can't be appended to`;
   const isDown = (voters: readonly string[]) => 2 * voters.filter((id) => down.has(id)).length >= voters.length;
-  // A copy that is being filled names the voters of an earlier time. One without a name is a standalone node, or a restored one.
-  const mayPass = streams.every(({ voters }) => voters.includes("") || !isDown(voters));
-  // Only a node that was removed knows which streams have not moved away from it yet.
-  const removed = picture.servers.flatMap(({ id, role, isVoter }) =>
+  // A copy that is still being filled names earlier voters. A voter with an empty id is a standalone or restored node.
+  const mayBeTemporary = streams.every(({ voters }) => voters.includes("") || !isDown(voters));
+  // Only the removed node itself knows which streams have not moved away from it yet.
+  const removed = overview.servers.flatMap(({ id, role, isVoter }) =>
     role === ServerRole.VOTER && !isVoter && !up.has(id) ? id : [],
   );
-  if (mayPass && removed.length > 0) {
-    const why = `The only copy may be on a node that was removed and is down: ${some(removed)}`;
+  if (mayBeTemporary && removed.length > 0) {
+    const why = `The only copy may be on a node that was removed and is down: ${listed(removed)}`;
     const todo =
       "Keep its data folder, whatever HOLDS says. If this stays, start it with its data, and stop it when it holds no stream. " +
       `If its disk is lost for good, run "tailrace cluster recover ${removed.join(" ")}" to see what is lost`;
     return [{ severity: "problem", what: `${what}: ${names}. ${why}`, todo }];
   }
-  if (mayPass) {
+  if (mayBeTemporary) {
     const todo = "Check again in some seconds. If this stays, the nodes that have these streams can't reach each other";
     return [{ severity: "problem", what: `${what}: ${names}`, todo }];
   }
-  const why = `A majority of ${count === 1n ? "its" : "their"} copies is on nodes that are down or lost their data: ${some(missing)}`;
+  const why = `A majority of ${count === 1n ? "its" : "their"} copies is on nodes that are down or lost their data: ${listed(missing)}`;
   const wait = missing.every((id) => up.has(id)) ? "If these nodes have just joined, check again in a minute. " : "";
-  const todo = hasLeader(picture)
+  const todo = hasLeader(overview)
     ? `${wait}Start these nodes with their data. If the disks are lost for good, ` +
       `run "tailrace cluster recover ${missing.join(" ")}" to see what is lost`
     : "Start these nodes with their data. Streams can be recovered without them once the cluster has a leader";
@@ -209,7 +212,7 @@ function health({ id, health: kind, healthReason: why, stateSince }: Server, now
 
 const startAgain = "Start it again. If its disk is lost, start it with an empty data folder";
 
-function dead(picture: Picture, server: Server, nowMs: number): Finding[] {
+function dead(overview: Picture, server: Server, nowMs: number): Finding[] {
   const { id, isVoter, stateSince, blockedSerialNumber } = server;
   if (blockedSerialNumber !== "") {
     const what = `Other nodes reject node ${id}, because the access policy blocks its certificate (serial:${blockedSerialNumber})`;
@@ -218,14 +221,14 @@ function dead(picture: Picture, server: Server, nowMs: number): Finding[] {
       `"tailrace acl unblock serial:${blockedSerialNumber}". If the node was stolen, run "tailrace cluster remove ${id}"`;
     return [{ severity: "warning", what, todo }];
   }
-  if (server.state === ServerState.DEAD && picture.answered.has(id)) {
+  if (server.state === ServerState.DEAD && overview.answered.has(id)) {
     const what = `Node ${id} answers here, but other nodes can't reach it`;
     return [{ severity: "warning", what, todo: `Check that they can reach its peer port, ${server.peerAddress}` }];
   }
-  // Without a majority the missing voters are named already, and can't be removed.
-  if (!isVoter || isUp(picture, server) || !hasMajority(picture)) return [];
+  // Without a majority, `quorum` has already named the missing voters, and they can't be removed.
+  if (!isVoter || isUp(overview, server) || !hasMajority(overview)) return [];
   const forMs = stateSince === undefined ? 0 : nowMs - toMicros(stateSince, "state_since") / 1000;
-  const what = `Voter ${id} is down: ${standingWords(picture, server, nowMs)}`;
+  const what = `Voter ${id} is down: ${standingWords(overview, server, nowMs)}`;
   const todo =
     forMs < deadLongMs
       ? startAgain
@@ -233,19 +236,19 @@ function dead(picture: Picture, server: Server, nowMs: number): Finding[] {
   return [{ severity: "warning", what, todo }];
 }
 
-/** Voters of which no node has heard since it started. */
-function unknownVoters(picture: Picture): Finding[] {
-  // Without a majority they are named already.
-  if (!hasMajority(picture)) return [];
-  const unknown = picture.cluster.voters.filter((id) => !picture.servers.some((server) => server.id === id));
+/** Reports voters that no running node has heard of. */
+function unknownVoters(overview: Picture): Finding[] {
+  // Without a majority, `quorum` has already named them.
+  if (!hasMajority(overview)) return [];
+  const unknown = overview.cluster.voters.filter((id) => !overview.servers.some((server) => server.id === id));
   return unknown.map((id) => ({ severity: "warning", what: `Voter ${id} is down: not heard of`, todo: startAgain }));
 }
 
-function lagging(picture: Picture, { id, lag }: Server): Finding[] {
+function lagging(overview: Picture, { id, lag }: Server): Finding[] {
   if (lag === undefined) return [];
-  const server = picture.servers.find((found) => found.id === id);
-  // Of one that is down or blocked it is said that it is.
-  if (server && (!isUp(picture, server) || server.blockedSerialNumber !== "")) return [];
+  const server = overview.servers.find((found) => found.id === id);
+  // A node that is down or blocked has its own finding.
+  if (server && (!isUp(overview, server) || server.blockedSerialNumber !== "")) return [];
   const { ms = 0n, batches = 0n, bytes, stream, streams, reason } = lag;
   if (lag.batches === undefined && reason === LagReason.UNSPECIFIED) {
     const more = streams > 1n ? `, and is behind in ${counted(streams - 1n, "other stream")}` : "";
@@ -253,13 +256,13 @@ function lagging(picture: Picture, { id, lag }: Server): Finding[] {
     return [{ severity: "warning", what: `Node ${id} is getting a copy of ${stream}${more}`, todo }];
   }
   if (ms < lagMaxMs && batches < lagMaxBatches && reason !== LagReason.NOT_FOLLOWING) return [];
-  const far = [
+  const amount = [
     ...(batches > 0n ? [`${counted(batches, "batch", "batches")}`] : []),
     ...(bytes === undefined ? [] : [`about ${formatBytes(Number(bytes))}`]),
     ...(ms > 0n ? [formatDuration(Number(ms))] : []),
   ].join(", ");
   const others = streams > 1n ? `, and less in ${counted(streams - 1n, "other stream")}` : "";
-  const behind = `Node ${id} is ${far === "" ? "" : `${far} `}behind in ${stream}${others}`;
+  const behind = `Node ${id} is ${amount === "" ? "" : `${amount} `}behind in ${stream}${others}`;
   switch (reason) {
     case LagReason.NOT_FOLLOWING:
       return [
@@ -289,17 +292,17 @@ function underReplicated({ cluster }: Picture): Finding[] {
   return [
     {
       severity: "warning",
-      what: `${counted(count, "stream")} ${lack}: ${some(names, Number(count))}`,
+      what: `${counted(count, "stream")} ${lack}: ${listed(names, Number(count))}`,
       todo: "Replicas are added automatically while the voters are up. Until then, stop no node: a lost disk may lose records",
     },
   ];
 }
 
-function voterCount(picture: Picture): Finding[] {
-  const { voters, votersWanted } = picture.cluster;
-  if (!hasLeader(picture)) return [];
-  const spare = picture.servers.filter(
-    (server) => server.role === ServerRole.VOTER && !server.isVoter && isUp(picture, server),
+function voterCount(overview: Picture): Finding[] {
+  const { voters, votersWanted } = overview.cluster;
+  if (!hasLeader(overview)) return [];
+  const spare = overview.servers.filter(
+    (server) => server.role === ServerRole.VOTER && !server.isVoter && isUp(overview, server),
   );
   const [next] = spare;
   const add = next ? `Run "tailrace cluster add ${next.id}"` : "Start another node with --seeds that name these";
@@ -312,23 +315,23 @@ function voterCount(picture: Picture): Finding[] {
     return [{ severity: "warning", what, todo: `${add}${remove}` }];
   }
   if (next === undefined || voters.length >= votersWanted) return [];
-  const what = `The cluster has ${voters.length} of ${votersWanted} voters. Not a voter yet: ${some(spare.map(({ id }) => id))}`;
-  return [{ severity: "warning", what, todo: `Wait until it has caught up. If it was removed, ${lowered(add)}` }];
+  const what = `The cluster has ${voters.length} of ${votersWanted} voters. Not a voter yet: ${listed(spare.map(({ id }) => id))}`;
+  return [{ severity: "warning", what, todo: `Wait until it has caught up. If it was removed, ${lowerFirst(add)}` }];
 }
 
 /** A voter keeps its vote when it restarts with `--role observer`, as when the voters move to another region. */
-function votingObservers(picture: Picture): Finding[] {
-  const voting = picture.servers.filter(({ role, isVoter }) => role === ServerRole.OBSERVER && isVoter);
+function votingObservers(overview: Picture): Finding[] {
+  const voting = overview.servers.filter(({ role, isVoter }) => role === ServerRole.OBSERVER && isVoter);
   const [first] = voting;
   if (first === undefined) return [];
-  const next = picture.servers.find(
-    (server) => server.role === ServerRole.VOTER && !server.isVoter && isUp(picture, server),
+  const next = overview.servers.find(
+    (server) => server.role === ServerRole.VOTER && !server.isVoter && isUp(overview, server),
   );
   const remove = `"tailrace cluster remove ${first.id}"`;
   return [
     {
       severity: "warning",
-      what: `Started as an observer, but still a voter: ${some(voting.map(({ id }) => id))}`,
+      what: `Started as an observer, but still a voter: ${listed(voting.map(({ id }) => id))}`,
       todo: next
         ? `Run "tailrace cluster add ${next.id}", then ${remove}`
         : `Start ${first.id} with --role voter, or add another voter and run ${remove}`,
@@ -336,26 +339,26 @@ function votingObservers(picture: Picture): Finding[] {
   ];
 }
 
-function idle(picture: Picture, server: Server): Finding[] {
-  const isIdle = server.isVoter && isUp(picture, server) && server.holds === 0n;
-  const enough = BigInt(picture.cluster.voters.length);
-  if (!isIdle || picture.cluster.streams < enough || enough === 1n) return [];
-  const what = `Node ${server.id} holds no stream, though there are ${picture.cluster.streams}`;
+function idle(overview: Picture, server: Server): Finding[] {
+  const isIdle = server.isVoter && isUp(overview, server) && server.holds === 0n;
+  const enough = BigInt(overview.cluster.voters.length);
+  if (!isIdle || overview.cluster.streams < enough || enough === 1n) return [];
+  const what = `Node ${server.id} holds no stream, though there are ${overview.cluster.streams}`;
   return [{ severity: "warning", what, todo: "Check again in some seconds: streams are moved there automatically" }];
 }
 
 function copied({ servers }: Picture, { id, copyAddress }: Server): Finding[] {
-  // With a new disk id the copy has become a node of its own.
+  // With a new disk id, the copy has become a separate node.
   if (copyAddress === "" || servers.some((server) => server.peerAddress === copyAddress && server.id !== id)) return [];
   const what = `The node at ${copyAddress} was started on a copy of the data folder of node ${id}, and stays out of the cluster`;
   return [{ severity: "warning", what, todo: "Its log and its /readyz say how to go on" }];
 }
 
-function unreached(picture: Picture): Finding[] {
-  return picture.unreached.flatMap(({ id, url, why, isRefused, hint }) => {
-    const server = picture.servers.find((found) => found.id === id);
-    // A node that is starting, stopping or degraded has a line of its own.
-    if (!server || !isUp(picture, server) || isKnownUnwell(server)) return [];
+function unreached(overview: Picture): Finding[] {
+  return overview.unreached.flatMap(({ id, url, why, isRefused, hint }) => {
+    const server = overview.servers.find((found) => found.id === id);
+    // A node that is starting, stopping or degraded has its own finding.
+    if (!server || !isUp(overview, server) || isKnownUnhealthy(server)) return [];
     const isHeard = server.health === ServerHealth.SERVING;
     const what = `Node ${id} ${isHeard ? "is up, but " : ""}does not answer at ${url}: ${why}`;
     const unchecked = "The streams that it leads were not checked";
@@ -364,17 +367,17 @@ function unreached(picture: Picture): Finding[] {
     }
     const advice = `Set its --advertise-api to a URL that works from here. ${unchecked}`;
     // No answer in time can also mean that the node, or this machine, is overloaded.
-    const todo = isHeard && isRefused ? advice : `Check again in some seconds. If this stays, ${lowered(advice)}`;
+    const todo = isHeard && isRefused ? advice : `Check again in some seconds. If this stays, ${lowerFirst(advice)}`;
     return [{ severity: "warning", what, todo }];
   });
 }
 
-function isKnownUnwell({ health: kind }: Server): boolean {
+function isKnownUnhealthy({ health: kind }: Server): boolean {
   return kind === ServerHealth.DEGRADED || kind === ServerHealth.STARTING || kind === ServerHealth.STOPPING;
 }
 
-function versions(picture: Picture): Finding[] {
-  const up = picture.servers.filter((server) => isUp(picture, server));
+function versions(overview: Picture): Finding[] {
+  const up = overview.servers.filter((server) => isUp(overview, server));
   const found = [...new Set(up.map(({ version }) => version))].sort();
   if (found.length < 2) return [];
   return [
@@ -386,7 +389,7 @@ function versions(picture: Picture): Finding[] {
   ];
 }
 
-/** Nodes that strangers can use. Most often, all nodes of a cluster are alike. */
+/** Reports nodes that are open to unauthenticated callers. Nodes with the same exposure share a finding. */
 function exposed({ servers }: Picture): Finding[] {
   const known = servers.map(({ id, exposures }) => ({ id, exposures: toExposures(exposures) }));
   return [...new Set(known.flatMap(({ exposures }) => exposures))].map((exposure) => {
@@ -396,7 +399,7 @@ function exposed({ servers }: Picture): Finding[] {
   });
 }
 
-/** Other reports of nodes about their security. Nodes with the same report share a finding. */
+/** Reports other security notices. Nodes with the same notice share a finding. */
 function noticed({ servers }: Picture): Finding[] {
   const known = servers.flatMap(({ id, notices }) => toNotices(notices).map((notice) => ({ id, notice })));
   const firsts = known.filter(({ notice }, at) => known.findIndex((one) => one.notice.what === notice.what) === at);
@@ -407,11 +410,11 @@ function noticed({ servers }: Picture): Finding[] {
 }
 
 function onNodes(ids: readonly string[]): string {
-  return `On ${ids.length === 1 ? "node" : "nodes"} ${some(ids)}`;
+  return `On ${ids.length === 1 ? "node" : "nodes"} ${listed(ids)}`;
 }
 
-/** @param count Of all names, if `names` has only the first ones. */
-function some(names: readonly string[], count = names.length): string {
+/** Lists the first names. @param count The total, if `names` is incomplete. */
+function listed(names: readonly string[], count = names.length): string {
   const more = count - Math.min(names.length, namesMax);
   return names.slice(0, namesMax).join(", ") + (more > 0 ? ` and ${formatCount(more)} more` : "");
 }
@@ -420,6 +423,6 @@ function counted(count: bigint, one: string, many = `${one}s`): string {
   return `${formatCount(Number(count))} ${count === 1n ? one : many}`;
 }
 
-function lowered(sentence: string): string {
+function lowerFirst(sentence: string): string {
   return sentence.slice(0, 1).toLowerCase() + sentence.slice(1);
 }

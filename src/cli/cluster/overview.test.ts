@@ -1,4 +1,4 @@
-/** What several nodes tell of one cluster, put together. */
+/** Combining the answers of several nodes. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
@@ -29,7 +29,7 @@ describe("assemble()", () => {
     assert.equal(assemble([released], []).cluster.downgrade, undefined);
   });
 
-  test("what a node leads and how it is, it knows best; whether it is up, the one that was asked first", () => {
+  test("a node's load and health come from its own answer, and its state from the first answer", () => {
     const first = answer(
       undefined,
       { id: "a", isSelf: true, state: ServerState.ALIVE, leads: 1n, leadsStreams: ["x"], holds: 3n },
@@ -63,7 +63,7 @@ describe("assemble()", () => {
     assert.deepEqual([...answered], ["a", "b"]);
   });
 
-  test("of how far a node is behind, the worst that a leader tells; streams are added up", () => {
+  test("a node's lag is the worst that any leader reports, and lagging streams are added up", () => {
     const behind = (stream: string, ms: bigint, streams: bigint) => ({
       id: "c",
       lag: { stream, ms, streams, reason: LagReason.SLOW },
@@ -92,7 +92,7 @@ describe("assemble()", () => {
     assert.deepEqual([cluster.underReplicated, cluster.underReplicatedStreams], [6n, ["x", "y"]]);
   });
 
-  test("a node that only another one knows is there too", () => {
+  test("a node that only a later answer names is included", () => {
     const { servers } = assemble([answer(undefined, { id: "b" }), answer(undefined, { id: "a" }, { id: "b" })], []);
     assert.deepEqual(
       servers.map(({ id }) => id),
@@ -100,7 +100,7 @@ describe("assemble()", () => {
     );
   });
 
-  test("who knows the newest leader tells who votes", () => {
+  test("the voters come from the node that knows the newest leader", () => {
     const old = answer({ leader: "a", term: 3n, voters: ["a", "b"] }, { id: "a", isVoter: true, isLeader: true });
     const known = answer({ leader: "b", term: 4n, voters: ["b", "c"] }, { id: "b" });
     const unknown = answer({ leader: "", term: 4n, voters: ["a", "b"] }, { id: "c" });
@@ -121,7 +121,7 @@ describe("assemble()", () => {
     }
   });
 
-  test("a stream has no leader if nobody says that it leads it", () => {
+  test("a stream has no leader if no node claims to lead it", () => {
     const leaderless = (...names: string[]) => ({
       ...{ leader: "a", term: 1n, leaderless: BigInt(names.length) },
       leaderlessStreams: names.map((name) => ({ name, voters: ["a"] })),
@@ -148,7 +148,7 @@ describe("assemble()", () => {
     );
   });
 
-  test("with more streams without a leader than have names, their number is the one that was told", () => {
+  test("if the list of leaderless streams is truncated, the reported count is used", () => {
     const names = Array.from({ length: 1000 }, (_, at) => ({ name: `s${at}` }));
     const { cluster } = assemble([answer({ leaderless: 5000n, leaderlessStreams: names }, { id: "a" })], []);
     assert.equal(cluster.leaderless, 5000n);

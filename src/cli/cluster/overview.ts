@@ -1,6 +1,6 @@
 /**
- * A cluster according to all of its nodes. Only the node itself knows its health, the streams that it leads, and how far their
- * followers are behind. So this module asks each node and combines the answers.
+ * Builds an overview of a cluster from the answers of all its nodes. Only a node itself knows its health, the streams
+ * that it leads, and the lag of their followers.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -28,30 +28,30 @@ export interface Unreached {
   readonly id: string;
   readonly url: string;
   readonly why: string;
-  /** Its machine says that nobody listens there. */
+  /** The connection was refused. */
   readonly isRefused: boolean;
-  /** The remedy, if its certificate is the reason, or if it has rejected the call. */
+  /** What to do, if the node's certificate is invalid or the node rejected the call. */
   readonly hint?: string | undefined;
 }
 
-/** A cluster. */
+/** The combined answers of a cluster's nodes. */
 export interface Picture {
   readonly cluster: Cluster;
-  /** In the order of their ids. States are those that the first one that was asked tells. */
+  /** Ordered by id. Gossip states come from the first answer that names the node. */
   readonly servers: readonly Server[];
   /** Ids of the nodes that answered. */
   readonly answered: ReadonlySet<string>;
   readonly unreached: readonly Unreached[];
 }
 
-/** Names that are asked for in each list. */
+/** Most stream names to request for each list. */
 export const namesMax = 1000;
-/** Those that don't depend on the URL. */
+/** Certificate problems that another URL would not solve. */
 const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired", "not valid yet", "not for servers"];
-/** A node that is there answers well within it. */
+/** A healthy node answers well within this time. */
 const askTimeoutMs = 2000;
 
-/** Asks the other nodes that one node tells of. */
+/** Asks all other nodes named in the first answer, and combines the answers. */
 export async function picture(first: Answer): Promise<Picture> {
   const others = first.servers.filter(
     ({ isSelf, apiUrl, state }) => !isSelf && URL.canParse(apiUrl) && state !== ServerState.LEFT,
@@ -71,8 +71,8 @@ export function assemble(answers: readonly Answer[], unreached: readonly Unreach
   const cluster = clusterOf(answers, own);
   const servers = ids.flatMap((id) => {
     const rows = answers.flatMap((answer) => answer.servers.filter((row) => row.id === id));
-    const [told] = rows;
-    return told === undefined ? [] : [serverOf(told, own.get(id), rows, cluster)];
+    const [first] = rows;
+    return first === undefined ? [] : [serverOf(first, own.get(id), rows, cluster)];
   });
   return { cluster, servers, answered: new Set(own.keys()), unreached };
 }
@@ -83,8 +83,8 @@ async function ask({ id, apiUrl: url }: Server): Promise<Answer | Unreached> {
   } catch (error) {
     const problem = tlsProblem(error);
     const isCertificate = problem !== undefined && serverCertificateProblems.includes(problem);
-    const told = error instanceof RequestError && error.todo !== "" ? error.todo : undefined;
-    const hint = isCertificate ? tlsHintOf(problem) : told;
+    const serverHint = error instanceof RequestError && error.todo !== "" ? error.todo : undefined;
+    const hint = isCertificate ? tlsHintOf(problem) : serverHint;
     return { id, url, why: reasonOf(error), isRefused: isRefused(error), hint };
   }
 }
@@ -93,7 +93,9 @@ function reasonOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** The node that knows the newest leader has the newest voters. A stream has a leader if any node says that it leads it. */
+/**
+ * The node that knows the newest leader has the newest voters. A stream has a leader if any node says that it leads it.
+ */
 function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>): Cluster {
   const clusters = answers.flatMap(({ cluster }) => cluster ?? []);
   const [newest = create(ClusterSchema)] = clusters.toSorted((a, b) => rank(b) - rank(a));
@@ -102,7 +104,7 @@ function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>)
   for (const stream of clusters.flatMap(({ leaderlessStreams }) => leaderlessStreams)) {
     const { name, replacedVoters } = stream;
     if (led.has(name) || (name === metaName && newest.leader !== "")) continue;
-    // A node that answered one of them late was left out by that one.
+    // A node's report omits the voters that answered it too late, so the reports are merged.
     const replaced = new Set([...replacedVoters, ...(leaderless.get(name)?.replacedVoters ?? [])]);
     leaderless.set(name, { ...stream, replacedVoters: [...replaced].sort() });
   }
@@ -115,7 +117,7 @@ function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>)
     underReplicated: clusters.reduce((sum, { underReplicated }) => sum + underReplicated, 0n),
     underReplicatedStreams: [...new Set(clusters.flatMap((cluster) => cluster.underReplicatedStreams))].sort(),
     leaderlessStreams: [...leaderless.values()],
-    // Beyond what has a name here, the number that was told is all that is known.
+    // If the list of names is truncated, the largest reported count is the best estimate.
     leaderless: BigInt(leaderless.size < namesMax ? leaderless.size : most),
   };
 }
@@ -130,24 +132,24 @@ function combinedDowngrade(answers: readonly Downgrade[]): Downgrade | undefined
 
 const metaName = "_meta";
 
-/** A term without a leader counts less than the same with one. */
+/** Within a term, an answer that knows the leader ranks higher. */
 function rank({ term, leader }: Cluster): number {
   return 2 * Number(term) + (leader === "" ? 0 : 1);
 }
 
-/** A node, from what others say of it (`rows`, `told` first) and it says of itself. */
-function serverOf(told: Server, own: Server | undefined, rows: readonly Server[], cluster: Cluster): Server {
-  const isVoter = cluster.voters.includes(told.id);
-  const { lag: _, ...rest } = told;
+/** Merges a node's own row with the rows that all answers have for it. `first` is the first of these. */
+function serverOf(first: Server, own: Server | undefined, rows: readonly Server[], cluster: Cluster): Server {
+  const isVoter = cluster.voters.includes(first.id);
+  const { lag: _, ...rest } = first;
   const lag = worstLag(rows.flatMap((row) => row.lag ?? []));
   const itself = own && { leads: own.leads, leadsStreams: own.leadsStreams, holds: own.holds, version: own.version };
-  // One that serves no clients now, or can't be reached from here, has told other nodes.
+  // A node that isn't serving clients, or can't be reached from here, has still reported its health to its peers.
   const { health, healthReason, exposures, notices } =
-    own ?? rows.find((row) => row.health !== ServerHealth.UNSPECIFIED) ?? told;
+    own ?? rows.find((row) => row.health !== ServerHealth.UNSPECIFIED) ?? first;
   return {
     ...rest,
     isVoter,
-    isLeader: cluster.leader === told.id,
+    isLeader: cluster.leader === first.id,
     ...itself,
     health,
     healthReason,
@@ -159,7 +161,7 @@ function serverOf(told: Server, own: Server | undefined, rows: readonly Server[]
   };
 }
 
-/** Each tells of streams that it leads, so that no stream is told of twice. */
+/** The largest lag. Each node reports only the streams that it leads, so their counts can be added. */
 function worstLag(lags: readonly Lag[]): Lag | undefined {
   const [worst] = lags.toSorted(
     (a, b) =>

@@ -1,5 +1,5 @@
 /**
- * A cluster for the terminal, and for a program.
+ * Formats a cluster's status as text or JSON.
  * @module
  */
 import { toExposures } from "../../wire/exposure.ts";
@@ -19,10 +19,10 @@ import { formatCount, formatDuration } from "../units.ts";
 import { type Finding, findingsOf, standingWords, stateName, stateWords } from "./findings.ts";
 import type { Picture } from "./overview.ts";
 
-/** What is wrong, then each node with what it leads and how far it is behind. */
-export function statusText(picture: Picture, nowMs: number): string {
-  const { cluster, servers } = picture;
-  const findings = findingsOf(picture, nowMs);
+/** The findings, then a table of the nodes with their load and lag. */
+export function statusText(overview: Picture, nowMs: number): string {
+  const { cluster, servers } = overview;
+  const findings = findingsOf(overview, nowMs);
   const head = [
     `cluster ${cluster.id}`,
     `${servers.length} ${servers.length === 1 ? "node" : "nodes"}`,
@@ -30,18 +30,18 @@ export function statusText(picture: Picture, nowMs: number): string {
     `leader ${cluster.leader === "" ? "none" : cluster.leader}`,
     `${formatCount(Number(cluster.streams))} ${cluster.streams === 1n ? "stream" : "streams"}`,
   ].join(", ");
-  const said = findings.map((finding) => `${finding.severity}: ${sentences(finding.what, finding.todo)}`);
+  const findingLines = findings.map((finding) => `${finding.severity}: ${sentences(finding.what, finding.todo)}`);
   const rows = servers.map((server) => [
     server.id,
     server.region === "" ? "-" : server.region,
     roleWords(server),
-    standingWords(picture, server, nowMs),
+    standingWords(overview, server, nowMs),
     formatCount(Number(server.leads)),
     formatCount(Number(server.holds)),
     lagWords(server),
   ]);
   const table = columns([["ID", "REGION", "ROLE", "STATE", "LEADS", "HOLDS", "BEHIND"], ...rows]);
-  const lines = [head, ...(said.length === 0 ? ["nothing is wrong"] : said), "", table];
+  const lines = [head, ...(findingLines.length === 0 ? ["nothing is wrong"] : findingLines), "", table];
   if (cluster.downgrade) lines.push("", downgradeWords(cluster.downgrade));
   return lines.map((line) => `${line}\n`).join("");
 }
@@ -58,7 +58,7 @@ function downgradeWords({ version, blockedBy }: Downgrade): string {
   return onOneLine(`downgrade to ${version}: ${answer}`);
 }
 
-/** Each node and where it is found. */
+/** A table of the nodes and their addresses. */
 export function membersText({ servers }: Picture, nowMs: number): string {
   const rows = servers.map((server) => [
     server.id,
@@ -72,9 +72,9 @@ export function membersText({ servers }: Picture, nowMs: number): string {
   return `${columns([["ID", "REGION", "ROLE", "STATE", "VERSION", "API", "PEER"], ...rows])}\n`;
 }
 
-/** All of it as JSON, on one line. */
-export function statusJson(picture: Picture, nowMs: number): string {
-  const { cluster, servers, unreached } = picture;
+/** The whole status as one line of JSON. */
+export function statusJson(overview: Picture, nowMs: number): string {
+  const { cluster, servers, unreached } = overview;
   const { downgrade } = cluster;
   return `${JSON.stringify({
     id: cluster.id,
@@ -94,13 +94,13 @@ export function statusJson(picture: Picture, nowMs: number): string {
     },
     servers: servers.map(serverJson),
     unreached: unreached.map(({ id, url, why }) => ({ id, url, why })),
-    findings: findingsOf(picture, nowMs),
+    findings: findingsOf(overview, nowMs),
   })}\n`;
 }
 
-/** Whether something is in somebody's way. */
-export function hasProblem(picture: Picture, nowMs: number): boolean {
-  return findingsOf(picture, nowMs).some(({ severity }: Finding) => severity === "problem");
+/** Whether any finding is a problem, not just a warning. */
+export function hasProblem(overview: Picture, nowMs: number): boolean {
+  return findingsOf(overview, nowMs).some(({ severity }: Finding) => severity === "problem");
 }
 
 /** A node as JSON. */
@@ -143,7 +143,10 @@ function roleName({ role }: Server): string {
   }
 }
 
-/** The vote counts, not the flag: a node may not have its vote yet, or keep it after a restart as an observer. */
+/**
+ * A node's actual role, which may differ from its flag: it may have no vote yet, or keep its vote after a restart as an
+ * observer.
+ */
 export function roleWords(server: Server): string {
   if (server.isLeader) return "leader";
   if (server.isVoter) return "voter";
@@ -179,14 +182,14 @@ export function lagReasonName(reason: LagReason): string {
 function lagWords({ lag }: Server): string {
   if (lag === undefined) return "-";
   const { stream, batches, ms, reason } = lag;
-  const far = [
+  const amount = [
     ...(batches === undefined ? [] : [`${formatCount(Number(batches))} ${batches === 1n ? "batch" : "batches"}`]),
     ...(ms === undefined || ms === 0n ? [] : [formatDuration(Number(ms))]),
   ].join(", ");
-  return `${stream}:${far === "" ? "" : ` ${far}`} (${lagReasonName(reason)})`;
+  return `${stream}:${amount === "" ? "" : ` ${amount}`} (${lagReasonName(reason)})`;
 }
 
-/** Rows as columns, each as wide as it must be. */
+/** Formats rows as a table with aligned columns. */
 export function columns(rows: readonly (readonly string[])[]): string {
   const clean = rows.map((row) => row.map(onOneLine));
   const widths = (clean[0] ?? []).map((_, at) => Math.max(...clean.map((row) => row[at]?.length ?? 0)));

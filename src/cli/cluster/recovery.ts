@@ -1,12 +1,13 @@
 /**
- * What `tailrace cluster recover` prints: streams that lost a majority of their copies, and what is lost with them.
+ * Formats the output of `tailrace cluster recover`: the streams that lost a majority of their copies, and the records
+ * at risk.
  * @module
  */
 import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { columns } from "./printer.ts";
 
-/** For a person. @param isDone The loss was accepted; false: it is only told. */
+/** The output as text. @param isDone The loss was accepted. False for a dry run. */
 export function recoveryText(
   streams: readonly RecoveredStream[],
   lostNodes: readonly string[],
@@ -26,7 +27,7 @@ export function recoveryText(
   return `${table}\n\n${adviceOn(streams, lostNodes, isDone)}\n`;
 }
 
-/** For a program, an object a line. */
+/** The output as JSON, one object per line. */
 export function recoveryJson(streams: readonly RecoveredStream[]): string {
   return streams
     .map(({ stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered }) => {

@@ -1,5 +1,5 @@
 /**
- * The live view of a cluster. It goes on with another node when the one that it asks goes away.
+ * `tailrace cluster status --watch`. If the node that it asks goes away, it continues with another one.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -11,11 +11,11 @@ import { isTerminal, redrawn } from "../terminal.ts";
 import { namesMax, type Picture, picture } from "./overview.ts";
 
 const intervalMs = 2000;
-/** Before another node is asked. */
+/** Pause before the next node is asked. */
 const pauseMs = 200;
 
 /**
- * Prints the cluster again and again, in place where a terminal watches, until the process is ended.
+ * Prints the status on each update until the process ends. On a terminal it redraws in place.
  * @throws {RequestError} No node ever answered.
  */
 export async function watchCluster(server: string, output: Output, text: (seen: Picture) => string): Promise<never> {
@@ -38,9 +38,9 @@ export async function watchCluster(server: string, output: Output, text: (seen: 
       });
     } catch (failure) {
       if (!(failure instanceof RequestError) || last === undefined) throw failure;
-      // A call ends with the credential that it began with. The next one shows the newest.
+      // A call ends when its credential expires. The next call uses the current one.
       if (failure.code === Code.Unauthenticated && at === 0) continue;
-      // While a cluster moves to TLS, only some nodes want it.
+      // While a cluster is switching to TLS, only some nodes require it, so all are tried.
       const isLasting = !failure.isPassing && (failure.kind !== "unreachable" || at >= urls.length);
       if (isLasting) throw failure;
       if (isLive) await show(`${url}: ${whatFailed(failure)}; asking another node\n${last}`);

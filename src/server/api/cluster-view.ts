@@ -2,7 +2,9 @@
  * The cluster, as the API port uses it. `standalone-cluster.ts` implements it for a standalone node.
  * @module
  */
+
 import type { Exposure } from "../../base/exposure.ts";
+import type { Member } from "../../base/member.ts";
 import type { Notice } from "../../base/notice.ts";
 import type { Client } from "../../stream/types.ts";
 import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
@@ -20,7 +22,7 @@ export interface ClusterStatus {
   /** Voters of `_meta`, in order. */
   readonly voters: readonly string[];
   readonly votersWanted: number;
-  /** Number of streams, without the system's. */
+  /** The number of streams, excluding system streams. */
   readonly streams: number;
   /** Streams without a known leader: `_meta`, those on this node, and those whose nodes are all down. */
   readonly leaderless: Some<LeaderlessStream>;
@@ -46,25 +48,14 @@ export interface LeaderlessStream {
   readonly replaced: readonly string[];
 }
 
-/** A node. */
-export interface ServerStatus {
-  readonly id: string;
-  /** Empty if unknown. */
-  readonly apiUrl: string;
-  /** `HOST:PORT`. Empty if it has no peer port. */
-  readonly peerAddress: string;
-  readonly region: string;
-  /** The role that it was started with. */
-  readonly role: "voter" | "observer";
-  readonly version: string;
-  readonly state: "alive" | "suspect" | "dead" | "left";
+/** A member, with its load and health. */
+export interface ServerStatus extends Member {
   /**
-   * When this state began, in microseconds since 1970 by this node's clock. Undefined if that was before this node
-   * watched.
+   * When the state began, in microseconds since 1970 by this node's clock. Undefined if it began before this node
+   * started.
    */
   readonly stateSinceMicros: number | undefined;
-  readonly isSelf: boolean;
-  /** Names of the streams that it leads, if this node has them, too. */
+  /** Names of the streams that it leads, among those that this node holds. */
   readonly leads: Some<string>;
   /** Number of streams placed on it. */
   readonly holds: number;
@@ -72,17 +63,15 @@ export interface ServerStatus {
   readonly health: ServerHealth | undefined;
   /** Its largest lag in a stream that this node leads. Undefined if it doesn't lag. */
   readonly lag: ServerLag | undefined;
-  /** Peer address of a process that was recently started on a copy of this node's data folder. */
-  readonly copyAddress?: string;
   /** Serial number of its certificate, if this node rejects it because the access policy blocks it. */
   readonly blockedSerialNumber?: string | undefined;
 }
 
-/** A node's report about its security. `exposures`: how strangers can use it, if they can. */
+/** A node's report about its security. `exposures` lists the ways in which unauthenticated callers can use it. */
 export interface SecurityReport {
   readonly exposures?: readonly Exposure[];
   readonly notices?: readonly Notice[];
-  /** That of the certificate that it shows to other nodes, as `serialNumberOf()` returns it. Absent if it has none. */
+  /** Serial number of its peer certificate, as `serialNumberOf()` returns it. Absent if it has none. */
   readonly peerSerialNumber?: string | undefined;
   /** Whether clients can authenticate with certificates, as administrators do. */
   readonly takesClientCertificates?: boolean;
@@ -148,9 +137,9 @@ export interface RecoveredStream {
 }
 
 /**
- * Changes of a cluster, through any node. Each is made, or rejected with `cluster_refused` (impossible in the present state),
- * `invalid_field` (no such node or stream) or `not_ready` (unknown now, or not done yet). A forwarded request is never forwarded
- * again.
+ * Changes to a cluster, through any node. Each succeeds, or is rejected with `cluster_refused` (impossible in the
+ * current state), `invalid_field` (no such node or stream) or `not_ready` (outcome unknown, or not complete yet). A
+ * forwarded request is never forwarded again.
  */
 export interface ClusterChanges {
   /** Resolves with the voters once `node` is one of them. */
@@ -168,8 +157,8 @@ export interface ClusterChanges {
     client: Client,
   ): Promise<readonly RecoveredStream[]>;
   /**
-   * Replaces the access policy, if the new version is the next one: otherwise `policy_changed`. The first one is rejected until every
-   * node can read it.
+   * Replaces the access policy. Fails with `policy_changed` unless the new version is the next one. The first policy is
+   * rejected until every node can read it.
    */
   setPolicy(policy: StoredPolicy, client: Client): Promise<void>;
   /** Stores an access token. The first one is rejected until every node can read it. */

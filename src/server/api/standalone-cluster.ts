@@ -6,12 +6,11 @@ import { downgradeOf } from "../../wire/downgrade.ts";
 import type { ClusterTokens } from "../auth/access-tokens.ts";
 import type { ClusterStatus, ClusterView, LeadershipMoved, RecoveredStream, ServerHealth } from "./cluster-view.ts";
 
-/** Facts about a standalone node. */
 export interface StandaloneNode {
   readonly id: string;
   /** 32 hexadecimal digits. */
   readonly clusterId: string;
-  /** URL of its api port. */
+  /** URL of its API port. */
   readonly apiUrl: string;
   readonly version: string;
   readonly streams: Streams &
@@ -76,23 +75,23 @@ export class StandaloneCluster implements ClusterView {
 
   async addVoter(node: string): Promise<readonly string[]> {
     if (node === this.#node.id) return [node];
-    throw alone(`Cannot add node "${node}"`);
+    throw standaloneError(`Cannot add node "${node}"`);
   }
 
   async removeVoter(node: string): Promise<readonly string[]> {
-    throw alone(`Cannot remove node "${node}"`);
+    throw standaloneError(`Cannot remove node "${node}"`);
   }
 
   async transferLeadership(): Promise<LeadershipMoved> {
-    throw alone("Cannot transfer leadership");
+    throw standaloneError("Cannot transfer leadership");
   }
 
   async recoverStreams(): Promise<readonly RecoveredStream[]> {
-    throw alone("Cannot recover streams from other nodes' copies");
+    throw standaloneError("Cannot recover streams from other nodes' copies");
   }
 }
 
-function alone(what: string): TailraceError {
+function standaloneError(what: string): TailraceError {
   const todo = "To form a cluster, start this node with --peer-listen, and others with its address in --seeds";
   return new TailraceError("cluster_refused", { what, why: "this is a standalone node", todo });
 }

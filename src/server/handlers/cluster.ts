@@ -31,18 +31,20 @@ import { clusterMessage, recoveredMessage, serverMessage } from "./cluster-messa
 import { Waker } from "./waker.ts";
 
 const namesMaxDefault = 10;
-const namesMaxMost = 1000;
+const namesMaxLimit = 1000;
 const intervalMsDefault = 5000;
-const intervalMsLeast = 200;
-const intervalMsMost = 60_000;
-const nodeIdForm = /^[a-zA-Z0-9._-]{1,63}$/;
+const intervalMsMin = 200;
+const intervalMsMax = 60_000;
+const nodeIdPattern = /^[a-zA-Z0-9._-]{1,63}$/;
 
 export async function getServers(api: ApiContext, request: GetServersRequest, call: Call): Promise<GetServersResponse> {
   api.permissions.require(call, "observe");
-  return create(GetServersResponseSchema, await described(api, namesMaxOf(request.namesMax), call));
+  return create(GetServersResponseSchema, await statusOf(api, namesMaxOf(request.namesMax), call));
 }
 
-/** Yields the nodes after changes, at most every `intervalMsLeast`, and at least at the interval of the request. */
+/**
+ * Yields the status after each change, at most once in `intervalMsMin`, and at least once in the requested interval.
+ */
 export async function* watchServers(
   api: ApiContext,
   request: WatchServersRequest,
@@ -63,9 +65,9 @@ export async function* watchServers(
     );
     while (call.ended === undefined) {
       isChanged = false;
-      yield create(WatchServersResponseSchema, await described(api, namesMax, call));
-      const toldAtMs = api.clock.monotonicMs();
-      const dueMs = () => toldAtMs + (isChanged ? intervalMsLeast : intervalMs) - api.clock.monotonicMs();
+      yield create(WatchServersResponseSchema, await statusOf(api, namesMax, call));
+      const sentAtMs = api.clock.monotonicMs();
+      const dueMs = () => sentAtMs + (isChanged ? intervalMsMin : intervalMs) - api.clock.monotonicMs();
       while (call.ended === undefined && !api.drain.isDraining && dueMs() > 0) {
         const timer = api.clock.after(dueMs(), waker.wake);
         await waker.sleep();
@@ -102,9 +104,9 @@ export async function transferLeadership(
   call: Call,
 ): Promise<TransferLeadershipResponse> {
   api.permissions.require(call, "administer");
-  const asked = leadershipRequest(request);
-  if (asked.kind === "stream") call.stream = asked.name;
-  const { moved, failed, failure } = await call.race(openCluster(api).transferLeadership(asked, call));
+  const requested = leadershipRequest(request);
+  if (requested.kind === "stream") call.stream = requested.name;
+  const { moved, failed, failure } = await call.race(openCluster(api).transferLeadership(requested, call));
   return create(TransferLeadershipResponseSchema, {
     moved: BigInt(moved),
     failed: BigInt(failed),
@@ -126,7 +128,7 @@ export async function recoverStreams(
   return create(RecoverStreamsResponseSchema, { streams: streams.map(recoveredMessage) });
 }
 
-async function described(api: ApiContext, namesMax: number, call: Call) {
+async function statusOf(api: ApiContext, namesMax: number, call: Call) {
   const status = await call.race(openCluster(api).describe(namesMax));
   return {
     cluster: clusterMessage(status),
@@ -151,7 +153,7 @@ function leadershipRequest({ what, to: node }: TransferLeadershipRequest): Leade
 }
 
 function nodeIdOf(id: string, field: string): string {
-  if (nodeIdForm.test(id)) return id;
+  if (nodeIdPattern.test(id)) return id;
   throw invalidField(
     field,
     "it is not a valid node id",
@@ -159,16 +161,16 @@ function nodeIdOf(id: string, field: string): string {
   );
 }
 
-function namesMaxOf(asked: number): number {
-  if (asked > namesMaxMost) {
-    throw invalidField("names_max", `${asked} is more than ${namesMaxMost}`, "Ask for fewer names");
+function namesMaxOf(requested: number): number {
+  if (requested > namesMaxLimit) {
+    throw invalidField("names_max", `${requested} is more than ${namesMaxLimit}`, "Ask for fewer names");
   }
-  return asked === 0 ? namesMaxDefault : asked;
+  return requested === 0 ? namesMaxDefault : requested;
 }
 
-function intervalMsOf(asked: number): number {
-  if (asked === 0) return intervalMsDefault;
-  if (asked >= intervalMsLeast && asked <= intervalMsMost) return asked;
-  const why = `${asked} is not between ${intervalMsLeast} and ${intervalMsMost}`;
+function intervalMsOf(requested: number): number {
+  if (requested === 0) return intervalMsDefault;
+  if (requested >= intervalMsMin && requested <= intervalMsMax) return requested;
+  const why = `${requested} is not between ${intervalMsMin} and ${intervalMsMax}`;
   throw invalidField("interval_ms", why, "Use an interval in that range, or leave it out");
 }

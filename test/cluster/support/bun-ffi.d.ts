@@ -1,4 +1,4 @@
-/** The part of Bun's library that `tap-switch.ts` calls the system with. */
+/** The part of Bun's FFI that `tap-switch.ts` uses for system calls. */
 declare module "bun:ffi" {
   type Kind = "i32" | "u64" | "ptr" | "i64";
   export function dlopen<Names extends string>(

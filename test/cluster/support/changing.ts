@@ -1,6 +1,6 @@
 /**
- * Streams whose state changes while faults happen: trims, retention, settings, fences, creations and deletions, each through
- * whatever node answers. Every acknowledged change must be in force at the end, on all nodes.
+ * Changes the state of streams during faults: trims, retention, settings, fences, creations and deletions, each through
+ * any node that answers. At the end, every acknowledged change must be in effect on all nodes.
  * @module
  */
 import assert from "node:assert/strict";
@@ -19,16 +19,16 @@ import { connect, type Protocol, protocols, seen } from "./cluster-client.ts";
 import { agreed } from "./judge.ts";
 import type { ClusterNode } from "./node-process.ts";
 
-/** Trimmed and retained: its records are large, so that segments go while the faults last. */
+/** The stream for trims and retention. Its records are large, so that segments are deleted during the faults. */
 const kept = "changing/kept";
-/** Taken over again and again. */
+/** The stream that is fenced repeatedly. */
 const fenced = "changing/fenced";
-/** Created and deleted again. */
+/** Streams that are created and deleted again. */
 const briefly = "changing/brief/";
 const requestMaxMs = 2_000;
 const valueBytes = { least: 20_000, most: 120_000 };
 const restMs = { least: 20, most: 200 };
-/** Records that a trim by hand leaves at most. */
+/** Most records that an explicit trim leaves. */
 const leftMax = 30;
 
 interface Written {
@@ -84,7 +84,7 @@ export class Changing {
   #trimmed = 0;
   #settingsVersion = 1;
   #lastToken = "";
-  /** Tokens that may be in force: of the newest nobody may have told yet. */
+  /** Fence tokens that may be in effect: the newest may not have been acknowledged yet. */
   #tokens: readonly string[] = [];
   readonly #heldBriefly = new Set<string>();
 
@@ -93,7 +93,7 @@ export class Changing {
     this.#random = random;
   }
 
-  /** Makes the streams and begins to change them. */
+  /** Creates the streams and starts changing them. */
   static async start(nodes: readonly ClusterNode[], random: Seeded): Promise<Changing> {
     const changing = new Changing(nodes, random);
     const settings = { segmentMaxBytes: 1n << 20n, retentionBytes: 1n << 22n };
@@ -114,14 +114,14 @@ export class Changing {
       changing.#brief,
     ]) {
       const running = loop.call(changing, changing.#caller());
-      // It is thrown where the changes are stopped.
+      // The error is thrown when the changes are stopped.
       running.catch(() => {});
       changing.#running.push(running);
     }
     return changing;
   }
 
-  /** All end what they are at; nobody waits for them. */
+  /** Tells all workers to stop, without waiting for them. */
   abandon(): void {
     this.#isStopping = true;
   }
@@ -140,7 +140,9 @@ export class Changing {
     return new Caller(this.#callers++, this.#nodes);
   }
 
-  /** Calls until it is answered, or refused for what is true of the stream; undefined: the test stops. */
+  /**
+   * Retries a call until it succeeds or is rejected because of the stream's state. Undefined if the test stops first.
+   */
   async #until<T>(
     caller: Caller,
     what: string,
@@ -153,7 +155,7 @@ export class Changing {
         return answer;
       } catch (error) {
         const failure = toRequestError(error);
-        // Other requests than appends don't report their outcome, and can be sent again.
+        // Requests other than appends don't report their outcome, and can be sent again.
         if (!failure.isWorthATry && failure.code !== Code.DeadlineExceeded) return failure;
         await sleep(backoffMs(tries));
       }
@@ -203,7 +205,7 @@ export class Changing {
       if (answer === undefined) return;
       const now = answer instanceof Error ? answer.detail : answer.stream;
       if (answer instanceof Error && answer.detail?.reason !== Reason.SETTINGS_CHANGED) throw answer;
-      // It was refused because a try of which nobody told was done: never for less than what was told.
+      // A rejection means that an unacknowledged try succeeded. The state is never older than what was acknowledged.
       const version = Number(now?.settingsVersion ?? 0n);
       assert.ok(version > this.#settingsVersion, `settings had version ${this.#settingsVersion}, and have ${version}`);
       this.#settingsVersion = version;
@@ -253,7 +255,7 @@ export class Changing {
         streams.deleteStream({ name }, options),
       );
       if (deleted === undefined) return;
-      // A try of which nobody told may have done it.
+      // An unacknowledged try may have succeeded.
       if (deleted instanceof Error && deleted.detail?.reason !== Reason.STREAM_NOT_FOUND) throw deleted;
       this.#heldBriefly.delete(name);
       await this.#rest(5);
@@ -279,7 +281,9 @@ export class Changing {
     }
   }
 
-  /** From log start on each record is there that was acknowledged, and each writer's in their order. */
+  /**
+   * Checks that every acknowledged record from the log start on exists, and that each writer's records are in order.
+   */
   async #judgeRecords(
     { log }: TailraceClient,
     { logStart, highWatermark }: { logStart: bigint; highWatermark: bigint },

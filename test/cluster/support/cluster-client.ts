@@ -1,5 +1,5 @@
 /**
- * A client of a cluster that speaks one protocol to one node at a time, and takes down all that it does.
+ * A client that uses one protocol and one node at a time, and records all its operations.
  * @module
  */
 import { fromBinary } from "@bufbuild/protobuf";
@@ -30,21 +30,21 @@ import type { Recorder } from "./recorder.ts";
 export const protocols = ["gRPC", "gRPC-Web", "JSON"] as const;
 export type Protocol = (typeof protocols)[number];
 
-/** A request that takes longer is given up, and what became of it is not known. */
+/** A request that takes longer is abandoned, and its outcome is unknown. */
 const requestMaxMs = 2_000;
 
 export interface ClusterClientOptions {
-  /** Of all clients of a test each has another. */
+  /** Unique among the clients of a test. */
   readonly number: number;
   readonly protocol: Protocol;
-  /** Where it goes, in this order and round again. */
+  /** The nodes that it uses, in rotation. */
   readonly nodes: readonly ClusterNode[];
   readonly recorder: Recorder;
 }
 
 export interface AppendWish {
   readonly stream: string;
-  /** Each record has it. */
+  /** The value of each record. */
   readonly value: string;
   readonly count: number;
   readonly producer?: Stamp;
@@ -192,7 +192,7 @@ export function connect(protocol: Protocol, baseUrl: string, tls: ClusterNode["t
   }
 }
 
-/** A batch as a client sees it; its value is that of its records, which have all the same. */
+/** A batch as a client sees it. All its records have the same value. */
 export function seen({ index, startOffset, recordCount, digest, payload }: Batch): SeenBatch {
   const values = new Set(fromBinary(RecordsSchema, payload).records.map(({ value }) => Buffer.from(value).toString()));
   return {

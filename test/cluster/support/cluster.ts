@@ -1,5 +1,5 @@
 /**
- * A cluster of processes for the length of a test.
+ * A cluster of processes that lives as long as a test.
  * @module
  */
 import * as fs from "node:fs";
@@ -16,33 +16,33 @@ import { between, makeHosts } from "./hosts.ts";
 import { ClusterNode, type NodeOptions, peerAddressOf } from "./node-process.ts";
 
 const names = "abcdefghijklmnopqrstuvwxyz";
-/** No stream has so many records: an append there is refused by whoever may take appends. */
+/** An offset that no stream reaches, so a leader rejects an append that expects it. */
 const beyondAll = 2n ** 50n;
 const askMaxMs = 2_000;
-/** More processes at their start would only be in each other's way. */
+/** More processes starting at once would only slow each other down. */
 const startsAtOnce = 3;
-/** What is told of each node when a test fails, characters. */
+/** Characters of each node's output that are printed when a test fails. */
 const toldMax = 6_000;
 
 export interface ClusterOptions extends Pick<NodeOptions, "args" | "family"> {
   readonly nodes: number;
-  /** The first so many begin the cluster together; left out: all of them. */
+  /** This many of the first nodes bootstrap the cluster. Default: all. */
   readonly voters?: number;
-  /** The first so many are started; left out: all of them. */
+  /** This many of the first nodes are started. Default: all. */
   readonly start?: number;
   /** Links can have delay and loss. */
   readonly switched?: boolean;
-  /** Where a node's data is to be; left out, or undefined: in a folder that goes with the test. */
+  /** A node's data folder. Default: a temporary folder that is removed after the test. */
   readonly dataOf?: (id: string) => string | undefined;
 }
 
-/** Runs `body` with a cluster that serves; says what the nodes wrote when it fails, and ends them in any case. */
+/** Runs `body` with a running cluster. Prints the nodes' output if it fails, and always stops them. */
 export async function withCluster(options: ClusterOptions, body: (cluster: Cluster) => Promise<void>): Promise<void> {
   const cluster = await Cluster.make(options);
   try {
     await cluster.start();
     await body(cluster);
-    // In every test: no node may end because of another one's behaviour, or fail a call by an internal error.
+    // In every test: no node may exit because of another one's behaviour, or fail a call with an internal error.
     const faults = ["ends by a fault of its own", "failed because of a bug", "Internal error in a"];
     const faulty = cluster.nodes.filter(({ output }) => faults.some((fault) => output.includes(fault)));
     if (faulty.length > 0) throw new Error(`${faulty.map(({ id }) => id).join(", ")} met faults of their own`);
@@ -96,7 +96,7 @@ export class Cluster {
     const { start, voters, nodes } = this.#options;
     const due = this.nodes.slice(0, start);
     for (let i = 0; i < due.length; ) {
-      // Those that begin the cluster wait for each other.
+      // The nodes that bootstrap the cluster wait for each other.
       const together = due.slice(i, i === 0 ? (voters ?? nodes) : i + startsAtOnce);
       for (const node of together) node.start();
       await Promise.all(together.map((node) => node.ready()));
@@ -114,7 +114,7 @@ export class Cluster {
     return this.nodes.filter((other) => other !== node);
   }
 
-  /** The node that leads a stream, when one that is up and can be reached says that it does. */
+  /** Waits until a running, reachable node says that it leads the stream, and returns that node. */
   async leaderOf(stream: string, among: readonly ClusterNode[] = this.nodes): Promise<ClusterNode> {
     const begin = performance.now();
     while (performance.now() - begin < waitMaxMs) {
@@ -124,7 +124,7 @@ export class Cluster {
     throw new Error(`nobody leads ${stream} after ${waitMaxMs} ms`);
   }
 
-  /** All links of a host, to the test's clients too. */
+  /** All links of a host, including those to the test's clients. */
   linksOf(node: ClusterNode): Link[] {
     return between([node.host.name], [...this.#hostNames(), client]);
   }
@@ -146,7 +146,7 @@ export class Cluster {
   }
 }
 
-/** Asks without effect: who leads finds the offset wrong, all others refuse before that. */
+/** A request without effect: the leader rejects the offset, and all other nodes reject the append before that. */
 async function isLeading(node: ClusterNode, stream: string): Promise<boolean> {
   const connection = connectTo(node.url);
   const append = { stream, records: [{}], expectedOffset: beyondAll, routing: Routing.REFUSE };

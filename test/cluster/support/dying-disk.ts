@@ -1,11 +1,10 @@
 /**
- * A real disk whose process dies after so many calls that change something: from then on no call takes effect, or returns.
+ * A real disk whose process dies after a given number of modifying calls. From then on no call takes effect or returns.
  * @module
  */
 import type { Disk, DiskFile, DiskSpace, FolderLock, OpenOptions } from "../../../src/host/disk.ts";
 import { nodeDisk } from "../../../src/host/node-disk.ts";
 
-/** See the module's description. */
 export class DyingDisk implements Disk {
   /** Resolves when it has died. */
   readonly died: Promise<void>;

@@ -1,16 +1,16 @@
 /**
- * Times that a test took, and how busy the machine was with other things meanwhile.
+ * Timing measurements of a test, adjusted for how busy the machine was with other work.
  * @module
  */
 import * as os from "node:os";
 
 const lookMs = 500;
-/** Of all cores' time; above this a machine is busy with something else than the test. */
+/** Share of all cores' time above which the machine counts as busy with other work. */
 const busyMax = 0.25;
-/** On a busy machine times may be so many times as long. */
+/** Time limits are multiplied by this on a busy machine. */
 const busyFactor = 4;
 
-/** Asserted limits of times, by how busy the machine is before the test begins. */
+/** Asserts time limits, scaled by how busy the machine was before the test. */
 export class Machine {
   readonly factor: number;
   readonly #told: string;
@@ -21,7 +21,7 @@ export class Machine {
     this.#told = this.factor === 1 ? percent : `${percent}: limits are ${busyFactor} times as long`;
   }
 
-  /** Looks for a moment. Call it before anything is started. */
+  /** Samples the machine's load briefly. Call it before anything is started. */
   static async look(): Promise<Machine> {
     const before = cpuTimes();
     await new Promise((resolve) => setTimeout(resolve, lookMs));
@@ -29,7 +29,7 @@ export class Machine {
     return new Machine(1 - (after.idle - before.idle) / (after.all - before.all));
   }
 
-  /** Says what was measured, and gives the median and the largest. */
+  /** Prints the measurements, and returns their median and maximum. */
   tell(what: string, timesMs: readonly number[]): { medianMs: number; maxMs: number } {
     const sorted = [...timesMs].sort((a, b) => a - b);
     const [medianMs = Number.NaN, maxMs = Number.NaN] = [sorted[sorted.length >> 1], sorted.at(-1)];

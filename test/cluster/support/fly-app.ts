@@ -1,6 +1,6 @@
 /**
- * An app of Fly.io as fly.toml describes it: machines in network namespaces, the private name server, the secrets, and what flyctl does
- * with them. Commands run on another host of the private network, as the administrator.
+ * A Fly.io app as fly.toml describes it: machines in network namespaces, the private name server, the secrets, and the
+ * operations of flyctl. Commands run as the administrator on another host of the private network.
  * @module
  */
 import assert from "node:assert/strict";
@@ -25,15 +25,15 @@ import { between, makeHosts } from "./hosts.ts";
 import { NameServer } from "./name-server.ts";
 
 export const appName = "tailrace-test";
-/** Each machine, and each migration, takes one. */
+/** Each machine and each migration needs one host. */
 const hostsMax = 10;
-/** Of each machine's output when a test fails, in characters. */
+/** Characters of each machine's output that are printed when a test fails. */
 const shownMax = 4000;
-/** Each try is a process or a TLS handshake, which takes the machine's time from the nodes. */
+/** Each try costs a process or a TLS handshake, which takes CPU time from the nodes. */
 const repeatAfterMs = 250;
 
 export interface FlyAppOptions {
-  /** Round trip between two regions. Left out: no link has a delay. The test and the commands are next to every machine. */
+  /** Round trip between two regions. Default: no delays. The test and the commands have no delay to any machine. */
   readonly roundTripMs?: (one: string, other: string) => number;
 }
 
@@ -127,7 +127,7 @@ export class FlyApp {
     await this.lose(id);
   }
 
-  /** Its host fails for good. */
+  /** The machine's host fails permanently. */
   async lose(id: string): Promise<void> {
     const machine = this.machine(id);
     await machine.kill();
@@ -139,7 +139,7 @@ export class FlyApp {
     await this.until(async () => (await Promise.all(this.machines.map((one) => one.passesChecks()))).every(Boolean));
   }
 
-  /** Shows what the machines wrote if the condition doesn't come to hold. */
+  /** Prints the machines' output if the condition doesn't become true. */
   async until(holds: () => boolean | Promise<boolean>, last = () => ""): Promise<void> {
     const outputs = () => this.machines.map(({ id, output }) => `---- ${id}\n${output.slice(-shownMax)}`);
     const holdsOrPause = async () => (await holds()) || pause(repeatAfterMs).then(() => false);
@@ -152,7 +152,9 @@ export class FlyApp {
     return this.#startProgram(runtimeCommand("./fly-writer", import.meta.url), [JSON.stringify(options)]);
   }
 
-  /** Repeats `tailrace ARGS` until it succeeds, as its errors advise while a node catches up. Resolves with its output. */
+  /**
+   * Repeats `tailrace ARGS` until it succeeds, as its errors advise while a node catches up. Resolves with its output.
+   */
   async run(args: readonly string[], expected = /^/): Promise<string> {
     const flags = Object.entries(this.#administrator()).flatMap(([name, file]) => [`--${name}`, file]);
     let output = "";
@@ -195,7 +197,7 @@ export class FlyApp {
     fs.rmSync(this.#folder, { recursive: true, force: true });
   }
 
-  /** Runs it in the private network, against `NAME.internal`. */
+  /** Runs a command in the private network, against `NAME.internal`. */
   #startProgram(program: readonly string[], args: readonly string[]): CliRun {
     const command = startCli(`https://${appName}.internal:8400`, args, [...this.#network.operator.wrapper, ...program]);
     this.#commands.push(command);
@@ -224,13 +226,13 @@ export class FlyApp {
     this.#publish();
   }
 
-  /** The name server knows of the stop only afterwards. */
+  /** The name server learns of the stop only afterwards. */
   async #stop(machine: FlyMachine): Promise<void> {
     assert.equal(await machine.stop(), 0, machine.output);
     this.#publish();
   }
 
-  /** The private name server has the machines that run, whether or not they pass their checks. */
+  /** The private name server lists all running machines, whether or not they pass their checks. */
   #publish(): void {
     const running = this.machines.filter(({ isRunning }) => isRunning);
     const names = new Map(running.map(({ id, ipv6 }) => [`${id}.vm.${appName}.internal`, [ipv6]]));
@@ -242,7 +244,10 @@ export class FlyApp {
   }
 }
 
-/** Runs the steps of fly.toml that make certificates and hand them to the platform. @param addresses Where the test calls the nodes. */
+/**
+ * Runs the steps of fly.toml that create certificates and store them as secrets. @param addresses Where the test calls
+ * the nodes.
+ */
 function makeSecrets(folder: string, addresses: readonly string[]): Map<string, string> {
   const steps = fs
     .readFileSync(new URL("../../../fly.toml", import.meta.url), "utf8")
@@ -269,7 +274,10 @@ function makeSecrets(folder: string, addresses: readonly string[]): Map<string, 
 /** Streams with a writer each. In a cluster of three, every voter then leads one. */
 const loadedStreams = ["load/a", "load/b", "load/c"];
 
-/** Runs `change` while a client appends numbers through `NAME.internal`. No append may fail, and all machines must have each once. */
+/**
+ * Runs `change` while a client appends numbers through `NAME.internal`. No append may fail, and every machine must have
+ * each number once.
+ */
 export async function underLoad(app: FlyApp, change: () => Promise<void>): Promise<void> {
   const asked = app.machines[0]?.id ?? "";
   const starts: Record<string, number> = {};

@@ -1,5 +1,5 @@
 /**
- * A machine of Fly.io as fly.toml describes it, on a host of a test: its command, environment, port, checks and signals.
+ * A Fly.io machine as fly.toml describes it, on a test host: its command, environment, port, checks and signals.
  * @module
  */
 import assert from "node:assert/strict";
@@ -16,15 +16,15 @@ export interface FlyMachineOptions {
   readonly id: string;
   readonly region: string;
   readonly host: Host;
-  /** Stands for the volume. */
+  /** A folder that stands in for the volume. */
   readonly volume: string;
-  /** Has the image's command `tailrace`. */
+  /** A folder with the image's `tailrace` command. */
   readonly bin: string;
   /** The app's secrets, by their names. */
   readonly secrets: ReadonlyMap<string, string>;
 }
 
-/** Puts a `tailrace` that runs the sources into a folder, as the image has one. */
+/** Installs into a folder a `tailrace` command that runs the sources, like the one in the image. */
 export function writeCommand(bin: string): void {
   const words = cliCommand.map((word) => `'${word}'`).join(" ");
   fs.mkdirSync(bin, { recursive: true });
@@ -37,7 +37,7 @@ export class FlyMachine {
   readonly volume: string;
   /** Changes when the platform migrates the machine. */
   host: Host;
-  /** Where machines of the same organization come. */
+  /** The address for machines of the same organization. */
   readonly privateUrl: string;
   readonly #options: FlyMachineOptions;
   readonly #port: number;
@@ -64,7 +64,7 @@ export class FlyMachine {
     return this.host.ipv6;
   }
 
-  /** Where the platform's proxy comes: by IPv4. */
+  /** The address for the platform's proxy, which uses IPv4. */
   get url(): string {
     return `https://${this.host.ipv4}:${this.#port}`;
   }
@@ -78,11 +78,11 @@ export class FlyMachine {
     return this.#process?.output() ?? "";
   }
 
-  /** @param primaryRegion That of the last deployment. */
+  /** @param primaryRegion The primary region of the last deployment. */
   start(primaryRegion: string): void {
     const { fly, app, region, volume, bin } = this.#options;
     const { host } = this;
-    // The command is split as a shell would: it has no more than quotes.
+    // Splits the command like a shell. Quotes are the only syntax that it uses.
     this.#process = new ServerProcess([...host.wrapper, "sh", "-c", `exec ${fly.text("processes.app")}`], {
       env: {
         PATH: `${bin}:${process.env["PATH"]}`,
@@ -98,7 +98,7 @@ export class FlyMachine {
     });
   }
 
-  /** The environment of fly.toml, with the paths of the files that the platform makes from secrets. */
+  /** The environment of fly.toml, with the paths of the files that the platform creates from secrets. */
   #environment(): Record<string, string> {
     const { fly, volume, secrets } = this.#options;
     const folder = `${volume}-files`;
@@ -117,7 +117,7 @@ export class FlyMachine {
     return Object.fromEntries(variables.map(([name, value]) => [name, paths.get(value) ?? value]));
   }
 
-  /** Whether it answers all checks now, as the platform would see it. */
+  /** Whether it currently passes all of the platform's checks. */
   async passesChecks(): Promise<boolean> {
     const answers = this.#checks.map((check) => this.#passes(check));
     return answers.length > 0 && (await Promise.all(answers)).every((passes) => passes);
@@ -139,19 +139,19 @@ export class FlyMachine {
     });
   }
 
-  /** Stops it as the platform does; resolves with the exit code, or with the signal that had to end it. */
+  /** Stops it as the platform does. Resolves with the exit code, or with the signal that killed it. */
   async stop(): Promise<number | string> {
     const { fly } = this.#options;
     const server = this.#process;
     if (server === undefined) throw new Error(`machine ${this.id} was not started`);
     const timer = setTimeout(() => void server.end("SIGKILL"), 1000 * fly.seconds("kill_timeout"));
-    // The names of signals are the same there and here.
+    // The platform uses the same signal names.
     const ending = await server.end(signalNamed(fly.text("kill_signal")));
     clearTimeout(timer);
     return ending;
   }
 
-  /** Ends it at once, as a host that fails does. */
+  /** Kills it at once, like a failing host. */
   async kill(): Promise<void> {
     await this.#process?.end("SIGKILL");
   }

@@ -1,6 +1,7 @@
 /**
- * A program that stands for another app of the organization. It appends numbers with the client library until its input ends, and fails
- * with the first append that fails. It prints one line when each stream has a new record, and a `Written` at the end.
+ * A program that stands in for another app of the organization. It appends numbers with the client library until its
+ * input ends, and fails with the first append that fails. It prints one line when each stream has a new record, and a
+ * `Written` at the end.
  * @module
  */
 import * as fs from "node:fs";

@@ -1,6 +1,5 @@
 /**
- * What a test may do with the hosts that its nodes are on.
- * Elsewhere: which there are (`hosts.ts`).
+ * The interface through which a test controls its nodes' hosts. `hosts.ts` creates them.
  * @module
  */
 
@@ -8,7 +7,7 @@
 export interface Host {
   readonly name: string;
   readonly ipv4: string;
-  /** Absent on the loopback, which has only one. */
+  /** Absent for loopback hosts, which have only one address. */
   readonly ipv6?: string;
   /** Command and arguments that run a process there. */
   readonly wrapper: readonly string[];
@@ -20,28 +19,28 @@ export interface Link {
   readonly to: string;
 }
 
-/** How packets fare on links, where the switch can do that. */
+/** Delay and loss of links, if the switch supports them. */
 export interface Weather {
   /** One way, milliseconds. */
   readonly delayMs: number;
-  /** Up to so much more, by chance. */
+  /** A random extra delay, up to this much. */
   readonly jitterMs: number;
-  /** Part of the packets that vanish, 0 to 1. */
+  /** The share of packets that are lost, 0 to 1. */
   readonly loss: number;
 }
 
 /** The hosts of one test. */
 export interface Hosts {
-  /** What they are, in words. */
+  /** A description of the kind of hosts. */
   readonly kind: string;
   add(name: string): Promise<Host>;
   /** Packets vanish on these links from now on. */
   cut(links: readonly Link[]): Promise<void>;
   mend(links: readonly Link[]): Promise<void>;
-  /** @param links Only these, which then keep it whatever all other links get. */
+  /** @param links Only these links, which then keep the setting when the default for all others changes. */
   weather(weather: Weather, links?: readonly Link[]): Promise<void>;
   close(): Promise<void>;
 }
 
-/** The name of the host that the test itself is. */
+/** The name of the host on which the test itself runs. */
 export const client = "client";

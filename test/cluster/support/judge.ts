@@ -1,5 +1,5 @@
 /**
- * What must hold when the faults are over: all nodes have the same log, and it explains all that clients were told.
+ * The final check after faults: all nodes have the same log, and it explains every answer that a client got.
  * @module
  */
 import assert from "node:assert/strict";
@@ -22,10 +22,10 @@ import type { ClusterNode } from "./node-process.ts";
 import { votesIn } from "./servers.ts";
 
 const toldMax = 10;
-/** So many nodes hold a stream, where there are as many. */
+/** The number of nodes that hold a stream, if the cluster has that many. */
 const usualVoters = 3;
 
-/** Stops the load, waits until all nodes have the same, and compares that with what the clients saw. */
+/** Stops the load, waits until all nodes have the same log, and compares it with what the clients saw. */
 export async function judge(load: Load, nodes: readonly ClusterNode[], stream: string): Promise<void> {
   await load.stop();
   await held(nodes, stream);
@@ -43,9 +43,11 @@ export async function judge(load: Load, nodes: readonly ClusterNode[], stream: s
   for (const followed of load.followed) checkFollowed(followed, records);
 }
 
-/** Resolves when as many vote in a stream as usually do: for those that hold it later, others answer until then. */
+/**
+ * Resolves when a stream has its usual number of voters. Until then, other nodes answer for those that will hold it.
+ */
 async function held(nodes: readonly ClusterNode[], stream: string): Promise<void> {
-  // There is nobody else to answer for one that is alone.
+  // A single node always answers for itself.
   if (nodes.length === 1) return;
   const begin = performance.now();
   for (;;) {
@@ -104,7 +106,7 @@ export async function finalLog(node: ClusterNode, stream: string): Promise<LogBa
   }
 }
 
-/** Asks at the peer port: a node passes nothing on that comes there, so this is what it has itself. */
+/** Asks at the peer port, where requests are never forwarded, so the answer is the node's own copy. */
 async function endAt(node: ClusterNode, stream: string): Promise<{ index: number; digest: string } | undefined> {
   const connection = connectTo(node.peerUrl);
   try {
@@ -130,7 +132,7 @@ async function readAll(client: TailraceClient, stream: string): Promise<LogBatch
       form: Form.STORED,
       maxBytes: 4 << 20,
     });
-    // Of a batch in the middle of which a read begins all is given, and control batches at its offset again.
+    // A read that starts inside a batch returns the whole batch, and repeats the control batches at its offset.
     const fresh = answer.batches.filter(({ index }) => index >= BigInt(log.length));
     assert.notEqual(fresh.length, 0, `batch ${log.length} of ${stream} is not given`);
     log.push(...fresh.map((batch) => logBatch(batch, answer.streamId)));
@@ -154,8 +156,8 @@ function logBatch(batch: Batch, streamId: bigint): LogBatch {
 }
 
 /**
- * Followers must have received the log from its beginning, without gaps or duplicates. They may have more than the final log: an
- * append that its client gave up may still be stored.
+ * Tails must have received the log from its start, without gaps or duplicates. They may have more than the final log:
+ * an append that its client abandoned may still be stored.
  */
 function checkFollowed(followed: readonly SeenBatch[], records: readonly LogBatch[]): void {
   for (const [i, { index, baseOffset, count, value = "", digest }] of records.entries()) {

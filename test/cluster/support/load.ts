@@ -1,5 +1,5 @@
 /**
- * Clients of all protocols that append and read at once, until they are told to stop; and readers that follow.
+ * Clients of all protocols that append, read and tail concurrently until they are stopped.
  * @module
  */
 import * as crypto from "node:crypto";
@@ -17,21 +17,21 @@ import { type AppendWish, ClusterClient, connect, type Protocol, protocols, seen
 import type { ClusterNode } from "./node-process.ts";
 import { Recorder } from "./recorder.ts";
 
-/** Between two operations of a client, milliseconds: so that the machine has time for the nodes. */
+/** Pause between two operations of a client, which leaves CPU time for the nodes. */
 const restMs = { least: 2, most: 20 };
 const recordsMax = 3;
 const createMaxMs = 5_000;
 const createTriesMax = 100;
-/** So many records before the end a reader begins at most. */
+/** A reader starts at most this many records before the end. */
 const backMax = 30;
 
 export interface LoadOptions {
   readonly nodes: readonly ClusterNode[];
   readonly stream: string;
   readonly random: Seeded;
-  /** Where the stream is followed; left out: at all nodes. One that is not up yet is waited for. */
+  /** The nodes at which the stream is tailed. Default: all. A tail waits for a node that is not up yet. */
   readonly followAt?: readonly ClusterNode[];
-  /** Of the stream; left out: by default. */
+  /** The stream's setting, if it is not the default. */
   readonly replicationFactor?: number;
 }
 
@@ -43,16 +43,18 @@ export interface Appended {
 
 export class Load {
   readonly recorder = new Recorder();
-  /** What those that follow the stream were given, each from the beginning. */
+  /** The batches that each tail has received since the start of the stream. */
   readonly followed: SeenBatch[][] = [];
-  /** Of each append with a producer, which is tried until it is there. */
+  /** The duration of each append with a producer, which is retried until it succeeds. */
   readonly appended: Appended[] = [];
-  /** Batches of producers that were refused, though all before them were acknowledged: the end of their producers. */
+  /**
+   * Batches that were rejected although all earlier ones of their producer were acknowledged. The producer stops then.
+   */
   readonly outOfPlace: string[] = [];
   /** How many appends were acknowledged so far. */
   acks = 0;
   readonly #options: LoadOptions;
-  /** Told of each append that is acknowledged, when it was called. */
+  /** Called for each acknowledged append, with the time at which it was called. */
   readonly #waiting = new Set<(invokedMs: number) => void>();
   readonly #stopping = new AbortController();
   readonly #leaving = new AbortController();
@@ -65,7 +67,7 @@ export class Load {
     this.#options = options;
   }
 
-  /** Makes the stream, and starts three writers, a reader and a follower of each protocol. */
+  /** Creates the stream, and starts three writers, a reader and a tail for each protocol. */
   static async start(options: LoadOptions): Promise<Load> {
     await makeStream(options);
     const load = new Load(options);
@@ -78,7 +80,7 @@ export class Load {
     return load;
   }
 
-  /** Further readers, that ask one node only, for all that was acknowledged before. */
+  /** Adds readers that ask a single node for everything that was acknowledged before. */
   readAt(node: ClusterNode): void {
     const { stream } = this.#options;
     const { recorder } = this;
@@ -93,19 +95,19 @@ export class Load {
     }
   }
 
-  /** All end what they are at; nobody waits for them. */
+  /** Tells all clients to stop, without waiting for them. */
   abandon(): void {
     this.#stopping.abort();
     this.#leaving.abort();
   }
 
-  /** Writers and readers end what they are at, and no more is begun. */
+  /** Lets writers and readers finish their current operation, and starts no more. */
   async stop(): Promise<void> {
     this.#stopping.abort();
     await Promise.all(this.#running);
   }
 
-  /** Those that follow go when each has been given so many batches. */
+  /** Stops the tails once each has received this many batches. */
   async stopFollowing(batches: number): Promise<void> {
     const begin = performance.now();
     while (this.followed.some(({ length }) => length < batches)) {
@@ -119,7 +121,7 @@ export class Load {
   }
 
   /**
-   * Resolves with the time from now to the first acknowledgement of an append that is called from now on, milliseconds.
+   * Resolves with the milliseconds until the first acknowledgement of an append that starts after this call.
    * @throws {Error} None came within `waitMaxMs`.
    */
   async nextAck(waitMaxMs: number): Promise<number> {
@@ -149,7 +151,7 @@ export class Load {
 
   #run(loop: (client: ClusterClient) => Promise<void>, client: ClusterClient): void {
     const running = loop.call(this, client).finally(() => client.close());
-    // It is thrown where the load is stopped.
+    // The error is thrown when the load is stopped.
     running.catch(() => {});
     this.#running.push(running);
   }
@@ -158,7 +160,7 @@ export class Load {
     return this.#stopping.signal.aborted;
   }
 
-  /** Batches of a producer, each until it is there. */
+  /** Appends batches as a producer, and retries each until it succeeds. */
   async #produce(client: ClusterClient): Promise<void> {
     const id = crypto.randomBytes(16).toString("hex");
     for (let sequence = 0; !this.#isStopping; sequence++) {
@@ -182,7 +184,7 @@ export class Load {
     }
   }
 
-  /** Batches that are sent once each. */
+  /** Appends batches without retries. */
   async #write(client: ClusterClient): Promise<void> {
     for (let serial = 0; !this.#isStopping; serial++) {
       const { kind } = await this.#try(client, { value: `w${client.number}-${serial}`, count: this.#count() });
@@ -191,7 +193,7 @@ export class Load {
     }
   }
 
-  /** Batches that are to stand where the writer last saw the end. */
+  /** Appends batches with the expected offset at which the writer last saw the end. */
   async #append(client: ClusterClient): Promise<void> {
     let expectedOffset = 0;
     for (let serial = 0; !this.#isStopping; serial++) {
@@ -220,7 +222,7 @@ export class Load {
     }
   }
 
-  /** Follows at one node, whatever becomes of that. */
+  /** Tails at one node, whatever happens to that node. */
   #follow(protocol: Protocol, number: number): void {
     const { nodes, stream, followAt = nodes } = this.#options;
     const node = present(followAt[number % followAt.length], "a load needs nodes");
@@ -236,7 +238,7 @@ export class Load {
             found.push(...batches.map(seen));
           }
         } catch (error) {
-          // A follower connects again by itself, but only after its first answer: the node may end before that.
+          // A tail reconnects by itself, but only after its first response. The node may die before that.
           if (found.length > 0 || !(error instanceof RequestError && error.isPassing)) throw error;
           await sleep(backoffMs(0));
         } finally {
@@ -267,7 +269,7 @@ export class Load {
   }
 }
 
-/** Resolves when a node is ready, or the signal aborts. The node may end before that, and start again. */
+/** Resolves when a node is ready, or the signal aborts. The node may die and restart before that. */
 async function reached(node: ClusterNode, signal: AbortSignal): Promise<void> {
   const isReady = () =>
     node.ready().then(
@@ -277,7 +279,7 @@ async function reached(node: ClusterNode, signal: AbortSignal): Promise<void> {
   while (!signal.aborted && !(node.isUp && (await isReady()))) await sleep(100);
 }
 
-/** Connects again for the next call when the node has another URL, as after it has moved to TLS. */
+/** Reconnects for the next call if the node's URL has changed, as after a switch to TLS. */
 function connectToLatest(protocol: Protocol, node: ClusterNode): { client: NodeClient; close(): void } {
   let { url } = node;
   let connection = connect(protocol, url, node.tls);
@@ -309,7 +311,7 @@ function connectToLatest(protocol: Protocol, node: ClusterNode): { client: NodeC
   return { client, close: () => connection.close() };
 }
 
-/** A cluster that has just begun may refuse for a while. */
+/** A new cluster may reject requests for a while. */
 async function makeStream({ nodes, stream, replicationFactor }: LoadOptions): Promise<void> {
   const settings = replicationFactor === undefined ? {} : { replicationFactor: fromPosition(replicationFactor) };
   for (let tries = 0; ; tries++) {

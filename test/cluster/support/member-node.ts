@@ -1,6 +1,6 @@
 /**
- * The membership part of a node: a real folder and a real port, but no log. It stores the cluster that it finds, as `_meta`
- * would.
+ * The membership part of a node: a real folder and a real port, but no log. It stores the cluster that it finds, as
+ * `_meta` would.
  * @module
  */
 import * as fs from "node:fs/promises";
@@ -23,32 +23,30 @@ import { MemberNetwork } from "../../../src/server/peer/member-network.ts";
 import { createPeerPort, type PeerPort } from "../../../src/server/peer/peer-port.ts";
 import { Transports } from "../../../src/server/peer/transports.ts";
 
-/** What a test decides of a node. */
 export interface MemberNodeOptions extends Partial<ClusterOptions> {
   readonly folder: string;
   readonly host?: string;
-  /** Port of an earlier life. */
+  /** The port of an earlier run. */
   readonly port?: number;
   readonly resolve?: Resolve;
   readonly disk?: Disk;
-  /** Nobody can join by it before. */
+  /** The node answers no join request until this resolves. */
   readonly opensAfter?: Promise<void>;
   /** How far its clock is ahead, seconds. */
   readonly aheadSeconds?: number;
 }
 
-/** Quick, so that tests are. */
+/** Short intervals, for fast tests. */
 export const quick: MembershipSettings = {
-  greetIntervalMs: 100,
-  slowGreetIntervalMs: 300,
+  probeIntervalMs: 100,
+  slowProbeIntervalMs: 300,
   gossip: gossipSettings("lan", { probeIntervalMs: 200, probeTimeoutMs: 100, gossipIntervalMs: 50 }),
 };
 
-/** A node that runs. */
 export class MemberNode {
   readonly id: string;
   readonly membership: Membership;
-  /** Where its peer port is. */
+  /** Its peer address. */
   readonly address: string;
   readonly log: readonly string[];
   readonly #port: PeerPort;
@@ -91,7 +89,7 @@ export class MemberNode {
     const address = url.slice("http://".length);
     const kept = await keptIn(folder);
     const diskId = await diskOf(folder);
-    let birth: JoinAnswer | undefined = kept && birthOf(kept);
+    let birth: JoinAnswer | undefined = kept && firstBatchOf(kept);
     membership = await openMembership({
       ...{ nodeId: id, diskId, version: "test", folder, strangers, clock, logger },
       ...(kept ? { clusterId: kept.clusterId } : {}),
@@ -115,17 +113,16 @@ export class MemberNode {
     void membership.found.then(async (found) => {
       await fs.writeFile(`${folder}/found`, JSON.stringify(found));
       await options.opensAfter;
-      birth = birthOf(found);
+      birth = firstBatchOf(found);
     });
     return new MemberNode({ id, membership, address, log, port });
   }
 
-  /** The number of its port. */
   get port(): number {
     return Number(this.address.slice(this.address.lastIndexOf(":") + 1));
   }
 
-  /** Ids of those that it takes for alive, itself too. */
+  /** Ids of the members that it considers alive, including itself. */
   get alive(): string[] {
     return this.membership
       .members()
@@ -133,19 +130,19 @@ export class MemberNode {
       .map(({ id }) => id);
   }
 
-  /** Whether it said something like that, and how often. */
-  said(what: RegExp): number {
+  /** The number of matching lines in its log. */
+  timesLogged(what: RegExp): number {
     return this.log.filter((line) => what.test(line)).length;
   }
 
-  /** Ends it without a word. */
+  /** Stops it without an announcement. */
   async kill(): Promise<void> {
     this.membership.stop();
     await this.#port.close();
   }
 }
 
-/** A folder has a disk of its own: another folder is another disk. */
+/** Each folder has its own disk id. */
 async function diskOf(folder: string): Promise<string> {
   const path = `${folder}/disk`;
   const known = await fs.readFile(path, "utf8").catch(() => undefined);
@@ -160,8 +157,8 @@ async function keptIn(folder: string): Promise<Found | undefined> {
   return text === undefined ? undefined : JSON.parse(text);
 }
 
-function birthOf(found: Found): JoinAnswer {
-  const voters = found.kind === "made" ? found.replicas : found.voters;
+function firstBatchOf(found: Found): JoinAnswer {
+  const voters = found.kind === "bootstrapped" ? found.replicas : found.voters;
   const checkpoint = new TextEncoder().encode(`cluster ${found.clusterId}`);
   return { birth: { checkpoint, startOffset: 0, appendTimeMicros: 7 }, voters };
 }

@@ -1,5 +1,5 @@
 /**
- * What nodes hold in memory while followers do not keep up, and the load for it.
+ * Measures the memory of nodes while followers are slow, and generates the load for that.
  * @module
  */
 import assert from "node:assert/strict";
@@ -9,24 +9,24 @@ import { lanSettings } from "../../../src/raft/types.ts";
 import { unless } from "../../support/skip.ts";
 import type { ClusterNode } from "./node-process.ts";
 
-/** Of tests that look at what nodes hold. */
+/** Settings for tests that measure the memory of nodes. */
 export const memoryOptions = {
   ...unless(process.platform === "linux", "what a process holds is read in /proc"),
   timeout: 120_000,
 };
 
 const mib = 1 << 20;
-/** Nearly the largest record there may be. */
+/** Close to the largest allowed record. */
 const valueBytes = 1_000_000;
 const inFlight = 4;
 
 /**
- * Additional memory of a node for a slow follower: the flow-control window of the core, as batches, as messages and in the
- * buffers of the connection, and garbage that the runtime has not collected yet.
+ * Additional memory of a node for a slow follower: the flow-control window of the core, as batches, as messages and in
+ * the buffers of the connection, and garbage that the runtime has not collected yet.
  */
 const boundBytes = 4 * lanSettings.sessionCreditBytes + 128 * mib;
 
-/** The most memory that nodes held before something, and after it. */
+/** The peak memory of nodes before and after some load. */
 export class Peaks {
   readonly #before: ReadonlyMap<ClusterNode, number>;
 
@@ -34,7 +34,7 @@ export class Peaks {
     this.#before = new Map(nodes.map((node) => [node, node.peakBytes]));
   }
 
-  /** Asserts that it did not grow by more than there is a reason for. */
+  /** Asserts that memory grew no more than expected. */
   check(): void {
     const more = [...this.#before].map(([{ id, peakBytes }, before]) => ({ id, before, bytes: peakBytes - before }));
     const told = more.map(({ id, before, bytes }) => `${id} ${inMiB(before)} and ${inMiB(bytes)} more`).join(", ");
@@ -48,7 +48,10 @@ function inMiB(bytes: number): string {
   return (bytes / mib).toFixed(0);
 }
 
-/** Appends so many records of nearly 1 MiB, a few at a time, to streams in turn; resolves with the longest time that one took. */
+/**
+ * Appends records of nearly 1 MiB to the streams in turn, a few at a time. Resolves with the duration of the slowest
+ * append.
+ */
 export async function appendLarge(node: ClusterNode, streams: readonly string[], count: number): Promise<number> {
   const { client, close } = connectTo(node.url);
   let [begun, longestMs] = [0, 0];

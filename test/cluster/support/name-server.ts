@@ -1,5 +1,5 @@
 /**
- * A name server on a host of a test, whose answers change while it runs: dnsmasq, with the names of one file.
+ * A name server on a test host, whose answers can change while it runs: dnsmasq with a hosts file.
  * @module
  */
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
@@ -7,13 +7,16 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import type { Host } from "./host.ts";
 
-/** Why there can't be one here; undefined: there can. */
+/** Why this machine can't run one. Undefined if it can. */
 export function whyNoNameServer(): string | undefined {
   const found = spawnSync("dnsmasq", ["--version"], { stdio: "ignore" }).status === 0;
   return found ? undefined : "there is no dnsmasq";
 }
 
-/** Has all processes of a host ask the name server at an address, until the returned function is called. Before any of them runs. */
+/**
+ * Makes a host's processes use the name server at an address, until the returned function is called. Call it before
+ * they start.
+ */
 export function useNameServer({ wrapper }: Host, address: string): () => void {
   // A process in a namespace sees the files of this folder in /etc.
   const folder = `/etc/netns/${wrapper.at(-1)}`;
@@ -25,7 +28,7 @@ export function useNameServer({ wrapper }: Host, address: string): () => void {
 export class NameServer {
   readonly #child: ChildProcess;
   readonly #file: string;
-  /** Each ends it for one host that asks this server. */
+  /** Functions that detach a host from this server. */
   readonly #forget: (() => void)[] = [];
   readonly #address: string;
 
@@ -35,7 +38,7 @@ export class NameServer {
     this.#address = address;
   }
 
-  /** Starts it; resolves when it answers. @param folder Where its file may be. */
+  /** Starts the server, and resolves when it answers. @param folder The folder for its hosts file. */
   static async start(host: Host, folder: string): Promise<NameServer> {
     const address = host.ipv6;
     if (address === undefined) throw new Error("a name server's host has an IPv6 address");
@@ -68,11 +71,11 @@ export class NameServer {
   answerAll(names: ReadonlyMap<string, readonly string[]>): void {
     const lines = [...names].flatMap(([name, addresses]) => addresses.map((address) => `${address} ${name}\n`));
     fs.writeFileSync(this.#file, lines.join(""));
-    // It reads its file again.
+    // Makes dnsmasq read its file again.
     this.#child.kill("SIGHUP");
   }
 
-  /** Has a host ask it; before anything runs there. */
+  /** Makes a host use this server. Call it before anything runs there. */
   serve(host: Host): void {
     this.#forget.push(useNameServer(host, this.#address));
   }

@@ -1,30 +1,30 @@
 /**
- * Hosts as network namespaces of Linux, each with one link to a switch: a bridge in a namespace of its own, or a program
- * that can delay and lose packets (`tap-switch.ts`).
- * - Neighbours are entered by hand, for good: nobody asks for addresses. So a link is cut in one direction by telling
- *   the sender an address of the switch's network that nobody has, which neither kernel nor program can notice.
- * - Names and addresses have the process's id: runs beside each other do not meet, and what a killed run left is found
- *   by the next one and removed.
+ * Hosts as Linux network namespaces, each with one link to a switch. The switch is a bridge in its own namespace, or a
+ * program that can delay and drop packets (`tap-switch.ts`).
+ * - Neighbour entries are static, so hosts never resolve hardware addresses. A link is cut in one direction by giving
+ *   the sender a hardware address that no host has. Neither the kernel nor a program can notice that.
+ * - Names and addresses contain the process id. So concurrent runs don't collide, and a run can remove the leftovers of
+ *   a killed one.
  * @module
  */
 import { execFile, execFileSync } from "node:child_process";
 import { client, type Host, type Hosts, type Link, type Weather } from "./host.ts";
 import { TapSwitch } from "./tap-switch-process.ts";
 
-/** Namespaces of this process begin so; then comes whose. */
+/** The prefix of this process's namespaces. The host's name follows. */
 const prefix = "tailrace-";
-/** The hardware address that nobody has. */
+/** A hardware address that no host has. */
 const nobody = "02:54:52:ff:ff:ff";
 const hostsMax = 200;
 
-/** The networks of this process that are there now. */
+/** The current networks of this process. */
 const open = new Set<Namespaces>();
 let made = 0;
 process.once("exit", () => {
   for (const namespaces of open) namespaces.remove();
 });
 
-/** Why this machine can't have them; undefined: it can. Removes what killed runs left. */
+/** Why this machine can't create namespaces. Undefined if it can. Also removes the leftovers of killed runs. */
 export function whyNoNamespaces(): string | undefined {
   if (process.platform !== "linux") return "there are no network namespaces but on Linux";
   const probe = `${prefix}${process.pid}-probe`;
@@ -42,21 +42,20 @@ export function whyNoNamespaces(): string | undefined {
   }
 }
 
-interface Member extends Host {
+interface NamespaceHost extends Host {
   readonly ipv6: string;
   readonly hardware: string;
-  /** Absent: where the test runs. */
+  /** Absent for the host on which the test runs. */
   readonly namespace?: string;
-  /** Its link's name there. */
+  /** The name of its link in that namespace. */
   readonly device: string;
 }
 
-/** See the module's description. */
 export class Namespaces implements Hosts {
   readonly kind = "network namespaces";
   readonly #name: string;
   readonly #network: { readonly ipv4: string; readonly ipv6: string };
-  readonly #members: Member[] = [];
+  readonly #members: NamespaceHost[] = [];
   readonly #tap: TapSwitch | undefined;
 
   private constructor(number: number, tap: TapSwitch | undefined) {
@@ -66,7 +65,7 @@ export class Namespaces implements Hosts {
     open.add(this);
   }
 
-  /** Makes an empty network with the test as its first host. */
+  /** Creates an empty network with the test as its first host. */
   static async make(switched: boolean): Promise<Namespaces> {
     const number = made++;
     const namespaces = new Namespaces(number, switched ? await TapSwitch.start() : undefined);
@@ -112,7 +111,7 @@ export class Namespaces implements Hosts {
     this.remove();
   }
 
-  /** Removes all of it, at once. */
+  /** Removes the whole network, synchronously. */
   remove(): void {
     open.delete(this);
     this.#tap?.kill();
@@ -123,10 +122,10 @@ export class Namespaces implements Hosts {
     return `${this.#name}-hub`;
   }
 
-  async #join(name: string, namespace: string | undefined): Promise<Member> {
+  async #join(name: string, namespace: string | undefined): Promise<NamespaceHost> {
     const number = this.#members.length + 1;
     if (number > hostsMax) throw new Error(`a network of a test has at most ${hostsMax} hosts`);
-    const member: Member = {
+    const member: NamespaceHost = {
       name,
       ipv4: `${this.#network.ipv4}.${number}`,
       ipv6: `${this.#network.ipv6}::${number.toString(16)}`,
@@ -152,8 +151,8 @@ export class Namespaces implements Hosts {
     return member;
   }
 
-  /** Makes the member's link, the other end of which is in the switch. */
-  async #plug(member: Member, number: number): Promise<void> {
+  /** Creates the host's link to the switch. */
+  async #plug(member: NamespaceHost, number: number): Promise<void> {
     const { device, hardware, namespace } = member;
     const where = namespace === undefined ? [] : ["netns", namespace];
     if (this.#tap) {
@@ -167,8 +166,8 @@ export class Namespaces implements Hosts {
     ip(["-n", this.#hub, "link", "set", `port${number}`, "master", "hub", "up"]);
   }
 
-  async #tell(links: readonly Link[], hardwareOf: (to: Member) => string): Promise<void> {
-    const bySender = new Map<Member, string[]>();
+  async #tell(links: readonly Link[], hardwareOf: (to: NamespaceHost) => string): Promise<void> {
+    const bySender = new Map<NamespaceHost, string[]>();
     for (const link of links) {
       const [from, to] = [this.#member(link.from), this.#member(link.to)];
       bySender.set(from, [...(bySender.get(from) ?? []), ...neighbour(from, to, hardwareOf(to))]);
@@ -176,18 +175,18 @@ export class Namespaces implements Hosts {
     await Promise.all([...bySender].map(([from, lines]) => ipBatchAside(lines, from.namespace)));
   }
 
-  #member(name: string): Member {
+  #member(name: string): NamespaceHost {
     const found = this.#members.find((member) => member.name === name);
     if (!found) throw new Error(`there is no host ${name}`);
     return found;
   }
 }
 
-function neighbour({ device }: Member, { ipv4, ipv6 }: Member, hardware: string): string[] {
+function neighbour({ device }: NamespaceHost, { ipv4, ipv6 }: NamespaceHost, hardware: string): string[] {
   return [ipv4, ipv6].map((address) => `neigh replace ${address} lladdr ${hardware} dev ${device} nud permanent`);
 }
 
-/** 198.18.0.0/15 is kept for tests of networks (RFC 2544), fd00::/8 for networks of one's own (RFC 4193). */
+/** 198.18.0.0/15 is reserved for network tests (RFC 2544), and fd00::/8 for private networks (RFC 4193). */
 function freeNetwork(start: number): { ipv4: string; ipv6: string } {
   const taken = ip(["-o", "-4", "addr", "show"]);
   for (let i = start; i < start + 512; i++) {
@@ -231,7 +230,7 @@ function ipBatch(lines: readonly string[], namespace: string | undefined): void 
   execFileSync("ip", batchArgs(namespace), { input: lines.join("\n"), stdio: ["pipe", "ignore", "pipe"] });
 }
 
-/** The same while the test goes on. */
+/** The asynchronous version, for use during a test. */
 function ipBatchAside(lines: readonly string[], namespace: string | undefined): Promise<void> {
   return new Promise((resolve, reject) => {
     const child = execFile("ip", batchArgs(namespace), (error) => (error ? reject(error) : resolve()));

@@ -1,5 +1,5 @@
 /**
- * A node of a cluster as a process of its own on a host of its own, started by `tailrace serve` from the sources.
+ * A cluster node as a separate process on its own host, started by `tailrace serve` from the sources.
  * @module
  */
 import * as fs from "node:fs";
@@ -8,15 +8,14 @@ import type { Host } from "./host.ts";
 
 const apiPort = 8400;
 const peerPort = 8401;
-/** What a node wrote is kept so far back, characters. */
+/** Characters of a node's output that are kept. */
 const outputMax = 200_000;
 
-/** What a node is started with. */
 export interface NodeOptions {
   readonly id: string;
   readonly host: Host;
   readonly data: string;
-  /** Where others may be, `HOST:PORT`; left out: it is alone, and of no cluster. */
+  /** The seeds, as `HOST:PORT`. Without them the node is standalone. */
   readonly seeds?: readonly string[];
   readonly bootstrapExpect?: number;
   readonly region?: string;
@@ -24,18 +23,18 @@ export interface NodeOptions {
   readonly family?: 4 | 6;
   /** More arguments of `serve`. */
   readonly args?: readonly string[];
-  /** The authority that clients trust, in PEM; left out: they connect without TLS. */
+  /** The CA that clients trust, in PEM. Without it they connect without TLS. */
   readonly ca?: string;
   /** The certificate that clients show, in PEM. */
   readonly credential?: { readonly cert: string; readonly key: string };
 }
 
-/** A node, through all its starts. */
+/** A node, across all its restarts. */
 export class ClusterNode {
   readonly id: string;
   #options: NodeOptions;
   #process: ServerProcess | undefined;
-  /** Of its earlier lives. */
+  /** The output of its earlier processes. */
   #outputBefore = "";
 
   constructor(options: NodeOptions) {
@@ -51,7 +50,7 @@ export class ClusterNode {
     return this.#options.data;
   }
 
-  /** Where clients find it. */
+  /** The URL of its API port. */
   get url(): string {
     return `${this.#scheme}://${addressOf(this.#options)}:${apiPort}`;
   }
@@ -60,7 +59,7 @@ export class ClusterNode {
     return `${this.#scheme}://${this.peerAddress}`;
   }
 
-  /** What clients need for TLS. */
+  /** The TLS options for its clients. */
   get tls(): { readonly ca?: string; readonly cert?: string; readonly key?: string } {
     const { ca, credential } = this.#options;
     return ca === undefined ? {} : { ca, ...credential };
@@ -83,7 +82,7 @@ export class ClusterNode {
     return this.#process !== undefined && this.#process.ending === undefined;
   }
 
-  /** The most memory that its process held in this life, bytes; on Linux. */
+  /** The peak memory of its current process, in bytes. Linux only. */
   get peakBytes(): number {
     const status = fs.readFileSync(`/proc/${this.#running().pid}/status`, "utf8");
     const [, kib] = /^VmHWM:\s+(\d+) kB$/m.exec(status) ?? [];
@@ -98,7 +97,7 @@ export class ClusterNode {
     return (this.#outputBefore + (this.#process?.output() ?? "") + end).slice(-outputMax);
   }
 
-  /** Starts its process, with the data that it has. Does not wait for it to be ready. */
+  /** Starts its process with the existing data folder. Does not wait for it to be ready. */
   start(changed: Partial<NodeOptions> = {}): void {
     if (this.isUp) throw new Error(`node ${this.id} is up`);
     this.#outputBefore = this.output;
@@ -122,7 +121,7 @@ export class ClusterNode {
     return this.isUp ? await this.#running().end(signal) : "down";
   }
 
-  /** Holds it still, as a machine does that is out of memory: its connections stay. */
+  /** Pauses it, like a machine that is out of memory. Its connections stay open. */
   pause(): void {
     this.#running().pause();
   }
@@ -147,7 +146,7 @@ export class ClusterNode {
   }
 }
 
-/** Where a node on that host is found by others. */
+/** The peer address of a node on this host. */
 export function peerAddressOf(host: Host, family: 4 | 6 = 4): string {
   return `${addressOf({ host, family })}:${peerPort}`;
 }

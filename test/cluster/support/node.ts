@@ -1,5 +1,5 @@
 /**
- * A replica node as tests have it: a driver on a real folder and a real port.
+ * A minimal node for tests: a Raft driver on a real folder and a real port.
  * @module
  */
 import * as fs from "node:fs/promises";
@@ -19,7 +19,6 @@ import { RaftDriver, type RaftDriverOptions } from "../../../src/replica/raft-dr
 import { PeerNetwork } from "../../../src/server/peer/peer-network.ts";
 import { openPeerPort } from "./peer-port.ts";
 
-/** A node that runs. */
 export class TestNode {
   readonly id: string;
   readonly folder: DataFolder;
@@ -44,7 +43,10 @@ export class TestNode {
     this.#closePort = parts.close;
   }
 
-  /** Starts a node. `addresses`: where all nodes are, by id; it adds itself. `stepped`: told of each step of its core. */
+  /**
+   * Starts a node. It adds itself to `addresses`, which has all nodes by id. `stepped` is called after each step of its
+   * core.
+   */
   static async start(
     id: string,
     folderPath: string,
@@ -85,12 +87,12 @@ export class TestNode {
     return new TestNode({ id, folder, driver, network, url, close });
   }
 
-  /** The name that its replicas have. */
+  /** The id of its replicas. */
   get replica(): ReplicaId {
     return replicaId(this.id, hexOf(this.folder.diskId), 0);
   }
 
-  /** Ends it without a word, as a killed process ends. */
+  /** Stops it abruptly, like a killed process. */
   async kill(): Promise<void> {
     this.driver.stop();
     this.network.close();
@@ -99,7 +101,7 @@ export class TestNode {
   }
 }
 
-/** A folder that goes with the test. */
+/** Creates a temporary folder for a test. */
 export function temporaryFolder(): Promise<string> {
   return fs.mkdtemp(path.join(os.tmpdir(), "tailrace-cluster-"));
 }

@@ -7,8 +7,8 @@ import { createPeerPort } from "../../../src/server/peer/peer-port.ts";
 
 /**
  * Opens a peer port for nodes whose cluster is known.
- * @param passedOn Serves what clients asked of other nodes.
- * @param callsMax Most open calls on one connection. Left out: the default.
+ * @param passedOn Serves requests that other nodes forward.
+ * @param callsMax Most open calls on one connection, if not the default.
  */
 export async function openPeerPort(network: PeerNetwork, passedOn?: (exchange: Exchange) => void, callsMax?: number) {
   const port = createPeerPort({

@@ -1,6 +1,6 @@
 /**
- * Takes down what clients of a running cluster did and were told, as the checker of histories wants it.
- * All clients are in this process: what comes before what is known.
+ * Records the operations of a running cluster's clients and their results, for the history checker. All clients run in
+ * this process, so the order of events is known.
  * @module
  */
 import type { RequestError } from "../../../src/client/errors.ts";
@@ -8,12 +8,12 @@ import type { Moment, Operation } from "../../../src/sim/history/history.ts";
 
 export class Recorder {
   readonly operations: Operation[] = [];
-  /** Why requests failed, conflicts with other clients apart. */
+  /** Why requests failed, except for conflicts with other clients. */
   readonly failures: RequestError[] = [];
   readonly #beginMs = performance.now();
   #order = 0;
 
-  /** Now, which comes after all that were asked for before. */
+  /** The current time, strictly later than all earlier results. */
   moment(): Moment {
     return { ms: Math.round(performance.now() - this.#beginMs), order: this.#order++ };
   }
@@ -22,7 +22,7 @@ export class Recorder {
     this.operations.push(operation);
   }
 
-  /** How many operations of each kind had which outcome, in words. */
+  /** Describes how many operations of each kind had which outcome. */
   get summary(): string {
     const counts = new Map<string, number>();
     for (const { kind, outcome } of this.operations) {

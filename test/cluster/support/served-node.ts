@@ -1,6 +1,6 @@
 /**
- * A node of a cluster as clients have it: its streams on real folders and ports, routed by way of the others. Without gossip
- * and placement: who the nodes are is said.
+ * A cluster node as clients see it: streams on real folders and ports, with forwarding to other nodes. It has no gossip
+ * and no placement; the test lists the nodes.
  * @module
  */
 import { pino } from "pino";
@@ -36,29 +36,29 @@ import { type LocalStreams, openStreams } from "../../../src/stream/streams.ts";
 import { noneChosen } from "../../../src/wire/catalogue.ts";
 import { openPeerPort } from "./peer-port.ts";
 
-/** What all nodes of a test's cluster know. */
+/** The state that all nodes of a test cluster share. */
 export interface TestCluster {
-  /** Their names, all voters of `_meta`. */
+  /** The node ids. All are voters of `_meta`. */
   readonly ids: readonly string[];
   /** Folders, one for each name. */
   readonly path: string;
-  /** Nodes for each new stream; all unless said otherwise. */
+  /** The nodes of each new stream. Default: all. */
   place: () => readonly string[];
   readonly limits?: Partial<Limits>;
   /** Share of each disk that stays free, for nodes that start from now on. */
   freeSpaceReserve?: number;
   /** Most open calls on one connection to a peer port, if it is not the default. */
   readonly peerCallsMax?: number;
-  /** The disk of nodes that start from now on. Left out: the real one. */
+  /** The disk of nodes that start from now on. Default: the real one. */
   disk?: Disk;
-  /** Called with each request that a node gets from another one for a client. */
+  /** Called with each request that a node receives by forwarding. */
   onForwarded?: (exchange: Exchange) => void;
-  /** URLs of peer ports and api ports, by the nodes' names. */
+  /** URLs of the peer ports and API ports, by node id. */
   readonly peerUrls: Map<string, string>;
   readonly apiUrls: Map<string, string>;
 }
 
-/** Makes the folders of a cluster, each with `_meta`. */
+/** Creates the folders of a cluster, each with `_meta`. */
 export async function newCluster(
   path: string,
   ids: readonly string[],
@@ -86,7 +86,6 @@ function openFolder(path: string, nodeId: string, freeSpaceReserve = 0.01, disk 
   });
 }
 
-/** A node that serves. */
 export class ServedNode {
   readonly id: string;
   readonly driver: RaftDriver;
@@ -126,7 +125,7 @@ export class ServedNode {
   /**
    * Starts a node of a cluster.
    * @param incarnation How often it was started.
-   * @param access How it knows its callers, and what they may do. Left out: it is open to everybody.
+   * @param access Authentication and permissions. Without them the node is open to everyone.
    */
   static async start(
     cluster: TestCluster,
@@ -224,13 +223,13 @@ export class ServedNode {
     return this.#folder.log(group) !== undefined;
   }
 
-  /** The digest that stands for all that is committed of a stream here. */
+  /** The digest of a stream's committed batches on this node. */
   async digest(name: string): Promise<string> {
     const { index, digest } = await present(this.local.get(name).log.replica, "it is held here").commitPosition();
     return `${index} ${hexOf(digest)}`;
   }
 
-  /** Ends it without a word, as a killed process ends. */
+  /** Stops it abruptly, like a killed process. */
   async kill(): Promise<void> {
     this.driver.stop();
     this.#network.close();

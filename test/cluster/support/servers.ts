@@ -1,5 +1,5 @@
 /**
- * What nodes say of each other.
+ * Helpers that read the cluster status from nodes.
  * @module
  */
 import { connectTo } from "../../../src/cli/connection.ts";
@@ -11,7 +11,7 @@ import type { ClusterNode } from "./node-process.ts";
 const answerMaxMs = 2_000;
 const transferMaxMs = 10_000;
 
-/** The cluster as a node knows it; undefined: it does not answer. */
+/** The cluster as a node knows it. Undefined if the node does not answer. */
 export async function serversAt(node: ClusterNode): Promise<GetServersResponse | undefined> {
   const connection = connectTo(node.url);
   try {
@@ -23,7 +23,7 @@ export async function serversAt(node: ClusterNode): Promise<GetServersResponse |
   }
 }
 
-/** Resolves when a node says of its cluster what is wanted. */
+/** Resolves when a node's cluster status meets a condition. */
 export async function untilSaid(
   node: ClusterNode,
   what: string,
@@ -41,7 +41,7 @@ export async function untilSaid(
   }
 }
 
-/** Whether a node's replica of a stream votes, and so has all that the others have: it answers for itself. */
+/** Whether a node's replica of a stream votes. Then it has caught up, and answers from its own copy. */
 export async function votesIn({ url, tls }: ClusterNode, stream: string): Promise<boolean> {
   const page = `${url}/metrics`;
   const told = tls.ca === undefined ? await getText(page, undefined) : (await getSecurely(page, tls)).body;
@@ -50,7 +50,7 @@ export async function votesIn({ url, tls }: ClusterNode, stream: string): Promis
   return roles.some((labels) => isOfIt(labels) && /role="(leader|follower|candidate)"/.test(labels));
 }
 
-/** Resolves when a node leads a stream: it is asked to until it does, since who does not vote yet can't. */
+/** Resolves when a node leads a stream. The transfer is retried, because a node can't lead before it votes. */
 export async function lead(node: Pick<ClusterNode, "id" | "url">, stream: string): Promise<void> {
   const begin = performance.now();
   for (;;) {
@@ -63,7 +63,7 @@ export async function lead(node: Pick<ClusterNode, "id" | "url">, stream: string
   }
 }
 
-/** Why it does not lead; undefined: it does. */
+/** Why the node does not lead. Undefined if it does. */
 async function transfer(node: Pick<ClusterNode, "id" | "url">, stream: string): Promise<string | undefined> {
   const connection = connectTo(node.url);
   try {
@@ -79,7 +79,7 @@ async function transfer(node: Pick<ClusterNode, "id" | "url">, stream: string): 
   }
 }
 
-/** Resolves with the time until a node says that another is dead, milliseconds; it tells of each change at once. */
+/** Resolves with the milliseconds until a node reports another one as dead. Its watch reports each change at once. */
 export async function untilDead(node: ClusterNode, id: string): Promise<number> {
   const begin = performance.now();
   const connection = connectTo(node.url);

@@ -1,5 +1,5 @@
 /**
- * Spoiling the cluster's own log on the disk of a node.
+ * Corrupts `_meta` on a node's disk.
  * @module
  */
 import assert from "node:assert/strict";
@@ -12,14 +12,17 @@ import { agreed } from "./judge.ts";
 import type { ClusterNode } from "./node-process.ts";
 import { lead } from "./servers.ts";
 
-/** So small a journal that what stands in it is soon moved to segments. */
+/** A journal so small that its contents soon move to segments. */
 export const smallJournal = ["--journal-files", "2", "--journal-file-bytes", "1MiB"];
 
 const streams = Array.from({ length: 24 }, (_, at) => `s${at}`);
-/** Together they fill that journal more than once; each is too small to go to a segment at once. */
+/** Together they fill that journal more than once. Each is too small to be written directly to a segment. */
 const fillers = { count: 60, bytes: 50_000 };
 
-/** Spoils the segment of `_meta` on a node that was killed; resolves when that node has all again, and a vote, and has said so. */
+/**
+ * Corrupts the segment of `_meta` on a killed node. Resolves when the node has logged that, caught up, and regained its
+ * vote.
+ */
 export async function spoilMeta(cluster: Cluster, node: ClusterNode, spoil: (file: string) => void): Promise<void> {
   const file = await segmentOfMeta(node);
   await node.end("SIGKILL");
@@ -33,14 +36,14 @@ export async function spoilMeta(cluster: Cluster, node: ClusterNode, spoil: (fil
   const metrics = await (await fetch(`${node.url}/metrics`)).text();
   assert.match(metrics, /^tailrace_replicas_renewed_total 1$/m);
   for (const name of ["_meta", ...streams]) await agreed(cluster.nodes, name);
-  // The replica that it was counts no more: with that one still among the voters the next loss would be one too many.
+  // Its old replica must be gone. With that still among the voters, the next loss would be one too many.
   const replaced = `The old replica of ${node.id} is no longer a voter of the cluster`;
   await until(() => cluster.nodes.some(({ output }) => output.includes(replaced)));
-  // It has a vote again: else it could not lead.
+  // Only a voter can lead, so this shows that it has its vote back.
   await lead(node, "_meta");
 }
 
-/** Makes streams, and appends until `_meta` is in a segment. */
+/** Creates streams, and appends until `_meta` is in a segment. */
 export async function fill(node: ClusterNode): Promise<void> {
   const { client, close } = connectTo(node.url);
   try {
@@ -54,7 +57,7 @@ export async function fill(node: ClusterNode): Promise<void> {
   }
 }
 
-/** Resolves with the file that the most of it is in, once that was moved there out of the journal. */
+/** Resolves with its largest segment file, once the data has moved there from the journal. */
 async function segmentOfMeta({ data }: ClusterNode): Promise<string> {
   const folder = path.join(data, "groups", "0");
   const files = () =>

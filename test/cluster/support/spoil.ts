@@ -1,10 +1,10 @@
 /**
- * What a disk does to files.
+ * Corrupts files, as a disk might.
  * @module
  */
 import * as fs from "node:fs";
 
-/** One bit of a byte is another. */
+/** Flips one bit of a byte. */
 export function flipByte(file: string, at: number): void {
   const handle = fs.openSync(file, "r+");
   const byte = new Uint8Array(1);

@@ -8,7 +8,7 @@ import type { Weather } from "./host.ts";
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 const program = fileURLToPath(new URL("./tap-switch.ts", import.meta.url));
 
-/** The switch that `tap-switch.ts` is, while it runs. */
+/** Runs and controls the program `tap-switch.ts`. */
 export class TapSwitch {
   readonly #child: ChildProcess;
   readonly #said: AsyncIterator<string>;
@@ -27,12 +27,12 @@ export class TapSwitch {
     return new TapSwitch();
   }
 
-  /** Makes a device whose other end is in the switch. */
+  /** Creates a device whose other end is in the switch. */
   async plug(name: string, number: number): Promise<void> {
     await this.#order({ plug: name, number });
   }
 
-  /** @param links Each as `FROM>TO`, by the numbers of the ports. Left out: all others. */
+  /** @param links Each as `FROM>TO`, by port number. Default: all links without a setting of their own. */
   async weather(weather: Weather, links?: readonly string[]): Promise<void> {
     await this.#order({ weather, links });
   }

@@ -1,10 +1,10 @@
 /**
- * A switch as a program, which Bun runs: it makes network devices and passes on what hosts send to them, late or not at
- * all. It is there because kernels are built without the part that does this (`tc netem`).
- * Lines of JSON come in: `{"plug": NAME, "number": N}` makes a port; `{"weather": ...}` changes how
- * packets fare, on the given `links` or on all others; each is answered by a line. Ends with its input.
- * - The last byte of a hardware address is the port's number, as `namespaces.ts` gives them out.
- * - One loop without promises: it waits in `poll` for packets, orders, and the time when the next packet is due.
+ * A switch in user space, run by Bun. It creates network devices and forwards their packets, late or not at all. It
+ * exists because some kernels are built without `tc netem`.
+ * It reads JSON lines, answers each with a line, and exits when its input ends. `{"plug": NAME, "number": N}` creates a
+ * port. `{"weather": ...}` sets delay and loss, on the given `links` or on all others.
+ * - The last byte of a hardware address is the port's number, as `namespaces.ts` assigns them.
+ * - It is one loop without promises, which waits in `poll` for packets, commands, and the next packet that is due.
  * @module
  */
 
@@ -42,7 +42,7 @@ const nameBytes = 16;
 const [pollIn, pollBytes] = [1, 8];
 const frameMaxBytes = 65_536;
 const [stdin, stdout] = [0, 1];
-/** Most packets that wait. More are lost, as in any switch. */
+/** Most queued packets. More are dropped, as in any switch. */
 const queueMax = 20_000;
 
 const ports: Port[] = [];
@@ -55,7 +55,7 @@ let orders = "";
 
 while (takeOrdersAndFrames()) sendDue();
 
-/** Waits for the next thing to do; false: the test is over. */
+/** Waits for the next event. Returns false when the test is over. */
 function takeOrdersAndFrames(): boolean {
   const files = [stdin, ...ports.map(({ file }) => file)];
   const polled = new DataView(new ArrayBuffer(files.length * pollBytes));
@@ -64,7 +64,7 @@ function takeOrdersAndFrames(): boolean {
     polled.setInt16(i * pollBytes + 4, pollIn, true);
   }
   const [next] = queue;
-  // Rounded down: a packet may come up to a millisecond early, never late by waiting.
+  // Rounded down: a packet may arrive up to a millisecond early, but the wait never makes it late.
   const waitMs = next === undefined ? -1 : Math.max(0, Math.floor(next.atMs - performance.now()));
   libc.poll(new Uint8Array(polled.buffer), files.length, waitMs);
   const isReady = (i: number) => polled.getInt16(i * pollBytes + 6, true) !== 0;
@@ -119,7 +119,7 @@ function take(from: Port, port: Port, packet: Uint8Array): void {
     send(port, packet);
     return;
   }
-  // Nearly always at the end.
+  // Its place is nearly always at the end of the queue.
   let at = queue.length;
   while (at > 0 && (queue[at - 1]?.atMs ?? 0) > due.atMs) at--;
   queue.splice(at, 0, due);
@@ -133,7 +133,7 @@ function sendDue(): void {
   }
 }
 
-/** A port whose host is gone, or does not keep up, loses it. */
+/** A port whose host is gone or too slow drops the packet. */
 function send({ file }: Port, packet: Uint8Array): void {
   libc.write(file, packet, packet.length);
 }

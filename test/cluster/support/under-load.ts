@@ -9,7 +9,7 @@ export const backMaxMs = 60_000;
 
 const stream = "history";
 
-/** What a fault is given: a cluster whose clients append and read all the time. */
+/** The context of a fault: a cluster whose clients keep appending and reading. */
 export interface Scene {
   readonly cluster: Cluster;
   readonly load: Load;
@@ -18,11 +18,13 @@ export interface Scene {
 }
 
 export interface UnderLoadOptions extends ClusterOptions, Pick<LoadOptions, "replicationFactor"> {
-  /** Where the stream is followed; left out: at all nodes. */
+  /** The nodes at which the stream is tailed. Default: all. */
   readonly followAt?: (cluster: Cluster) => readonly ClusterNode[];
 }
 
-/** Runs a cluster with clients through what `fault` does; afterwards appends go on, and all that was told is judged. */
+/**
+ * Runs `fault` on a cluster under load. Afterwards checks that appends succeed again, and that all answers were true.
+ */
 export async function underLoad(
   name: string,
   options: UnderLoadOptions,
@@ -42,7 +44,7 @@ export async function underLoad(
       const up = cluster.nodes.filter(({ isUp }) => isUp);
       await judge(load, up, stream);
     } finally {
-      // A test that failed would have its clients go on beside the next one.
+      // Otherwise the clients of a failed test would keep running during the next one.
       load.abandon();
     }
   });

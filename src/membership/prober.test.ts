@@ -1,18 +1,18 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
-import { Greeter } from "./greeter.ts";
+import { Prober } from "./prober.ts";
 import { Seeds } from "./seeds.ts";
 
-/** A greeter of these seeds, whose greetings end when the test says so. */
+/** A prober of these seeds. The test decides when each probe ends. */
 class World {
   readonly clock = new ManualClock();
-  /** Greetings on their way, by address. */
+  /** Running probes, by address. */
   readonly open = new Map<string, (isAnswered: boolean) => void>();
-  readonly greeted: string[] = [];
+  readonly probed: string[] = [];
   intervalMs = 1_000;
   names: readonly string[];
-  readonly greeter: Greeter;
+  readonly prober: Prober;
 
   constructor(...names: string[]) {
     this.names = names;
@@ -21,11 +21,11 @@ class World {
       async () => this.names,
       () => {},
     );
-    this.greeter = new Greeter({
+    this.prober = new Prober({
       ...{ seeds, clock: this.clock, intervalMs: () => this.intervalMs, onRound: () => {} },
-      greet: (address) => {
-        assert.ok(!this.open.has(address), `${address} is greeted once at a time`);
-        this.greeted.push(address);
+      probe: (address) => {
+        assert.ok(!this.open.has(address), `${address} has one probe at a time`);
+        this.probed.push(address);
         return new Promise((resolve) => this.open.set(address, resolve));
       },
     });
@@ -39,28 +39,28 @@ class World {
   }
 
   async start(): Promise<void> {
-    this.greeter.start();
+    this.prober.start();
     await new Promise((resolve) => setImmediate(resolve));
   }
 }
 
-describe("a greeter", () => {
-  test("has greeted its seeds when each had its say, however many rounds that takes", async () => {
+describe("a prober", () => {
+  test("has probed its seeds once the first probe of each has ended, however many rounds that takes", async () => {
     const world = new World("a", "b");
     await world.start();
     await world.end("a:1", true);
-    assert.equal(world.greeter.hasGreetedSeeds, false);
+    assert.equal(world.prober.hasProbedSeeds, false);
     for (let round = 0; round < 3; round++) {
       await world.clock.pass(1_000);
       await world.end("a:1", true);
     }
-    assert.deepEqual(world.greeted, ["a:1", "b:1", "a:1", "a:1", "a:1"]);
-    assert.equal(world.greeter.hasGreetedSeeds, false);
+    assert.deepEqual(world.probed, ["a:1", "b:1", "a:1", "a:1", "a:1"]);
+    assert.equal(world.prober.hasProbedSeeds, false);
     await world.end("b:1", false);
-    assert.equal(world.greeter.hasGreetedSeeds, true);
+    assert.equal(world.prober.hasProbedSeeds, true);
   });
 
-  test("greets as often as it is told to, whom the name stands for then", async () => {
+  test("probes the current addresses of its seeds at the current interval", async () => {
     const world = new World("a");
     await world.start();
     await world.end("a:1", true);
@@ -69,25 +69,25 @@ describe("a greeter", () => {
     await world.clock.pass(1_000);
     await world.end("b:1", true);
     await world.clock.pass(29_000);
-    assert.deepEqual(world.greeted, ["a:1", "b:1"]);
+    assert.deepEqual(world.probed, ["a:1", "b:1"]);
     await world.clock.pass(1_000);
-    assert.deepEqual(world.greeted, ["a:1", "b:1", "b:1"]);
-    world.greeter.stop();
+    assert.deepEqual(world.probed, ["a:1", "b:1", "b:1"]);
+    world.prober.stop();
     await world.clock.pass(60_000);
-    assert.equal(world.greeted.length, 3);
+    assert.equal(world.probed.length, 3);
   });
 
-  test("greets whom others told of at once, and not any more when it never answers", async () => {
+  test("probes a hint at once, and drops it if it never answers", async () => {
     const world = new World();
     await world.start();
-    world.greeter.hint("x:1");
-    assert.deepEqual(world.greeted, ["x:1"]);
+    world.prober.hint("x:1");
+    assert.deepEqual(world.probed, ["x:1"]);
     for (let round = 0; round < 20; round++) {
       await world.end("x:1", false);
       await world.clock.pass(1_000);
     }
-    assert.equal(world.greeted.length, 10);
-    for (let i = 0; i < 300; i++) world.greeter.hint(`y${i}:1`);
-    assert.equal(world.greeted.length, 10 + 256);
+    assert.equal(world.probed.length, 10);
+    for (let i = 0; i < 300; i++) world.prober.hint(`y${i}:1`);
+    assert.equal(world.probed.length, 10 + 256);
   });
 });

@@ -2,21 +2,21 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { pino } from "pino";
 import { ManualClock } from "../../test/support/manual-clock.ts";
-import { Meeting } from "./meeting.ts";
+import { Discovery } from "./discovery.ts";
 import { Strangers } from "./strangers.ts";
 import type { Greeting } from "./types.ts";
 
 /** Nodes with their peer ports at `NAME:1`. */
 class World {
   readonly clock = new ManualClock();
-  readonly #meetings = new Map<string, Meeting>();
+  readonly #discoveries = new Map<string, Discovery>();
   /** Connections that fail, as `FROM>TO`, and how long that takes. */
   readonly cuts = new Map<string, number>();
-  /** Greetings that arrived, as `FROM>TO`. */
+  /** Handshakes that arrived, as `FROM>TO`. */
   readonly greeted: string[] = [];
   #instances = 0;
 
-  /** Starts a process of a node. An earlier one is gone. */
+  /** Starts a node's process, replacing any earlier one. */
   async start(node: string, { seeds = [], clusterId = "", knows = [] }: Partial<Started> = {}) {
     const { clock } = this;
     const log: string[] = [];
@@ -30,11 +30,11 @@ class World {
       acquaintances: knows.map((known) => ({ node: known, peerAddress: `${known}:1` })),
     });
     const isSearching = () => state.clusterId === "";
-    const meeting = new Meeting({
+    const discovery = new Discovery({
       ...{ clock, logger, own, isSearching, strangers: new Strangers(logger, clock) },
       ...{ seeds: seeds.map((seed) => `${seed}:1`), resolve: async (host) => [host] },
       ...{ presentMs: 5_000, clusterPresentMs: 60_000, intervalMs: () => (isSearching() ? 1_000 : 30_000) },
-      ...{ livesAt: () => undefined, takesPart: () => !isSearching(), holdsName: () => !isSearching() },
+      ...{ liveAddressOf: () => undefined, isActive: () => !isSearching(), ownsNodeId: () => !isSearching() },
       ...{ confirm: async () => false, isLost: () => false, foundLost: unused, foundOriginal: unused },
       ...{ changed: () => {}, onRound: () => {} },
       net: {
@@ -46,18 +46,18 @@ class World {
             throw new Error("no connection");
           }
           if (!callback) this.greeted.push(`${node}>${to}`);
-          return (await this.#meetings.get(to)?.greeted(greeting, callback)) ?? assert.fail(`${to} runs`);
+          return (await this.#discoveries.get(to)?.greeted(greeting, callback)) ?? assert.fail(`${to} runs`);
         },
         ...{ propose: unused, join: unused, gossip: unused, close: unused },
       },
     });
-    this.#meetings.set(node, meeting);
-    meeting.start();
-    // The first greetings are on their way then.
+    this.#discoveries.set(node, discovery);
+    discovery.start();
+    // Lets the first probes start.
     await new Promise((resolve) => setImmediate(resolve));
     const join = (cluster: string) => {
       state.clusterId = cluster;
-      meeting.settled();
+      discovery.clusterFound();
     };
     return { log, join };
   }
@@ -66,7 +66,7 @@ class World {
 interface Started {
   readonly seeds: readonly string[];
   readonly clusterId: string;
-  /** Nodes that it tells others of. */
+  /** The peers that its handshake names. */
   readonly knows: readonly string[];
 }
 

@@ -1,5 +1,6 @@
 /**
- * How a cluster begins on a disk: `_meta`, the group of its catalogue, is made there, byte for byte the same on each.
+ * Creates `_meta`, the log of the catalogue, in a data folder, and reads from it which cluster the folder belongs to.
+ * Its first batch is identical on every node, byte for byte.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -16,19 +17,19 @@ import { builtInSettings } from "../stream/settings.ts";
 import { noneChosen } from "../wire/catalogue.ts";
 import type { ClusterBirth } from "./types.ts";
 
-/** A cluster that a data folder is of. */
+/** The cluster that a data folder belongs to. */
 export interface FolderCluster {
   /** Hexadecimal. */
   readonly clusterId: string;
   /**
-   * The first batch of `_meta` on a node that joins. Nothing drops the beginning of `_meta`, but a catalogue that was repaired
-   * begins above all that was, on every node: then it is any batch 0, which the leader's own beginning takes the place of.
+   * The first batch of `_meta` for a joining node. `_meta` is never trimmed, but after an offline repair it starts
+   * above index 0 on every node. Then this is a placeholder batch 0, which the leader's first checkpoint replaces.
    */
   readonly birth: ClusterBirth;
 }
 
 /** The first batch of `_meta` in a new cluster. */
-export function birthOf(clusterId: string, voters: readonly ReplicaId[]): ClusterBirth {
+export function firstBatchOf(clusterId: string, voters: readonly ReplicaId[]): ClusterBirth {
   const part = {
     ...{ name: metaName, settings: { version: 1, ...builtInSettings }, ...emptyState },
     catalogue: { clusterId: bytesOf(clusterId), streams: [], chosen: noneChosen },
@@ -37,14 +38,17 @@ export function birthOf(clusterId: string, voters: readonly ReplicaId[]): Cluste
   return { checkpoint, startOffset, appendTimeMicros: clusterTimeMicros(clusterId) };
 }
 
-/** Makes `_meta`; resolves when it is durable. @throws {NoRoomError} Nothing was made. */
-export async function makeMeta(folder: DataFolder, birth: ClusterBirth): Promise<void> {
+/** Creates `_meta`, and resolves when it is durable. @throws {NoRoomError} Nothing was created. */
+export async function createMeta(folder: DataFolder, birth: ClusterBirth): Promise<void> {
   const { checkpoint, startOffset, appendTimeMicros } = birth;
   const creation = { name: metaName, startOffset, checkpoint };
   await folder.create(newGroup({ group: metaGroup, creation, appendTimeMicros })).made;
 }
 
-/** The cluster that a folder is of; undefined: of none yet. @throws {DataFolderError} @throws {TailraceError} `damaged`. */
+/**
+ * Returns the folder's cluster, or undefined if it has none yet. @throws {DataFolderError} @throws {TailraceError}
+ * `damaged`.
+ */
 export async function clusterOf(folder: DataFolder): Promise<FolderCluster | undefined> {
   const log = folder.log(metaGroup);
   if (log === undefined) {
@@ -58,7 +62,7 @@ export async function clusterOf(folder: DataFolder): Promise<FolderCluster | und
   const { catalogue, voters } = decodeStoredCheckpoint(base);
   const clusterId = hexOf(present(catalogue, "a checkpoint of _meta has the catalogue").clusterId);
   const { baseOffset: startOffset, appendTimeMicros, payload } = base;
-  if (index > 0) return { clusterId, birth: { ...birthOf(clusterId, voters.map(nameOf)), appendTimeMicros } };
+  if (index > 0) return { clusterId, birth: { ...firstBatchOf(clusterId, voters.map(nameOf)), appendTimeMicros } };
   return { clusterId, birth: { checkpoint: payload.slice(), startOffset, appendTimeMicros } };
 }
 

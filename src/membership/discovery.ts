@@ -1,13 +1,14 @@
 /**
- * Handshakes with other nodes: sends and answers them, and checks the answers. `membership.ts` decides what follows from them.
+ * Discovers peers by handshakes (`Greet`): sends them, answers them, and detects duplicate node ids, unreachable
+ * addresses and clock skew. `membership.ts` decides what to do with the results.
  * @module
  */
 import type { Logger } from "pino";
 import type { Clock } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
-import { Acquaintances } from "./acquaintances.ts";
-import { Greeter } from "./greeter.ts";
-import { type Reach, ReachChecks, type Rival, rivalIn } from "./reach-checks.ts";
+import { KnownPeers } from "./known-peers.ts";
+import { Prober } from "./prober.ts";
+import { type Reachability, ReachabilityChecks, type Rival, rivalIn } from "./reachability.ts";
 import { addressesOf, type Resolve, Seeds } from "./seeds.ts";
 import { Strangers } from "./strangers.ts";
 import {
@@ -20,8 +21,7 @@ import {
   type MemberNet,
 } from "./types.ts";
 
-/** Dependencies. */
-export interface MeetingOptions {
+export interface DiscoveryOptions {
   readonly net: MemberNet;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -30,177 +30,187 @@ export interface MeetingOptions {
   readonly resolve: Resolve;
   /** A node that was reached within this time counts as present. */
   readonly presentMs: number;
-  /** A cluster whose nodes were reached within so many milliseconds counts as there. */
+  /** A cluster counts as present if one of its nodes was reached within this time. */
   readonly clusterPresentMs: number;
-  /** The handshake of this node, as of now. */
+  /** Returns this node's current handshake. */
   readonly own: () => Greeting;
-  /** Where gossip says that a node lives; `undefined`: nowhere. */
-  readonly livesAt: (node: NodeId) => string | undefined;
-  /** Whether it takes part in its cluster. */
-  readonly takesPart: () => boolean;
-  /** Whether it takes part, and no other process is known under its name: then another one with its disk id is a copy. */
-  readonly holdsName: () => boolean;
-  /** Writes a claim for this node's disk id into its data folder; false: that is not possible. */
+  /** The peer address of a member that is alive or suspected according to gossip. */
+  readonly liveAddressOf: (node: NodeId) => string | undefined;
+  /** Whether this node is active in its cluster. */
+  readonly isActive: () => boolean;
+  /**
+   * Whether this node is active and the only process known under its node id. Then any other folder with its disk id is
+   * a copy.
+   */
+  readonly ownsNodeId: () => boolean;
+  /** Writes another process's claim for this node's disk id into the data folder. Resolves with false if it can't. */
   readonly confirm: (claim: DiskClaim) => Promise<boolean>;
   /** Whether an operator declared the disk of a node lost. */
   readonly isLost: (greeting: Greeting) => boolean;
-  /** Told that this node's own disk was declared lost, as a node says. */
+  /** Called when `node` reports that this node's disk was declared lost. */
   readonly foundLost: (node: NodeId) => void;
-  /** Told that the node at this address holds the name, and has confirmed the claim of this process. */
+  /** Called when the process at `address` owns this node id and has confirmed this process's claim. */
   readonly foundOriginal: (address: string) => void;
-  /** Whether it has no cluster yet, and so wants to meet all there are. */
+  /** Whether this node has no cluster yet, and so probes every address that it learns of. */
   readonly isSearching: () => boolean;
   readonly intervalMs: () => number;
-  /** Told when somebody was met, or is not what it was. */
+  /** Called when a peer is discovered or has changed. */
   readonly changed: () => void;
-  /** Called before each round of greetings. */
+  /** Called before each round of probes. */
   readonly onRound: () => void;
 }
 
-/** Clocks further apart than this are told of. */
+/** A larger clock skew is logged. */
 const clockSkewMaxMicros = 1_000_000;
 const copiesMax = 256;
-/** An operator is told of a copy for so long after its last greeting. */
+/** The cluster status reports a copy for this long after its last handshake. */
 const copyRememberedMs = 10 * 60_000;
-/** Nodes are started together: for so long after the own start nobody need be there yet. */
-const startMaxMs = 3_000;
-/** On a busy machine, others may not reach a node that starts. It reports only a node that fails for longer than this. */
+/** Nodes usually start together, so a peer that doesn't answer is not logged this soon after the start. */
+const startGraceMs = 3_000;
+/**
+ * On a busy machine, peers may fail to reach a node that is starting. Only failures that last longer than this are
+ * logged.
+ */
 const unreachableMaxMs = 10_000;
 
-/** A node can't reach this one. */
+/** A peer can't reach this node. */
 interface ReachFailure {
   readonly sinceMs: number;
   readonly isReported: boolean;
 }
 
-/** See the module's description. */
-export class Meeting {
-  readonly #options: MeetingOptions;
-  readonly #met = new Acquaintances();
-  readonly #greeter: Greeter;
-  readonly #reach: ReachChecks;
-  /** Nodes whose clock is another. */
-  readonly #clocks: Strangers;
-  /** Addresses at which this very node answers. */
+export class Discovery {
+  readonly #options: DiscoveryOptions;
+  readonly #peers = new KnownPeers();
+  readonly #prober: Prober;
+  readonly #reach: ReachabilityChecks;
+  /** Throttles the warnings about clock skew. */
+  readonly #skewLog: Strangers;
+  /** Addresses at which this process itself answers. */
   readonly #ownAddresses = new Set<string>();
-  /** Why another node last refused this one, and when. */
-  #refused: { readonly why: string; readonly atMs: number } | undefined;
-  #isWelcome = false;
-  /** Processes that were started on copies of nodes' data folders, the oldest first. */
+  /** The latest rejection of this node by a peer. */
+  #rejected: { readonly why: string; readonly atMs: number } | undefined;
+  #isAccepted = false;
+  /** Processes that were started on a copy of a member's data folder, oldest first. */
   readonly #copies = new Map<NodeId, { readonly address: string; readonly atMs: number }>();
-  /** The error for a seed that names a port for clients. */
+  /** The error message for a seed that names an API port. */
   #wrongPort: string | undefined;
-  /** Addresses of nodes that are there, and did not answer the last greeting in time. */
+  /** Addresses that accepted the connection, but did not answer the last probe in time. */
   readonly #late = new Set<string>();
-  /** Nodes that could not reach this one when it last greeted them, by their addresses. */
+  /** Peers that could not call this node back at the last probe, by address. */
   readonly #unreachableFrom = new Map<string, ReachFailure>();
-  /** From then on who does not answer is told of. */
-  readonly #othersDueMs: number;
+  /** From then on, addresses that don't answer are logged. */
+  readonly #logSilenceFromMs: number;
 
   /** @throws {RangeError} A seed is not `HOST:PORT`. */
-  constructor(options: MeetingOptions) {
+  constructor(options: DiscoveryOptions) {
     const { clock, logger, strangers, intervalMs, onRound } = options;
     this.#options = options;
-    this.#othersDueMs = clock.monotonicMs() + startMaxMs;
-    this.#clocks = new Strangers(logger, clock);
-    this.#reach = new ReachChecks(clock, (greeting) => this.#call(greeting.peerAddress, { claim: claimOf(greeting) }));
+    this.#logSilenceFromMs = clock.monotonicMs() + startGraceMs;
+    this.#skewLog = new Strangers(logger, clock);
+    this.#reach = new ReachabilityChecks(clock, (greeting) =>
+      this.#handshake(greeting.peerAddress, { claim: claimOf(greeting) }),
+    );
     const seeds = new Seeds(options.seeds, options.resolve, (seed, error) => {
       strangers.met(`seed ${seed}`, `Cannot resolve the seed ${seed}: ${messageOf(error)}`);
     });
-    this.#greeter = new Greeter({ seeds, clock, intervalMs, onRound, greet: (address) => this.#greet(address) });
+    this.#prober = new Prober({ seeds, clock, intervalMs, onRound, probe: (address) => this.#probe(address) });
   }
 
-  /** Whether each seed has had its say once. */
-  get hasGreetedSeeds(): boolean {
-    return this.#greeter.hasGreetedSeeds;
+  /** Whether the first probe of every seed has ended. */
+  get hasProbedSeeds(): boolean {
+    return this.#prober.hasProbedSeeds;
   }
 
-  /** Whether a node of the same cluster has answered, and not refused this one. */
-  get isWelcome(): boolean {
-    return this.#isWelcome;
+  /** Whether a member of this node's cluster has answered without rejecting it. */
+  get isAccepted(): boolean {
+    return this.#isAccepted;
   }
 
-  /** Why a seed can never be of use; undefined: no such seed is known. */
+  /** The error message if a seed names an API port instead of a peer port. */
   get wrongPort(): string | undefined {
     return this.#wrongPort;
   }
 
-  /** Whether a node that was greeted is there, and may still say that another process has this node's name. */
+  /** Whether a slow peer may still report that another process has this node's id. */
   get awaitsAnswer(): boolean {
     return this.#late.size > 0;
   }
 
-  /** Why others let this node take no part now; `undefined`: they do. */
-  get refusal(): string | undefined {
-    const isNew = this.#refused && this.#options.clock.monotonicMs() - this.#refused.atMs <= this.#options.presentMs;
-    return isNew ? this.#refused?.why : undefined;
+  /** Why a peer has recently rejected this node. Undefined if none has. */
+  get rejection(): string | undefined {
+    const isNew = this.#rejected && this.#options.clock.monotonicMs() - this.#rejected.atMs <= this.#options.presentMs;
+    return isNew ? this.#rejected?.why : undefined;
   }
 
   start(): void {
-    this.#greeter.start();
+    this.#prober.start();
   }
 
   stop(): void {
-    this.#greeter.stop();
+    this.#prober.stop();
   }
 
-  /** A node may be there. */
+  /** Probes an address from now on, if this node has no cluster yet. */
   hint(address: string): void {
-    if (this.#options.isSearching()) this.#greeter.hint(address);
+    if (this.#options.isSearching()) this.#prober.hint(address);
   }
 
-  /** The cluster is known: from now on gossip finds the others, and only seeds are greeted. */
-  settled(): void {
-    // Those that can't reach this node are greeted until they can.
-    this.#greeter.forgetHints(this.#unreachableFrom);
+  /** Called once the cluster is known. From then on gossip finds the members, and only the seeds are probed. */
+  clusterFound(): void {
+    // Peers that can't reach this node are probed until they can.
+    this.#prober.forgetHints(this.#unreachableFrom);
   }
 
-  /** Those that can be reached, in order of their names. */
+  /** The peers that were reached recently, ordered by node id. */
   present(): Greeting[] {
-    return this.#met.reached(this.#options.clock.monotonicMs(), this.#options.presentMs);
+    return this.#peers.reached(this.#options.clock.monotonicMs(), this.#options.presentMs);
   }
 
-  /** Nodes that are of a cluster, by it: for longer, as who finds two must not take the one for gone in a moment. */
+  /**
+   * The peers that belong to a cluster, by cluster id. They count for longer than in `present()`: a node that has found
+   * two clusters must not join one because the other is briefly silent.
+   */
   clusters(): Map<string, Greeting[]> {
     const { clock, clusterPresentMs } = this.#options;
     const clusters = new Map<string, Greeting[]>();
-    for (const greeting of this.#met.reached(clock.monotonicMs(), clusterPresentMs)) {
+    for (const greeting of this.#peers.reached(clock.monotonicMs(), clusterPresentMs)) {
       if (greeting.clusterId === "") continue;
       clusters.set(greeting.clusterId, [...(clusters.get(greeting.clusterId) ?? []), greeting]);
     }
     return clusters;
   }
 
-  /** Where nodes of a cluster may be. */
+  /** The addresses of the known peers in a cluster. */
   addressesIn(clusterId: string): string[] {
-    return this.#met.all().flatMap((one) => (one.clusterId === clusterId ? [one.peerAddress] : []));
+    return this.#peers.all().flatMap((one) => (one.clusterId === clusterId ? [one.peerAddress] : []));
   }
 
-  /** Where a process was started lately on a copy of a node's data folder; undefined: nowhere. */
+  /** The address of a process that was recently started on a copy of the node's data folder, if any. */
   copyOf(node: NodeId): string | undefined {
     const copy = this.#copies.get(node);
     return copy && this.#options.clock.monotonicMs() - copy.atMs < copyRememberedMs ? copy.address : undefined;
   }
 
-  /** Where a node said that it is. */
+  /** The peer address in the node's latest handshake. */
   addressOf(node: NodeId): string | undefined {
-    return this.#met.get(node)?.greeting.peerAddress;
+    return this.#peers.get(node)?.greeting.peerAddress;
   }
 
-  /** Another node greets this one, or calls it back. */
+  /** Answers a peer's handshake or callback. */
   async greeted(greeting: Greeting, callback?: Callback): Promise<GreetAnswer> {
-    const { own, confirm, holdsName, isLost } = this.#options;
+    const { own, confirm, ownsNodeId, isLost } = this.#options;
     const answer = { greeting: own(), unreachable: "", refused: "", original: "", isLost: false };
     if (isLost(greeting)) return { ...answer, refused: "its disk was declared lost", isLost: true };
     if (callback) {
       const { claim } = callback;
-      const isOriginal = claim !== undefined && holdsName() && (await confirm(claim));
+      const isOriginal = claim !== undefined && ownsNodeId() && (await confirm(claim));
       return isOriginal ? { ...answer, original: own().peerAddress } : answer;
     }
     if (greeting.instance === own().instance) return answer;
     const reach = this.#reach.check(greeting);
-    const rival = await this.#hear(greeting, reach);
-    const refused = rival ? this.#twoOf(greeting, rival) : "";
+    const rival = await this.#record(greeting, reach);
+    const refused = rival ? this.#reportDuplicate(greeting, rival) : "";
     return {
       ...answer,
       unreachable: (await reach).why,
@@ -209,13 +219,13 @@ export class Meeting {
     };
   }
 
-  /** Greets the node at an address now. */
-  async meet(address: string): Promise<void> {
-    await this.#greet(address);
+  /** Probes an address once, immediately. */
+  async probe(address: string): Promise<void> {
+    await this.#probe(address);
   }
 
-  /** A node of another cluster spoke to this one. */
-  otherCluster(node: NodeId, address: string, clusterId: string): void {
+  /** Logs contact with a node of another cluster. */
+  logOtherCluster(node: NodeId, address: string, clusterId: string): void {
     const { strangers, own } = this.#options;
     strangers.met(
       address,
@@ -224,12 +234,13 @@ export class Meeting {
     );
   }
 
-  async #greet(address: string): Promise<boolean> {
-    const { own, strangers, clock, changed, takesPart, holdsName, foundOriginal, foundLost } = this.#options;
-    // Another node may be at the address that this one says, so only an answer shows whose it is.
+  async #probe(address: string): Promise<boolean> {
+    const { own, strangers, clock, changed, isActive, ownsNodeId, foundOriginal, foundLost } = this.#options;
+    // Another node may be listening at this node's advertised address, so only an answer identifies an address as its
+    // own.
     if (this.#ownAddresses.has(address)) return false;
     try {
-      const { greeting, unreachable, refused, original, isLost } = await this.#call(address);
+      const { greeting, unreachable, refused, original, isLost } = await this.#handshake(address);
       this.#late.delete(address);
       this.#wrongPort = undefined;
       if (greeting.instance === own().instance) return false;
@@ -237,7 +248,7 @@ export class Meeting {
         foundLost(greeting.node);
         return true;
       }
-      if (original !== "" && !holdsName()) {
+      if (original !== "" && !ownsNodeId()) {
         foundOriginal(original);
         return true;
       }
@@ -246,9 +257,9 @@ export class Meeting {
       const { node, clusterId } = own();
       const isOther = greeting.node !== node;
       if (refused !== "") {
-        if (!takesPart()) this.#onRefused(`node "${greeting.node}" at ${address} rejected this one: ${refused}`);
-      } else if (!this.#isWelcome && isOther && clusterId !== "" && greeting.clusterId === clusterId) {
-        this.#isWelcome = true;
+        if (!isActive()) this.#onRejected(`node "${greeting.node}" at ${address} rejected this one: ${refused}`);
+      } else if (!this.#isAccepted && isOther && clusterId !== "" && greeting.clusterId === clusterId) {
+        this.#isAccepted = true;
         changed();
       }
       return true;
@@ -260,13 +271,13 @@ export class Meeting {
         strangers.met(address, capitalized(error.message), "error");
         return false;
       }
-      if (clock.monotonicMs() < this.#othersDueMs) return false;
+      if (clock.monotonicMs() < this.#logSilenceFromMs) return false;
       strangers.met(address, `No node answers at ${address}: ${messageOf(error)}`);
       return false;
     }
   }
 
-  /** The node at an address can reach this one. */
+  /** Records that the peer at `address` can reach this node. */
   #reachedFrom(node: NodeId, address: string): void {
     const { own, logger, isSearching } = this.#options;
     const failure = this.#unreachableFrom.get(address);
@@ -275,10 +286,10 @@ export class Meeting {
     if (failure.isReported) {
       logger.info(`Node "${node}" at ${address} can reach this node at ${own().peerAddress} now`);
     }
-    if (!isSearching()) this.settled();
+    if (!isSearching()) this.clusterFound();
   }
 
-  /** The node at an address can't reach this one. */
+  /** Records that the peer at `address` can't reach this node. */
   #notReachedFrom(node: NodeId, address: string, why: string): void {
     const { own, clock, strangers } = this.#options;
     const nowMs = clock.monotonicMs();
@@ -286,15 +297,15 @@ export class Meeting {
     const isReported = nowMs - sinceMs >= unreachableMaxMs;
     this.#unreachableFrom.set(address, { sinceMs, isReported });
     // If this node found its cluster before the answer came, it has forgotten the address.
-    this.#greeter.hint(address);
+    this.#prober.hint(address);
     if (!isReported) return;
     const hint = "Set --advertise-peer to an address that they can reach";
     const what = `Other nodes can't reach this node at ${own().peerAddress}. ${hint} (node "${node}" at ${address}: ${why})`;
     strangers.met("own address", what, "error");
   }
 
-  /** Greets one, and takes note of who answers. @throws {Error} Nobody does. */
-  async #call(address: string, callback?: Callback): Promise<GreetAnswer> {
+  /** Sends a handshake and records the peer that answers. @throws {Error} No peer answers. */
+  async #handshake(address: string, callback?: Callback): Promise<GreetAnswer> {
     const { net, own, clock } = this.#options;
     const sentMicros = clock.nowMicros();
     const answer = await net.greet(address, own(), callback);
@@ -304,38 +315,39 @@ export class Meeting {
       return answer;
     }
     this.#compareClocks(greeting, sentMicros, clock.nowMicros());
-    // Reached is who answers at the address that it tells others.
-    const rival = await this.#hear(greeting, address === greeting.peerAddress ? "reached" : undefined);
-    const twoOf = rival ? this.#twoOf(greeting, rival) : "";
-    // That another has the name of the one that answered is not about this node.
-    const refused = answer.refused || (greeting.node === own().node ? twoOf : "");
+    // A peer counts as reached only if it answers at its advertised address.
+    const rival = await this.#record(greeting, address === greeting.peerAddress ? "reached" : undefined);
+    const duplicate = rival ? this.#reportDuplicate(greeting, rival) : "";
+    // A duplicate of the peer's node id rejects this node only if that is its own id.
+    const refused = answer.refused || (greeting.node === own().node ? duplicate : "");
     if (address !== greeting.peerAddress) this.hint(greeting.peerAddress);
     return { ...answer, refused };
   }
 
   /**
-   * Takes note of what a node says of itself, unless another process has its name: then it gives that one.
-   * @param reach What is at the address that it gives: the node itself, what a check will find, or nothing known.
+   * Records a peer's handshake. If another process already has the peer's node id, returns that process instead.
+   * @param reach Whether the peer was reached at its advertised address, or a running check of that address.
    */
-  async #hear(greeting: Greeting, reach: "reached" | Promise<Reach> | undefined): Promise<Rival | undefined> {
-    const { own, clock, strangers, changed, takesPart, holdsName, confirm } = this.#options;
+  async #record(greeting: Greeting, reach: "reached" | Promise<Reachability> | undefined): Promise<Rival | undefined> {
+    const { own, clock, strangers, changed, isActive, ownsNodeId, confirm } = this.#options;
     const { node, peerAddress, clusterId } = greeting;
     const self = own();
     const isReached = reach === "reached";
     if (node === self.node) {
-      // Two that come back at once would keep out each other: nodes that take part know which of them was first.
-      if (self.clusterId !== "" && !takesPart()) return undefined;
-      const isOriginal = !isReached && holdsName() && (await confirm(claimOf(greeting)));
+      // Two restarting processes with one node id would reject each other. Active members know which came first, so
+      // they decide.
+      if (self.clusterId !== "" && !isActive()) return undefined;
+      const isOriginal = !isReached && ownsNodeId() && (await confirm(claimOf(greeting)));
       return { address: self.peerAddress, isOriginal };
     }
     if (clusterId !== "" && self.clusterId !== "" && clusterId !== self.clusterId) {
-      this.otherCluster(node, peerAddress, clusterId);
+      this.logOtherCluster(node, peerAddress, clusterId);
       return undefined;
     }
     const [atOwnAddress, known] = await Promise.all([reach, this.#rivalOf(greeting, isReached)]);
     const rival = (typeof atOwnAddress === "object" ? atOwnAddress.rival : undefined) ?? known;
     if (rival) return rival;
-    if (this.#met.heard(greeting, clock.monotonicMs(), isReached)) {
+    if (this.#peers.record(greeting, clock.monotonicMs(), isReached)) {
       if (differs(greeting.bootstrapExpect, self.bootstrapExpect)) {
         const what = `Node "${node}" was started with --bootstrap-expect ${greeting.bootstrapExpect}, this one with ${self.bootstrapExpect}`;
         strangers.met(`expect ${node}`, `${what}. Use the same number for all nodes`);
@@ -347,18 +359,18 @@ export class Meeting {
     return undefined;
   }
 
-  #onRefused(why: string): void {
-    this.#refused = { why, atMs: this.#options.clock.monotonicMs() };
+  #onRejected(why: string): void {
+    this.#rejected = { why, atMs: this.#options.clock.monotonicMs() };
     this.#options.strangers.met("own name", `Stays out of the cluster for now: ${why}`, "error");
   }
 
-  /** Another process with the name of the one that greets, if it still answers; the original of its data folder first. */
+  /** Finds another live process with the peer's node id. Prefers the one that has the original data folder. */
   async #rivalOf(greeting: Greeting, isReached: boolean): Promise<Rival | undefined> {
-    const { livesAt, resolve } = this.#options;
+    const { liveAddressOf, resolve } = this.#options;
     const { node, peerAddress } = greeting;
-    const known = [this.#met.rivalOf(greeting)?.greeting.peerAddress, livesAt(node)];
+    const known = [this.#peers.rivalOf(greeting)?.greeting.peerAddress, liveAddressOf(node)];
     const others = known.flatMap((address) => (address === undefined || address === peerAddress ? [] : [address]));
-    // A name may have the addresses of several nodes, and only one of them was reached by it.
+    // A host name may resolve to several nodes, and the callback has reached only one of them.
     const own = isReached ? [] : await addressesOf(peerAddress, resolve);
     const rest = await Promise.all(others.map((address) => addressesOf(address, resolve)));
     const addresses = new Set([...(own.length > 1 ? own : []), ...rest.flat()]);
@@ -372,8 +384,8 @@ export class Meeting {
     return answer && rivalIn(answer, greeting, address);
   }
 
-  /** Reports two processes that have one name. */
-  #twoOf({ node, peerAddress }: Greeting, { address, isOriginal }: Rival): string {
+  /** Logs that two processes have one node id. Returns the reason for the rejection. */
+  #reportDuplicate({ node, peerAddress }: Greeting, { address, isOriginal }: Rival): string {
     const { strangers, clock } = this.#options;
     if (isOriginal) {
       const what = `the node at ${peerAddress} was started on a copy of the data folder of node "${node}", which runs at ${address}`;
@@ -390,13 +402,16 @@ export class Meeting {
     return what;
   }
 
-  /** The other clock was read between the two moments, so what it differs by beyond them is no doubt of ours. */
+  /**
+   * The peer read its clock between `sentMicros` and `heardMicros`. Only a difference beyond that interval is certainly
+   * skew.
+   */
   #compareClocks({ node, peerAddress, nowMicros }: Greeting, sentMicros: number, heardMicros: number): void {
     const aheadMicros = Math.max(nowMicros - heardMicros, 0) - Math.max(sentMicros - nowMicros, 0);
     if (Math.abs(aheadMicros) <= clockSkewMaxMicros) return;
     const seconds = (Math.abs(aheadMicros) / 1e6).toFixed(1);
     const how = aheadMicros > 0 ? "ahead of" : "behind";
-    this.#clocks.met(
+    this.#skewLog.met(
       node,
       `The clock of node "${node}" at ${peerAddress} is ${seconds} s ${how} this node's. Synchronize both with a time server`,
     );

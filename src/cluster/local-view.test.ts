@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { systemClock } from "../host/clock.ts";
 import { type Group, openGroup } from "../raft/group.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
-import { Tally } from "./cluster-view.ts";
+import { Tally } from "./local-view.ts";
 import { type HeldStream, underReplicated } from "./under-replicated.ts";
 
 /** The replica on node a. It leads only if it is the only voter. */

@@ -1,17 +1,17 @@
 /**
- * What happens in replication that a person should know of, as lines of the log. Elections and commits of thousands of groups
- * are none of that: metrics count them.
+ * Logs the Raft events that an operator should know about. Elections and commits are too frequent with thousands of
+ * groups, so only the metrics count them.
  * @module
  */
 import type { Logger } from "pino";
 import type { Effect, RaftEvent } from "../raft/effects.ts";
 
-interface Told {
+interface LogLine {
   readonly level: "info" | "warn" | "error";
   readonly what: string;
 }
 
-const told: Partial<Record<RaftEvent, Told>> = {
+const lines: Partial<Record<RaftEvent, LogLine>> = {
   "found its log corrupt": { level: "error", what: "is corrupt on this node: it is repaired from another node" },
   repaired: { level: "info", what: "was repaired" },
   "left corruption to a trim": {
@@ -51,13 +51,17 @@ const told: Partial<Record<RaftEvent, Told>> = {
   },
 };
 
-/** Logs what is to be told of a step's effects. @param shown A stream in words, by its id. */
-export function tellEvents(effects: readonly Effect[], logger: Logger, shown: (streamId: number) => string): void {
+/** Logs the notable events among a step's effects. @param describe Describes a stream, given its id. */
+export function logRaftEvents(
+  effects: readonly Effect[],
+  logger: Logger,
+  describe: (streamId: number) => string,
+): void {
   for (const effect of effects) {
     if (effect.kind !== "event") continue;
-    const line = told[effect.event];
+    const line = lines[effect.event];
     if (!line) continue;
     const { group: streamId, term } = effect;
-    logger[line.level]({ streamId, term }, `The log of ${shown(streamId)} ${line.what}`);
+    logger[line.level]({ streamId, term }, `The log of ${describe(streamId)} ${line.what}`);
   }
 }

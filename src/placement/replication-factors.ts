@@ -1,46 +1,47 @@
 /**
- * How many replicas each stream is to have, as who leads the catalogue finds out. Settings are in the streams' own logs, which
- * others lead, and may alone have: they are asked again and again, some at a time. Until a stream's are known it stays as it is.
+ * Collects the replication factors of all streams for the leader of the catalogue. Settings are stored in each stream's
+ * own log, which may exist only on other nodes, so they are polled, a few streams at a time. A stream keeps its number
+ * of replicas until its factor is known.
  * @module
  */
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { Clock } from "../host/clock.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 
-export interface WantedReplicasOptions {
+export interface ReplicationFactorsOptions {
   readonly clock: Clock;
-  /** Settings of a stream as they are now. */
+  /** Fetches a stream's current settings. */
   readonly ask: (stream: StoredStream) => Promise<VersionedSettings>;
 }
 
-/** Streams that are asked about at once. */
+/** Most concurrent requests. */
 const asksMax = 32;
-/** How long what was found counts, milliseconds. */
-const againMs = 5_000;
+/** Interval at which each stream is polled. */
+const pollIntervalMs = 5_000;
 
-export class WantedReplicas {
-  readonly #options: WantedReplicasOptions;
+export class ReplicationFactors {
+  readonly #options: ReplicationFactorsOptions;
   readonly #asking = new Set<number>();
   #askedAtMs = new Map<number, number>();
   #known = new Map<number, VersionedSettings>();
 
-  constructor(options: WantedReplicasOptions) {
+  constructor(options: ReplicationFactorsOptions) {
     this.#options = options;
   }
 
-  /** The setting `replication_factor` of a stream; undefined: it is not known. */
+  /** The stream's `replication_factor`, or undefined if it is not known yet. */
   factorOf(stream: number): number | undefined {
     return this.#known.get(stream)?.replicationFactor;
   }
 
-  /** Another node leads the catalogue: what was found is not kept up to date any more. */
+  /** Drops all results. Called when another node leads the catalogue, because they would go stale. */
   forget(): void {
     this.#askedAtMs.clear();
     this.#known.clear();
   }
 
-  /** Asks about those of which that is the longest ago. @param streams All that there are. */
-  look(streams: Iterable<StoredStream>): void {
+  /** Polls the streams that are due, longest unpolled first. @param streams All streams. */
+  poll(streams: Iterable<StoredStream>): void {
     const nowMs = this.#options.clock.monotonicMs();
     const [askedAtMs, known] = [this.#askedAtMs, this.#known];
     this.#askedAtMs = new Map();
@@ -52,7 +53,7 @@ export class WantedReplicas {
       const settings = known.get(id);
       if (atMs !== undefined) this.#askedAtMs.set(id, atMs);
       if (settings !== undefined) this.#known.set(id, settings);
-      const isDue = atMs === undefined || nowMs >= atMs + againMs;
+      const isDue = atMs === undefined || nowMs >= atMs + pollIntervalMs;
       if (isDue && !stream.isDeleting && !this.#asking.has(id)) due.push(stream);
     }
     due.sort((a, b) => (this.#askedAtMs.get(a.id) ?? 0) - (this.#askedAtMs.get(b.id) ?? 0));
@@ -65,11 +66,11 @@ export class WantedReplicas {
     this.#askedAtMs.set(id, nowMs);
     try {
       const settings = await this.#options.ask(stream);
-      // The answer to an older request doesn't count: another node may lead by now.
+      // Ignores the answer to an outdated request: the catalogue may have had another leader since.
       const isOlder = settings.version < (this.#known.get(id)?.version ?? 0);
       if (this.#askedAtMs.get(id) === nowMs && !isOlder) this.#known.set(id, settings);
     } catch {
-      // Nobody leads it, or it is deleted by now: it is asked about again.
+      // The stream has no leader or was deleted. If it still exists, it is polled again.
     } finally {
       this.#asking.delete(id);
     }

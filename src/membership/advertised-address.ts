@@ -1,22 +1,22 @@
 /**
- * The addresses that a node tells others, where no setting says them: where it listens, or if that is every address of the
- * machine, the first that others may reach.
+ * The default addresses that a node advertises. That is the address it listens on or, for a wildcard, the machine's
+ * first external address.
  * @module
  */
 import { writeHostPort } from "../base/host-port.ts";
 import type { MachineAddress } from "../host/addresses.ts";
 
-/** The host of an address to advertise for a port that listens on `host`. */
+/** The host to advertise for a port that listens on `host`. */
 export function advertisedHost(host: string, machine: readonly MachineAddress[]): string {
   const family = wildcards[host];
   if (family === undefined) return host;
-  const open = machine.filter(({ isInternal }) => !isInternal);
-  // The wildcard of IPv6 takes IPv4 too.
-  const [first] = [...open.filter((one) => one.family === family), ...(family === "IPv6" ? open : [])];
+  const external = machine.filter(({ isInternal }) => !isInternal);
+  // The IPv6 wildcard accepts IPv4 connections too.
+  const [first] = [...external.filter((one) => one.family === family), ...(family === "IPv6" ? external : [])];
   return first?.address ?? (family === "IPv6" ? "::1" : "127.0.0.1");
 }
 
-/** The same as `HOST:PORT`. */
+/** Like `advertisedHost`, but returns `HOST:PORT`. */
 export function advertisedAddress(host: string, port: number, machine: readonly MachineAddress[]): string {
   return writeHostPort({ host: advertisedHost(host, machine), port });
 }

@@ -1,8 +1,10 @@
 /**
- * What changes of a cluster stand on: what this node knows of it, and the words in which something is refused.
+ * The context that administrative changes share: this node's knowledge of the cluster, waiting, and errors.
  * @module
  */
+
 import { invalidField, TailraceError } from "../base/errors.ts";
+import type { Member, MemberList } from "../base/member.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Group } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
@@ -13,48 +15,48 @@ import type { NodeCopies } from "../server/peer/copies.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";
 import type { CatalogueNeed } from "../wire/catalogue.ts";
-import type { KnownNode, KnownNodes } from "./cluster-view.ts";
 
-/** Parts of a node. */
-export interface GroundParts {
+export interface AdminDependencies {
   readonly driver: RaftDriver;
   readonly streams: Pick<
     LocalStreams,
     "stored" | "place" | "endDeletion" | "chosenVoters" | "chooseVoters" | "policy" | "setPolicy" | "tokens"
   >;
-  readonly nodes: KnownNodes;
+  readonly nodes: MemberList;
   readonly clock: Clock;
-  /** Told that a person said who is to lead. */
+  /** Called when an operator has chosen leaders. */
   readonly leadersChosen: () => void;
-  /** A node's copies of streams with a voter on one of `nodes`; undefined: it does not answer. */
+  /** Asks a node for its copies of the streams that have a voter on one of `nodes`. Undefined if it doesn't answer. */
   readonly copiesOf: (node: NodeId, nodes: readonly NodeId[]) => Promise<NodeCopies | undefined>;
-  /** Asks another node whether it can read something in the catalogue. Undefined if it doesn't answer. Never rejects. */
+  /**
+   * Asks another node whether its version supports a feature of the catalogue. Undefined if it doesn't answer. Never
+   * rejects.
+   */
   readonly askWhetherReads: (node: NodeId, need: CatalogueNeed) => Promise<boolean | undefined>;
-  /** How this node is. */
+  /** This node's health. */
   readonly health: () => ServerHealth;
-  /** Asks another node how it is. Undefined if it doesn't answer. Never rejects. */
+  /** Asks another node for its health. Undefined if it doesn't answer. Never rejects. */
   readonly askHealthOf: (node: NodeId) => Promise<ServerHealth | undefined>;
 }
 
-/** How long a change is waited for, milliseconds. */
-const doneMaxMs = 10_000;
-/** Gossip needs about a second to tell everybody of a node that has just started. */
+/** The default time to wait for a change to take effect. */
+const changeMaxMs = 10_000;
+/** Time to wait for a node that has just started. Gossip needs about a second to announce it. */
 export const startedMaxMs = 2_000;
-/** How often it is looked at. */
-const lookMs = 50;
+const pollIntervalMs = 50;
 
-export class ChangeGround {
+export class AdminContext {
   readonly driver: RaftDriver;
-  readonly streams: GroundParts["streams"];
+  readonly streams: AdminDependencies["streams"];
   readonly leadersChosen: () => void;
-  readonly copiesOf: GroundParts["copiesOf"];
-  readonly askWhetherReads: GroundParts["askWhetherReads"];
-  readonly health: GroundParts["health"];
-  readonly askHealthOf: GroundParts["askHealthOf"];
-  readonly #nodes: KnownNodes;
+  readonly copiesOf: AdminDependencies["copiesOf"];
+  readonly askWhetherReads: AdminDependencies["askWhetherReads"];
+  readonly health: AdminDependencies["health"];
+  readonly askHealthOf: AdminDependencies["askHealthOf"];
+  readonly #nodes: MemberList;
   readonly #clock: Clock;
 
-  constructor(parts: GroundParts) {
+  constructor(parts: AdminDependencies) {
     const { driver, streams, nodes, clock, leadersChosen, copiesOf, askWhetherReads, health, askHealthOf } = parts;
     this.driver = driver;
     this.streams = streams;
@@ -67,31 +69,30 @@ export class ChangeGround {
     this.#clock = clock;
   }
 
-  /** This node. */
   get self(): NodeId {
     return this.driver.options.node;
   }
 
-  /** `_meta`, as it is here. @throws {TailraceError} `not_ready`. */
+  /** The local replica of `_meta`. @throws {TailraceError} `not_ready`. */
   meta(what: string): Group {
     const meta = this.driver.core.group(metaGroup);
     if (meta) return meta;
-    throw notYet(what, "this node is still starting", "Try again in a moment");
+    throw notReady(what, "this node is still starting", "Try again in a moment");
   }
 
-  /** Nodes whose votes count in the cluster, in order. */
+  /** The cluster's voters, ordered by id. */
   voters(): readonly NodeId[] {
     const voters = this.driver.core.group(metaGroup)?.log.voters ?? [];
     return [...new Set(voters.map(nodeOf))].sort();
   }
 
-  /** All nodes that are known, this one too. */
-  members(): readonly KnownNode[] {
+  /** All known members, including this node. */
+  members(): readonly Member[] {
     return this.#nodes.members();
   }
 
-  /** A node that is known. @throws {TailraceError} `invalid_field`. */
-  known(node: NodeId): KnownNode {
+  /** Returns the member with this id. @throws {TailraceError} `invalid_field` if there is none. */
+  member(node: NodeId): Member {
     const members = this.#nodes.members();
     const found = members.find(({ id }) => id === node);
     if (found) return found;
@@ -103,42 +104,42 @@ export class ChangeGround {
     return this.#nodes.members().some(({ id, state }) => id === node && state === "alive");
   }
 
-  /** Waits for a moment for a node that may have just started. */
-  async started(node: NodeId): Promise<void> {
+  /** Waits briefly for a node to be alive, because it may have just started. */
+  async waitUntilUp(node: NodeId): Promise<void> {
     await this.until(() => this.isUp(node), startedMaxMs);
   }
 
-  /** Turns rejections by replication into errors for the client. */
-  async written(what: string, change: Promise<void>): Promise<void> {
+  /** Waits for a write to `_meta`, and converts errors of replication into errors for the client. */
+  async committed(what: string, change: Promise<void>): Promise<void> {
     try {
       await change;
     } catch (error) {
       const todo = "Try again in a moment, or see tailrace cluster status";
-      if (error instanceof RejectedError) throw refused(what, error.message, todo);
-      if (error instanceof NotLeaderError) throw notYet(what, "the leader of the cluster has changed", todo);
+      if (error instanceof RejectedError) throw rejected(what, error.message, todo);
+      if (error instanceof NotLeaderError) throw notReady(what, "the leader of the cluster has changed", todo);
       if (error instanceof OutcomeUnknownError)
-        throw notYet(what, `it is not known whether the change was made: ${error.message}`, todo);
+        throw notReady(what, `it is not known whether the change was made: ${error.message}`, todo);
       throw error;
     }
   }
 
-  /** Whether it came to hold in time. */
-  async until(holds: () => boolean | Promise<boolean>, waitMaxMs = doneMaxMs): Promise<boolean> {
+  /** Polls a condition, and resolves with whether it became true in time. */
+  async until(condition: () => boolean | Promise<boolean>, waitMaxMs = changeMaxMs): Promise<boolean> {
     const endMs = this.#clock.monotonicMs() + waitMaxMs;
-    while (!(await holds())) {
+    while (!(await condition())) {
       if (this.#clock.monotonicMs() >= endMs) return false;
-      await new Promise<void>((resolve) => this.#clock.after(lookMs, resolve));
+      await new Promise<void>((resolve) => this.#clock.after(pollIntervalMs, resolve));
     }
     return true;
   }
 }
 
-/** It can't be, as the cluster stands. */
-export function refused(what: string, why: string, todo: string): TailraceError {
+/** The error for a change that is impossible in the cluster's current state. */
+export function rejected(what: string, why: string, todo: string): TailraceError {
   return new TailraceError("cluster_refused", { what, why, todo });
 }
 
-/** It is not done, and may be later. */
-export function notYet(what: string, why: string, todo: string): TailraceError {
+/** The error for a change that is not complete, but may succeed later. */
+export function notReady(what: string, why: string, todo: string): TailraceError {
   return new TailraceError("not_ready", { what, why, todo }, { retryAfterMs: 1000 });
 }

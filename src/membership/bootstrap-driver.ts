@@ -1,5 +1,5 @@
 /**
- * Runs this node's part in beginning a cluster (`bootstrap.ts`): its timer, its promises on disk, and what it says.
+ * Runs the bootstrap agreement (`bootstrap.ts`) on this node: its timer, its durable state and its messages.
  * @module
  */
 import type { Logger } from "pino";
@@ -9,44 +9,49 @@ import type { Proposal } from "./bootstrap.ts";
 import { Bootstrap, type BootstrapEffect, type BootstrapInput, type BootstrapMessage } from "./bootstrap.ts";
 import type { BootstrapFile } from "./bootstrap-file.ts";
 
-/** Dependencies. */
-export interface BootstrappingOptions {
+export interface BootstrapDriverOptions {
   readonly self: ReplicaId;
-  /** How many voters the cluster begins with; 0: this node begins none. */
+  /** The number of voters in the new cluster. 0 if this node only joins. */
   readonly expect: number;
-  /** The cluster that the node has. */
+  /** The cluster that the node already belongs to, if any. */
   readonly clusterId: string | undefined;
   readonly file: BootstrapFile;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly random: () => number;
   readonly newClusterId: () => string;
-  /** Says something to a node, if that can be done. */
+  /** Sends a message. It may be lost. */
   readonly send: (to: NodeId, message: BootstrapMessage) => void;
   /** Called once, when the cluster exists. */
   readonly exists: (proposal: Proposal) => void;
 }
 
-/** See the module's description. */
-export class Bootstrapping {
-  readonly #options: BootstrappingOptions;
+export class BootstrapDriver {
+  readonly #options: BootstrapDriverOptions;
   readonly #core: Bootstrap;
   #timer: Timer | undefined;
   #isStopped = false;
 
-  constructor(options: BootstrappingOptions) {
+  constructor(options: BootstrapDriverOptions) {
     const { self, expect, clusterId, file, random, newClusterId, clock } = options;
     const promises = file.promises;
-    const taken =
+    const ineligible =
       clusterId !== undefined
         ? `it belongs to cluster ${clusterId}`
-        : // What it agreed to at another start still stands.
+        : // A proposal that was accepted before a restart still binds the node.
           expect === 0 && !promises.accepted
           ? "its node only joins existing clusters"
           : undefined;
     this.#options = options;
     this.#core = new Bootstrap(
-      { self, expect: expect === 0 ? Number.POSITIVE_INFINITY : expect, taken, state: promises, random, newClusterId },
+      {
+        self,
+        expect: expect === 0 ? Number.POSITIVE_INFINITY : expect,
+        ineligible,
+        state: promises,
+        random,
+        newClusterId,
+      },
       clock.monotonicMs(),
     );
     this.#step({ kind: "tick" });
@@ -57,13 +62,13 @@ export class Bootstrapping {
     return this.#core.accepted;
   }
 
-  /** Replicas that have not said yet whether they agree. */
+  /** Replicas that have not answered the accepted proposal yet. */
   get waitsFor(): readonly ReplicaId[] {
     return this.#core.waitsFor;
   }
 
-  /** Those that may begin a cluster now, this one too. */
-  see(replicas: readonly ReplicaId[]): void {
+  /** Sets the replicas that could bootstrap a cluster now, including this one. */
+  setCandidates(replicas: readonly ReplicaId[]): void {
     this.#step({ kind: "seen", replicas });
   }
 
@@ -71,14 +76,14 @@ export class Bootstrapping {
     this.#step({ kind: "message", message });
   }
 
-  /** Somebody is of this cluster. */
-  existing(clusterId: string): void {
+  /** Reports that a member of this cluster was found. */
+  memberFound(clusterId: string): void {
     this.#step({ kind: "exists", clusterId });
   }
 
-  /** This node, which has agreed to nothing, is of a cluster from now on. */
-  joins(clusterId: string): void {
-    this.#step({ kind: "taken", why: `it belongs to cluster ${clusterId}` });
+  /** Reports that this node has joined a cluster. It must not have accepted a proposal. */
+  joined(clusterId: string): void {
+    this.#step({ kind: "ineligible", why: `it belongs to cluster ${clusterId}` });
   }
 
   stop(): void {
@@ -88,17 +93,18 @@ export class Bootstrapping {
 
   #step(input: BootstrapInput): void {
     if (this.#isStopped) return;
-    for (const effect of this.#core.step(input, this.#options.clock.monotonicMs())) this.#do(effect);
+    for (const effect of this.#core.step(input, this.#options.clock.monotonicMs())) this.#execute(effect);
   }
 
-  #do(effect: BootstrapEffect): void {
+  #execute(effect: BootstrapEffect): void {
     const { file, send, exists, logger, clock } = this.#options;
     switch (effect.kind) {
       case "save":
         file.savePromises(effect.state).then(
           () => this.#step({ kind: "saved" }),
           (error: unknown) => {
-            // Nothing that depends on it is ever said: this node takes no part until it is started again.
+            // Messages that depend on the save are never sent, so the node drops out of the agreement until it
+            // restarts.
             logger.error(
               { err: error },
               "Cannot save which cluster this node agreed to begin. Check its disk, then restart the node",

@@ -1,48 +1,47 @@
 /**
- * A catalogue whose log is damaged on this disk begins anew there, with what other nodes have: as another replica, which
- * follows, and is made a voter again. Damage to what a start reads of it is looked for first: a group that can't be opened would
- * never be mended.
+ * Rebuilds a corrupt `_meta` from other nodes. The log restarts as a new replica, which catches up and becomes a voter
+ * again. The check runs before the group is opened, because a group that can't be opened would never be repaired.
  * @module
  */
+
 import { present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
+import type { MemberList } from "../base/member.ts";
 import type { Clock } from "../host/clock.ts";
 import type { DataFolder, GroupLog } from "../log/types.ts";
-import type { Membership } from "../membership/membership.ts";
 import type { ClusterBirth, MemberNet } from "../membership/types.ts";
-import { nodeOf, type ReplicaId } from "../raft/types.ts";
+import { diskOf, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { newGroup } from "../replica/cluster-replicas.ts";
 import { nameOf } from "../replica/core-batch.ts";
 import { isDamaged } from "../replica/replica-errors.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import { decodeVoters } from "../wire/checkpoint.ts";
 
-/** How often the others are asked for the beginning of the catalogue, milliseconds. */
+/** Interval at which other nodes are asked for the first batch of `_meta`. */
 const askIntervalMs = 500;
-/** Of the catalogue so much is read at once. */
+/** Size of each read from `_meta`. */
 const readBytes = 1 << 20;
 
-/** Dependencies. */
-export interface MetaRenewal {
+export interface MetaRebuildOptions {
   readonly folder: DataFolder;
   readonly clusterId: string;
-  readonly membership: Pick<Membership, "members">;
+  readonly membership: Pick<MemberList, "members">;
   readonly net: Pick<MemberNet, "join">;
   readonly clock: Clock;
   readonly isStopped: () => boolean;
 }
 
-/** Whether the catalogue is damaged here, and others have it: it is not what a lone voter has, which nobody else does. */
-export async function needsRenewal(folder: DataFolder): Promise<boolean> {
+/** Whether the local `_meta` is corrupt and other nodes have a copy. A sole voter's can't be rebuilt. */
+export async function needsMetaRebuild(folder: DataFolder): Promise<boolean> {
   const log = folder.log(metaGroup);
   if (log === undefined || decodeVoters(log.note).length < 2) return false;
-  await readAsAStartDoes(log);
+  await readStartupBatches(log);
   return log.corruption !== undefined;
 }
 
 /** Reads the batches that a start reads. After this, the log knows of corruption in them. */
-async function readAsAStartDoes(log: GroupLog): Promise<void> {
+async function readStartupBatches(log: GroupLog): Promise<void> {
   try {
     let newest = log.base.index;
     for await (const { kind, index } of log.controlBatches(newest)) if (kind === BatchKind.checkpoint) newest = index;
@@ -56,28 +55,29 @@ async function readAsAStartDoes(log: GroupLog): Promise<void> {
   }
 }
 
-/** Resolves when the log begins anew: as soon as another node has said with what. */
-export async function renewMeta(renewal: MetaRenewal): Promise<void> {
-  const { folder, clock, isStopped } = renewal;
+/** Waits until another node provides the first batch of `_meta`, then restarts the log with it. */
+export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
+  const { folder, clock, isStopped } = options;
   for (;;) {
-    const birth = await birthElsewhere(renewal);
+    const birth = await fetchFirstBatch(options);
     if (isStopped()) return;
-    if (birth) return await beginAnew(folder, birth);
+    if (birth) return await rebuildMetaFrom(folder, birth);
     await new Promise<void>((resolve) => clock.after(askIntervalMs, resolve));
   }
 }
 
-/** The log begins anew with this; resolves when it does. */
-export async function beginAnew(folder: DataFolder, birth: ClusterBirth): Promise<void> {
+/** Replaces the log of `_meta` with one that has only its first batch. */
+export async function rebuildMetaFrom(folder: DataFolder, birth: ClusterBirth): Promise<void> {
   const { checkpoint, startOffset, appendTimeMicros } = birth;
   const creation = { name: metaName, startOffset, checkpoint };
   await folder.rebuild(newGroup({ group: metaGroup, creation, appendTimeMicros }));
 }
 
 /**
- * Where damage has taken even the id of the cluster: the one that was found must count a replica that this folder knows for a
- * voter. Disks have random names, so no other cluster does.
- * @param note What the folder knows of the voters. @throws {DataFolderError} It is another cluster.
+ * Checks that the cluster found is this folder's own, when corruption has destroyed the cluster id. One of its voters
+ * must have a disk that the folder knows as a voter. Disk ids are random, so no other cluster has one.
+ * @param note The voters stored in the folder.
+ * @throws {DataFolderError} It is another cluster.
  */
 export function checkSameCluster(
   note: Uint8Array,
@@ -93,18 +93,18 @@ export function checkSameCluster(
   );
 }
 
-/** Node and disk, whichever life it is in. */
-function diskOf(replica: ReplicaId): string {
-  return replica.slice(0, replica.lastIndexOf("/"));
-}
-
-async function birthElsewhere({ membership, net, clusterId, folder }: MetaRenewal): Promise<ClusterBirth | undefined> {
+async function fetchFirstBatch({
+  membership,
+  net,
+  clusterId,
+  folder,
+}: MetaRebuildOptions): Promise<ClusterBirth | undefined> {
   for (const { isSelf, state, peerAddress } of membership.members()) {
     if (isSelf || state !== "alive") continue;
     try {
       return (await net.join(peerAddress, clusterId, folder.nodeId)).birth;
     } catch {
-      // It may be asked again, and others are.
+      // Try the next member. The caller retries if all fail.
     }
   }
   return undefined;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
-import { ReachChecks } from "./reach-checks.ts";
+import { ReachabilityChecks } from "./reachability.ts";
 import type { GreetAnswer, Greeting } from "./types.ts";
 
 const greeting: Greeting = {
@@ -9,11 +9,11 @@ const greeting: Greeting = {
   ...{ role: "voter", nowMicros: 0, bootstrapExpect: 0, acquaintances: [] },
 };
 
-test("an address is called back once when it works, again after a while when not, and anew for another process", async () => {
+test("an address is checked once if it works, again later if it fails, and again for a new process", async () => {
   const clock = new ManualClock();
   const called: string[] = [];
   let answer: (() => GreetAnswer) | undefined;
-  const checks = new ReachChecks(clock, async ({ peerAddress }) => {
+  const checks = new ReachabilityChecks(clock, async ({ peerAddress }) => {
     called.push(peerAddress);
     if (!answer) throw new Error("nobody answers");
     return answer();
@@ -44,11 +44,11 @@ test("an address is called back once when it works, again after a while when not
   assert.equal(called.length, 4);
 });
 
-test("another process of the same name at the address is a rival for as long as it answers there", async () => {
+test("another process with the same node id is a rival for as long as it answers at the address", async () => {
   const clock = new ManualClock();
   let original = "";
   let instance = "2";
-  const checks = new ReachChecks(clock, async () => {
+  const checks = new ReachabilityChecks(clock, async () => {
     return { greeting: { ...greeting, instance }, unreachable: "", refused: "", original, isLost: false };
   });
   const why = 'another process of the node "a" answers there';

@@ -1,27 +1,27 @@
 /**
- * What the metrics of a cluster are read from.
+ * Reads the values of the cluster's metrics from the node's state.
  * @module
  */
+import { type Member, mayBeUp } from "../base/member.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import type { ClusterFacts, GroupMetrics, GroupRole, NodeState } from "../server/metrics/cluster-metrics.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";
-import { behind, followersOf, isLed } from "./group-facts.ts";
+import { behind, followersOf, isLed } from "./group-status.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 
-/** The parts of a node that are measured. */
-export interface MetricParts {
+export interface MetricsDependencies {
   readonly driver: RaftDriver;
   readonly streams: Pick<LocalStreams, "stored">;
   readonly watch: ReplicationWatch;
-  /** Names of the streams led here that lack replicas. */
+  /** Names of the streams that this node leads and that lack replicas. */
   readonly underReplicated: () => Promise<readonly string[]>;
-  readonly members: () => readonly { readonly id: NodeId; readonly state: "alive" | "suspect" | "dead" | "left" }[];
+  readonly members: () => readonly Member[];
 }
 
-export function metricFacts({ driver, streams, watch, underReplicated, members }: MetricParts): ClusterFacts {
+export function metricsSource({ driver, streams, watch, underReplicated, members }: MetricsDependencies): ClusterFacts {
   return {
     *groups() {
       const meta = metricsOf(driver, metaGroup, metaName);
@@ -32,7 +32,7 @@ export function metricFacts({ driver, streams, watch, underReplicated, members }
       }
     },
     unreachable() {
-      const up = new Set(members().flatMap(({ id, state }) => (state === "alive" || state === "suspect" ? [id] : [])));
+      const up = new Set(members().flatMap((member) => (mayBeUp(member) ? member.id : [])));
       let count = 0;
       for (const { id, nodes } of streams.stored()) {
         if (nodes.length > 0 && !driver.core.group(id) && !nodes.some((node) => up.has(node))) count += 1;
@@ -56,7 +56,7 @@ export function metricFacts({ driver, streams, watch, underReplicated, members }
       const counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
       const known = members();
       for (const { state } of known) counts[state] += 1;
-      // A voter that has been down since the others started is not known by gossip.
+      // Gossip doesn't know a voter that has been down since the other nodes started.
       const voters = new Set(driver.core.group(metaGroup)?.log.voters.map(nodeOf));
       for (const { id } of known) voters.delete(id);
       counts.dead += voters.size;
@@ -65,7 +65,7 @@ export function metricFacts({ driver, streams, watch, underReplicated, members }
   };
 }
 
-/** Undefined: it is not here. */
+/** Returns undefined if this node has no replica of the group. */
 function metricsOf(driver: RaftDriver, group: number, name: string): GroupMetrics | undefined {
   const g = driver.core.group(group);
   const replica = driver.group(group);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import type { ServerHealth } from "../server/api/cluster-view.ts";
-import { canLead, PeerHealths } from "./peer-healths.ts";
+import { canLead, PeerHealthCache } from "./peer-health.ts";
 
 const serving: ServerHealth = { kind: "serving" };
 const full: ServerHealth = { kind: "degraded", why: "no room" };
@@ -10,10 +10,10 @@ const full: ServerHealth = { kind: "degraded", why: "no room" };
 /** Nodes that answer when the test says so. */
 class World {
   readonly clock = new ManualClock();
-  /** Those that were asked, in order. */
+  /** The nodes that were asked, in order. */
   readonly asked: string[] = [];
   readonly #open = new Map<string, (health: ServerHealth | undefined) => void>();
-  readonly #healths = new PeerHealths((node) => {
+  readonly #healths = new PeerHealthCache((node) => {
     this.asked.push(node);
     return new Promise((resolve) => this.#open.set(node, resolve));
   }, this.clock);
@@ -27,8 +27,8 @@ class World {
   }
 }
 
-describe("PeerHealths", () => {
-  test("asks all at once, and leaves out who gave no answer", async () => {
+describe("PeerHealthCache", () => {
+  test("asks all nodes at once, and omits those that don't answer", async () => {
     const world = new World();
     const told = world.of("a", "b", "c");
     assert.deepEqual(world.asked, ["a", "b", "c"]);
@@ -41,7 +41,7 @@ describe("PeerHealths", () => {
     ]);
   });
 
-  test("asks nobody again within a moment, however many look", async () => {
+  test("asks no node twice within the interval, however many callers there are", async () => {
     const world = new World();
     const told = [world.of("a"), world.of("a")];
     world.answers("a", full);
@@ -51,7 +51,7 @@ describe("PeerHealths", () => {
     assert.deepEqual(world.asked, ["a"]);
   });
 
-  test("tells what was said last while it asks again, but not for long", async () => {
+  test("returns the previous answer while it asks again, but not for long", async () => {
     const world = new World();
     const first = world.of("a");
     world.answers("a", full);
@@ -70,7 +70,7 @@ describe("PeerHealths", () => {
     assert.deepEqual(await late, []);
   });
 
-  test("a node that died since it was asked last is not said to be well", async () => {
+  test("doesn't report a node as healthy if it died since the last request", async () => {
     const world = new World();
     const first = world.of("a");
     world.answers("a", serving);
@@ -81,7 +81,7 @@ describe("PeerHealths", () => {
     assert.deepEqual(await second, []);
   });
 
-  test("forgets who is asked for no more", async () => {
+  test("forgets nodes that are no longer requested", async () => {
     const world = new World();
     const first = world.of("a", "b");
     world.answers("a", full);

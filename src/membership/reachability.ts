@@ -1,36 +1,35 @@
 /**
- * Calls a node back at the address that it gives others, once, and keeps the result.
+ * Checks that a peer is reachable at its advertised address by calling it back. Results are cached.
  * @module
  */
 import type { Clock } from "../host/clock.ts";
 import type { GreetAnswer, Greeting } from "./types.ts";
 
-/** An address that did not work is tried again after so long. */
+/** A failed check is repeated after this time. */
 const tryAgainMs = 3_000;
 const checksMax = 256;
 
-/** Another process that has a node's name. */
+/** Another process that uses a peer's node id. */
 export interface Rival {
   readonly address: string;
-  /** It takes part with the same disk id, and has confirmed the claim of the one that greets. */
+  /** The rival is active with the same disk id, and has confirmed the peer's claim. */
   readonly isOriginal: boolean;
 }
 
-/** The result of the check of an address. */
-export interface Reach {
-  /** Why the node can't be reached there; empty: it can. */
+/** The result of a check. */
+export interface Reachability {
+  /** Why the peer can't be reached at the address. Empty if it can. */
   readonly why: string;
-  /** The other process that answers there, if it has the same name. */
+  /** The process that answers there instead, if it has the same node id. */
   readonly rival: Rival | undefined;
 }
 
 interface Check {
-  readonly reach: Promise<Reach>;
+  readonly reach: Promise<Reachability>;
   readonly beginMs: number;
 }
 
-/** See the module's description. */
-export class ReachChecks {
+export class ReachabilityChecks {
   readonly #clock: Clock;
   readonly #callBack: (greeting: Greeting) => Promise<GreetAnswer>;
   readonly #checks = new Map<string, Check>();
@@ -42,13 +41,13 @@ export class ReachChecks {
   }
 
   /** Never rejects. */
-  async check(greeting: Greeting): Promise<Reach> {
+  async check(greeting: Greeting): Promise<Reachability> {
     const key = `${greeting.instance} ${greeting.peerAddress}`;
     const nowMs = this.#clock.monotonicMs();
     const known = this.#checks.get(key);
     if (known) {
       const reach = await known.reach;
-      // A rival keeps the node out, so it counts only as long as it answers.
+      // A rival keeps the peer out of the cluster, so this result is never cached.
       const isCurrent = reach.why === "" || (!reach.rival && nowMs - known.beginMs < tryAgainMs);
       if (isCurrent) return reach;
     }
@@ -60,7 +59,7 @@ export class ReachChecks {
     return await check.reach;
   }
 
-  async #try(greeting: Greeting): Promise<Reach> {
+  async #try(greeting: Greeting): Promise<Reachability> {
     try {
       const answer = await this.#callBack(greeting);
       const { node, instance } = answer.greeting;
@@ -76,7 +75,7 @@ export class ReachChecks {
   }
 }
 
-/** The process that answered at an address, if it is another one with the name of the caller. */
+/** Returns the process that answered if it is a rival of the peer `of`: same node id, other instance. */
 export function rivalIn({ greeting, original }: GreetAnswer, of: Greeting, address: string): Rival | undefined {
   const isRival = greeting.node === of.node && greeting.instance !== of.instance;
   return isRival ? { address, isOriginal: original !== "" } : undefined;

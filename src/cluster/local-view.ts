@@ -1,8 +1,9 @@
 /**
- * The cluster as this node knows it, for clients: from its own groups, the catalogue, and what gossip tells.
- * Elsewhere: what changes it (`cluster-changes.ts`).
+ * This node's view of the cluster, for clients. It is built from the local replicas, the catalogue and gossip. Changes
+ * are made by `cluster-admin.ts`.
  * @module
  */
+import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
 import { isSystemName } from "../base/stream-name.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Group } from "../raft/group.ts";
@@ -25,83 +26,64 @@ import type { LocalStreams } from "../stream/streams.ts";
 import type { Client, Stream } from "../stream/types.ts";
 import type { StoredPolicy, StoredStream, StoredToken } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
-import { isLed, leaderOf } from "./group-facts.ts";
+import { isLed, leaderOf } from "./group-status.ts";
 import { type LedGroup, lagsOf } from "./lag.ts";
 import { replicaSomewhere } from "./lost-copies.ts";
-import type { PeerHealths } from "./peer-healths.ts";
+import type { PeerHealthCache } from "./peer-health.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 import { type HeldStream, underReplicated } from "./under-replicated.ts";
 
-/** A node, as membership tells of it. */
-export interface KnownNode {
-  readonly id: NodeId;
-  readonly peerAddress: string;
-  readonly apiUrl: string;
-  readonly region: string;
-  readonly role: "voter" | "observer";
-  readonly version: string;
-  readonly state: "alive" | "suspect" | "dead" | "left";
-  readonly isSelf: boolean;
-  readonly copyAddress?: string;
-}
-
-/** The nodes of the cluster. */
-export interface KnownNodes {
-  /** All that are known, this one too, in the order of their ids. */
-  members(): readonly KnownNode[];
-  /** Calls `listener` after each change, until the returned function is called. */
-  onChange(listener: () => void): () => void;
-}
-
-/** Dependencies. */
-export interface NodeClusterOptions {
+export interface LocalViewOptions {
   readonly clusterId: string;
   readonly driver: RaftDriver;
   readonly streams: Pick<LocalStreams, "stored" | "policy" | "tokens" | "chosenVoters" | "onChange">;
   /** The stream with this id. Undefined if it is deleted. */
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
-  readonly nodes: KnownNodes;
+  readonly nodes: MemberList;
   readonly watch: ReplicationWatch;
   readonly changes: ClusterChanges;
   readonly votersWanted: number;
-  /** How this node is. */
+  /** This node's health. */
   readonly health: () => ServerHealth;
-  /** How others are. */
-  readonly healths: Pick<PeerHealths, "of">;
-  /** Which disk another node has, `NODE/DISK`; undefined: not known. */
+  /** The health of other nodes. */
+  readonly healths: Pick<PeerHealthCache, "of">;
+  /** Asks another node for its disk, `NODE/DISK`. Undefined if it doesn't answer. */
   readonly askDiskOf: (node: NodeId) => Promise<string | undefined>;
-  /** Resolves once this node knows all that was committed in the catalogue before the call. `what` begins the error. */
+  /**
+   * Resolves once this node has every change of the catalogue that was committed before the call. `what` starts the
+   * error message.
+   */
   readonly caughtUp: (client: Client, what: string) => Promise<void>;
   /** The serial number of another node's certificate, if this node rejects it because the access policy blocks it. */
   readonly blockedSerialNumberOf: (node: NodeId) => string | undefined;
   readonly clock: Clock;
 }
 
-/** The client of questions that the node has itself. */
-const itself: Client = { address: "" };
+/** The client of requests that the node makes for itself. */
+const internalClient: Client = { address: "" };
 
-export class NodeCluster implements ClusterView {
+export class LocalView implements ClusterView {
   readonly tokens: ClusterTokens;
-  readonly #options: NodeClusterOptions;
+  readonly #options: LocalViewOptions;
   /** The last known state of each node, and since when it is known. */
-  readonly #states = new Map<NodeId, { state: KnownNode["state"]; sinceMicros: number | undefined }>();
+  readonly #states = new Map<NodeId, { state: Member["state"]; sinceMicros: number | undefined }>();
   readonly #stop: () => void;
 
-  constructor(options: NodeClusterOptions) {
+  constructor(options: LocalViewOptions) {
     const { streams, caughtUp } = options;
     this.#options = options;
     this.tokens = {
       get all() {
         return streams.tokens.all;
       },
-      caughtUp: () => caughtUp(itself, "Cannot read the access tokens"),
+      caughtUp: () => caughtUp(internalClient, "Cannot read the access tokens"),
       onChange: (listener) => streams.onChange(listener),
     };
     for (const { id, state } of options.nodes.members()) this.#states.set(id, { state, sinceMicros: undefined });
-    this.#stop = options.nodes.onChange(() => this.#noteStates());
+    this.#stop = options.nodes.onChange(() => this.#recordStates());
   }
 
-  /** Looks at nodes no more. */
+  /** Stops watching the members. */
   stop(): void {
     this.#stop();
   }
@@ -112,24 +94,24 @@ export class NodeCluster implements ClusterView {
     const meta = driver.core.group(metaGroup);
     const stored = [...streams.stored()].filter(({ isDeleting }) => !isDeleting);
     const members = nodes.members();
-    const up = new Set(members.filter(({ state }) => state === "alive" || state === "suspect").map(({ id }) => id));
+    const up = new Set(members.filter(mayBeUp).map(({ id }) => id));
     const tally = new Tally(namesMax, (node) => up.has(node));
     if (meta && !isLed(meta)) tally.leaderless(metaName, meta.log.voters);
     for (const stream of stored) tally.add(stream, driver.core.group(stream.id));
-    // Of one that does not answer others it is said already that it does not: who looks is not to wait for that.
+    // Suspected and dead members aren't asked: their state is already known, and the caller must not wait for them.
     const others = members.filter(({ isSelf, state }) => !isSelf && state === "alive").map(({ id }) => id);
     const voters = nodesOf(meta?.log.voters ?? []);
-    const [lags, told, lacking] = await Promise.all([
+    const [lags, peerHealths, lacking] = await Promise.all([
       lagsOf(this.#led(meta, stored), clock.nowMicros()),
       healths.of(others),
       this.underReplicated(),
     ]);
     const observers = new Set(members.filter(({ role }) => role === "observer").map(({ id }) => id));
-    const server = ({ state, isSelf, ...member }: KnownNode): ServerStatus => ({
+    const server = ({ state, isSelf, ...member }: Member): ServerStatus => ({
       ...{ ...member, state, isSelf, stateSinceMicros: this.#sinceMicros(member.id, state) },
       leads: tally.leads.get(member.id) ?? { count: 0, first: [] },
       holds: observers.has(member.id) ? stored.length : (tally.holds.get(member.id) ?? 0),
-      ...{ health: isSelf ? health() : told.get(member.id), lag: lags.get(member.id) },
+      ...{ health: isSelf ? health() : peerHealths.get(member.id), lag: lags.get(member.id) },
       blockedSerialNumber: blockedSerialNumberOf(member.id),
     });
     return {
@@ -139,7 +121,10 @@ export class NodeCluster implements ClusterView {
         streams: stored.filter(({ creation }) => !isSystemName(creation.name)).length,
         servers: members.map(server),
       },
-      leaderless: { count: tally.without.count, first: await this.#leaderless(tally.without.first, others) },
+      leaderless: {
+        count: tally.withoutLeader.count,
+        first: await this.#leaderless(tally.withoutLeader.first, others),
+      },
       underReplicated: { count: lacking.length, first: lacking.slice(0, namesMax) },
       downgrade: downgradeOf(streams),
     };
@@ -197,13 +182,13 @@ export class NodeCluster implements ClusterView {
     return this.#options.changes.recoverStreams(lostNodes, acceptLoss, client);
   }
 
-  /** Gossip doesn't report when a node becomes suspect, so the noted time belongs to an earlier state. */
-  #sinceMicros(node: NodeId, state: KnownNode["state"]): number | undefined {
-    const noted = this.#states.get(node);
-    return noted?.state === state ? noted.sinceMicros : undefined;
+  /** When a node entered its current state. Undefined if the recorded time belongs to an earlier state. */
+  #sinceMicros(node: NodeId, state: Member["state"]): number | undefined {
+    const recorded = this.#states.get(node);
+    return recorded?.state === state ? recorded.sinceMicros : undefined;
   }
 
-  /** Streams without a leader, and which of their voters came back with another disk: those copies are lost. */
+  /** Adds to each leaderless stream the voters that came back with another disk, and so have lost their copy. */
   async #leaderless(
     streams: readonly { readonly name: string; readonly replicas: readonly ReplicaId[] }[],
     up: readonly NodeId[],
@@ -249,7 +234,7 @@ export class NodeCluster implements ClusterView {
     });
   }
 
-  #noteStates(): void {
+  #recordStates(): void {
     const { nodes, clock } = this.#options;
     const members = nodes.members();
     for (const { id, state } of members) {
@@ -260,11 +245,11 @@ export class NodeCluster implements ClusterView {
   }
 }
 
-/** Counts what is led, held, and led by nobody; and keeps the first names. */
+/** Counts the streams that each node leads and holds, and those without a leader. Keeps the first `namesMax` names. */
 export class Tally {
   readonly leads = new Map<NodeId, { count: number; first: string[] }>();
   readonly holds = new Map<NodeId, number>();
-  readonly without: { count: number; first: { name: string; replicas: readonly ReplicaId[] }[] } = {
+  readonly withoutLeader: { count: number; first: { name: string; replicas: readonly ReplicaId[] }[] } = {
     count: 0,
     first: [],
   };
@@ -276,13 +261,13 @@ export class Tally {
     this.#isUp = isUp;
   }
 
-  /** @param g This node's replica; undefined: it has none, and knows not who leads. */
+  /** @param g The local replica. If there is none, this node doesn't know the stream's leader. */
   add({ creation: { name }, nodes }: StoredStream, g: Group | undefined): void {
-    // The placement changes first. A node that it has dropped is needed until it has lost its vote.
+    // The placement changes before the voters do. A node that was dropped from it is needed until it loses its vote.
     const holders = new Set([...nodes, ...(g?.log.voters ?? []).map(nodeOf)]);
     for (const node of holders) this.holds.set(node, (this.holds.get(node) ?? 0) + 1);
     if (g === undefined) {
-      // Nodes that have it tell whether it has a leader. If all of them are down, nobody else does.
+      // The stream's own nodes report whether it has a leader. If all of them are down, this node must report it.
       const isDown = nodes.length > 0 && !nodes.some(this.#isUp);
       if (isDown) this.leaderless(name, nodes.map(replicaSomewhere));
       return;
@@ -297,10 +282,35 @@ export class Tally {
   }
 
   leaderless(name: string, replicas: readonly ReplicaId[]): void {
-    this.without.count += 1;
-    if (this.without.first.length >= this.#namesMax) return;
-    this.without.first.push({ name, replicas });
+    this.withoutLeader.count += 1;
+    if (this.withoutLeader.first.length >= this.#namesMax) return;
+    this.withoutLeader.first.push({ name, replicas });
   }
+}
+
+/**
+ * Reports a member as `left` once it has been removed, is down and holds no stream. Gossip remembers it as dead for a
+ * day, but the cluster no longer waits for it.
+ */
+export function withDeparted(
+  nodes: MemberList,
+  streams: Pick<LocalStreams, "chosenVoters" | "stored">,
+  meta: () => Group | undefined,
+): MemberList {
+  return {
+    onChange: (listener) => nodes.onChange(listener),
+    members() {
+      const members = nodes.members();
+      const { removed } = streams.chosenVoters;
+      const departed = new Set(
+        members.flatMap(({ id, state }) => (state === "dead" && removed.includes(id) ? id : [])),
+      );
+      if (departed.size === 0) return members;
+      for (const voter of meta()?.log.voters ?? []) departed.delete(nodeOf(voter));
+      for (const stream of streams.stored()) for (const node of stream.nodes) departed.delete(node);
+      return members.map((member) => (departed.has(member.id) ? { ...member, state: "left" as const } : member));
+    },
+  };
 }
 
 function nodesOf(replicas: readonly ReplicaId[]): readonly NodeId[] {

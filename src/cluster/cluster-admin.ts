@@ -1,0 +1,163 @@
+/**
+ * The changes that an operator makes to a cluster: voters, leaders, recovery, the access policy and tokens. The leader
+ * of `_meta` makes each change, and other nodes forward the request to it. A request is answered when its change is
+ * complete.
+ * @module
+ */
+import { TailraceError } from "../base/errors.ts";
+import type { NodeId } from "../raft/types.ts";
+import type {
+  ClusterChanges,
+  LeadershipMoved,
+  LeadershipRequest,
+  RecoveredStream,
+} from "../server/api/cluster-view.ts";
+import { LostError, UnreachableError } from "../server/forward/peers.ts";
+import type { Client } from "../stream/types.ts";
+import type { StoredPolicy, StoredToken } from "../wire/catalogue.ts";
+import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
+import { checkReaders } from "./catalogue-readers.ts";
+import { leaderOf } from "./group-status.ts";
+import { transfer } from "./leader-changes.ts";
+import { checkPeerPorts } from "./open-peer-ports.ts";
+import { recoverStreams } from "./stream-recovery.ts";
+import { addVoter, removeVoter } from "./voter-changes.ts";
+
+export interface ClusterAdminOptions extends AdminDependencies {
+  /**
+   * Returns a client for another node, which makes the change itself or answers `not_leader`. Its methods throw
+   * `UnreachableError` if the request was not sent, and `LostError` if no answer came.
+   */
+  readonly at: (node: NodeId) => ClusterChanges;
+}
+
+export class ClusterAdmin implements ClusterChanges {
+  readonly #context: AdminContext;
+  readonly #at: ClusterAdminOptions["at"];
+
+  constructor(options: ClusterAdminOptions) {
+    this.#context = new AdminContext(options);
+    this.#at = options.at;
+  }
+
+  addVoter(node: string, client: Client): Promise<readonly string[]> {
+    const remote: Remote<readonly string[]> = (leader, forwarded) => leader.addVoter(node, forwarded);
+    return this.#onLeader(client, () => addVoter(this.#context, node), remote);
+  }
+
+  removeVoter(node: string, force: boolean, client: Client): Promise<readonly string[]> {
+    const remote: Remote<readonly string[]> = (leader, forwarded) => leader.removeVoter(node, force, forwarded);
+    return this.#onLeader(client, () => removeVoter(this.#context, node, force), remote);
+  }
+
+  transferLeadership(request: LeadershipRequest, client: Client): Promise<LeadershipMoved> {
+    const remote: Remote<LeadershipMoved> = (leader, forwarded) => leader.transferLeadership(request, forwarded);
+    return this.#onLeader(client, () => transfer(this.#context, request), remote);
+  }
+
+  recoverStreams(
+    lostNodes: readonly string[],
+    acceptLoss: boolean,
+    client: Client,
+  ): Promise<readonly RecoveredStream[]> {
+    const remote: Remote<readonly RecoveredStream[]> = (leader, forwarded) =>
+      leader.recoverStreams(lostNodes, acceptLoss, forwarded);
+    return this.#onLeader(client, () => recoverStreams(this.#context, lostNodes, acceptLoss), remote);
+  }
+
+  async setPolicy(policy: StoredPolicy, client: Client): Promise<void> {
+    const context = this.#context;
+    const set = "Cannot set the access policy";
+    const { streams } = context;
+    // Only the first policy has preconditions. Later ones must always succeed, so that a stolen certificate can be
+    // blocked at once.
+    if (streams.policy === undefined) {
+      // The node that the client called runs the checks too, because the leader may have an older version without them.
+      await checkReaders(context, set, "policy");
+      await checkPeerPorts(context, set);
+    }
+    await this.#onLeader(
+      client,
+      () => context.committed(set, streams.setPolicy(policy)),
+      (leader, forwarded) => leader.setPolicy(policy, forwarded),
+    );
+    // Wait, so that the next request to this node sees the new policy.
+    await context.until(() => (streams.policy?.version ?? 0) >= policy.version);
+  }
+
+  async createToken(token: StoredToken, client: Client): Promise<void> {
+    const context = this.#context;
+    const create = "Cannot create an access token";
+    const { tokens } = context.streams;
+    if (tokens.all === undefined) await checkReaders(context, create, "tokens");
+    await this.#onLeader(
+      client,
+      () => context.committed(create, tokens.create(token)),
+      (leader, forwarded) => leader.createToken(token, forwarded),
+    );
+  }
+
+  async revokeToken(id: string, client: Client): Promise<void> {
+    const context = this.#context;
+    const { tokens } = context.streams;
+    await this.#onLeader(
+      client,
+      () => context.committed("Cannot revoke the access token", tokens.revoke(id)),
+      (leader, forwarded) => leader.revokeToken(id, forwarded),
+    );
+    // Wait, so that this node rejects the token from now on.
+    await context.until(() => tokens.all?.has(id) !== true);
+  }
+
+  /**
+   * Runs a change on the leader of `_meta`, locally or remotely. A node that answers `not_leader` has changed nothing,
+   * so the next voter is tried.
+   */
+  async #onLeader<T>(client: Client, local: () => Promise<T>, remote: Remote<T>): Promise<T> {
+    const context = this.#context;
+    const leader = leaderOf(context.meta(what));
+    const { self } = context;
+    if (leader === self) return await local();
+    if (client.routing === "forwarded") throw notLeader(leader);
+    const voters = context.voters().filter((node) => context.isUp(node));
+    const candidates = [...new Set([...(leader === undefined ? [] : [leader]), ...voters])];
+    for (const node of candidates.filter((candidate) => candidate !== self)) {
+      try {
+        const { address, identity, trace, remainingMs } = client;
+        return await remote(this.#at(node), { address, identity, trace, remainingMs, routing: "forwarded" });
+      } catch (error) {
+        if (error instanceof LostError) {
+          const todo = "Check with tailrace cluster status whether the change was made, then try again";
+          throw notReady(what, `node "${node}" did not answer (${error.message})`, todo);
+        }
+        const isNotLeader = error instanceof TailraceError && error.reason === "not_leader";
+        if (!isNotLeader && !(error instanceof UnreachableError)) throw error;
+      }
+    }
+    const all = context.voters();
+    if (2 * voters.length <= all.length) {
+      const why = `it has no leader, and only ${voters.length} of its ${all.length} voters ${voters.length === 1 ? "is" : "are"} up`;
+      throw notReady(
+        what,
+        why,
+        "Run tailrace cluster status: it names the missing voters, and what to do if they are lost",
+      );
+    }
+    throw notReady(
+      what,
+      "no leader of the cluster was found",
+      "Try again in some seconds, or see tailrace cluster status",
+    );
+  }
+}
+
+/** Forwards a client's change to another node. */
+type Remote<T> = (leader: ClusterChanges, forwarded: Client) => Promise<T>;
+
+const what = "Cannot change the cluster";
+
+function notLeader(leader: NodeId | undefined): TailraceError {
+  const who = leader === undefined ? "and does not know the leader" : `the leader is ${leader}`;
+  const todo = "Ask another node";
+  return new TailraceError("not_leader", { what, why: `this node does not lead the cluster, ${who}`, todo });
+}

@@ -1,0 +1,59 @@
+/**
+ * Reads the status of a Raft group from its local replica: the leader, and the progress of the followers.
+ * @module
+ */
+import { durableEndOf } from "../raft/commit.ts";
+import { type Group, upstreamOf } from "../raft/group.ts";
+import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
+
+/** A follower of a group that this node leads: a voter, or a non-voter that fetches. */
+export interface FollowerStatus {
+  readonly replica: ReplicaId;
+  readonly node: NodeId;
+  /** It has an open fetch at this leader. */
+  readonly isFollowing: boolean;
+  /** End of its durable log. Undefined if it has not reported one to this leader. */
+  readonly durableEnd: number | undefined;
+  /** Its flow-control window is used up. */
+  readonly isFull: boolean;
+}
+
+/** The leader of a group, as far as the local replica knows. Undefined if it knows none. */
+export function leaderOf(g: Group): NodeId | undefined {
+  if (g.role.kind === "leader" || isSoleVoter(g)) return nodeOf(g.self);
+  const upstream = upstreamOf(g);
+  if (!upstream?.isAccepted) return undefined;
+  if (upstream.requiresLeader) return upstream.node;
+  return g.leaderHint === null ? undefined : nodeOf(g.leaderHint);
+}
+
+/** Whether the group has a leader. A non-voter may follow another follower without knowing which node leads. */
+export function isLed(g: Group): boolean {
+  return leaderOf(g) !== undefined || upstreamOf(g)?.isAccepted === true;
+}
+
+/** Whether the replica is the only voter. Then it becomes the leader with the next append. */
+function isSoleVoter({ role, self, log }: Group): boolean {
+  return role.kind !== "stopped" && log.voters.every((voter) => voter === self);
+}
+
+/** The followers of a group. Empty unless this node leads it. */
+export function followersOf(g: Group): readonly FollowerStatus[] {
+  const { role, self, log, pendingFetches } = g;
+  if (role.kind !== "leader") return [];
+  const replicas = new Set([...log.voters, ...pendingFetches.keys()]);
+  replicas.delete(self);
+  return [...replicas].map((replica) => {
+    const fetch = pendingFetches.get(replica);
+    return {
+      ...{ replica, node: nodeOf(replica), isFollowing: fetch !== undefined },
+      durableEnd: role.progress.has(replica) ? durableEndOf(g, role, replica) : undefined,
+      isFull: fetch !== undefined && fetch.inFlight.length > 0 && fetch.inFlightBytes >= fetch.credit,
+    };
+  });
+}
+
+/** The number of batches below `end` that a follower lacks. Undefined if it hasn't reported its position. */
+export function behind({ durableEnd }: FollowerStatus, end: number): number | undefined {
+  return durableEnd === undefined ? undefined : Math.max(end - durableEnd, 0);
+}

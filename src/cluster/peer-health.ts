@@ -1,0 +1,77 @@
+/**
+ * Caches the health that other nodes report. Each node is asked at most once in `askAgainMs`, however many callers
+ * there are. If a new answer is slow, callers get the previous one, unless that is too old.
+ * @module
+ */
+import type { Clock } from "../host/clock.ts";
+import type { NodeId } from "../raft/types.ts";
+import type { ServerHealth } from "../server/api/cluster-view.ts";
+
+/** Least time between two requests to a node. */
+const askAgainMs = 2_000;
+/** An answer is usable for this long. `WatchServers` asks every 5 s by default. */
+const answerMaxAgeMs = 6_000;
+/** Time to wait for a newer answer: the node may have died since the previous one. */
+const nextMaxMs = 100;
+
+/** The latest request to a node. */
+interface Asked {
+  /** When it was sent. */
+  readonly atMs: number;
+  readonly answer: Promise<ServerHealth | undefined>;
+  /** The node's last answer, and the time of the request that it answered. */
+  last: { readonly atMs: number; readonly health: ServerHealth | undefined } | undefined;
+}
+
+export class PeerHealthCache {
+  readonly #ask: (node: NodeId) => Promise<ServerHealth | undefined>;
+  readonly #clock: Clock;
+  readonly #asked = new Map<NodeId, Asked>();
+
+  /** @param ask Asks a node for its health. Undefined if it doesn't answer in time. Never rejects. */
+  constructor(ask: (node: NodeId) => Promise<ServerHealth | undefined>, clock: Clock) {
+    this.#ask = ask;
+    this.#clock = clock;
+  }
+
+  /** Returns the health of these nodes, omitting those that gave no answer. */
+  async of(nodes: readonly NodeId[]): Promise<ReadonlyMap<NodeId, ServerHealth>> {
+    const wanted = new Set(nodes);
+    for (const node of this.#asked.keys()) if (!wanted.has(node)) this.#asked.delete(node);
+    const answers = nodes.map(async (node) => [node, await this.#healthOf(node)] as const);
+    return new Map((await Promise.all(answers)).flatMap(([node, health]) => (health ? [[node, health]] : [])));
+  }
+
+  async #healthOf(node: NodeId): Promise<ServerHealth | undefined> {
+    const nowMs = this.#clock.monotonicMs();
+    const known = this.#asked.get(node);
+    const asked = known && nowMs < known.atMs + askAgainMs ? known : this.#askAgain(node, known?.last, nowMs);
+    const { last, answer } = asked;
+    if (last === undefined || nowMs >= last.atMs + answerMaxAgeMs) return await answer;
+    if (last.atMs === asked.atMs) return last.health;
+    const late = new Promise<ServerHealth | undefined>((resolve) => {
+      this.#clock.after(nextMaxMs, () => resolve(last.health));
+    });
+    return await Promise.race([answer, late]);
+  }
+
+  #askAgain(node: NodeId, last: Asked["last"], atMs: number): Asked {
+    const answer = this.#ask(node);
+    const asked: Asked = { atMs, answer, last };
+    this.#asked.set(node, asked);
+    void answer.then((health) => {
+      asked.last = { atMs, health };
+    });
+    return asked;
+  }
+}
+
+/**
+ * Whether a node with this health can take leadership. A stopping node has just given it away, and a node with a full
+ * disk would reject appends.
+ * @param health Undefined if the node didn't answer in time. It follows the leader, so it is only slow.
+ */
+export function canLead(health: ServerHealth | undefined): boolean {
+  if (health === undefined || health.kind === "serving") return true;
+  return health.kind === "degraded" && health.rejectsAppends !== true;
+}

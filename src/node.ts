@@ -591,7 +591,7 @@ function logStart(folder: DataFolder, streams: LocalStreams, logger: Logger): vo
 
 function logCorruption(logger: Logger, { id, name }: { id: number; name: string | undefined }, damage: string): void {
   const stream = name === undefined ? `The stream with id ${id}` : `Stream ${JSON.stringify(name)} (id ${id})`;
-  logger.error({ streamId: id, damage }, `${stream} is damaged and takes no appends: ${damage}`);
+  logger.error({ streamId: id, damage }, `${stream} is corrupt and accepts no appends: ${damage}`);
 }
 
 /** The time of the last append to each local stream. */
@@ -620,7 +620,7 @@ function healthOf(
   const folder = present(opened, "a node that serves has its data folder open");
   const { noRoom } = folder;
   if (noRoom) {
-    const what = noRoom.code === freeSpaceReserve ? "takes no appends" : "rejects some appends";
+    const what = noRoom.code === freeSpaceReserve ? "accepts no appends" : "rejects some appends";
     return { kind: "degraded", why: `it ${what}: ${noRoom.message}`, rejectsAppends: true };
   }
   if (limitReached !== undefined) return { kind: "degraded", why: limitReached };
@@ -628,7 +628,7 @@ function healthOf(
   if (corruptCount === 0) return { kind: "serving" };
   return {
     kind: "degraded",
-    why: `${corruptCount} of its streams are damaged and take no appends. Run "tailrace verify" on the stopped node's data folder`,
+    why: `${corruptCount} of its streams are corrupt and accept no appends. Run "tailrace verify" on the stopped node's data folder`,
   };
 }
 

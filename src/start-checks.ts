@@ -32,8 +32,8 @@ export class StartError extends Error {
 /** The error for a peer port without certificates, which can't distinguish nodes from other callers. */
 export function openPeerPort(what: string): StartError {
   return new StartError(
-    `The node can't ${what}, because everybody who can reach its peer port can act for every caller`,
-    "Add --peer-cert, --peer-key and --peer-ca. If this is meant, add --insecure-no-tls and --insecure-no-authentication",
+    `The node can't ${what}, because anyone who can reach its peer port can impersonate any caller`,
+    "Add --peer-cert, --peer-key and --peer-ca. If this is intended, add --insecure-no-tls and --insecure-no-authentication",
   );
 }
 
@@ -54,7 +54,7 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
   const authenticates = options.tokens !== undefined || options.tls?.ca !== undefined;
   const hasOpenPeerPort = options.cluster !== undefined && options.cluster.peerTls === undefined;
   const isIntended = options.insecure?.noTls && options.insecure.noAuthentication;
-  if (authenticates && hasOpenPeerPort && !isIntended) throw openPeerPort("serve only callers that it knows");
+  if (authenticates && hasOpenPeerPort && !isIntended) throw openPeerPort("require authentication");
   if (options.tracing !== undefined) checkTracing(options.tracing);
   const limits = checkedLimits(options.limits ?? {});
   const defaults = fillSettings(options.streamDefaults ?? {}, builtInSettings, limits);
@@ -67,7 +67,7 @@ function checkWithoutPort({ tls, cluster }: NodeOptions): void {
   }
   if (cluster !== undefined && cluster.advertiseApi === undefined) {
     throw new StartError(
-      "The other nodes can't tell clients where this node is, because it has no port for clients",
+      "The other nodes can't tell clients where this node is, because it has no API port",
       "Add listen, or set cluster.advertiseApi to the URL at which your server mounts it",
     );
   }
@@ -75,7 +75,7 @@ function checkWithoutPort({ tls, cluster }: NodeOptions): void {
 
 function checkTracing({ endpoint, sampleRatio = 0, callerMaxPerS = 0, headers = {} }: TracingOptions): void {
   if (!URL.canParse(endpoint) || !/^https?:$/.test(new URL(endpoint).protocol)) {
-    throw new StartError("tracing.endpoint is not an HTTP URL", "Give one such as http://collector:4318");
+    throw new StartError("tracing.endpoint is not an HTTP URL", "Use a URL such as http://collector:4318");
   }
   if (!(sampleRatio >= 0 && sampleRatio <= 1)) {
     throw new StartError(`tracing.sampleRatio can't be ${sampleRatio}`, "Use a number from 0 to 1");
@@ -142,7 +142,7 @@ export async function openCredentials({
   };
   const openTls = async ({ isRequired = true, ...paths }: TlsOptions, use: CertificateUse): Promise<OpenTls> => {
     const onUnusable = ({ message, todo }: TlsFileError) =>
-      logger.error(`The changed certificate files are not used: ${message}. ${todo}`);
+      logger.error(`Ignoring the changed certificate files: ${message}. ${todo}`);
     const files = await TlsFiles.open(paths, { clock: systemClock, use, onUnusable });
     opened.push(files);
     const connections = use === "peer" ? "connections between nodes" : "connections of clients";
@@ -189,7 +189,7 @@ export function explainStart(error: unknown, dataFolder: string): unknown {
     return new StartError(`${what}: ${error.message}`, "Change journal_files or journal_file_bytes");
   if (!(error instanceof NoRoomError || error instanceof DiskError)) return error;
   if (error.code === "ENOTDIR" || error.code === "EEXIST") {
-    return new StartError(`${what}: a file has that name`, "Choose another folder, or move the file");
+    return new StartError(`${what}: the path is a file, or lies below one`, "Choose another folder, or move the file");
   }
   return new StartError(`${what}: ${error.message}`, diskAdvice(error.code).todo);
 }

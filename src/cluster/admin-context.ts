@@ -118,7 +118,7 @@ export class AdminContext {
       if (error instanceof RejectedError) throw rejected(what, error.message, todo);
       if (error instanceof NotLeaderError) throw notReady(what, "the leader of the cluster has changed", todo);
       if (error instanceof OutcomeUnknownError)
-        throw notReady(what, `it is not known whether the change was made: ${error.message}`, todo);
+        throw notReady(what, `the outcome of the change is unknown: ${error.message}`, todo);
       throw error;
     }
   }

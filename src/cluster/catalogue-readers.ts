@@ -25,8 +25,8 @@ export async function checkReaders(context: AdminContext, what: string, need: Ca
   });
   if (unable.length === 0) return;
   const more = unable.length > namesMax ? ` and ${unable.length - namesMax} more` : "";
-  const why = `all nodes must be able to read it, and these can't: ${unable.slice(0, namesMax).join(", ")}${more}`;
-  throw rejected(what, why, "Upgrade or start them. If a node is gone for good, run tailrace cluster remove NODE");
+  const why = `all nodes must be able to read it, and these nodes can't: ${unable.slice(0, namesMax).join(", ")}${more}`;
+  throw rejected(what, why, "Upgrade or start them. If a node is permanently gone, run tailrace cluster remove NODE");
 }
 
 /** All nodes that follow the catalogue, or will when they start again. */

@@ -146,7 +146,7 @@ export class ClusterAdmin implements ClusterChanges {
     throw notReady(
       what,
       "no leader of the cluster was found",
-      "Try again in some seconds, or see tailrace cluster status",
+      "Try again in a few seconds, or see tailrace cluster status",
     );
   }
 }

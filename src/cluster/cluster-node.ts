@@ -216,7 +216,7 @@ export class ClusterNode {
       clusterId = newClusterId(systemClock.nowMicros(), systemRandom.bytes(16));
       birth = firstBatchOf(clusterId, [self]);
       await createMeta(folder, birth);
-      logger.info({ clusterId }, `Began the cluster ${clusterId}`);
+      logger.info({ clusterId }, `Bootstrapped the cluster ${clusterId}`);
     }
     let voters: readonly ReplicaId[] = [self];
     // A node that can't read its cluster id must not bootstrap a new cluster.
@@ -240,7 +240,7 @@ export class ClusterNode {
       clusterId = found.clusterId;
       logger.info(
         { clusterId, voters },
-        found.kind === "bootstrapped" ? `Began the cluster ${clusterId}` : `Joined the cluster ${clusterId}`,
+        found.kind === "bootstrapped" ? `Bootstrapped the cluster ${clusterId}` : `Joined the cluster ${clusterId}`,
       );
       if (voters.some((voter) => nodeOf(voter) === folder.nodeId && voter !== self)) {
         logger.warn(
@@ -262,7 +262,7 @@ export class ClusterNode {
 
   #logMetaCorruption(folder: DataFolder): void {
     const damage = folder.log(metaGroup)?.corruption;
-    const what = `The list of streams is corrupt on this node: ${damage}. It is copied again from another node`;
+    const what = `The list of streams is corrupt on this node: ${damage}. Copying it again from another node`;
     this.#options.logger.error({ damage }, what);
     this.#watch.renewed += 1;
   }
@@ -640,11 +640,11 @@ export class ClusterNode {
         this.#watch.renewed += 1;
         logger.warn(
           { streamId: group },
-          `The log of ${this.#describeStream(group)} is corrupt on this node: it is copied again from another node`,
+          `The log of ${this.#describeStream(group)} is corrupt on this node: copying it again from another node`,
         );
       },
       repairFailed: (group, { offset, why, isElsewhere }) => {
-        const what = `The log of ${this.#describeStream(group)} is corrupt from offset ${offset} on, and batches of other nodes can't repair it`;
+        const what = `The log of ${this.#describeStream(group)} is corrupt from offset ${offset} on, and can't be repaired from other nodes`;
         logger.warn({ streamId: group, offset, why, isElsewhere }, `${what}: ${why}`);
       },
       left: ({ id, creation }) => {

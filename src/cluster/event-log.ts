@@ -12,25 +12,25 @@ interface LogLine {
 }
 
 const lines: Partial<Record<RaftEvent, LogLine>> = {
-  "found its log corrupt": { level: "error", what: "is corrupt on this node: it is repaired from another node" },
+  "found its log corrupt": { level: "error", what: "is corrupt on this node: repairing it from another node" },
   repaired: { level: "info", what: "was repaired" },
   "left corruption to a trim": {
     level: "info",
-    what: "is corrupt on this node in a part that was trimmed: that part is removed soon",
+    what: "is corrupt on this node in a part that was trimmed: that part will be removed soon",
   },
   "restarted at a checkpoint": {
     level: "info",
-    what: "was too far behind on this node: it is copied again from the leader's first checkpoint",
+    what: "was too far behind on this node: copying it again from the leader's first checkpoint",
   },
   "a follower lost data": {
     level: "error",
     what:
-      "has a replica that lost what it had stored, as after a restored copy of its data folder. " +
-      "It is brought up to date, and does not count toward a majority until then",
+      "has a replica that lost stored data, for example because its data folder was restored from an older copy. " +
+      "It does not count toward a majority until it has caught up",
   },
   "stepped down: a follower recovered": {
     level: "info",
-    what: "has that replica up to date again: after a new election it counts",
+    what: "has a replica that caught up after losing data: it counts toward a majority again after the next election",
   },
   "stepped down: cannot write": { level: "warn", what: "lost its leader on this node: the disk accepts no writes" },
   "stopped: the leader lost data": {

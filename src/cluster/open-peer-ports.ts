@@ -29,8 +29,8 @@ export async function checkPeerPorts(context: AdminContext, what: string): Promi
     ...(plain.length === 0 ? [] : [`${listed(plain)} with --peer-cert, --peer-key and --peer-ca`]),
     ...(optional.length === 0 ? [] : [`${listed(optional)} without --tls-mode optional`]),
   ];
-  const why = `whoever reaches the peer port of ${listed([...plain, ...optional])} can act for every caller`;
-  const todo = `Start ${changes.join(", and ")}. If open peer ports are meant, add --insecure-no-tls and --insecure-no-authentication`;
+  const why = `anyone who reaches the peer port of ${listed([...plain, ...optional])} can impersonate any caller`;
+  const todo = `Start ${changes.join(", and ")}. If open peer ports are intended, add --insecure-no-tls and --insecure-no-authentication`;
   throw rejected(what, why, todo);
 }
 

@@ -134,15 +134,15 @@ function checkLost(
     const wasLost = wasDeclaredLost(context, node);
     if (ofNode.length === 0 && !wasLost) context.member(node);
     if (!answers.has(node) && context.isUp(node)) {
-      const todo = "Run the command again in some seconds. If the node hangs, stop it first";
-      throw notReady(what, `node "${node}" is up, but does not tell which data it has`, todo);
+      const todo = "Run the command again in a few seconds. If the node hangs, stop it first";
+      throw notReady(what, `node "${node}" is up, but has not reported which copies it has`, todo);
     }
     if (answers.has(node) && !wasLost && !ofNode.some((replica) => isLostReplica(seen, replica))) {
       const why = `node "${node}" answers, and its data is not lost`;
       throw rejected(
         what,
         why,
-        "Name only nodes whose disks are lost for good. See tailrace cluster status for what is wrong",
+        "Name only nodes whose disks are permanently lost. See tailrace cluster status for what is wrong",
       );
     }
   }
@@ -162,7 +162,7 @@ function checkDisksKnown(
     throw rejected(
       what,
       `node "${node}" was removed before "${loss.stream.creation.name}" had moved, and the cluster no longer knows its disk`,
-      "Start it with its data. If that is lost for good, delete the streams that this command lists without --accept-loss, " +
+      "Start it with its data. If that is permanently lost, delete the streams that this command lists without --accept-loss, " +
         "then run it again to complete their deletion",
     );
   }

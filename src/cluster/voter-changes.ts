@@ -96,7 +96,7 @@ async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
     cannotRemove(node),
     `it does not answer, and ${has} of ${names.join(", ")}${more}`,
     `Start it with its data, remove it, and stop it when tailrace cluster status shows that it holds no stream. If the data is ` +
-      `lost for good, run "tailrace cluster recover ${needed.join(" ")}"`,
+      `permanently lost, run "tailrace cluster recover ${needed.join(" ")}"`,
   );
 }
 

@@ -107,7 +107,7 @@ export class BootstrapDriver {
             // restarts.
             logger.error(
               { err: error },
-              "Cannot save which cluster this node agreed to begin. Check its disk, then restart the node",
+              "Cannot save which cluster this node agreed to bootstrap. Check its disk, then restart the node",
             );
           },
         );
@@ -121,7 +121,7 @@ export class BootstrapDriver {
       case "ended":
         logger.info(
           { clusterId: effect.proposal.clusterId, by: effect.by },
-          `The cluster ${effect.proposal.clusterId} was not begun: replica ${effect.by} rejected it, because ${effect.why}`,
+          `The cluster ${effect.proposal.clusterId} was not bootstrapped: replica ${effect.by} rejected it, because ${effect.why}`,
         );
         return;
       case "wake":

@@ -81,7 +81,7 @@ describe("the bootstrap file", () => {
     const bytes = new Uint8Array(await passTime(timeline, stored.size()));
     await passTime(timeline, stored.read(bytes, 0));
     const isDamage = (error: unknown) =>
-      error instanceof DataFolderError && /^\/data\/bootstrap is damaged/.test(error.message) && error.todo !== "";
+      error instanceof DataFolderError && /^\/data\/bootstrap is corrupt/.test(error.message) && error.todo !== "";
     for (let at = 0; at < bytes.length; at++) {
       const flipped = bytes.slice();
       flipped[at] = (flipped[at] ?? 0) ^ 1;

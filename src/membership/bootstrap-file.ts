@@ -174,7 +174,7 @@ function decode(bytes: Uint8Array, path: string, hash: Hash): Contents {
     throw new DataFolderError(`${path} was written by a newer version of tailrace`, "Start the node with that version");
   }
   throw new DataFolderError(
-    `${path} is damaged. It says which cluster this node agreed to begin`,
+    `${path} is corrupt. It records which cluster this node agreed to bootstrap`,
     "Restore the file from a backup of this folder. If the cluster exists without this node, start it with an empty data folder instead",
   );
 }

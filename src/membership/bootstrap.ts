@@ -190,7 +190,7 @@ export class Bootstrap {
     if (this.#ineligible !== undefined) return this.#ineligible;
     if (this.#rejected.includes(clusterId)) return "it rejected this cluster before";
     if (this.#isExhausted) return exhausted;
-    if (this.#exists || this.#accepted) return `it agreed to begin cluster ${this.#accepted?.clusterId}`;
+    if (this.#exists || this.#accepted) return `it agreed to bootstrap cluster ${this.#accepted?.clusterId}`;
     return replicas.includes(self) ? undefined : "the proposal names another disk of its node";
   }
 

@@ -361,7 +361,7 @@ export class Discovery {
 
   #onRejected(why: string): void {
     this.#rejected = { why, atMs: this.#options.clock.monotonicMs() };
-    this.#options.strangers.met("own name", `Stays out of the cluster for now: ${why}`, "error");
+    this.#options.strangers.met("own name", `Staying out of the cluster for now: ${why}`, "error");
   }
 
   /** Finds another live process with the peer's node id. Prefers the one that has the original data folder. */

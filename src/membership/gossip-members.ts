@@ -105,7 +105,7 @@ const eventTexts = {
   join: "is up",
   update: "has restarted or changed its address",
   leave: "has left the cluster",
-  fail: "does not answer and counts as dead",
+  fail: "does not answer and is considered dead",
 } as const;
 
 function memberOf({ id, peerAddress, apiAddress, region, role, version }: MemberInfo, state: Member["state"]): Member {

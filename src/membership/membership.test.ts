@@ -19,7 +19,7 @@ describe("openMembership()", () => {
   test("rejects addresses that are too long for gossip, and names the flags", async () => {
     await assertRefused(open("x".repeat(250)), {
       reason: "invalid_field",
-      message: /bytes too long to tell other nodes/,
+      message: /bytes too long for a gossip message/,
     });
   });
 

@@ -160,23 +160,23 @@ export class Membership implements MemberList, MemberService {
     const { rejection } = this.#discovery;
     if (this.#original !== undefined) return sentences(copyError(this.#options, this.#original));
     if (this.#clusterId !== "")
-      return rejection === undefined || this.#gossip ? undefined : `Stays out of the cluster for now: ${rejection}`;
+      return rejection === undefined || this.#gossip ? undefined : `Staying out of the cluster for now: ${rejection}`;
     const { waitsFor, accepted } = this.#bootstrap;
     if (accepted && waitsFor.length > 0) {
-      return `Waits for ${waitsFor.join(", ")} to agree to begin cluster ${accepted.clusterId}`;
+      return `Waiting for ${waitsFor.join(", ")} to agree to bootstrap cluster ${accepted.clusterId}`;
     }
     const { seeds } = this.#options.options;
-    if (rejection !== undefined) return `Stays out of the cluster for now: ${rejection}`;
+    if (rejection !== undefined) return `Staying out of the cluster for now: ${rejection}`;
     const clusters = this.#discovery.clusters();
     if (clusters.size > 1)
-      return `Found ${clusters.size} clusters and joins none of them: ${[...clusters.keys()].join(", ")}. Name seeds of one cluster`;
+      return `Found ${clusters.size} clusters and joins none of them: ${[...clusters.keys()].join(", ")}. Set --seeds to nodes of one cluster`;
     const [cluster] = clusters.keys();
     if (cluster !== undefined) return `Joining cluster ${cluster}`;
     const { wrongPort } = this.#discovery;
     const hint = wrongPort === undefined ? "" : `. ${wrongPort}`;
     if (this.#expect === 0) return `Looking for a cluster at ${seeds.join(", ")}${hint}`;
     const fresh = [this.#options.nodeId, ...this.#bootstrapPeers().map(({ node }) => node)];
-    return `Found ${fresh.length} of the ${this.#expect} nodes that begin the cluster: ${fresh.sort().join(", ")}${hint}`;
+    return `Found ${fresh.length} of the ${this.#expect} nodes needed to bootstrap the cluster: ${fresh.sort().join(", ")}${hint}`;
   }
 
   members(): readonly Member[] {
@@ -219,7 +219,11 @@ export class Membership implements MemberList, MemberService {
 
   joinAsked(clusterId: string, node: NodeId): JoinAnswer {
     if (clusterId !== this.#clusterId) {
-      throw invalidField("cluster_id", `node "${this.#options.nodeId}" belongs to another cluster`, "Greet it again");
+      throw invalidField(
+        "cluster_id",
+        `node "${this.#options.nodeId}" belongs to another cluster`,
+        "Repeat the handshake",
+      );
     }
     const answer = this.#options.birth();
     if (answer) {
@@ -229,7 +233,7 @@ export class Membership implements MemberList, MemberService {
     const words = {
       what: "Cannot join",
       why: "this node has not created its catalogue _meta yet",
-      todo: "Ask again in a moment",
+      todo: "Try again in a moment",
     };
     throw new TailraceError("not_ready", words);
   }
@@ -291,7 +295,7 @@ export class Membership implements MemberList, MemberService {
   #endAsLost(by: NodeId): void {
     const { folder, mustEnd } = this.#options;
     this.stop();
-    const what = `The disk of ${folder} was declared lost by "tailrace cluster recover", as node "${by}" says`;
+    const what = `The disk of ${folder} was declared lost by "tailrace cluster recover", according to node "${by}"`;
     const hint =
       "To use this node again, move the folder away and start with an empty one. Keep the folder: it may have records that the " +
       "cluster lost";
@@ -429,7 +433,7 @@ export class Membership implements MemberList, MemberService {
     const { logger } = this.#options;
     this.#clusterId = found.clusterId;
     this.#founders = found.kind === "bootstrapped" ? found.replicas.map(nodeOf) : [];
-    const what = found.kind === "bootstrapped" ? `begun by ${found.replicas.join(", ")}` : "joined";
+    const what = found.kind === "bootstrapped" ? `bootstrapped by ${found.replicas.join(", ")}` : "joined";
     logger.info({ clusterId: found.clusterId }, `This node belongs to cluster ${found.clusterId}, ${what}`);
     this.#startGossip(found.clusterId);
     this.#discovery.clusterFound();
@@ -495,8 +499,8 @@ function checkLength({ nodeId, peerAddress, apiUrl, version, options, settings }
   if (excessBytes <= 0) return;
   const names = `"${nodeId}", ${peerAddress}, ${apiUrl} and "${region}"`;
   throw new TailraceError("invalid_field", {
-    what: "Cannot take part in a cluster",
-    why: `the node's id, addresses and region (${names}) are together ${excessBytes} bytes too long to tell other nodes`,
+    what: "Cannot join a cluster",
+    why: `the node's id, addresses and region (${names}) are together ${excessBytes} bytes too long for a gossip message`,
     todo: "Shorten --advertise-peer or --advertise-api, for example to an IP address, or --region, or the --node-id of a new node",
   });
 }
@@ -527,5 +531,5 @@ function severalClustersMessage(clusters: readonly (readonly [string, readonly G
   const each = clusters.map(
     ([id, nodes]) => `${id} (${nodes.map(({ node, peerAddress }) => `${node} at ${peerAddress}`).join(", ")})`,
   );
-  return `The seeds belong to different clusters: ${each.join(" and ")}. This node joins neither. Name seeds of one cluster`;
+  return `The seeds belong to different clusters: ${each.join(" and ")}. This node joins neither. Set --seeds to nodes of one cluster`;
 }

@@ -67,6 +67,7 @@ export async function clusterOf(folder: DataFolder): Promise<FolderCluster | und
 }
 
 function unreadable(why: string): DataFolderError {
-  const todo = "Restore the folder from a backup, or start with an empty one: it is filled from the other nodes";
+  const todo =
+    "Restore the folder from a backup, or start with an empty one: the node then copies its data from the other nodes";
   return new DataFolderError(`Cannot read which cluster the data folder belongs to: ${why}`, todo);
 }

@@ -96,7 +96,7 @@ export class ClientPortError extends Error {
 
   /** @param peerAddress The node's peer address. Empty if it has none or doesn't report it. */
   constructor(address: string, peerAddress: string) {
-    const what = `${address} is the port for clients of another node, not its peer port`;
+    const what = `${address} is another node's API port, not its peer port`;
     super(`${what}. Name ${peerAddress === "" ? "the port of its --peer-listen" : peerAddress} in --seeds`);
   }
 }

@@ -183,7 +183,9 @@ test("a replica continues alone only after the catalogue has caught up: the deci
 });
 
 describe("a replica of the catalogue without a leader", () => {
-  /** Returns the nodes that a node tries within some seconds. All voters of its log are down, and d, e and f are up. */
+  /**
+   * Returns the nodes that a node tries within a few seconds. All voters of its log are down, and d, e and f are up.
+   */
   async function tried(self: string, role: unknown) {
     const clock = new ManualClock();
     const hinted = new Set<string>();

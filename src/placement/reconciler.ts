@@ -190,7 +190,7 @@ export class Reconciler {
     logger.warn(
       { seeds },
       "This node has no --seeds. If its address changes while it is stopped, it may not find the cluster again, and with an empty data " +
-        `folder it begins another cluster. From the next start on, add --seeds ${seeds}`,
+        `folder it creates a new cluster. From the next start on, add --seeds ${seeds}`,
     );
   }
 

@@ -116,7 +116,7 @@ describe("a cluster of three nodes, an observer, and one more", () => {
     for (const [at, to] of ["n2", "n3", "n1", "n3"].entries()) {
       const asked = [...founders, "o1"][at] ?? "";
       const { code, stdout, stderr } = await runCli(url(asked), ["cluster", "transfer", "s4", "--to", to]);
-      assert.deepEqual([code, stdout.toString(), stderr], [0, "1 stream has another leader\n", ""]);
+      assert.deepEqual([code, stdout.toString(), stderr], [0, "1 stream has a new leader\n", ""]);
       await until(async () => row(await told(to), to)?.leadsStreams.includes("s4") === true);
       await client(asked).log.append({ stream: "s4", records: [{ value: new Uint8Array(1) }] });
     }
@@ -249,7 +249,7 @@ test("a node without space for appends reports that", { timeout }, async () => {
   assert.equal(code, 1);
   assert.match(
     stdout.toString(),
-    /^problem: Node \S+ is degraded: it takes no appends: .* free_space_reserve keeps \d+ free\. See the log of that node\.$/m,
+    /^problem: Node \S+ is degraded: it accepts no appends: .* free_space_reserve keeps \d+ free\. See the log of that node\.$/m,
   );
 });
 

@@ -26,7 +26,7 @@ interface Case {
   readonly batches?: number;
 }
 
-const isCopiedAgain = /is corrupt on this node: it is copied again/;
+const isCopiedAgain = /is corrupt on this node: copying it again/;
 
 const cases: Case[] = [
   {
@@ -57,7 +57,7 @@ const cases: Case[] = [
     spoil: (file) => {
       for (let batch = 2; batch < 26; batch++) flipByte(file, batch * valueBytes);
     },
-    says: /large\W+\(id \d+\) is corrupt from offset \d+ on, .*does not follow[\s\S]*it is copied again/,
+    says: /large\W+\(id \d+\) is corrupt from offset \d+ on, .*does not follow[\s\S]*copying it again/,
     batches: 28,
   },
 ];

@@ -29,11 +29,11 @@ describe("any node reports the health of another node", () => {
       await append(full);
       for (const asked of cluster.others(full)) {
         await untilHealth(asked, "c", ({ health, healthReason: why }) => {
-          return health === ServerHealth.DEGRADED && /^it takes no appends: /.test(why);
+          return health === ServerHealth.DEGRADED && /^it accepts no appends: /.test(why);
         });
       }
       const { code, stdout } = await runCli(cluster.node("a").url, ["cluster", "status"]);
-      assert.match(stdout.toString(), /problem: Node c is degraded: it takes no appends: /);
+      assert.match(stdout.toString(), /problem: Node c is degraded: it accepts no appends: /);
       assert.equal(code, 1);
       volume.empty();
       for (const asked of cluster.others(full)) await untilHealth(asked, "c", isWell);

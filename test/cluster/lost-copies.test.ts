@@ -42,7 +42,7 @@ test("streams continue without the copies on two lost disks", { timeout: 240_000
     assert.match(status.stdout, /"tailrace cluster recover d e"/);
 
     const done = await run(other, ["cluster", "recover", "d", "e", "--accept-loss"]);
-    for (const name of names) assert.match(done.stdout, new RegExp(`^${name} +[abc] .* takes appends$`, "m"));
+    for (const name of names) assert.match(done.stdout, new RegExp(`^${name} +[abc] .* accepts appends$`, "m"));
     await append(asked, streams, "second", 1);
     const { body } = await fetch(`${asked.url}/metrics`).then(async (answer) => ({ body: await answer.text() }));
     assert.match(body, /^tailrace_gossip_members\{state="dead"\} 0$/m, "nodes that were removed are not down");
@@ -102,7 +102,7 @@ test("streams with one copy continue when other nodes have the addresses of the 
     for (const node of fresh) await node.ready();
 
     const { stdout } = await run(asked, ["cluster", "recover", "d", "e", "--accept-loss"]);
-    const recovered = streams.filter((name) => new RegExp(`^${name} .* takes appends$`, "m").test(stdout));
+    const recovered = streams.filter((name) => new RegExp(`^${name} .* accepts appends$`, "m").test(stdout));
     assert.ok(recovered.length > 0, stdout);
     await append(asked, recovered, "second", 0);
     const kept = streams.filter((name) => !recovered.includes(name));

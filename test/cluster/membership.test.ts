@@ -230,8 +230,9 @@ describe("nodes that find each other", () => {
     const other = await start("b", { bootstrapExpect: 3, seeds: addresses(a), folder: `${folder}/other` });
     await until(
       () =>
-        other.timesLogged(/^Stays out of the cluster for now: node "a" at .* rejected this one: two processes run as/) >
-        0,
+        other.timesLogged(
+          /^Staying out of the cluster for now: node "a" at .* rejected this one: two processes run as/,
+        ) > 0,
     );
     await until(() => a.timesLogged(/^Two processes run as node "b": one at .*, another at .*\. Stop one/) === 1);
     assert.equal(clusterOf(a), undefined);
@@ -247,11 +248,11 @@ describe("nodes that find each other", () => {
     const back = await start("c", { seeds: addresses(a) });
     await until(() => back.alive.join() === "a,b,c");
     const third = await start("b", { seeds: addresses(back), folder: `${folder}/third` });
-    await until(() => third.timesLogged(/^Stays out of the cluster for now: node "c" at .* rejected this one/) === 1);
+    await until(() => third.timesLogged(/^Staying out of the cluster for now: node "c" at .* rejected this one/) === 1);
     // By now it may have probed other nodes that the seed named. The message names the one that answered last.
     assert.match(
       third.membership.waitsFor ?? "",
-      /^Stays out of the cluster for now: node "[ac]" at .* two processes run as node "b"/,
+      /^Staying out of the cluster for now: node "[ac]" at .* two processes run as node "b"/,
     );
     await kill(other);
     assert.equal((await third.membership.found).clusterId, clusterOf(a));
@@ -359,7 +360,7 @@ describe("nodes that find each other", () => {
     // The old process still runs, as on a host whose volume was moved to another one.
     await fs.rename(`${folder}/moved`, `${folder}/volume`);
     const next = await start("b", { seeds: addresses(a, c), folder: `${folder}/volume` });
-    await until(() => next.timesLogged(/^Stays out of the cluster for now: .* two processes run as node "b"/) === 1);
+    await until(() => next.timesLogged(/^Staying out of the cluster for now: .* two processes run as node "b"/) === 1);
     await kill(moved);
     await next.membership.becameActive;
   });

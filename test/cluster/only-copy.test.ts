@@ -62,7 +62,7 @@ test("the only copy of a stream is never abandoned silently", { timeout: 400_000
     await third.end("SIGKILL");
     await untilSaid(left, "the stream has no leader", ({ cluster: told }) => told?.leaderless === 1n);
     await until(async () => (await runCli(left.url, ["cluster", "recover", third.id])).code === 0);
-    assert.match(await run(left, ["recover", third.id, "--accept-loss"]), /^single +none .* takes appends$/m);
+    assert.match(await run(left, ["recover", third.id, "--accept-loss"]), /^single +none .* accepts appends$/m);
     await append(left, 0n);
   });
 });

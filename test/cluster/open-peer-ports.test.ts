@@ -55,7 +55,7 @@ describe("a node does not start with an open peer port", () => {
         const tls = ["--tls-cert", server.cert, "--tls-key", server.key, "--client-ca", authority.ca];
         return [...tls, "--peer-listen", "127.0.0.1:0"];
       },
-      says: /can't serve only callers that it knows, because everybody .* Add --peer-cert, /,
+      says: /can't require authentication, because anyone .* Add --peer-cert, /,
     },
     {
       name: "if it knows its callers by tokens",
@@ -63,7 +63,7 @@ describe("a node does not start with an open peer port", () => {
         const tokens = ["--jwt-keys", known.keySet, "--jwt-issuers", issuer, "--jwt-audiences", audience];
         return [...tokens, "--peer-listen", "127.0.0.1:0"];
       },
-      says: /can't serve only callers that it knows, because everybody .* Add --peer-cert, /,
+      says: /can't require authentication, because anyone .* Add --peer-cert, /,
     },
     {
       name: "that other machines can reach, if there is an access policy",

@@ -211,7 +211,7 @@ test("a node keeps its certificate when the files change to that of another node
   const before = ["crt", "key"].map((kind) => readFileSync(`${own}.${kind}`));
   const { certificate, key } = await authority.make({ kind: "peer", nodeId: "n3", hosts: [] });
   authority.write("peer-n1", { certificate, key });
-  const why = /changed certificate files are not used: .* is that of node n3, but this is node n1\. Make one with/;
+  const why = /Ignoring the changed certificate files: .* is that of node n3, but this is node n1\. Make one with/;
   await node.until("it said why", () => why.test(node.output()) || undefined);
   const session = http2.connect(peerUrl, { ca: authority.pem });
   await once(session, "connect");

@@ -56,7 +56,7 @@ test("silent name servers hold up neither a start nor appends, and a seed that n
     close();
     assert.ok(slowestMs < appendMaxMs, `an append took ${slowestMs} ms`);
     b.start({ seeds: [`${host.ipv4}:8400`] });
-    const hint = `${host.ipv4}:8400 is the port for clients of another node, not its peer port. Name ${host.ipv4}:8401 in --seeds`;
+    const hint = `${host.ipv4}:8400 is another node's API port, not its peer port. Name ${host.ipv4}:8401 in --seeds`;
     await until(() => b.output.includes(hint));
     await until(async () => (await readiness(`http://${host.ipv4}:8500`)).includes(hint));
     await b.end("SIGKILL");

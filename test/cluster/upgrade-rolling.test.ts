@@ -64,7 +64,7 @@ test("a downgrade is not possible after cluster recover: released nodes accept t
     await cluster.says(0, ["streams", "create", name, "--replication-factor", "1"], /created/);
   }
   await cluster.nodes[2]?.end("SIGKILL");
-  await cluster.says(0, ["cluster", "recover", "n2", "--accept-loss"], /takes appends/);
+  await cluster.says(0, ["cluster", "recover", "n2", "--accept-loss"], /accepts appends/);
   const blocked = /downgrade to 0\.1\.0: not possible, because disks were declared lost by cluster recover\n$/;
   await cluster.says(1, ["cluster", "status"], blocked);
   await assert.rejects(cluster.restart(2, "current"), /was declared lost/);

@@ -523,7 +523,7 @@ describe("a cluster of three", () => {
       const others = ["b (version 1)", "d (doesn't answer)", "o (doesn't answer)"];
       // A node knows what it can read itself.
       const named = asked === "b" ? others.slice(1) : others;
-      assert.ok(message.endsWith(`these can't: ${named.join(", ")}`), message);
+      assert.ok(message.endsWith(`these nodes can't: ${named.join(", ")}`), message);
     }
     catalogue.older.delete("b");
     catalogue.become("o", "alive");
@@ -535,9 +535,9 @@ describe("a cluster of three", () => {
     for (const asked of founders) {
       const { reason, message, todo } = await refused(get(asked).cluster.setPolicy(first, client));
       assert.equal(reason, "cluster_refused");
-      assert.match(message, /whoever reaches the peer port of b, c can act for every caller$/);
+      assert.match(message, /anyone who reaches the peer port of b, c can impersonate any caller$/);
       const flags = "b with --peer-cert, --peer-key and --peer-ca, and c without --tls-mode optional";
-      assert.ok(String(todo).startsWith(`Start ${flags}. If open peer ports are meant, add --insecure-no-tls`));
+      assert.ok(String(todo).startsWith(`Start ${flags}. If open peer ports are intended, add --insecure-no-tls`));
     }
     catalogue.open.clear();
     await get("a").cluster.setPolicy(first, client);
@@ -559,7 +559,7 @@ describe("a cluster of three", () => {
     catalogue.become("b", "alive");
     const { reason, message } = await refused(get("a").cluster.createToken(token("1"), client));
     assert.equal(reason, "cluster_refused");
-    assert.match(message, /^Cannot create an access token: .*these can't: c \(version 1\)$/);
+    assert.match(message, /^Cannot create an access token: .*these nodes can't: c \(version 1\)$/);
     catalogue.older.delete("c");
     await get("b").cluster.createToken(token("1"), client);
     catalogue.become("c", "dead");

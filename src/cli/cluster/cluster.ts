@@ -92,8 +92,9 @@ export async function transferLeadership(options: TransferOptions): Promise<numb
   const moved = toPosition(answer.moved, "moved");
   const failed = toPosition(answer.failed, "failed");
   const facts = { moved, failed, ...(answer.failure === "" ? {} : { failure: answer.failure }) };
-  const line = `${moved} ${moved === 1 ? "stream has" : "streams have"} another leader`;
-  const failures = failed === 0 ? "" : `; ${failed} ${failed === 1 ? "has" : "have"} not: ${sentences(answer.failure)}`;
+  const line = `${moved} ${moved === 1 ? "stream has" : "streams have"} a new leader`;
+  const failures =
+    failed === 0 ? "" : `; ${failed} ${failed === 1 ? "was" : "were"} not transferred: ${sentences(answer.failure)}`;
   await standardOutput().write(`${options.json ? JSON.stringify(facts) : `${line}${failures}`}\n`);
   return failed > 0 ? exitCodes.failed : exitCodes.ok;
 }

@@ -30,7 +30,7 @@ ${exitCodeHelp}`,
     .summary("list the nodes and their addresses")
     .description("Lists the known nodes and their addresses. Nodes that left or died are listed for a day.")
     .addOption(serverOption())
-    .option("--json", "print JSON, an object a line")
+    .option("--json", "print JSON, one object per line")
     .addHelpText("after", `\nExample:\n  tailrace cluster members --json | jq -r .apiUrl\n${exitCodeHelp}`)
     .action(async (options: ClusterOptions) => {
       const { clusterMembers } = await import("./cluster.ts");
@@ -66,16 +66,16 @@ function addStatus(cluster: Command, ended: Ended): void {
     .summary("show what is wrong with the cluster, and what to do")
     .description(
       [
-        "Shows what is wrong with the cluster and what to do. Then it lists the nodes: how many streams each leads and has, and " +
-          "how far it is behind. The last line says whether the nodes can go back to the previous release.",
+        "Shows what is wrong with the cluster and what to do. Then it lists the nodes: how many streams each leads and holds, and " +
+          "how far it is behind. The last line says whether the nodes can be downgraded to the previous release.",
         "",
-        "It asks all nodes, as only the leader of a stream knows which nodes are behind. The exit code is 1 if there is a " +
+        "It asks all nodes, because only the leader of a stream knows which nodes are behind. The exit code is 1 if there is a " +
           "problem, and 0 if there are only warnings.",
       ].join("\n"),
     )
     .addOption(serverOption())
     .option("--watch", "keep showing changes until Ctrl-C; if the node stops, another one is asked")
-    .option("--json", "print JSON; with --watch an object a line")
+    .option("--json", "print JSON; with --watch, one object per line")
     .addHelpText(
       "after",
       `
@@ -104,9 +104,9 @@ function addTransfer(cluster: Command, ended: Ended): void {
       ].join("\n"),
     )
     .argument("[stream]", "name of the stream; _meta is the cluster's own log")
-    .option("--from <node>", "all streams that this node leads")
-    .option("--spread", "make all nodes lead about as many streams")
-    .option("--to <node>", "the new leader (the node that leads the fewest streams)")
+    .option("--from <node>", "transfer all streams that this node leads")
+    .option("--spread", "spread leaders evenly over all nodes")
+    .option("--to <node>", "the new leader (default: the node that leads the fewest streams)")
     .addOption(serverOption())
     .option("--json", "print JSON")
     .addHelpText(
@@ -122,11 +122,14 @@ ${exitCodeHelp}`,
     .action(async (stream: string | undefined, options: TransferOptions) => {
       const given = [stream !== undefined, options.from !== undefined, options.spread === true];
       if (given.filter(Boolean).length !== 1) {
-        const message = "give one of a stream, --from and --spread. Add --help to see what there is.";
+        const message = "give exactly one of a stream, --from and --spread. Add --help to see what there is.";
         throw new CommandError(message, exitCodes.usage);
       }
       if (options.spread && options.to !== undefined) {
-        throw new CommandError("--to does not go with --spread. Add --help to see what there is.", exitCodes.usage);
+        throw new CommandError(
+          "--to can't be combined with --spread. Add --help to see what there is.",
+          exitCodes.usage,
+        );
       }
       const { transferLeadership } = await import("./cluster.ts");
       ended(await transferLeadership({ ...options, ...(stream === undefined ? {} : { stream }) }));
@@ -136,13 +139,13 @@ ${exitCodeHelp}`,
 function addRemove(cluster: Command, ended: Ended): void {
   cluster
     .command("remove")
-    .summary("stop a node from being a voter")
+    .summary("remove a node from the voters")
     .description(
       [
         "Removes a node from the voters. Its streams are then moved to other nodes. Stop it when status shows that it is up and holds none.",
         "",
-        "The node does not become a voter again until tailrace cluster add. The command is refused if the remaining voters have no " +
-          "majority that is up. It is also refused, even with --force, if the node is down and no other node that is up has a " +
+        "The node does not become a voter again until you run tailrace cluster add. The command is rejected if the remaining voters have no " +
+          "majority that is up. It is also rejected, even with --force, if the node is down and no other node that is up has a " +
           "copy of one of its streams: start it first, or see tailrace cluster recover.",
       ].join("\n"),
     )
@@ -153,7 +156,7 @@ function addRemove(cluster: Command, ended: Ended): void {
     .addHelpText(
       "after",
       `
-Use --force for a node that is lost for good while another node is down for a while. It does not help if a
+Use --force for a node that is permanently lost while another node is down for a while. It does not help if a
 majority of the voters is lost: then no change can be committed.
 
 Examples:
@@ -170,26 +173,26 @@ ${exitCodeHelp}`,
 function addRecover(cluster: Command, ended: Ended): void {
   cluster
     .command("recover")
-    .summary("let streams continue after the disks of several nodes are lost")
+    .summary("recover streams after the disks of several nodes are lost")
     .description(
       [
-        "Lets streams continue that lost a majority of their copies for good. Each continues with the most complete copy that is " +
+        "Recovers streams that have permanently lost a majority of their copies. Each continues with the most complete copy that is " +
           "left. Records that only the lost disks had are lost.",
         "",
         "Name all nodes whose disks are lost. Without --accept-loss the command changes nothing: it lists the streams and what " +
           "may be lost.",
       ].join("\n"),
     )
-    .argument("<nodes...>", "ids of the nodes whose disks are lost for good")
-    .option("--accept-loss", "do it: the lost disks can't be used in this cluster again")
+    .argument("<nodes...>", "ids of the nodes whose disks are permanently lost")
+    .option("--accept-loss", "recover the streams; the lost disks can't be used in this cluster again")
     .addOption(serverOption())
-    .option("--json", "print JSON, an object a line")
+    .option("--json", "print JSON, one object per line")
     .addHelpText(
       "after",
       `
 The command needs a leader of the cluster, so a majority of its voters must be up. Without one, see "tailrace repair --alone".
-It is refused while a named node answers with its data. It may be run again at any time. With --accept-loss the exit code is 1 if
-a stream takes no appends yet.
+It is rejected while a named node answers with its data. It may be run again at any time. With --accept-loss the exit code is 1 if
+a stream doesn't accept appends yet.
 
 Named nodes that are down lose their votes. Start them with an empty data folder to use them again, then run "tailrace cluster
 add". A node that already runs with an empty data folder stays a voter.

@@ -45,8 +45,8 @@ const refusing = (id: string): Unreached => {
   return { id, url: `http://${id}:8400`, why: `http://${id}:8400 refuses connections`, isRefused: true };
 };
 const startOrRepair =
-  "Start them with their data folders. If a majority of the disks is lost for good, stop the other nodes, and run " +
-  '"tailrace repair DIR --alone" on the data folder that has the most: see "A majority is lost" in docs/cluster.md';
+  "Start them with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
+  '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster.md';
 
 const cases: readonly Case[] = [
   { name: "all is well", said: [] },
@@ -57,7 +57,7 @@ const cases: readonly Case[] = [
     cluster: { underReplicated: 2000n, underReplicatedStreams: ["orders", "users"] },
     said: [
       "warning: 2,000 streams have fewer replicas than they should: orders, users and 1,998 more | " +
-        "Replicas are added automatically while the voters are up. Until then, stop no node: a lost disk may lose records",
+        "Replicas are added automatically while the voters are up. Until then, don't stop any node: losing a disk may lose records",
     ],
   },
   {
@@ -120,7 +120,7 @@ const cases: readonly Case[] = [
     nodes: { b: { copyAddress: "10.0.0.9:8401" } },
     said: [
       "warning: The node at 10.0.0.9:8401 was started on a copy of the data folder of node b, and stays out of the cluster | " +
-        "Its log and its /readyz say how to go on",
+        "See its log or its /readyz for what to do",
     ],
   },
   {
@@ -141,7 +141,7 @@ const cases: readonly Case[] = [
     cluster: { leader: "", leaderless: 1n, leaderlessStreams: [{ name: "_meta", voters: ["a", "b", "c"] }] },
     said: [
       "problem: The cluster has no leader, though 3 of 3 voters are up | " +
-        "Check again in some seconds. If this stays, they can't reach each other's peer ports",
+        "Check again in a few seconds. If this persists, they can't reach each other's peer ports",
     ],
   },
   {
@@ -150,8 +150,8 @@ const cases: readonly Case[] = [
     cluster: { leaderless: 1n, leaderlessStreams: [{ name: "single", voters: ["b"] }] },
     said: [
       "problem: 1 stream has no leader and can't be appended to: single. The only copy may be on a node that was removed and is " +
-        "down: d | Keep its data folder, whatever HOLDS says. If this stays, start it with its data, and stop it when it holds no " +
-        'stream. If its disk is lost for good, run "tailrace cluster recover d" to see what is lost',
+        "down: d | Keep its data folder, even if HOLDS is 0. If this persists, start it with its data, and stop it when it holds no " +
+        'stream. If its disk is permanently lost, run "tailrace cluster recover d" to see what is lost',
     ],
   },
   {
@@ -160,7 +160,7 @@ const cases: readonly Case[] = [
     cluster: { leaderless: 2n, leaderlessStreams: ["s1", "s2"].map((name) => ({ name, voters: ["c"] })) },
     said: [
       "problem: 2 streams have no leader and can't be appended to: s1, s2. A majority of their copies is on nodes that " +
-        "are down or lost their data: c | Start these nodes with their data. If the disks are lost for good, " +
+        "are down or lost their data: c | Start these nodes with their data. If the disks are permanently lost, " +
         'run "tailrace cluster recover c" to see what is lost',
       "warning: Voter c is down: dead for 5.0 s | Start it again. If its disk is lost, start it with an empty data folder",
     ],
@@ -173,7 +173,7 @@ const cases: readonly Case[] = [
     },
     said: [
       "problem: 1,234 streams have no leader and can't be appended to: s0, s1, s2, s3, s4 and 2 more | " +
-        "Check again in some seconds. If this stays, the nodes that have these streams can't reach each other",
+        "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other",
     ],
   },
   {
@@ -226,7 +226,7 @@ const cases: readonly Case[] = [
     nodes: { b: { lag: create(LagSchema, { stream: "orders", streams: 3n }) } },
     said: [
       "warning: Node b is getting a copy of orders, and is behind in 2 other streams | " +
-        "Check again in a while. If the copy never begins, see its log: it must reach the leader's peer port",
+        "Check again in a while. If the copy never starts, see its log: it must reach the leader's peer port",
     ],
   },
   {
@@ -248,8 +248,8 @@ const cases: readonly Case[] = [
     voters: ["a", "b", "c", "d"],
     nodes: { d: {} },
     said: [
-      "warning: There are 4 voters: the cluster survives no more lost nodes than with 3 | " +
-        'Start another node with --seeds that name these, or remove a voter with "tailrace cluster remove"',
+      "warning: There are 4 voters: the cluster survives no more failures than with 3 | " +
+        'Start another node with these nodes in --seeds, or remove a voter with "tailrace cluster remove"',
     ],
   },
   {
@@ -283,7 +283,7 @@ const cases: readonly Case[] = [
     nodes: { c: { holds: 0n } },
     said: [
       "warning: Node c holds no stream, though there are 9 | " +
-        "Check again in some seconds: streams are moved there automatically",
+        "Check again in a few seconds: streams are moved there automatically",
     ],
   },
   {
@@ -314,7 +314,7 @@ const cases: readonly Case[] = [
     name: "a node gives no answer in time, and gossip says that it is alive",
     unreached: [{ id: "b", url: "http://10.0.0.2:8400", why: "timed out", isRefused: false }],
     said: [
-      "warning: Node b does not answer at http://10.0.0.2:8400: timed out | Check again in some seconds. If this stays, " +
+      "warning: Node b does not answer at http://10.0.0.2:8400: timed out | Check again in a few seconds. If this persists, " +
         "set its --advertise-api to a URL that works from here. The streams that it leads were not checked",
     ],
   },
@@ -323,7 +323,7 @@ const cases: readonly Case[] = [
     nodes: { b: { health: ServerHealth.SERVING } },
     unreached: [{ id: "b", url: "http://10.0.0.2:8400", why: "timed out", isRefused: false }],
     said: [
-      "warning: Node b is up, but does not answer at http://10.0.0.2:8400: timed out | Check again in some seconds. If this " +
+      "warning: Node b is up, but does not answer at http://10.0.0.2:8400: timed out | Check again in a few seconds. If this " +
         "stays, set its --advertise-api to a URL that works from here. The streams that it leads were not checked",
     ],
   },
@@ -331,7 +331,7 @@ const cases: readonly Case[] = [
     name: "a node that starts can't be asked, and others know why",
     nodes: { b: { health: ServerHealth.STARTING, healthReason: "3 of 9 streams are read", stateSince: ago(5) } },
     unreached: [{ id: "b", url: "http://10.0.0.2:8400", why: "the node starts", isRefused: false }],
-    said: ["warning: Node b is starting: 3 of 9 streams are read | Check again in some seconds"],
+    said: ["warning: Node b is starting: 3 of 9 streams are read | Check again in a few seconds"],
   },
   {
     name: "a node that has been starting for too long",
@@ -342,7 +342,7 @@ const cases: readonly Case[] = [
     name: "a restored stream whose new copy has come as far as the restore",
     cluster: { leaderless: 1n, leaderlessStreams: [{ name: "s", voters: [""] }] },
     said: [
-      "problem: 1 stream has no leader and can't be appended to: s | Check again in some seconds. If this stays, the nodes that have " +
+      "problem: 1 stream has no leader and can't be appended to: s | Check again in a few seconds. If this persists, the nodes that have " +
         "these streams can't reach each other",
     ],
   },
@@ -352,7 +352,7 @@ const cases: readonly Case[] = [
     said: [
       "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies is on nodes that are down or lost their " +
         "data: a, b | If these nodes have just joined, check again in a minute. Start these nodes with their data. If the disks are " +
-        'lost for good, run "tailrace cluster recover a b" to see what is lost',
+        'permanently lost, run "tailrace cluster recover a b" to see what is lost',
     ],
   },
   {
@@ -363,7 +363,7 @@ const cases: readonly Case[] = [
     },
     said: [
       "problem: 1 stream has no leader and can't be appended to: s. A majority of its copies is on nodes that " +
-        "are down or lost their data: c, x | Start these nodes with their data. If the disks are lost for good, " +
+        "are down or lost their data: c, x | Start these nodes with their data. If the disks are permanently lost, " +
         'run "tailrace cluster recover c x" to see what is lost',
     ],
   },

@@ -118,8 +118,8 @@ function quorum(overview: Picture, nowMs: number): Finding[] {
           `The cluster has no majority: ${up} of ${voters.length} voters ${up === 1 ? "is" : "are"} up, and ${needed} are needed. ` +
           `Missing: ${which.join(", ")}`,
         todo:
-          "Start them with their data folders. If a majority of the disks is lost for good, stop the other nodes, and run " +
-          '"tailrace repair DIR --alone" on the data folder that has the most: see "A majority is lost" in docs/cluster.md',
+          "Start them with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
+          '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster.md',
       },
     ];
   }
@@ -129,7 +129,7 @@ function quorum(overview: Picture, nowMs: number): Finding[] {
     {
       severity: "problem",
       what,
-      todo: "Check again in some seconds. If this stays, they can't reach each other's peer ports",
+      todo: "Check again in a few seconds. If this persists, they can't reach each other's peer ports",
     },
   ];
 }
@@ -177,18 +177,19 @@ function leaderless(overview: Picture): Finding[] {
   if (mayBeTemporary && removed.length > 0) {
     const why = `The only copy may be on a node that was removed and is down: ${listed(removed)}`;
     const todo =
-      "Keep its data folder, whatever HOLDS says. If this stays, start it with its data, and stop it when it holds no stream. " +
-      `If its disk is lost for good, run "tailrace cluster recover ${removed.join(" ")}" to see what is lost`;
+      "Keep its data folder, even if HOLDS is 0. If this persists, start it with its data, and stop it when it holds no stream. " +
+      `If its disk is permanently lost, run "tailrace cluster recover ${removed.join(" ")}" to see what is lost`;
     return [{ severity: "problem", what: `${what}: ${names}. ${why}`, todo }];
   }
   if (mayBeTemporary) {
-    const todo = "Check again in some seconds. If this stays, the nodes that have these streams can't reach each other";
+    const todo =
+      "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other";
     return [{ severity: "problem", what: `${what}: ${names}`, todo }];
   }
   const why = `A majority of ${count === 1n ? "its" : "their"} copies is on nodes that are down or lost their data: ${listed(missing)}`;
   const wait = missing.every((id) => up.has(id)) ? "If these nodes have just joined, check again in a minute. " : "";
   const todo = hasLeader(overview)
-    ? `${wait}Start these nodes with their data. If the disks are lost for good, ` +
+    ? `${wait}Start these nodes with their data. If the disks are permanently lost, ` +
       `run "tailrace cluster recover ${missing.join(" ")}" to see what is lost`
     : "Start these nodes with their data. Streams can be recovered without them once the cluster has a leader";
   return [{ severity: "problem", what: `${what}: ${names}. ${why}`, todo }];
@@ -200,7 +201,7 @@ function health({ id, health: kind, healthReason: why, stateSince }: Server, now
       return [{ severity: "problem", what: `Node ${id} is degraded: ${why}`, todo: "See the log of that node" }];
     case ServerHealth.STARTING: {
       const isLate = stateSince !== undefined && nowMs - toMicros(stateSince, "state_since") / 1000 > startMaxMs;
-      const todo = isLate ? "See the log of that node" : "Check again in some seconds";
+      const todo = isLate ? "See the log of that node" : "Check again in a few seconds";
       return [{ severity: isLate ? "problem" : "warning", what: `Node ${id} is starting: ${why}`, todo }];
     }
     case ServerHealth.STOPPING:
@@ -232,7 +233,7 @@ function dead(overview: Picture, server: Server, nowMs: number): Finding[] {
   const todo =
     forMs < deadLongMs
       ? startAgain
-      : `Start it again. If it is gone for good, run "tailrace cluster remove ${id}" and add another node`;
+      : `Start it again. If it is permanently gone, run "tailrace cluster remove ${id}" and add another node`;
   return [{ severity: "warning", what, todo }];
 }
 
@@ -252,7 +253,7 @@ function lagging(overview: Picture, { id, lag }: Server): Finding[] {
   const { ms = 0n, batches = 0n, bytes, stream, streams, reason } = lag;
   if (lag.batches === undefined && reason === LagReason.UNSPECIFIED) {
     const more = streams > 1n ? `, and is behind in ${counted(streams - 1n, "other stream")}` : "";
-    const todo = "Check again in a while. If the copy never begins, see its log: it must reach the leader's peer port";
+    const todo = "Check again in a while. If the copy never starts, see its log: it must reach the leader's peer port";
     return [{ severity: "warning", what: `Node ${id} is getting a copy of ${stream}${more}`, todo }];
   }
   if (ms < lagMaxMs && batches < lagMaxBatches && reason !== LagReason.NOT_FOLLOWING) return [];
@@ -293,7 +294,7 @@ function underReplicated({ cluster }: Picture): Finding[] {
     {
       severity: "warning",
       what: `${counted(count, "stream")} ${lack}: ${listed(names, Number(count))}`,
-      todo: "Replicas are added automatically while the voters are up. Until then, stop no node: a lost disk may lose records",
+      todo: "Replicas are added automatically while the voters are up. Until then, don't stop any node: losing a disk may lose records",
     },
   ];
 }
@@ -305,12 +306,12 @@ function voterCount(overview: Picture): Finding[] {
     (server) => server.role === ServerRole.VOTER && !server.isVoter && isUp(overview, server),
   );
   const [next] = spare;
-  const add = next ? `Run "tailrace cluster add ${next.id}"` : "Start another node with --seeds that name these";
+  const add = next ? `Run "tailrace cluster add ${next.id}"` : "Start another node with these nodes in --seeds";
   if (voters.length % 2 === 0 && voters.length > 0) {
     const what =
       voters.length === 2
         ? "There are two voters: while one of them is down, nothing can be appended"
-        : `There are ${voters.length} voters: the cluster survives no more lost nodes than with ${voters.length - 1}`;
+        : `There are ${voters.length} voters: the cluster survives no more failures than with ${voters.length - 1}`;
     const remove = voters.length === 2 ? "" : ', or remove a voter with "tailrace cluster remove"';
     return [{ severity: "warning", what, todo: `${add}${remove}` }];
   }
@@ -344,14 +345,14 @@ function idle(overview: Picture, server: Server): Finding[] {
   const enough = BigInt(overview.cluster.voters.length);
   if (!isIdle || overview.cluster.streams < enough || enough === 1n) return [];
   const what = `Node ${server.id} holds no stream, though there are ${overview.cluster.streams}`;
-  return [{ severity: "warning", what, todo: "Check again in some seconds: streams are moved there automatically" }];
+  return [{ severity: "warning", what, todo: "Check again in a few seconds: streams are moved there automatically" }];
 }
 
 function copied({ servers }: Picture, { id, copyAddress }: Server): Finding[] {
   // With a new disk id, the copy has become a separate node.
   if (copyAddress === "" || servers.some((server) => server.peerAddress === copyAddress && server.id !== id)) return [];
   const what = `The node at ${copyAddress} was started on a copy of the data folder of node ${id}, and stays out of the cluster`;
-  return [{ severity: "warning", what, todo: "Its log and its /readyz say how to go on" }];
+  return [{ severity: "warning", what, todo: "See its log or its /readyz for what to do" }];
 }
 
 function unreached(overview: Picture): Finding[] {
@@ -367,7 +368,8 @@ function unreached(overview: Picture): Finding[] {
     }
     const advice = `Set its --advertise-api to a URL that works from here. ${unchecked}`;
     // No answer in time can also mean that the node, or this machine, is overloaded.
-    const todo = isHeard && isRefused ? advice : `Check again in some seconds. If this stays, ${lowerFirst(advice)}`;
+    const todo =
+      isHeard && isRefused ? advice : `Check again in a few seconds. If this persists, ${lowerFirst(advice)}`;
     return [{ severity: "warning", what, todo }];
   });
 }

@@ -38,34 +38,34 @@ export function recoveryJson(streams: readonly RecoveredStream[]): string {
 }
 
 function stateOf({ recovered, missingNodeIds }: RecoveredStream, isDone: boolean): string {
-  if (recovered) return "takes appends";
-  if (missingNodeIds.length > 0) return `waits for ${missingNodeIds.join(", ")}`;
-  return isDone ? "not done yet" : "takes no appends";
+  if (recovered) return "accepts appends";
+  if (missingNodeIds.length > 0) return `waiting for ${missingNodeIds.join(", ")}`;
+  return isDone ? "not done yet" : "accepts no appends";
 }
 
 function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly string[], isDone: boolean): string {
   const lines: string[] = [];
   const isAnyEmpty = streams.some(({ nodeId, missingNodeIds }) => nodeId === "" && missingNodeIds.length === 0);
-  if (isAnyEmpty) lines.push(`A stream without a copy ${isDone ? "has begun" : "would begin"} again, empty.`);
+  if (isAnyEmpty) lines.push(`A stream without a copy ${isDone ? "has started" : "would start"} again, empty.`);
   const missing = [...new Set(streams.flatMap(({ missingNodeIds }) => missingNodeIds))].sort().join(", ");
   if (missing !== "") {
     lines.push(`Start ${missing}: the records may be there. If their disks are lost, too, name them as well.`);
   }
   if (!isDone) {
     lines.push(
-      `Nothing was changed. If the disks of ${lostNodes.join(", ")} are lost for good, run this again with --accept-loss.`,
+      `Nothing was changed. If the disks of ${lostNodes.join(", ")} are permanently lost, run this again with --accept-loss.`,
       "If a disk still exists, start its node with it instead: nothing is lost then.",
     );
   } else if (streams.some(({ recovered, missingNodeIds }) => !recovered && missingNodeIds.length === 0)) {
-    lines.push("Not all streams take appends yet. Run the command again in some seconds.");
+    lines.push("Not all streams accept appends yet. Run the command again in a few seconds.");
   } else if (missing === "") {
     lines.push(
-      "Streams with several replicas are copied to other nodes now. See tailrace cluster status for how far they are.",
+      "Streams with several replicas are now being copied to other nodes. See tailrace cluster status for the progress.",
     );
   }
   if (isDone) {
     lines.push(
-      "Consumers that were further would skip new records: set their cursors and groups back. See tailrace cursors ls and tailrace groups ls.",
+      "Consumers that had read past the new end would skip new records: reset their cursors and groups. See tailrace cursors ls and tailrace groups ls.",
     );
   }
   return lines.join("\n");

@@ -31,7 +31,7 @@ export async function spoilMeta(cluster: Cluster, node: ClusterNode, spoil: (fil
   await node.ready();
   assert.match(
     node.output,
-    /The list of streams is corrupt on this node: groups.0.\S+ .*It is copied again from another node/,
+    /The list of streams is corrupt on this node: groups.0.\S+ .*Copying it again from another node/,
   );
   const metrics = await (await fetch(`${node.url}/metrics`)).text();
   assert.match(metrics, /^tailrace_replicas_renewed_total 1$/m);

@@ -37,7 +37,7 @@ export async function recoverStreams(
     const { answers, unsure } = await askAll(context, lostNodes);
     return { answers, found: lostMajorities({ streams: context.streams.stored(), lostNodes, answers, unsure }) };
   };
-  // Right after a start, gossip doesn't know all nodes yet: one that is up must not count as lost.
+  // Right after a start, gossip doesn't know all nodes yet: a live node must not count as lost.
   const isKnown = (node: NodeId) => context.members().some(({ id, state }) => id === node && state !== "suspect");
   await context.until(() => lostNodes.every(isKnown), gossipMaxMs);
   let seen = await scan();

@@ -81,7 +81,7 @@ function cannotRemove(node: NodeId): string {
 async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
   const placed = [...context.streams.stored()].filter(({ nodes, isDeleting }) => nodes.includes(node) && !isDeleting);
   const holders = [...new Set(placed.flatMap(({ nodes }) => nodes))];
-  // Gossip needs some seconds to notice that a node is down.
+  // Gossip needs a few seconds to notice that a node is down.
   const isServing = async (holder: NodeId) =>
     holder === context.self || (await context.askHealthOf(holder)) !== undefined;
   const serving = await Promise.all(holders.map(isServing));

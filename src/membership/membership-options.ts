@@ -25,7 +25,7 @@ export interface MembershipSettings {
 
 export interface MembershipOptions {
   readonly nodeId: NodeId;
-  /** Hexadecimal. */
+  /** As hexadecimal digits. */
   readonly diskId: string;
   /** The cluster that the data folder belongs to, if any. */
   readonly clusterId?: string;

@@ -19,7 +19,7 @@ import type { ClusterBirth } from "./types.ts";
 
 /** The cluster that a data folder belongs to. */
 export interface FolderCluster {
-  /** Hexadecimal. */
+  /** As hexadecimal digits. */
   readonly clusterId: string;
   /**
    * The first batch of `_meta` for a joining node. `_meta` is never trimmed, but after an offline repair it starts

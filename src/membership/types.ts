@@ -73,7 +73,7 @@ export interface GreetAnswer {
 
 /** States that a process was started on a data folder with this disk id. */
 export interface DiskClaim {
-  /** Hexadecimal. */
+  /** As hexadecimal digits. */
   readonly disk: string;
   /** The instance of that process. */
   readonly instance: string;

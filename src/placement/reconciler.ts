@@ -379,7 +379,7 @@ export class Reconciler {
     const { clock, driver, streams } = this.#options;
     const meta = driver.core.group(metaGroup);
     const nodes = new Set([...placement, ...(meta?.log.voters ?? []).map(nodeOf)]);
-    // The log of a new, wiped or long absent node may name only voters that are gone for good.
+    // The log of a new, wiped or long absent node may name only voters that are permanently gone.
     if (g.group === metaGroup) for (const node of this.#upVoters) nodes.add(node);
     // A removed node has the only copy of a stream until that has moved.
     for (const node of streams.chosenVoters.removed) if (this.#upNodes.has(node)) nodes.add(node);

@@ -324,7 +324,7 @@ const cases: readonly Case[] = [
     unreached: [{ id: "b", url: "http://10.0.0.2:8400", why: "timed out", isRefused: false }],
     said: [
       "warning: Node b is up, but does not answer at http://10.0.0.2:8400: timed out | Check again in a few seconds. If this " +
-        "stays, set its --advertise-api to a URL that works from here. The streams that it leads were not checked",
+        "persists, set its --advertise-api to a URL that works from here. The streams that it leads were not checked",
     ],
   },
   {

@@ -28,10 +28,7 @@ export interface LogContext extends SegmentContext {
   readonly hash: Hash;
   readonly settings: LogSettings;
   readonly handles: FileHandles;
-  /**
-   * Limits concurrent flushes. The runtimes have few threads for files, and more flushes would delay the journal's
-   * syncs.
-   */
+  /** Limits concurrent flushes. Runtimes have few I/O threads, and more flushes would delay journal syncs. */
   readonly flushSlots: Slots;
   readonly folderSyncs: FolderSyncs;
   readonly journal: Journal;

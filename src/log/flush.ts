@@ -245,9 +245,7 @@ export class Flusher {
     }
   }
 
-  /**
-   * Waits until earlier flushes have been synced. Returns false if one failed, in which case this flush must not sync.
-   */
+  /** Waits until earlier flushes are synced. Returns false if one failed: this flush must not sync then. */
   async #waitToSync(before: readonly Flush[], slot: Slot): Promise<boolean> {
     // rule one-sync-at-a-time: a failed sync of a file must be known before the next one begins
     if (this.#unsettled(before).length > 0) {

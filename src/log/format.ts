@@ -194,9 +194,7 @@ export const indexFile = {
   controlBytes: 8,
 } as const;
 
-/**
- * The journal's index: a header, an entry for each journal file, then the unflushed batches of each log that has any.
- */
+/** The journal's index: a header, an entry per journal file, then each log's unflushed batches, if any. */
 export const journalIndexFile = {
   /** File name within the journal's folder. */
   name: "unflushed.index",

@@ -131,10 +131,7 @@ export class FrameArena {
     this.#slackEnd = this.#head + bytes;
   }
 
-  /**
-   * A view of the bytes at a logical position, valid until the next `await`; `undefined` if they are no longer in
-   * memory.
-   */
+  /** A view of the bytes at a logical position, valid until the next `await`; `undefined` if overwritten. */
   bytesAt(position: number, length: number): Uint8Array | undefined {
     // The readable window is two frames smaller than the capacity: the frame being built, and one whose part in the
     // slack may be overwritten.

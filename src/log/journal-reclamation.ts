@@ -59,10 +59,7 @@ export class JournalReclamation {
     this.#context = context;
   }
 
-  /**
-   * Called after each frame. Begins a reclamation if half of the journal is used, or continues the current one at its
-   * pace.
-   */
+  /** Called after each frame. Begins a reclamation once half of the journal is used, or paces the current one. */
   step(): void {
     const { journal, settings, clock } = this.#context;
     if (this.#stopped) return;
@@ -88,10 +85,7 @@ export class JournalReclamation {
     }
   }
 
-  /**
-   * The unflushed batches of corrupt logs can't go to a segment. They are relocated within the journal, using its
-   * reserved space.
-   */
+  /** Relocates the unflushed batches of corrupt logs, which can't be flushed. Uses the reserved space. */
   async #relocateCorrupt(slot: number): Promise<void> {
     const { journal, settings, writeFlushedPosition, hash } = this.#context;
     const corrupt = this.#pinning(slot).filter(({ state }) => state.corruption !== undefined);

@@ -191,9 +191,7 @@ export class Journal {
     return this.#arena.bytesAt(file.logicalPosition + position, length);
   }
 
-  /**
-   * A copy of bytes, from memory or from the file. The file isn't reused as long as the caller's batches are unflushed.
-   */
+  /** Copies bytes from memory or from the file, which isn't reused while the caller's batches are unflushed. */
   async read(ringPosition: number, length: number): Promise<Uint8Array> {
     return this.bytesAt(ringPosition, length)?.slice() ?? (await this.#ring.read(ringPosition, length));
   }
@@ -207,10 +205,7 @@ export class Journal {
     if (this.#failure) throw this.#failure;
   }
 
-  /**
-   * Waits until everything is written. If `isClean`, also writes the frame that records a clean stop, and returns its
-   * location.
-   */
+  /** Finishes all writes. If `isClean`, also writes the clean-stop frame and returns its location. */
   async close({ isClean }: { isClean: boolean }): Promise<StoppedJournal | undefined> {
     await this.idle();
     this.#stopped = true;
@@ -415,10 +410,7 @@ export class Journal {
     return roundUp(frameHeader.bytes + this.#context.host.snapshotBytes(), frameHeader.border);
   }
 
-  /**
-   * Startup records use reserved space. Continues in the next file if possible, so that repeated starts don't use it
-   * up.
-   */
+  /** Moves to the next file if possible, so that repeated starts don't use up the reserved space. */
   async #restoreRoom(): Promise<void> {
     if (this.#ring.freeFile || this.#ring.room(this.#context.settings.reservedBytes) >= frameHeader.border) return;
     try {

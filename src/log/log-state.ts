@@ -34,9 +34,7 @@ export interface LogState {
    * index is known again.
    */
   commit: { index: number; offset: number };
-  /**
-   * The highest commit index that was recorded or set. It may be above `commit` while the offset there is being read.
-   */
+  /** The highest commit index recorded or set. It may be above `commit` while the offset there is being read. */
   committed: number;
   /** Why appends are rejected. Reads end at the corrupt batch. */
   corruption: string | undefined;

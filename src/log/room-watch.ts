@@ -72,9 +72,7 @@ export class RoomWatch {
     this.#newestRejection = { error, atMs: this.#clock.monotonicMs() };
   }
 
-  /**
-   * Why some or all appends are rejected now. Without free inodes, for example, only those that need a new file fail.
-   */
+  /** Why some or all appends are rejected now. Without free inodes, only those that need a new file fail. */
   lack(unflushedBytes: number): NoRoomError | undefined {
     const rejection = this.rejection(unflushedBytes);
     if (rejection) return rejection;

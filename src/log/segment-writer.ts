@@ -9,9 +9,7 @@ import type { FlushContents } from "./flush-contents.ts";
 import type { LogState } from "./log-state.ts";
 import type { Segments } from "./segments.ts";
 
-/**
- * Writes the segment files of one log. Two flushes may write to a segment at a time, but only one may begin a segment.
- */
+/** Writes the segment files of one log. Two flushes may write at a time, but only one may begin a segment. */
 export class SegmentWriter {
   readonly #log: LogState;
   readonly #segments: Segments;

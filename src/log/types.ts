@@ -52,9 +52,7 @@ export interface HardState {
   /** A higher term, or the first vote in the current one. */
   readonly vote?: Vote;
   readonly floor?: Floor;
-  /**
-   * The group's voters, opaque to the log, at most 512 bytes. Saved when a truncation restores an earlier voter set.
-   */
+  /** The group's voters: opaque to the log, at most 512 bytes. Saved when a truncation restores an earlier set. */
   readonly note?: Uint8Array;
 }
 
@@ -189,10 +187,7 @@ export interface GroupLog {
   readonly note: Uint8Array;
   /** Bytes of all batches, headers included, in segments and in the journal. */
   readonly storedBytes: number;
-  /**
-   * Describes the corruption in the log's files, if any. A corrupt log rejects appends, and reads stop at the corrupt
-   * batch.
-   */
+  /** Describes the log's corruption, if any. A corrupt log rejects appends, and reads stop at the corrupt batch. */
   readonly corruption: string | undefined;
   /** Attaches the state machine. Without one, the log accepts every proposal, and its checkpoints are empty. */
   attach(machine: StateMachine): void;
@@ -217,10 +212,7 @@ export interface GroupLog {
    * @throws {TailraceError} As `append`.
    */
   appendStored(batch: VerifiedBatch, options?: StoredAppendOptions): Promise<AppendedBatch>;
-  /**
-   * Resolves when the batch at `index` is durable. The batch must have its position already. Rejects with the error of
-   * its append.
-   */
+  /** Resolves when the batch at `index`, which must have its position, is durable. Rejects if its append does. */
   whenDurable(index: number): Promise<void>;
   /**
    * Resolves when the state is durable and applied.
@@ -277,10 +269,7 @@ export interface GroupLog {
   truncateSuffix(index: number, note?: Uint8Array): Promise<void>;
   /** Index of the newest checkpoint that begins a synced segment at or below `offset`; the base if there is none. */
   segmentBelow(offset: number): Promise<number>;
-  /**
-   * All segments from the base on. Batches that are only in the journal count towards the segment they will be flushed
-   * to.
-   */
+  /** All segments from the base on. Unflushed batches count towards the segment they will be flushed to. */
   segmentSizes(): SegmentSize[];
   /**
    * Moves the base to a committed checkpoint, and removes the segments below it. Flushes first if that segment is only

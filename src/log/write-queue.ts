@@ -147,9 +147,7 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#closedBy = undefined;
   }
 
-  /**
-   * Rejects all appends after a permanent disk failure. Whether batches that were being written are durable is unknown.
-   */
+  /** Rejects all appends after a permanent disk failure. Those being written may or may not be durable. */
   fail(error: Error): void {
     this.#rejectWaiters(error);
     this.#reject(this.#takeAll(), error);

@@ -227,9 +227,7 @@ export class ClusterReplicas implements Replicas {
     return firstVotersOf(creation).some(({ diskId }) => sameBytes(diskId, this.#options.folder.diskId));
   }
 
-  /**
-   * The log of a sole voter is the only copy, so it is never rebuilt. The same holds while a stream has only one node.
-   */
+  /** A log that is the only copy is never rebuilt: that of a sole voter, or of a stream with only one node. */
   #needsRebuild({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const log = this.#options.folder.log(id);
     const isLeaving = this.#leaving.has(id) || this.#removing.has(id);
@@ -342,9 +340,7 @@ export class ClusterReplicas implements Replicas {
     this.#options.driver.feed({ kind: "known", below });
   }
 
-  /**
-   * Reports bugs only. A corrupt or closing log just stays out of replication, and the data folder reports disk errors.
-   */
+  /** Reports bugs only. A corrupt or closing log stays out of replication, and the folder reports disk errors. */
   #unexpected(error: unknown): void {
     if (error instanceof TailraceError || error instanceof DiskError || error instanceof NoRoomError) return;
     this.#options.driver.broken(error);

@@ -328,9 +328,7 @@ export class RaftDriver {
     });
   }
 
-  /**
-   * Reports a log's durable end to the core, except during a truncation or replacement, when it refers to the old log.
-   */
+  /** Reports a log's durable end to the core, unless a running truncation or replacement makes it stale. */
   #durable(group: number): void {
     const replica = this.#groups.get(group);
     const state = this.core.group(group);

@@ -45,9 +45,7 @@ export class ClosedError extends Error {
   }
 }
 
-/**
- * Whether a request failed because leadership changed or the group was closed, rather than because of a local error.
- */
+/** Whether a request failed because of a leader change or a closed group, rather than a local error. */
 export function isLeadershipError(error: unknown): boolean {
   return [NotLeaderError, OutcomeUnknownError, RejectedError, ClosedError].some((kind) => error instanceof kind);
 }

@@ -65,15 +65,11 @@ export interface HeldBatches {
 export class ReplicaGroup implements StateMachine, Consensus {
   readonly self: ReplicaId;
   readonly log: GroupLog;
-  /**
-   * Number of truncations and replacements in progress. Until they finish, the log's positions refer to the old log.
-   */
+  /** Number of running truncations and replacements. Until they finish, log positions refer to the old log. */
   changing = 0;
   /** Batches that arrived in the meantime, in order. */
   readonly held: HeldBatches[] = [];
-  /**
-   * Called when the other voters couldn't repair the log. The repair is retried unless the callback closes the group.
-   */
+  /** Called when the other voters couldn't repair the log. The repair is retried unless this closes the group. */
   repairFailed: (failed: FailedRepair) => void = () => {};
   /** Undefined while only the core uses the group. */
   #replica: ReplicaMachine | undefined;
@@ -345,10 +341,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     for (const listener of [...this.#listeners]) listener();
   }
 
-  /**
-   * Calls `listener` when the role may have changed, and when the group has ended, until the returned function is
-   * called.
-   */
+  /** Calls `listener` when the role may have changed or the group ends, until the returned function is called. */
   onRole(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);

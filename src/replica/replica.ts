@@ -321,10 +321,7 @@ export class Replica implements ReplicaMachine {
     return new RejectedError(`no segment begins at index ${baseIndex} any more`);
   }
 
-  /**
-   * Derives the segment limits from the latest settings. Only a leader rolls segments, and never after the log is
-   * closed.
-   */
+  /** Sets the segment limits from the latest settings. Only a leader rolls segments, and never in a closed log. */
   #limitSegments(): void {
     const mayBegin = this.#loadedTerm !== undefined && this.#loader.closedAt === undefined;
     const settings = mayBegin ? this.#machine.settings : undefined;

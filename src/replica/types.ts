@@ -42,9 +42,7 @@ export interface GroupMachine {
   truncate(index: number): void;
   committed(index: number): void;
   snapshot(at: LogPosition): GroupState;
-  /**
-   * Restores a checkpoint's producers, which only a leader needs. `addProduced` follows for each later producer batch.
-   */
+  /** Restores a checkpoint's producers, which only a leader needs. `addProduced` follows for later batches. */
   restoreProducers(producers: readonly StoredProducer[]): void;
   addProduced(batch: BatchHeader): void;
   /** This replica has stopped leading. */
@@ -134,15 +132,11 @@ export interface Replicas {
   readonly isStandalone: boolean;
   /** Groups that have a log on this node. */
   groups(): Iterable<number>;
-  /**
-   * Rebuilds those of the streams' logs that are corrupt and have replicas on other nodes. The logs must not be open.
-   */
+  /** Rebuilds the corrupt logs of these streams, if other nodes have replicas. The logs must not be open. */
   prepare(streams: Iterable<StoredStream>): Promise<void>;
   /** Whether a group has a log on this node, in any state. */
   isHere(group: number): boolean;
-  /**
-   * Opens a group's local log. Returns undefined if it can't be opened now, for example until `prepare` has rebuilt it.
-   */
+  /** Opens a group's local log. Undefined if that is not possible now, for example until `prepare` rebuilds it. */
   open(stream: Pick<StoredStream, "id" | "nodes">, machine: GroupMachine): Replica | undefined;
   /** Chooses the voters of a new stream. */
   describeNew(state: GroupState, startOffset: number): NewStream;

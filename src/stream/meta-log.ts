@@ -152,10 +152,7 @@ class MetaMachine implements GroupMachine {
     return this.state.settings;
   }
 
-  /**
-   * If the log was replaced, the individual changes are lost, so the listener gets the differences between the two
-   * states.
-   */
+  /** A replaced log lacks the individual changes, so the listener gets the differences between the two states. */
   restore({ name, settings, logStart, fence, catalogue }: CheckpointState, index: number): void {
     if (catalogue === undefined)
       throw unreadable(`its checkpoint at index ${index} has no catalogue that this version can read`);

@@ -168,9 +168,7 @@ export class Producers {
     this.#node.count(this, this.#recent);
   }
 
-  /**
-   * Keeps only the last batch of each producer, unless a change may still be undone. Returns how many others are kept.
-   */
+  /** Keeps only each producer's last batch, unless a change may still be undone. Returns how many others remain. */
   dropRecent(): number {
     if (!this.#undo.isEmpty) return this.#recent;
     for (const { batches } of this.#known.values()) batches.splice(0, batches.length - 1);
@@ -230,9 +228,7 @@ export class Producers {
     });
   }
 
-  /**
-   * Keys of producers whose last batch is from before `sinceMicros`, and of the least recently used beyond the limit.
-   */
+  /** Keys of the producers idle since before `sinceMicros`, and of the least recently used beyond the limit. */
   #outdated(sinceMicros: number): string[] {
     const outdated: string[] = [];
     const kept: [string, ProducerState][] = [];

@@ -99,10 +99,7 @@ export class StreamAppends {
     return error.reason === "disk_full" || (error.reason === "limit" && error.facts.retryAfterMs === undefined);
   }
 
-  /**
-   * Answers a rejected append that may be a duplicate. The log checks it in order, without its records, and never
-   * stores it.
-   */
+  /** Answers a rejected append that may be a duplicate. The log checks it in order, but never stores it. */
   async #checkDuplicate(rejection: TailraceError, options: AppendOptions, number: number): Promise<AppendAnswer> {
     const { limits } = this.#log.context;
     try {

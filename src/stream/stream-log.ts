@@ -63,10 +63,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   #lastOffsets = noOffsets;
   #phase: "normal" | "deleting" | "deleted" = "normal";
 
-  /**
-   * @param state The state at the beginning of its log. If undefined, it comes from the stream's entry in the
-   * catalogue.
-   */
+  /** @param state The state at the beginning of the log. Defaults to that in the stream's catalogue entry. */
   constructor(stored: StoredStream, state: GroupState | undefined, context: StreamContext) {
     this.#stored = stored;
     if (stored.isDeleting) this.#phase = "deleting";
@@ -97,9 +94,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#stored.id === metaGroup;
   }
 
-  /**
-   * First readable offset. Never below the base, because a replaced log may lack the trim batch that moved its base.
-   */
+  /** First readable offset. Never below the base: a replaced log may lack the trim batch that moved its base. */
   get logStart(): number {
     return Math.max(this.machine.facts.logStart, this.#replica?.base.offset ?? 0);
   }

@@ -166,9 +166,7 @@ export interface Stream {
   update(settings: Partial<StreamSettings>, expectedVersion?: number): Promise<void>;
   /** Resolves when the log start and settings are known. */
   ready(): Promise<void>;
-  /**
-   * Resolves once this node has everything that any node acknowledged before the call: the next read is linearizable.
-   */
+  /** Resolves once this node has everything acknowledged before the call, so the next read is linearizable. */
   confirm(): Promise<void>;
   /** Reads committed batches without waiting for new ones. Throws `below_log_start` and `past_end`. */
   read(request: ReadRequest): Promise<ReadResult>;
@@ -237,10 +235,7 @@ export interface Client {
 
 /** All streams of a node. System streams can only be read. */
 export interface Streams<S = Stream> {
-  /**
-   * Throws `stream_not_found`, or `stream_replaced` if the name now belongs to a stream with another id than
-   * `streamId`.
-   */
+  /** Throws `stream_not_found`, or `stream_replaced` if the name now belongs to another id than `streamId`. */
   get(name: string, streamId?: number, client?: Client): S;
   /**
    * Like `get`, but its errors hold for the whole cluster. It may return a stream whose deletion this node hasn't seen
@@ -270,7 +265,5 @@ export interface Streams<S = Stream> {
   onChange(listener: CatalogueListener): () => void;
 }
 
-/**
- * Receives stream changes in order, once `list` reflects them. A change of the policy, tokens or voters has no events.
- */
+/** Receives stream changes in order, once `list` reflects them. Policy, token and voter changes have no events. */
 export type CatalogueListener = (events: readonly CatalogueEvent[]) => void;

@@ -48,7 +48,7 @@ const rights: Policy = {
     { subject, allow: ["observe"], streams: [] },
   ]),
 };
-/** The same without the rights on one stream, and on the cluster. */
+/** The same policy without the permissions on one stream and on the cluster. */
 const fewer: Policy = {
   roles: new Map(),
   rules: subjects.map((subject) => ({ subject, allow: ["append", "read"], streams: ["kept"] })),
@@ -118,7 +118,7 @@ describe("a block of one certificate ends its calls, and no others of its subjec
   }
 });
 
-test("a client shows its renewed certificate after the old one was rejected", { timeout: 30_000 }, async () => {
+test("a client presents its renewed certificate after the old one was rejected", { timeout: 30_000 }, async () => {
   node.permissions.use(rights);
   let { tls } = await known.certificate("a");
   const { serialNumber } = new X509Certificate(String(tls.cert));
@@ -134,7 +134,7 @@ test("a client shows its renewed certificate after the old one was rejected", { 
   const transport = createGrpcTransport({ baseUrl: node.url, sessionManager });
   const list = async () => await createClient(transport).streams.listStreams({});
   await list();
-  // On Deno, each connection closes after its first answer.
+  // On Deno, each connection closes after its first response.
   assert.deepEqual(await overHttp1(), [200, "Deno" in globalThis ? "close" : "keep-alive"]);
 
   tls = (await known.certificate("a")).tls;
@@ -203,7 +203,7 @@ test("a read that waits for records ends when the policy forbids it", { timeout:
   caller.close();
 });
 
-test("a read that waits in another server gets nothing that the policy forbids meanwhile", {
+test("a read that waits in a host server gets nothing that the policy forbids meanwhile", {
   timeout: 30_000,
 }, async () => {
   node.permissions.use(rights);
@@ -221,7 +221,7 @@ test("a read that waits in another server gets nothing that the policy forbids m
   assert.equal(await reading, 403);
 });
 
-test("the first policy of a node that anybody may call ends the calls of strangers", { timeout: 30_000 }, async () => {
+test("the first policy of an open node ends anonymous calls", { timeout: 30_000 }, async () => {
   const permissions = new Permissions();
   const open = await startTestNode({ tls: known.server, permissions });
   await open.streams.getForAppend("kept");
@@ -237,7 +237,7 @@ test("the first policy of a node that anybody may call ends the calls of strange
   await open.close();
 });
 
-test("requests that began before the first policy have the rights of strangers afterwards", {
+test("requests that began before the first policy have anonymous permissions afterwards", {
   timeout: 30_000,
 }, async () => {
   const permissions = new Permissions();
@@ -415,16 +415,16 @@ describe("an open call outlives its token", () => {
   });
   after(() => renewing.close());
 
-  /** A token that expires after so many lifetimes. */
+  /** A token that expires after this many lifetimes. */
   const tokenFor = (sub: string, lifetimes: number, claims = {}) =>
     known.token(sub, { exp: Math.floor(clock.nowMicros() / 1e6) + lifetimes * lifetimeS, ...claims });
-  /** Shows it as docs/security.md advises, from a page of another origin. */
+  /** Presents the token as docs/security.md advises, from a page of another origin. */
   const show = async ({ tls, headers }: Credential) => {
     const request = { method: "GET", path: "/v1/streams?page_size=1" };
     assert.equal((await ask(renewing.url, request, { tls, headers: { ...headers, ...page } })).status, 200);
   };
 
-  test("while its client shows later ones in other requests", { timeout: 60_000 }, async () => {
+  test("while its client presents newer ones in other requests", { timeout: 60_000 }, async () => {
     const token = await tokenFor("a", 1);
     const cookie = `__Host-tailrace=${token.headers["authorization"]?.slice("Bearer ".length)}`;
     const session = { tls: token.tls, headers: { cookie, "sec-fetch-site": "same-origin" } };
@@ -448,7 +448,7 @@ describe("an open call outlives its token", () => {
     for (const caller of callers) caller.close();
   });
 
-  /** The node gathers its questions to the others for a moment. */
+  /** Waits until the node has sent its batched queries to its peers. */
   const settled = async <T>(work: () => Promise<T>): Promise<T> => {
     const { started } = clock;
     const outcome = work();
@@ -457,7 +457,7 @@ describe("an open call outlives its token", () => {
     return await outcome;
   };
 
-  test("before its first request only if its client has shown a later one to another node", {
+  test("before its first request only if its client has presented a newer one to another node", {
     timeout: 60_000,
   }, async () => {
     const { tls, headers } = await tokenFor("short", 1);
@@ -475,7 +475,7 @@ describe("an open call outlives its token", () => {
     renewals.askOthers = askOthers;
   });
 
-  test("but not while it waits for records in another server", { timeout: 60_000 }, async () => {
+  test("but not while it waits for records in a host server", { timeout: 60_000 }, async () => {
     const stream = await renewing.streams.getForAppend("kept");
     const { headers } = await tokenFor("a", 1);
     const read = async (waitMs: number) => {
@@ -492,7 +492,7 @@ describe("an open call outlives its token", () => {
     assert.equal(await reading, 401);
   });
 
-  test("with the rights of the later one", { timeout: 30_000 }, async () => {
+  test("with the permissions of the newer token", { timeout: 30_000 }, async () => {
     const caller = new RpcCaller(renewing.url, "gRPC", await tokenFor("c", 1, { roles: ["reader"] }));
     const tail = await OpenCall.start(caller, LogService.method.tail, { streams: [{ stream: "kept" }] });
     await show(await tokenFor("c", 2));

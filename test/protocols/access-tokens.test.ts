@@ -77,7 +77,7 @@ async function read(stream: string, credential: Credential): Promise<number> {
 }
 
 describe("CreateToken", () => {
-  test("gives a part of the caller's rights, without a rule for the token", { timeout }, async () => {
+  test("grants a subset of the caller's permissions, without a rule for the token", { timeout }, async () => {
     for (const creator of [await known.certificate("a"), await known.token("a")]) {
       const { credential, lifetimeS } = await create(creator, { expiresInS: 60 });
       assert.equal(lifetimeS, 60);
@@ -87,7 +87,7 @@ describe("CreateToken", () => {
     }
   });
 
-  test("makes no token that outlives the credential of its creator", { timeout }, async () => {
+  test("creates no token that outlives the credential of its creator", { timeout }, async () => {
     const exp = Math.floor(Date.now() / 1000) + 300;
     const { lifetimeS } = await create(await known.token("a", { exp }), { expiresInS: 86_400 });
     assert.ok(lifetimeS > 200 && lifetimeS <= 301, `${lifetimeS} s`);
@@ -98,7 +98,7 @@ describe("CreateToken", () => {
       name: "rights that the caller lacks, and names them",
       request: { allow: ["read", "delete", "observe"], streams: ["orders/eu/*", "*"] },
       code: "permission_denied",
-      message: /may not do all of it: read "\*", delete "orders\/eu\/\*", delete "\*", observe the cluster$/,
+      message: /lacks these permissions: read "\*", delete "orders\/eu\/\*", delete "\*", observe the cluster$/,
     },
     { name: "no operation", request: { allow: [] }, code: "invalid_argument", message: /Invalid allow/ },
     { name: "an unknown one", request: { allow: ["fly"] }, code: "invalid_argument", message: /Invalid allow\[0\]/ },
@@ -136,18 +136,18 @@ describe("CreateToken", () => {
   });
 });
 
-test("a node that can't tell its callers apart creates no tokens", { timeout }, async () => {
+test("a node that doesn't authenticate callers creates no tokens", { timeout }, async () => {
   const open = await startTestNode();
   const caller = new RpcCaller(open.url, "gRPC", { tls: {}, headers: {} });
   const { error } = await caller.call(method.createToken, { allow: ["observe"] });
   assert.equal(error?.detail?.reason, Reason.CLUSTER_REFUSED);
-  assert.match(error.message, /this node can't tell its callers apart/);
+  assert.match(error.message, /this node doesn't authenticate callers/);
   assert.deepEqual(await caller.call(method.listTokens, {}), { answers: [{}] });
   caller.close();
   await open.close();
 });
 
-test("a node without key sets rejects other bearer tokens, even beside a certificate", { timeout }, async () => {
+test("a node without key sets rejects other bearer tokens, even with a certificate", { timeout }, async () => {
   const { server, authority, none } = known;
   const gateway = await known.certificate("gateway");
   const node = await startTestNode({ tls: { ...server, ca: authority.ca } });
@@ -195,7 +195,7 @@ test("creators see and revoke their own tokens, and administrators all", { timeo
   assert.equal((await call("revokeToken", { id }, b))["field"], "id");
 });
 
-test("CheckAccess tells that a token was revoked or has expired", { timeout }, async () => {
+test("CheckAccess reports that a token was revoked or has expired", { timeout }, async () => {
   const [a, admin] = [await known.certificate("a"), await known.certificate("admin", { roles: ["admin"] })];
   await call("setPolicy", { policy: formatPolicy(policy) }, admin);
   const check = async ({ id }: Created) =>

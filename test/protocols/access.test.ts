@@ -1,6 +1,6 @@
 /**
- * Who may call what: every RPC, REST route and page, with each kind of credential and in each protocol. RPCs are found by their
- * descriptors, so a new one is tried, too.
+ * Authorization of every RPC, REST route and page, with each kind of credential and in each protocol. RPCs are found by
+ * their descriptors, so new ones are covered too.
  */
 import assert from "node:assert/strict";
 import { createHmac, createPublicKey } from "node:crypto";
@@ -296,7 +296,7 @@ interface RestError {
   readonly detail: JsonValue;
 }
 
-/** Checks that a rejection says all that it must. */
+/** Checks that a rejection has all required fields. */
 function verdictOf({ error }: Outcome, { isAppend = false } = {}): string {
   const { code, detail } = error ?? {};
   if (code !== "unauthenticated" && code !== "permission_denied") return "served";
@@ -556,14 +556,14 @@ function detailJson(detail: ErrorDetail | undefined): JsonValue {
   return detail === undefined ? null : toJson(ErrorDetailSchema, detail);
 }
 
-/** An error without what differs between calls for different streams. */
+/** An error without the parts that differ between streams. */
 function withoutName(text: string, stream: string): string {
   return text.replaceAll(stream, "STREAM").replace(/"requestId":"[^"]+"/, "");
 }
 
 describe("a list", () => {
   before(async () => {
-    // More than a node looks at without a pause.
+    // More than a node checks in one turn of the event loop.
     const hidden = Array.from({ length: 120 }, (_, number) => `list/hidden-${number}`);
     const names = ["hidden-0", "list/a", "list/b", ...hidden, "list/z", "zz-hidden"];
     for (const name of names) await node.streams.getForAppend(name);

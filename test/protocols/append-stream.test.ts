@@ -1,6 +1,4 @@
-/**
- * Streams of appends: taken ahead of the disk, answered in order, and ended by the first that fails.
- */
+/** AppendStream: requests are accepted ahead of the disk and answered in order, and the first failure ends the call. */
 import assert from "node:assert/strict";
 import { after, before, beforeEach, describe, test } from "node:test";
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -51,7 +49,7 @@ function requests(count: number): Request[] {
   return Array.from({ length: count }, (_, at) => ({ stream: at === 0 ? stream : "", records }));
 }
 
-/** Sends the requests and gives what came back; the call stays open until `last` resolves. */
+/** Sends the requests and returns the responses; the call stays open until `last` resolves. */
 async function send(client: TailraceClient, all: Request[], last = Promise.resolve()) {
   const offsets: (bigint | undefined)[] = [];
   async function* each(): AsyncGenerator<Request> {
@@ -87,7 +85,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       );
     });
 
-    test("takes requests ahead, up to the limit", { timeout: 20_000 }, async () => {
+    test("accepts requests ahead of the disk, up to the limit", { timeout: 20_000 }, async () => {
       let release = () => {};
       const held = new Promise<void>((resolve) => {
         release = resolve;
@@ -100,7 +98,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       assert.equal((await sent).offsets.length, 10);
     });
 
-    test("a request that can't be taken ends the stream, after the answers to those before it", async () => {
+    test("an invalid request ends the call after the earlier ones are answered", async () => {
       const all = requests(6);
       all[3] = { batch: Uint8Array.of(9, 9, 9) };
       const { offsets, detail, code } = await send(client(), all);
@@ -110,7 +108,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       assert.equal(node.streams.get(all[0]?.stream ?? "").highWatermark, 3);
     });
 
-    test("what is refused at once stops what follows, even where that was sent along", async () => {
+    test("an immediate rejection stops later requests, even if they were already sent", async () => {
       let count = 0;
       gate.beforeAppend = () => {
         if (count++ !== 2) return Promise.resolve();
@@ -126,7 +124,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       assert.equal(node.streams.get(all[0]?.stream ?? "").highWatermark, 2);
     });
 
-    test("a failure of the storage is told with its request's number", { timeout: 20_000 }, async () => {
+    test("a storage failure is reported with its request's number", { timeout: 20_000 }, async () => {
       let count = 0;
       gate.beforeAppend = async () => {
         if (count++ < 2) return;
@@ -140,7 +138,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       assert.deepEqual(told(detail), [Reason.DISK_FULL, 2n, Fate.NOTHING_WRITTEN]);
     });
 
-    test("a fault of the node is told without its cause, and logged", { timeout: 20_000 }, async () => {
+    test("an internal error is reported without its cause, and logged", { timeout: 20_000 }, async () => {
       node.logged.length = 0;
       gate.beforeAppend = () => Promise.reject(new Error("secret inner state"));
       const { detail, code } = await send(client(), requests(1));
@@ -152,7 +150,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       assert.equal(line?.callId, detail?.requestId);
     });
 
-    test("each answer comes as soon as it is there, while the client keeps the call open", {
+    test("each response is sent as soon as it is ready, while the client keeps the call open", {
       timeout: 20_000,
     }, async () => {
       let end = () => {};
@@ -169,6 +167,6 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
     });
   });
 
-test("a stream without a request is answered with nothing", { timeout: 20_000 }, async () => {
+test("a call without requests gets no responses", { timeout: 20_000 }, async () => {
   for (const client of clients) assert.deepEqual((await send(client, [])).offsets, []);
 });

@@ -59,7 +59,7 @@ async function call(
   return error?.code ?? "ok";
 }
 
-test("all RPCs are recorded that change more than records, whatever their outcome", () => {
+test("every RPC that changes more than records is recorded, whatever its outcome", () => {
   const recorded = [
     "AccessService/CreateToken",
     "AccessService/RevokeToken",
@@ -147,7 +147,7 @@ describe("an entry", () => {
       leaves: { ...root, method: "StreamService/DeleteStream", stream: "new", outcome: "stream_not_found" },
     },
     {
-      name: "of a new voter that can't be",
+      name: "of a rejected voter",
       work: rpc(byAdmin, "ClusterService/AddVoter", { nodeId: "n2" }),
       leaves: { ...root, method: "ClusterService/AddVoter", operation: "administer", outcome: "cluster_refused" },
     },
@@ -187,7 +187,7 @@ describe("an entry", () => {
       leaves: { ...stranger, method: "page of another origin", outcome: "permission_denied" },
     },
     {
-      name: "of a call by a stranger",
+      name: "of a call by an anonymous caller",
       work: rpc(byNobody, "LogService/Append", { stream: "open/a" }),
       leaves: { ...stranger, method: "LogService/Append", operation: "append" },
     },
@@ -205,7 +205,7 @@ describe("an entry", () => {
       },
     },
     {
-      name: "of a stranger's request by REST, without the path that it names",
+      name: "of an anonymous request by REST, without the path that it names",
       work: rest(byNobody, "GET", "/v1/streams/open/a/records"),
       leaves: { ...stranger, method: "/v1/streams/*", operation: "" },
     },
@@ -227,7 +227,7 @@ describe("an entry", () => {
     });
   }
 
-  test("says what an unknown caller has shown, and has the request id that the client got", {
+  test("names the credentials of an unknown caller, and has the request id that the client got", {
     timeout: 30_000,
   }, async () => {
     const expired = await known.certificate("late", { state: "expired" });
@@ -259,7 +259,7 @@ describe("an entry", () => {
       const rights = { allow: ["read", "append"], streams: ["open/*", "secret"] };
       const { answers } = await client.call(createToken, rights);
       text = String(answers[0]?.["token"]);
-      // What was typed may be any secret.
+      // The rejected input may be a secret.
       const { error } = await client.call(revokeToken, { id: "a password" });
       assert.equal(error?.code, "invalid_argument");
       assert.equal((await client.call(revokeToken, { id: text })).error, undefined);
@@ -282,7 +282,7 @@ describe("an entry", () => {
     assert.doesNotMatch(node.lines.join("\n"), new RegExp(text.slice(-20)));
   });
 
-  test("is not left by what is allowed, and changes only records", { timeout: 30_000 }, async () => {
+  test("is not written for allowed calls that change only records", { timeout: 30_000 }, async () => {
     const before = node.logged().length;
     assert.equal(
       await call(node, caller, "LogService/Append", { stream: "open/new", records: [{ value: "AA==" }] }),
@@ -336,7 +336,7 @@ describe("the stream", () => {
     await until(async () => (await node.stored(admin)).length > 0);
   });
 
-  test("takes no other changes, not even from administrators", { timeout: 30_000 }, async () => {
+  test("accepts no other changes, not even from administrators", { timeout: 30_000 }, async () => {
     const requests: readonly [string, JsonObject][] = [
       ["LogService/Append", { stream: "_audit", records: [{ value: "AA==" }] }],
       ["LogService/AppendStream", { stream: "_audit", records: [{ value: "AA==" }] }],
@@ -348,7 +348,7 @@ describe("the stream", () => {
     for (const [rpc, request] of requests) assert.equal(await call(node, admin, rpc, request), "invalid_argument", rpc);
   });
 
-  test("is read only with a rule for it, and is not among the streams of users", { timeout: 30_000 }, async () => {
+  test("is readable only with a rule for it, and is not listed among user streams", { timeout: 30_000 }, async () => {
     const auditor = await known.certificate("auditor");
     assert.ok((await node.stored(auditor)).length > 0);
     await assert.rejects(node.stored(caller), /^Error: 403/);
@@ -424,7 +424,7 @@ test("secrets in credentials, headers, payloads and URLs are shown nowhere", { t
     client.close();
     const text = String(answers[0]?.["token"]);
     assert.match(text, /^tailrace_/);
-    // Its id is no secret.
+    // The token's id is not a secret.
     secrets.add(text, text.slice(-20));
     return bearer(known.none, text);
   };

@@ -57,7 +57,7 @@ const withCookie = (cookie: string, headers: Record<string, string>): Credential
   headers: { cookie: `theme=dark; ${cookie}`, ...headers },
 });
 
-test("the cookie is the browser's alone, and ends with the token", async () => {
+test("the cookie is hidden from scripts and other sites, and expires with the token", async () => {
   const { status, headers } = await begin(ana);
   const [cookie = ""] = [headers["set-cookie"] ?? []].flat();
   const [value = "", ...attributes] = cookie.split("; ");
@@ -75,17 +75,17 @@ test("the cookie is the browser's alone, and ends with the token", async () => {
   );
 });
 
-test("the cookie does not count for pages of other origins, nor for programs", async () => {
+test("the cookie is ignored for pages of other origins and for programs", async () => {
   for (const headers of [{ "sec-fetch-site": "same-site" }, { "sec-fetch-site": "cross-site" }, {}]) {
     const { status } = await ask(node.url, streams, withCookie(`__Host-tailrace=${token}`, headers));
     assert.ok(status === 401 || status === 403, `${JSON.stringify(headers)}: ${status}`);
   }
 });
 
-test("a cookie that does not count is named as the reason", async () => {
+test("an ignored cookie is named as the reason for a rejection", async () => {
   const { status, headers, body } = await ask(node.url, streams, withCookie(`__Host-tailrace=${token}`, {}));
   assert.deepEqual([status, headers["www-authenticate"]], [401, 'Bearer realm="tailrace"']);
-  assert.match(JSON.parse(body).message, /session cookie counts only for pages .*Sec-Fetch-Site: same-origin/);
+  assert.match(JSON.parse(body).message, /session cookie is valid only for pages .*Sec-Fetch-Site: same-origin/);
 });
 
 test("a page of another origin can't begin a session", async () => {
@@ -102,12 +102,12 @@ test("a page of another origin can't begin a session", async () => {
   }
 });
 
-test("a session begins with a token, not with a certificate or nothing", async () => {
+test("beginning a session needs a token, not a certificate", async () => {
   assert.equal((await begin(stranger)).status, 401);
   assert.equal((await begin(bearer(stranger, "wrong"))).status, 401);
 });
 
-test("a node that can't check a token makes no cookie of it, even for a caller with a certificate", async () => {
+test("a node that can't check a token sets no cookie, even for a caller with a certificate", async () => {
   const { server, authority } = credentials;
   const permissions = new Permissions();
   const withoutKeys = await startTestNode({ tls: { ...server, ca: authority.ca }, permissions });
@@ -154,7 +154,7 @@ test("a token that no browser keeps in a cookie is rejected", async () => {
   assert.deepEqual([status, JSON.parse(body).detail.field], [400, "authorization"]);
 });
 
-test("the session ends when the page says so", async () => {
+test("a page can end its session", async () => {
   const { status, headers } = await ask(node.url, { method: "DELETE", path: "/v1/session" }, ana);
   assert.deepEqual([status, /^__Host-tailrace=; Max-Age=0;/.test(String(headers["set-cookie"]))], [204, true]);
 });

@@ -1,4 +1,4 @@
-/** What caches may keep of a stream that is appended to in the same moment. */
+/** Caching of reads, including those that race with an append. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { temporaryFolder } from "../support/data-folder.ts";
@@ -8,7 +8,7 @@ import { gatedNode } from "./support/slow-streams.ts";
 const gated = gatedNode();
 const folder = temporaryFolder();
 
-test("a range that became full while it was read, and is not full in the answer, is not kept by caches", async () => {
+test("a partial response is not cacheable, even if its range filled up during the read", async () => {
   const records = `${gated.node.url}/v1/streams/filling/records`;
   const append = async () => {
     const response = await fetch(records, { method: "POST", body: "a record" });
@@ -30,7 +30,7 @@ test("a range that became full while it was read, and is not full in the answer,
   assert.deepEqual(await read(), [200, "2", "public, max-age=31536000, immutable"]);
 });
 
-test("with an access policy, caches keep only what anybody may read", { timeout: 60_000 }, async () => {
+test("with an access policy, only public streams are cacheable", { timeout: 60_000 }, async () => {
   const known = await Credentials.create(folder);
   const alice = await known.token("alice");
   const rights = { subject: "*", allow: ["append", "create", "read"], streams: ["*"] } as const;

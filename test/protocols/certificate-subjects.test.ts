@@ -1,4 +1,4 @@
-/** By which name the access policy knows the holder of a certificate, whatever names that has. */
+/** The subject name that the access policy uses for a certificate, for each combination of names in it. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import type { JsonGeneralNames } from "@peculiar/x509";

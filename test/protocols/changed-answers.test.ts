@@ -1,6 +1,6 @@
 /**
- * What the client makes of answers that a proxy cuts or replaces. All of these batches are written, so it must never say that
- * nothing was; with a producer each is stored once; and a read never skips records.
+ * How the client handles responses that a proxy truncates or replaces. All of these batches are written, so it must
+ * never report that nothing was. With a producer, each is stored once. A read never skips records.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -52,7 +52,7 @@ const cut = (bytes: number) => (answer: Answer) => ({
   ...answer,
   body: answer.body.subarray(0, bytes < 0 ? answer.body.length + bytes : bytes),
 });
-/** A cut that loses the trailers of gRPC too, as a proxy's connection to the node that breaks. */
+/** Truncates the response and drops gRPC's trailers, as when a proxy's connection to the node breaks. */
 const cutAll = (bytes: number) => (answer: Answer) => ({ ...cut(bytes)(answer), trailers: {} });
 const errorPage = (status: number) => (): Answer => ({
   status,
@@ -76,7 +76,7 @@ const changes: Record<string, (answer: Answer) => Answer> = {
 const payload = Uint8Array.of(0x0a, 0);
 const id = new Uint8Array(16).fill(7);
 
-describe("an append whose answer was changed on the way", () => {
+describe("an append whose response was changed in transit", () => {
   for (const [name, createTransport] of Object.entries(transports)) {
     test(`never counts as not written: ${name}`, { timeout }, async () => {
       const client = createClient(createTransport());
@@ -86,7 +86,7 @@ describe("an append whose answer was changed on the way", () => {
         proxy.changeNext(change);
         const outcome = await appendBatch(client, { stream, payload }).catch((error: unknown) => error);
         stored++;
-        // Where the cut spared the offsets, the batch is acknowledged.
+        // If the offsets survived the truncation, the batch is acknowledged.
         if (!(outcome instanceof RequestError)) {
           assert.ok(outcome !== null && typeof outcome === "object" && "nextOffset" in outcome, what);
           assert.equal(outcome.nextOffset, BigInt(stored), what);
@@ -134,12 +134,12 @@ describe("an append whose answer was changed on the way", () => {
   }
 });
 
-test("a read whose answer was cut gives all records or fails", { timeout }, async () => {
+test("a read whose response was truncated returns all records or fails", { timeout }, async () => {
   for (const [name, createTransport] of Object.entries(transports)) {
     const client = createClient(createTransport());
     await appendBatch(client, { stream: "read", payload });
     const { length } = (await wholeAnswer(client)).body;
-    // Between any two fields a cut answer still parses. The other protocols frame the same bytes.
+    // A response that is truncated between two fields still parses. The other protocols frame the same bytes.
     const step = name === "fetch, Connect" ? 1 : 17;
     for (let bytes = 0; bytes < length; bytes += step) {
       proxy.changeNext(cut(bytes));
@@ -159,7 +159,7 @@ test("a read whose answer was cut gives all records or fails", { timeout }, asyn
   }
 });
 
-/** The answer to a read of all, as the proxy sees it. */
+/** The response to a read of all records, as the proxy sees it. */
 async function wholeAnswer(client: TailraceClient): Promise<Answer> {
   return new Promise((resolve, reject) => {
     proxy.changeNext((answer) => {
@@ -172,7 +172,7 @@ async function wholeAnswer(client: TailraceClient): Promise<Answer> {
 
 describe("Retry-After of a proxy is obeyed", () => {
   const inSeconds = () => "1";
-  // A date has no milliseconds, so it may be up to a second nearer.
+  // A date has no milliseconds, so it may be up to a second earlier.
   const asDate = () => new Date(Date.now() + 2000).toUTCString();
   for (const [form, value] of Object.entries({ inSeconds, asDate })) {
     test(form, { timeout }, async () => {

@@ -1,4 +1,4 @@
-/** Limits for each client, on real sockets: each is reached by one client, while the node serves another. */
+/** Per-client limits, on real sockets: one client reaches each limit while the node serves another. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as http from "node:http";
@@ -89,8 +89,8 @@ async function openCalls({ registry }: TestNode): Promise<number> {
   return Number(/^tailrace_open_calls (\d+)$/m.exec(await registry.metrics())?.[1]);
 }
 
-describe("each client has", unless(process.platform === "linux", oneAddress), () => {
-  test("requests a second", { timeout }, async () => {
+describe("each client has a limit on", unless(process.platform === "linux", oneAddress), () => {
+  test("requests per second", { timeout }, async () => {
     const node = await start({ clientRequestsMaxPerS: 5 });
     const answers = await Promise.all(Array.from({ length: 40 }, () => ask(node, greedy, append())));
     const rejected = answers.filter(({ status }) => status === 429);
@@ -102,7 +102,7 @@ describe("each client has", unless(process.platform === "linux", oneAddress), ()
     await until(async () => (await ask(node, greedy, append())).status === 200);
   });
 
-  test("requests a second, those in an AppendStream call included", { timeout }, async () => {
+  test("requests per second, including those in an AppendStream call", { timeout }, async () => {
     const node = await start({ clientRequestsMaxPerS: 5 });
     const message = envelope(Buffer.from('{"stream":"s","records":[{}]}'));
     const answer = await ask(node, greedy, {
@@ -117,7 +117,7 @@ describe("each client has", unless(process.platform === "linux", oneAddress), ()
     assert.equal(stream.highWatermark, number);
   });
 
-  test("appended bytes a second", { timeout }, async () => {
+  test("appended bytes per second", { timeout }, async () => {
     const node = await start({ clientAppendsMaxBytesPerS: 100_000 });
     assert.equal((await ask(node, greedy, append(300_000))).status, 200);
     assertLimited(await ask(node, greedy, append()), "client_appends_max_bytes_per_s", 100_000);
@@ -154,13 +154,13 @@ describe("each client has", unless(process.platform === "linux", oneAddress), ()
     assert.match(`${await openTail(node, greedy).first}`, /heartbeat/);
   });
 
-  test("memory for answers", { timeout }, async () => {
+  test("memory for responses", { timeout }, async () => {
     const node = await start({ answersMaxBytes: 8 << 20 });
     assert.equal((await ask(node, greedy, append(1_000_000))).status, 200);
     const read = { path: "/tailrace.v1.LogService/Read", body: envelope(Buffer.from([0x0a, 1, 0x73])) };
     const headers = { ":method": "POST", ":path": read.path, "content-type": "application/grpc", te: "trailers" };
     const session = connect(node, greedy);
-    // Nobody reads the bodies yet, so all answers that have begun keep their memory.
+    // Nobody reads the bodies yet, so all responses that have begun keep their memory.
     const slow = Array.from({ length: 20 }, () => session.request(headers).end(read.body));
     await Promise.any(slow.map((stream) => once(stream, "response")));
     for (let count = 0; count < 5; count++) {

@@ -1,6 +1,4 @@
-/**
- * ClusterService by each protocol and library, over a cluster that a test makes up; and what a lone node says.
- */
+/** ClusterService by each protocol and library, on a fake cluster and on a standalone node. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { fromJson, type JsonObject, toJson } from "@bufbuild/protobuf";
@@ -41,7 +39,7 @@ const status: ClusterStatus = {
 };
 
 /** The same as JSON. */
-const told: JsonObject = {
+const statusJson: JsonObject = {
   cluster: {
     ...{ id: "00ff", leader: "b", term: "4", voters: ["a", "c"], votersWanted: 3, streams: "20", leaderless: "2" },
     leaderlessStreams: [{ name: "lost", voters: ["b", "c"], replacedVoters: ["c"] }],
@@ -63,8 +61,8 @@ const told: JsonObject = {
   ],
 };
 
-/** Says what it is told to say, and keeps what it was asked. */
-class MadeUpCluster implements ClusterView {
+/** Returns canned results, and records its calls. */
+class FakeCluster implements ClusterView {
   status = status;
   readonly asked: unknown[] = [];
   readonly listeners = new Set<() => void>();
@@ -115,7 +113,7 @@ class MadeUpCluster implements ClusterView {
   }
 }
 
-const cluster = new MadeUpCluster();
+const cluster = new FakeCluster();
 let node: TestNode;
 let callers: Caller[] = [];
 before(async () => {
@@ -140,8 +138,8 @@ for (const [number, { name }] of callerKinds().entries())
       return { answers, ...(error && { code, message, reason: detail?.reason, field: detail?.field }) };
     };
 
-    test("tells of the nodes", { timeout }, async () => {
-      assert.deepEqual(await call("GetServers", {}), { answers: [told] });
+    test("reports the nodes", { timeout }, async () => {
+      assert.deepEqual(await call("GetServers", {}), { answers: [statusJson] });
       assert.deepEqual(cluster.asked, [10]);
       await call("GetServers", { namesMax: 3 });
       assert.deepEqual(cluster.asked, [3]);
@@ -171,13 +169,13 @@ for (const [number, { name }] of callerKinds().entries())
       { request: { spread: true }, asked: { kind: "spread" } },
     ];
     for (const { request, asked } of transfers)
-      test(`has others lead: ${JSON.stringify(request)}`, { timeout }, async () => {
+      test(`transfers leadership: ${JSON.stringify(request)}`, { timeout }, async () => {
         const answer = { moved: "3", failed: "1", failure: "nobody holds it" };
         assert.deepEqual(await call("TransferLeadership", request), { answers: [answer] });
         assert.deepEqual(cluster.asked, [asked]);
       });
 
-    const refused: { rpc: string; request: JsonObject; field: string }[] = [
+    const rejected: { rpc: string; request: JsonObject; field: string }[] = [
       { rpc: "GetServers", request: { namesMax: 1001 }, field: "names_max" },
       { rpc: "WatchServers", request: { namesMax: 1001 }, field: "names_max" },
       { rpc: "WatchServers", request: { intervalMs: 199 }, field: "interval_ms" },
@@ -190,8 +188,8 @@ for (const [number, { name }] of callerKinds().entries())
       { rpc: "TransferLeadership", request: { spread: true, to: "b" }, field: "to" },
       { rpc: "TransferLeadership", request: { stream: "orders", to: " " }, field: "to" },
     ];
-    for (const { rpc, request, field } of refused)
-      test(`${rpc} refuses ${JSON.stringify(request)}`, { timeout }, async () => {
+    for (const { rpc, request, field } of rejected)
+      test(`${rpc} rejects ${JSON.stringify(request)}`, { timeout }, async () => {
         const { answers, code, reason, field: named } = await call(rpc, request);
         assert.deepEqual(
           { answers, code, reason, named },
@@ -229,11 +227,11 @@ describe("WatchServers", () => {
     return { seen, ended, close };
   }
 
-  test("tells at once, and when something changes, and no more when nobody listens", { timeout }, async () => {
+  test("reports at once and after each change, and stops when the client leaves", { timeout }, async () => {
     const watched = watch(node.url, 60_000);
     await until(() => watched.seen.length === 1 && cluster.listeners.size === 1);
     cluster.status = { ...status, leader: "c", term: 5 };
-    // Many changes at once are told as one.
+    // A burst of changes is reported once.
     for (const listener of cluster.listeners) for (let change = 0; change < 100; change++) listener();
     await until(() => watched.seen.length === 2);
     assert.deepEqual(
@@ -249,7 +247,7 @@ describe("WatchServers", () => {
     assert.equal(watched.seen.length, 2);
   });
 
-  test("tells again after a while, where nothing changes", { timeout }, async () => {
+  test("repeats the status after a while if nothing changes", { timeout }, async () => {
     const watched = watch(node.url, 200);
     await until(() => watched.seen.length === 3);
     watched.close();
@@ -265,38 +263,38 @@ describe("WatchServers", () => {
 });
 
 describe("REST", () => {
-  test("tells of the nodes", { timeout }, async () => {
+  test("reports the nodes", { timeout }, async () => {
     const response = await fetch(`${node.url}/v1/cluster?names_max=5`);
     assert.equal(response.headers.get("cache-control"), "no-store");
     const body = (await response.json()) as JsonObject;
-    assert.deepEqual(toJson(GetServersResponseSchema, fromJson(GetServersResponseSchema, body)), told);
+    assert.deepEqual(toJson(GetServersResponseSchema, fromJson(GetServersResponseSchema, body)), statusJson);
     assert.equal(cluster.asked.at(-1), 5);
   });
 
-  test("refuses what it does not know", { timeout }, async () => {
+  test("rejects unknown parameters", { timeout }, async () => {
     const response = await fetch(`${node.url}/v1/cluster?names=5`);
     assert.equal(response.status, 400);
   });
 });
 
-describe("a lone node", () => {
-  let lone: TestNode;
+describe("a standalone node", () => {
+  let standalone: TestNode;
   let caller: Caller | undefined;
   before(async () => {
-    lone = await startTestNode();
-    [caller] = allCallers(lone.url);
+    standalone = await startTestNode();
+    [caller] = allCallers(standalone.url);
   });
   after(async () => {
     caller?.close();
-    await lone.close();
+    await standalone.close();
   });
   const call = async (rpc: string, request: JsonObject) => {
     assert.ok(caller);
     return await caller.call(`ClusterService/${rpc}`, request);
   };
 
-  test("is a cluster of itself", { timeout }, async () => {
-    for (const stream of ["one", "two", "three"]) await lone.streams.create(stream, {});
+  test("reports a cluster of one", { timeout }, async () => {
+    for (const stream of ["one", "two", "three"]) await standalone.streams.create(stream, {});
     const { answers } = await call("GetServers", { namesMax: 2 });
     assert.deepEqual(answers, [
       {
@@ -325,7 +323,7 @@ describe("a lone node", () => {
     ["RemoveVoter", { nodeId: "n1" }],
     ["TransferLeadership", { stream: "one", to: "n2" }],
   ] as const)
-    test(`refuses ${rpc}, and says how to be alone no more`, { timeout }, async () => {
+    test(`rejects ${rpc}, and says how to form a cluster`, { timeout }, async () => {
       const { error } = await call(rpc, request);
       assert.equal(error?.code, "failed_precondition");
       assert.match(error.message, /this is a standalone node/);

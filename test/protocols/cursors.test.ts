@@ -26,7 +26,7 @@ after(async () => {
 
 const any = () => present(callers[0], "there are callers");
 
-/** The answer of a call that succeeds. */
+/** The response of a call that succeeds. */
 async function ask(caller: Caller, rpc: string, request: JsonObject): Promise<JsonObject> {
   const { answers, error } = await caller.call(rpc, request);
   assert.equal(error, undefined, `${rpc}: ${error?.message}`);
@@ -41,7 +41,7 @@ async function streamOf(caller: Caller, stream: string, records: number): Promis
   return String((created["stream"] as JsonObject)["id"]);
 }
 
-/** A cursor without its time, which must be there. */
+/** Checks that a cursor has a time, and removes it. */
 function untimed(answer: JsonObject): JsonObject | undefined {
   const cursor = answer["cursor"] as JsonObject | undefined;
   if (cursor === undefined) return undefined;
@@ -52,7 +52,7 @@ function untimed(answer: JsonObject): JsonObject | undefined {
 
 describe("a cursor", () => {
   for (const [at, { name: protocol }] of callerKinds().entries()) {
-    test(`is committed, read, set back, listed and deleted over ${protocol}`, { timeout }, async () => {
+    test(`is committed, read, rewound, listed and deleted over ${protocol}`, { timeout }, async () => {
       const caller = present(callers[at], "there is a caller for each protocol");
       const stream = `all/${at}`;
       const streamId = await streamOf(caller, stream, 10);
@@ -80,7 +80,7 @@ describe("a cursor", () => {
 });
 
 describe("cursors", () => {
-  test("belong to one stream, and not to a later one of its name", { timeout }, async () => {
+  test("belong to one stream, and not to a recreated one", { timeout }, async () => {
     const stream = "again";
     const old = await streamOf(any(), stream, 5);
     await ask(any(), "ConsumerService/CommitCursor", { stream, cursor: "a", offset: "5" });

@@ -1,5 +1,6 @@
 /**
- * Deadlines: kept on time, odd ones refused or taken as what they say, by both ways through the server.
+ * Deadlines are enforced on time, and unusual ones are rejected or taken literally, on the hot path and in Connect's
+ * handlers.
  */
 import assert from "node:assert/strict";
 import { before, describe, test } from "node:test";
@@ -78,10 +79,10 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
       return error;
     };
 
-    test("C043: an append that is held is answered on time, and its fate is unknown", { timeout: 20_000 }, async () => {
+    test("C043: a blocked append is answered on time, with an unknown outcome", { timeout: 20_000 }, async () => {
       gated.gate.beforeAppend = () => passed(1500);
       const error = await call("LogService/Append", append, 150);
-      // Some libraries end the call themselves before the server's answer is there.
+      // Some libraries end the call themselves before the server's answer arrives.
       assert.ok(error?.detail === undefined || error.detail.fate === 2);
     });
 

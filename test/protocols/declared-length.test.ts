@@ -1,4 +1,4 @@
-/** A node in a process of its own judges a message by the length in its prefix, before it keeps any of it. */
+/** A node, run as a separate process, checks the length prefix of a message before it buffers any of it. */
 import assert from "node:assert/strict";
 import http2 from "node:http2";
 import * as path from "node:path";

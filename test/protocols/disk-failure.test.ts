@@ -1,4 +1,4 @@
-/** What clients are told when the node's disk fails under their calls, over every protocol. */
+/** The errors that clients get when the node's disk fails during their calls, over every protocol. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { DiskError } from "../../src/base/disk-errors.ts";
@@ -10,7 +10,7 @@ const gated = gatedNode();
 
 describe("when the disk fails", () => {
   for (const [number, { name }] of callerKinds().entries()) {
-    test(`an append on its way is told that its fate is unknown: ${name}`, async () => {
+    test(`an append in flight reports an unknown outcome: ${name}`, async () => {
       gated.gate.beforeAppend = () => Promise.reject(new DiskError("Cannot sync /secret/place/journal/0: EIO", "EIO"));
       const { error } = (await gated.callers[number]?.call("LogService/Append", { stream: "s", records: [{}] })) ?? {};
       assert.equal(error?.code, "internal");
@@ -21,5 +21,5 @@ describe("when the disk fails", () => {
     });
   }
 
-  test("the log is not flooded: the node says once what failed", () => assert.deepEqual(gated.node.logged, []));
+  test("the node logs the failure only once", () => assert.deepEqual(gated.node.logged, []));
 });

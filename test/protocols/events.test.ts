@@ -127,7 +127,7 @@ test("a deleted stream ends, and the others go on", { timeout }, async () => {
   await away.close();
 });
 
-test("a start in the future leaves out what is appended before it", { timeout }, async () => {
+test("a start in the future skips records that are appended before it", { timeout }, async () => {
   await appendLines(url, "future", "old");
   const from = "2999-01-01T00:00:00Z";
   const reader = await follow("future", `?from=${from}&end=2`);
@@ -192,7 +192,7 @@ describe("a node that can't serve now", () => {
     await starting.close();
   });
 
-  test("says so to its readers when it stops", { timeout }, async () => {
+  test("notifies its readers when it stops", { timeout }, async () => {
     const stopping = await startTestNode();
     const id = await appendLines(stopping.url, "a", "a0");
     const reader = await EventReader.open(`${stopping.url}/v1/events?stream=a,missing`);
@@ -202,12 +202,12 @@ describe("a node that can't serve now", () => {
     assert.deepEqual(reader.events.at(-1), {
       type: "reconnect",
       id: `0@${id},-1`,
-      data: { message: "The node stops", url: "" },
+      data: { message: "The node is stopping", url: "" },
     });
   });
 });
 
-describe("a reader that loses its right", () => {
+describe("a reader that loses its permission", () => {
   const rights = { subject: "*", allow: ["append", "create", "read"], streams: ["*"] } as const;
 
   test("gets a failure, and keeps its position", { timeout }, async () => {

@@ -1,6 +1,4 @@
-/**
- * What an append depends on, by each protocol and library: the same answers, the same refusals, the same details.
- */
+/** Conditional appends get the same responses, errors and details with each protocol and library. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { fromJson, type JsonObject, toJson } from "@bufbuild/protobuf";
@@ -29,8 +27,8 @@ after(async () => {
   await node.close();
 });
 
-/** What a refusal says, but its words and the call's id. */
-function told({ error }: Outcome): { code: string; detail: JsonObject } {
+/** An error without its text and request id. */
+function errorFacts({ error }: Outcome): { code: string; detail: JsonObject } {
   assert.ok(error?.detail !== undefined, error?.message ?? "no error");
   const { todo, requestId, ...detail } = plain(error.detail);
   assert.ok(typeof todo === "string" && todo !== "" && typeof requestId === "string" && requestId !== "");
@@ -59,14 +57,14 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
       assert.ok(first);
       return first;
     };
-    const refused = async (more: JsonObject, reason: string, detail: JsonObject) => {
-      assert.deepEqual(told(await append(more)), {
+    const rejected = async (more: JsonObject, reason: string, detail: JsonObject) => {
+      assert.deepEqual(errorFacts(await append(more)), {
         code: "failed_precondition",
         detail: { reason: `REASON_${reason}`, stream, fate: "FATE_NOTHING_WRITTEN", ...detail },
       });
     };
 
-    test("a repeated append is answered with the first's receipt", { timeout: 20_000 }, async () => {
+    test("a repeated append gets the original receipt", { timeout: 20_000 }, async () => {
       const first = await answer({ producer: producer(0) });
       assert.equal(first["duplicate"] ?? false, false);
       assert.deepEqual(await answer({ producer: producer(0) }), { ...first, duplicate: true });
@@ -74,31 +72,33 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
       assert.deepEqual(await answer({ producer: producer(1) }), { ...second, duplicate: true });
     });
 
-    test("what can't be next is refused with what would be", { timeout: 20_000 }, async () => {
+    test("an out-of-order append is rejected with the expected values", { timeout: 20_000 }, async () => {
       // JSON omits fields that are 0.
-      await refused({ producer: producer(5) }, "SEQUENCE_GAP", { producer: { id, sequence: "2" } });
+      await rejected({ producer: producer(5) }, "SEQUENCE_GAP", { producer: { id, sequence: "2" } });
       await answer({ producer: producer(0, 3) });
-      await refused({ producer: producer(2) }, "STALE_EPOCH", { producer: { id, epoch: 3, sequence: "1" } });
-      await refused({ producer: producer(1, 4) }, "SEQUENCE_GAP", { producer: { id, epoch: 4 } });
+      await rejected({ producer: producer(2) }, "STALE_EPOCH", { producer: { id, epoch: 3, sequence: "1" } });
+      await rejected({ producer: producer(1, 4) }, "SEQUENCE_GAP", { producer: { id, epoch: 4 } });
       const unknown = { id: stranger, epoch: 1, sequence: "1" };
-      await refused({ producer: unknown }, "UNKNOWN_PRODUCER", { producer: { id: stranger, epoch: 1 } });
+      await rejected({ producer: unknown }, "UNKNOWN_PRODUCER", { producer: { id: stranger, epoch: 1 } });
     });
 
-    test("an offset that is taken is refused with the next one", { timeout: 20_000 }, async () => {
+    test("a taken offset is rejected with the next offset", { timeout: 20_000 }, async () => {
       await answer({ expectedOffset: "3" });
-      for (const expectedOffset of ["3", "9"]) await refused({ expectedOffset }, "OFFSET_TAKEN", { nextOffset: "4" });
+      for (const expectedOffset of ["3", "9"]) await rejected({ expectedOffset }, "OFFSET_TAKEN", { nextOffset: "4" });
     });
 
-    test("a fence lets its holder in only, and retries are duplicates behind it", { timeout: 20_000 }, async () => {
+    test("a fence admits only its holder, and retries of earlier appends are still duplicates", {
+      timeout: 20_000,
+    }, async () => {
       const { answers } = await call("Fence", { stream, token: mine });
       assert.equal(answers[0]?.["nextOffset"], "4");
-      await refused({}, "FENCED", { fence: mine });
-      await refused({ fence: "YQ==" }, "FENCED", { fence: mine });
+      await rejected({}, "FENCED", { fence: mine });
+      await rejected({ fence: "YQ==" }, "FENCED", { fence: mine });
       await answer({ fence: mine });
       const again = await answer({ producer: producer(0, 3), expectedOffset: "0" });
       assert.deepEqual([again["startOffset"], again["duplicate"]], ["2", true]);
       await call("Fence", { stream });
-      await refused({ fence: mine }, "FENCED", { fence: "" });
+      await rejected({ fence: mine }, "FENCED", { fence: "" });
       await answer({});
     });
 
@@ -121,14 +121,16 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
         if ("producer" in condition) {
           const { startOffset, duplicate } = await answer(request);
           assert.deepEqual([startOffset, duplicate], ["5", true]);
-        } else await refused(request, "OFFSET_TAKEN", { stream: lost, nextOffset: "6" });
+        } else await rejected(request, "OFFSET_TAKEN", { stream: lost, nextOffset: "6" });
         assert.equal((await call("Read", { stream: lost })).answers[0]?.["highWatermark"], "6");
       }
     });
 
     if (!canStreamRequests) return;
 
-    test("in a stream duplicates go on, and nothing behind a refusal goes in", { timeout: 20_000 }, async () => {
+    test("in AppendStream, duplicates don't end the call, and nothing after a rejection is stored", {
+      timeout: 20_000,
+    }, async () => {
       const other = `${stream}/streamed`;
       const request = (more: JsonObject) => ({ stream: other, records, ...more });
       const outcome = await call("AppendStream", [
@@ -147,7 +149,7 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
         ],
       );
       assert.deepEqual(appended[2], { ...appended[0], duplicate: true });
-      assert.deepEqual(told(outcome), {
+      assert.deepEqual(errorFacts(outcome), {
         code: "failed_precondition",
         detail: {
           ...{ reason: "REASON_OFFSET_TAKEN", stream: other, fate: "FATE_NOTHING_WRITTEN" },
@@ -190,7 +192,7 @@ describe("REST", () => {
   const uuid = "01234567-89ab-cdef-0123-456789abcdef";
   const restId = Buffer.from(uuid.replaceAll("-", ""), "hex").toString("base64");
 
-  test("a repeated append is answered with the first's receipt", { timeout: 20_000 }, async () => {
+  test("a repeated append gets the original receipt", { timeout: 20_000 }, async () => {
     const first = await post(`producer_id=${uuid}&producer_sequence=0`);
     assert.equal(first.status, 200);
     const same = [`producer_id=${uuid}&producer_epoch=0`, `producer_id=${uuid.replaceAll("-", "").toUpperCase()}`];
@@ -200,7 +202,7 @@ describe("REST", () => {
     }
   });
 
-  const refusals: { query: string; reason: string; detail: JsonObject }[] = [
+  const rejections: { query: string; reason: string; detail: JsonObject }[] = [
     {
       query: `producer_id=${uuid}&producer_sequence=3`,
       reason: "SEQUENCE_GAP",
@@ -214,8 +216,8 @@ describe("REST", () => {
     { query: "expected_offset=0", reason: "OFFSET_TAKEN", detail: { nextOffset: "1" } },
     { query: "fence=t", reason: "FENCED", detail: { fence: "" } },
   ];
-  for (const { query, reason, detail } of refusals)
-    test(`${query} is refused: ${reason}`, { timeout: 20_000 }, async () => {
+  for (const { query, reason, detail } of rejections)
+    test(`${query} is rejected: ${reason}`, { timeout: 20_000 }, async () => {
       const { status, body } = await post(query);
       assert.deepEqual([status, body["code"]], [400, "failed_precondition"]);
       const expected = { reason: `REASON_${reason}`, stream: "rest", fate: "FATE_NOTHING_WRITTEN", ...detail };

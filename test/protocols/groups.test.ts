@@ -26,7 +26,7 @@ after(async () => {
 
 const any = () => present(callers[0], "there are callers");
 
-/** The answer of a call that succeeds. */
+/** The response of a call that succeeds. */
 async function ask(caller: Caller, rpc: string, request: JsonObject): Promise<JsonObject> {
   const { answers, error } = await caller.call(rpc, request);
   assert.equal(error, undefined, `${rpc}: ${error?.message}`);
@@ -72,7 +72,7 @@ async function change(rpc: string, stream: string, leaseId: string, offsets: str
 
 describe("records", () => {
   for (const [at, { name: protocol }] of callerKinds().entries()) {
-    test(`are leased to one worker each, and not again when they are done, over ${protocol}`, { timeout }, async () => {
+    test(`are leased to one worker each, and not again once acknowledged, over ${protocol}`, { timeout }, async () => {
       const caller = present(callers[at], "there is a caller for each protocol");
       const stream = `all/${at}`;
       await append(stream, "a", "b", "c");
@@ -103,13 +103,13 @@ describe("records", () => {
     const first = await receive(stream, { leaseMs: 1_000 });
     const again = await receive(stream, { waitMs: 30_000, maxRecords: 1 });
     assert.deepEqual(again.records, ["0 a 2"]);
-    // Nobody else has the second one yet.
+    // No other worker has leased the second record yet.
     assert.deepEqual(await change("AcknowledgeRecords", stream, first.leaseId, ["0", "1"]), ["0"]);
     assert.deepEqual(await change("AcknowledgeRecords", stream, again.leaseId, ["0"]), []);
     assert.deepEqual((await receive(stream)).records, []);
   });
 
-  test("that no worker has got can be released without counting", { timeout }, async () => {
+  test("that no worker received can be released without counting as a delivery", { timeout }, async () => {
     const stream = "undelivered";
     await append(stream, "a");
     const { leaseId } = await receive(stream);
@@ -134,7 +134,7 @@ describe("records", () => {
     assert.equal(await written(), before);
   });
 
-  test("reach workers that wait, each one of them", { timeout }, async () => {
+  test("reach every waiting worker", { timeout }, async () => {
     const stream = "waits";
     await append(stream, "first");
     await receive(stream);
@@ -176,7 +176,7 @@ describe("a group", () => {
     });
   }
 
-  test("begins again at the offset that it is set to, and its old leases are void", { timeout }, async () => {
+  test("restarts at the offset that it is set to, and its old leases are void", { timeout }, async () => {
     const stream = "reset";
     await append(stream, "a", "b", "c");
     const { leaseId } = await receive(stream);
@@ -237,7 +237,7 @@ describe("a group", () => {
     });
   });
 
-  test("keeps records that its dead-letter stream can't take", { timeout }, async () => {
+  test("keeps records that its dead-letter stream rejects", { timeout }, async () => {
     const [stream, dead] = ["kept", "kept/dead"];
     await append(dead, "first");
     await append(stream, "bad");
@@ -258,7 +258,7 @@ describe("a group", () => {
     assert.equal((moved as JsonObject)["highWatermark"], "2");
   });
 
-  test("belongs to one stream, and not to a later one of its name", { timeout }, async () => {
+  test("belongs to one stream, and not to a recreated one", { timeout }, async () => {
     const stream = "again";
     await append(stream, "a", "b");
     const { leaseId } = await receive(stream);
@@ -295,7 +295,7 @@ describe("a group", () => {
     { rpc: "SetGroup", request: { deadLetterStream: "rejects" }, field: "dead_letter_stream" },
     { rpc: "SetGroup", request: { deadLetterStream: "_audit" }, field: "dead_letter_stream" },
   ];
-  test("rejects what it can't do", { timeout }, async () => {
+  test("rejects invalid requests", { timeout }, async () => {
     await append("rejects", "a");
     for (const { rpc, request, field } of rejected) {
       const { error } = await any().call(`ConsumerService/${rpc}`, { stream: "rejects", group: "g", ...request });

@@ -1,4 +1,4 @@
-/** The text form of gRPC-Web. test/browser/protocols.test.ts has it with Google's client. */
+/** The text form of gRPC-Web. test/browser/protocols.test.ts tests it with Google's client. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -53,7 +53,7 @@ for (const text of ["AAAAAAA", "AAA$AAA=", "AA=AAAA=", "A===", "AAAA AAA"])
     assert.match(trailers, /grpc-message: .*not Base64.*grpc-status: 3/s);
   });
 
-test("a request is decoded wherever the network cuts it", async () => {
+test("a request is decoded regardless of chunk boundaries", async () => {
   const text = `${btoa("a")}${btoa("bcdef")}\r\n${btoa("ghi")}`;
   for (let at = 0; at <= text.length; at++) {
     async function* body() {

@@ -1,4 +1,7 @@
-/** grpc.health.v1 follows /readyz, for everybody. stock-clients.test.ts has it from outside, and behind nginx. */
+/**
+ * grpc.health.v1 mirrors /readyz, and needs no credential. stock-clients.test.ts tests it with real tools, and behind
+ * nginx.
+ */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { NodeState } from "../../src/server/api/context.ts";
@@ -15,7 +18,7 @@ const readinessNames = ["", "readiness", ...publicServices.filter((name) => name
 describe("health", () => {
   for (const protocol of protocols)
     test(`${protocol.name}: follows /readyz from the start to the stop`, { timeout }, async () => {
-      // An open call that held the stop up would outlast the test.
+      // If an open call delayed the stop, it would outlast the test.
       const node = await startTestNode({ settings: { drainGraceMs: 2 * timeout } });
       const client = new StandardClient(node.url, { protocol });
       const serving = node.state;

@@ -106,7 +106,7 @@ describe("a header name that is not UTF-8 is rejected, and nothing is stored", (
     });
 });
 
-describe("C030: an offset in JSON is taken exactly or rejected, never as a neighbour", () => {
+describe("C030: an offset in JSON is parsed exactly or rejected, never rounded", () => {
   /** By POST and by GET. */
   const read = (offset: string) => {
     const message = `{"stream":"long","maxRecords":1,"start":{"offset":${offset}}}`;
@@ -117,7 +117,7 @@ describe("C030: an offset in JSON is taken exactly or rejected, never as a neigh
   };
 
   for (const offset of ["1000", '"1000"', "1e3", "1000.0", "10000E-1"])
-    test(`C030: ${offset} is 1000, and the answer has strings`, { timeout }, async () => {
+    test(`C030: ${offset} is 1000, and the response has strings`, { timeout }, async () => {
       for (const { batches, nextOffset } of await read(offset)) {
         assert.deepEqual([batches[0].startOffset, nextOffset], ["1000", "1001"]);
       }

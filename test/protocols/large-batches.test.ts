@@ -1,7 +1,4 @@
-/**
- * Batches as large as version 0.1.0 accepted them, 4 MiB, read by clients that take messages of 4 MiB at most, as stock gRPC
- * clients do.
- */
+/** Batches of 4 MiB, which version 0.1.0 accepted, read by clients with gRPC's default message limit of 4 MiB. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -17,7 +14,7 @@ import { type RealNode, startRealNode } from "./support/real-node.ts";
 const clientMaxBytes = 4 << 20;
 const batchMaxBytes = 4 << 20;
 
-/** A serialized Records of exactly so many bytes; each record begins with its number, from `first` on. */
+/** A serialized Records of exactly this size; each record begins with its number, from `first` on. */
 function batchOf(first: number, records: number, bytes: number): Uint8Array {
   const ofSize = (valueBytes: number, lastBytes: number) =>
     toBinary(
@@ -31,7 +28,7 @@ function batchOf(first: number, records: number, bytes: number): Uint8Array {
       }),
     );
   const each = Math.floor(bytes / records) - 16;
-  // Lengths take more bytes where they are larger, so the last record may need another try.
+  // Larger lengths take more bytes to encode, so the last record may need another attempt.
   for (let last = each; ; ) {
     const batch = ofSize(each, last);
     if (batch.length === bytes) return batch;
@@ -50,7 +47,7 @@ const batches: [first: number, records: number, bytes: number][] = [
 const count = 109;
 const all = Array.from({ length: count }, (_, number) => number);
 
-/** Appends them all; gives their receipts. */
+/** Appends all batches, and returns their receipts. */
 async function fill(caller: Caller, stream: string): Promise<JsonObject[]> {
   const receipts: JsonObject[] = [];
   for (const [first, records, bytes] of batches) {
@@ -101,11 +98,11 @@ async function tailAll(caller: Caller, stream: string, more: JsonObject): Promis
   return (answers as { batch?: Batch }[]).flatMap(({ batch }) => (batch === undefined ? [] : numbersIn(batch)));
 }
 
-/** One client a protocol, and a stock one. */
+/** One client per protocol, and a stock client. */
 const names = ["gRPC", "grpc-js", "gRPC-Web over HTTP/1.1", "Connect over HTTP/2"];
 const kinds = [...callerKinds().entries()].filter(([, { name }]) => names.includes(name));
 
-describe("batches of 4 MiB, for clients that take messages of 4 MiB", () => {
+describe("batches of 4 MiB, for clients that accept messages of 4 MiB", () => {
   let node: RealNode;
   let callers: Caller[] = [];
   let receipts: JsonObject[] = [];
@@ -138,14 +135,14 @@ describe("batches of 4 MiB, for clients that take messages of 4 MiB", () => {
   });
 });
 
-describe("records that are larger than that", () => {
+describe("records above 4 MiB", () => {
   let node: RealNode;
   before(async () => {
     node = await startRealNode({ recordMaxBytes: 6 << 20, batchMaxBytes: 7 << 20 });
   });
   after(() => node.close());
 
-  test("come alone, for clients that take more", { timeout: 60_000 }, async () => {
+  test("are sent alone, to clients that accept them", { timeout: 60_000 }, async () => {
     const [caller, strict] = [...allCallers(node.url).slice(0, 1), ...allCallers(node.url, clientMaxBytes).slice(0, 1)];
     assert.ok(caller !== undefined && strict !== undefined);
     const records = [10, 5 << 20, 10].map((bytes, at) => {
@@ -167,7 +164,7 @@ describe("records that are larger than that", () => {
   });
 });
 
-test("a node without the stream passes on reads of such batches", { timeout: 60_000 }, async () => {
+test("a node without the stream forwards reads of such batches", { timeout: 60_000 }, async () => {
   const folder = temporaryFolder();
   const cluster = await newCluster(folder, ["a", "b"], { batchMaxBytes });
   cluster.place = () => ["a"];

@@ -1,6 +1,4 @@
-/**
- * A port before its streams are there, and at its end.
- */
+/** The API port during startup and shutdown. */
 import assert from "node:assert/strict";
 import net from "node:net";
 import { describe, test } from "node:test";
@@ -54,8 +52,8 @@ async function openCalls({ registry }: TestNode): Promise<number> {
   return Number(/^tailrace_open_calls (\d+)$/m.exec(await registry.metrics())?.[1]);
 }
 
-describe("a node that recovers", () => {
-  test("says how far it is, and refuses calls as not ready", { timeout: 20_000 }, async () => {
+describe("a recovering node", () => {
+  test("reports its progress, and rejects calls as not ready", { timeout: 20_000 }, async () => {
     const node = await startTestNode();
     const { state } = node;
     node.state = { kind: "recovering", progress: "3 of 17 logs" };
@@ -81,8 +79,8 @@ describe("a node that recovers", () => {
             ? {}
             : { stream: "a", ...(rpc.includes("Append") ? { records: [{}] } : {}) };
         const { error } = (await callers[number]?.call(rpc, request)) ?? {};
-        const told = [error?.code, error?.detail?.reason, error?.detail?.retryAfterMs];
-        assert.deepEqual(told, ["unavailable", Reason.NOT_READY, 1000], `${name}, ${rpc}: ${error?.message}`);
+        const reported = [error?.code, error?.detail?.reason, error?.detail?.retryAfterMs];
+        assert.deepEqual(reported, ["unavailable", Reason.NOT_READY, 1000], `${name}, ${rpc}: ${error?.message}`);
       }
     }
     node.state = state;
@@ -93,8 +91,8 @@ describe("a node that recovers", () => {
   });
 });
 
-describe("a node that stops", () => {
-  test("ends tails with a frame, lets accepted appends finish, refuses new calls, closes", {
+describe("a stopping node", () => {
+  test("ends tails with a frame, lets accepted appends finish, rejects new calls, closes", {
     timeout: 60_000,
   }, async () => {
     let gate: Gate | undefined;
@@ -157,7 +155,7 @@ describe("a node that stops", () => {
     sessionManager.close();
   });
 
-  test("does not wait for writers that have nothing to append, and tells them", { timeout: 60_000 }, async () => {
+  test("does not wait for idle writers, and notifies them", { timeout: 60_000 }, async () => {
     const node = await startTestNode();
     const sessionManager = new Http2Session(node.url);
     const client = createClient(createGrpcTransport({ baseUrl: node.url, sessionManager }));
@@ -176,7 +174,7 @@ describe("a node that stops", () => {
     sessionManager.close();
   });
 
-  test("also tells writers that come while it stops, before they append", { timeout: 60_000 }, async () => {
+  test("also notifies writers that connect during the stop, before they append", { timeout: 60_000 }, async () => {
     const { node, release } = await startHoldingNode();
     const sessionManager = new Http2Session(node.url);
     const client = createClient(createGrpcTransport({ baseUrl: node.url, sessionManager }));
@@ -192,7 +190,7 @@ describe("a node that stops", () => {
     sessionManager.close();
   });
 
-  test("sends HTTP/2 clients elsewhere, although calls are open", { timeout: 60_000 }, async () => {
+  test("sends HTTP/2 clients elsewhere, even while calls are open", { timeout: 60_000 }, async () => {
     const { node, release } = await startHoldingNode();
     const client = createClient(createConnectTransport({ baseUrl: node.url, httpVersion: "1.1" }));
     const held = client.log.append({ stream: "a", records });
@@ -229,7 +227,7 @@ describe("a node that stops", () => {
       [":path", "/tailrace.v1.LogService/Tail"],
       ["content-type", "application/grpc"],
     ];
-    // A window of 0: the client takes no byte of the answer.
+    // A window of 0: the client accepts no byte of the response.
     client.send(settings([4, 0]), headers(1, post), frame(FrameType.data, Flag.endStream, 1, envelope(request)));
     await until(() => client.answers.has(1));
     let hasGivenUp = false;
@@ -240,7 +238,7 @@ describe("a node that stops", () => {
     assert.deepEqual([client.answers.get(1)?.isReset, hasGivenUp], [true, false]);
   });
 
-  test("cuts off what does not end within the grace", { timeout: 60_000 }, async () => {
+  test("aborts calls that outlast the grace period", { timeout: 60_000 }, async () => {
     const node = await startTestNode({
       settings: { drainGraceMs: 300 },
       wrap: (streams) => {
@@ -256,13 +254,13 @@ describe("a node that stops", () => {
     await until(async () => (await openCalls(node)) === 1);
     const begin = performance.now();
     await node.close();
-    // Its connection is cut 2.5 s after the grace.
+    // Its connection is closed 2.5 s after the grace period.
     assert.ok(performance.now() - begin < 10_000);
     await rejected;
     silent.destroy();
   });
 
-  test("a session that is left with GOAWAY serves what it has begun", { timeout: 60_000 }, async () => {
+  test("a session finishes its open calls after GOAWAY", { timeout: 60_000 }, async () => {
     const node = await startTestNode();
     const sessionManager = new Http2Session(node.url);
     const client = createClient(createConnectTransport({ baseUrl: node.url, httpVersion: "2", sessionManager }));
@@ -274,7 +272,7 @@ describe("a node that stops", () => {
 });
 
 describe("listening", () => {
-  test("a port in use is told in words", async () => {
+  test("a port in use gets a clear error", async () => {
     const node = await startTestNode();
     await assert.rejects(startTestNode({ port: node.port }), (error) => {
       assert.ok(error instanceof ListenError);
@@ -285,7 +283,7 @@ describe("listening", () => {
     await node.close();
   });
 
-  test("connections that say nothing are closed after a while", { timeout: 20_000 }, async () => {
+  test("silent connections are closed after a timeout", { timeout: 20_000 }, async () => {
     const node = await startTestNode({ settings: { idleTimeoutMs: 300 } });
     const ended = (first: string) =>
       new Promise<void>((resolve) => {
@@ -303,7 +301,7 @@ describe("listening", () => {
     await node.close();
   });
 
-  test("an HTTP/2 client that shows no life is dropped, others stay", { timeout: 20_000 }, async () => {
+  test("an unresponsive HTTP/2 client is disconnected, and others stay", { timeout: 20_000 }, async () => {
     const node = await startTestNode({ settings: { pingIntervalMs: 300 } });
     const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     const dropped = new Promise<void>((resolve) => {

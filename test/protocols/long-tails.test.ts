@@ -19,7 +19,7 @@ import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { envelope } from "./support/raw-call.ts";
 
-/** Runtimes have cut idle answers after 10 s, and nginx does after 60 s. */
+/** Runtimes have closed idle responses after 10 s, and nginx does after 60 s. */
 const quietMs = isLong ? 300_000 : 16_000;
 const dropsEach = isLong ? 1_000 : 90;
 const timeout = quietMs + 300_000;
@@ -33,7 +33,7 @@ type Protocol = keyof typeof types | "events";
 
 interface OpenTail {
   readonly socket: net.Socket;
-  /** Resolves at the first bytes of the answer. */
+  /** Resolves at the first bytes of the response. */
   readonly begun: Promise<unknown>;
   /** When bytes arrived. */
   readonly timesMs: number[];
@@ -85,7 +85,7 @@ describe("tails", unless(hasNginx && hasDeno, "nginx or Deno is not installed"),
     removeCompiled();
   });
 
-  test("C055: a quiet tail has heartbeats and is not cut, also behind nginx", { timeout }, async () => {
+  test("C055: a quiet tail has heartbeats and stays open, also behind nginx", { timeout }, async () => {
     const proxies: Nginx[] = [];
     const tails = new Map<string, OpenTail>();
     for (const [runtime, { url }] of nodes) {
@@ -123,7 +123,7 @@ describe("tails", unless(hasNginx && hasDeno, "nginx or Deno is not installed"),
       const protocols = ["events", "gRPC", "gRPC-Web"] as const;
       for (let dropped = 0; dropped < dropsEach; dropped += 30) {
         const tails = Array.from({ length: 30 }, (_, at) => openTail(node.url, protocols[at % 3] ?? "events", "busy"));
-        // Some leave before their answer, the others while records are on their way.
+        // Some leave before their response, the others while records are in flight.
         await Promise.all(tails.slice(6).map(({ begun }) => begun));
         values.push(`${dropped} ${"x".repeat(20_000)}`);
         const appended = appendLines(node.url, "busy", values.at(-1));

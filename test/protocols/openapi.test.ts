@@ -64,7 +64,7 @@ test("the document has the parameters that each route accepts", async () => {
   }
 });
 
-test("real answers have the described status, type and fields, and no other field", async () => {
+test("real responses have the described status, type and fields, and no other field", async () => {
   const closed = text.replaceAll('"type":"object","properties"', '"additionalProperties":false,$&');
   const ajv = new Ajv2020({ strict: false, validateFormats: false });
   const { components } = JSON.parse(closed);

@@ -1,6 +1,4 @@
-/**
- * What browsers, load balancers and Prometheus ask.
- */
+/** Requests from browsers, load balancers and Prometheus. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
@@ -31,11 +29,11 @@ describe("browsers", () => {
     "x-grpc-web",
     "x-user-agent",
     "authorization",
-    // What libraries add by themselves.
+    // Headers that libraries add automatically.
     ...["traceparent", "x-requested-with", "cache-control"],
   ];
   for (const path of ["/tailrace.v1.LogService/Append", "/v1/streams/a/records"])
-    test(`C034: a preflight for ${path} allows all headers, and may be kept`, async () => {
+    test(`C034: a preflight for ${path} allows all headers, and may be cached`, async () => {
       const response = await fetch(node.url + path, {
         method: "OPTIONS",
         headers: { origin, "access-control-request-method": "POST", "access-control-request-headers": asked.join(",") },
@@ -53,7 +51,7 @@ describe("browsers", () => {
 
   const contentTypes = ["application/proto", "application/json", "application/grpc-web+proto"];
   for (const contentType of contentTypes)
-    test(`C034: an answer to ${contentType} lets the page see status and details`, async () => {
+    test(`C034: a response to ${contentType} lets the page see status and details`, async () => {
       const message = toBinary(ReadRequestSchema, create(ReadRequestSchema, { stream: "gone" }));
       const framed = Uint8Array.of(0, 0, 0, 0, message.length, ...message);
       const body =
@@ -108,7 +106,7 @@ describe("browsers", () => {
 });
 
 describe("pages", () => {
-  test("the first one says what to try", async () => {
+  test("the start page shows examples", async () => {
     const response = await page("/");
     assert.match(await response.text(), new RegExp(`curl -X POST ${node.host}/v1/streams/hello/records`));
   });
@@ -125,7 +123,7 @@ describe("pages", () => {
     assert.deepEqual([response.status, await response.text()], [200, ""]);
   });
 
-  test("metrics: no label is a user's, and no line is malformed", async () => {
+  test("metrics: no label has user input, and no line is malformed", async () => {
     const client = createClient(createConnectTransport({ baseUrl: node.url }));
     for (const name of ['quote"', "back\\slash", "new\nline"]) {
       await assert.rejects(client.log.read({ stream: name }));

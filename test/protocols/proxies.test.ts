@@ -1,4 +1,7 @@
-/** A node behind a proxy that terminates TLS, on each runtime: who may connect without TLS, and whose word counts for an address. */
+/**
+ * A node behind a proxy that terminates TLS, on each runtime: which clients may connect without TLS, and which
+ * forwarded addresses are trusted.
+ */
 import assert from "node:assert/strict";
 import * as http from "node:http";
 import * as https from "node:https";
@@ -35,7 +38,8 @@ describe("behind a trusted proxy", unless(process.platform === "linux", oneAddre
       let node: NodeProcess;
       let proxy: Proxy;
       before(async () => {
-        // Each client may create one stream a second, which shows whom the node takes for the same client.
+        // Each client may create one stream per second, which shows which requests the node attributes to the same
+        // client.
         const args = [...flags, "--stream-creations-max-per-s", "1"];
         node = await startNode({ data: path.join(folder, runtime), program, args, ca: authority.pem });
         proxy = await startProxy(node.url);
@@ -65,7 +69,7 @@ describe("behind a trusted proxy", unless(process.platform === "linux", oneAddre
         ]);
       });
 
-      test("addresses that a client makes up don't count", { timeout }, async () => {
+      test("addresses that a client forges are ignored", { timeout }, async () => {
         let number = 0;
         const headers = () => ({ "x-forwarded-for": [`192.0.2.${++number}`, `10.0.0.${number}`] });
         const localAddress = "127.0.0.5";
@@ -93,7 +97,7 @@ describe("behind a trusted proxy", unless(process.platform === "linux", oneAddre
   });
 });
 
-/** An address by which this machine doesn't count as itself. */
+/** A non-loopback address of this machine. */
 const ownAddress = Object.values(os.networkInterfaces())
   .flatMap((found) => found ?? [])
   .find(({ family, internal }) => family === "IPv4" && !internal)?.address;
@@ -113,7 +117,7 @@ describe("a node without a certificate, behind trusted proxies", () => {
     const direct = await start("192.0.2.1");
     assert.deepEqual(await statuses(direct), [200, 200, 403, 403]);
     const { stderr } = await runCli(direct.url, ["streams", "ls"]);
-    assert.match(stderr, /takes requests only from its --trusted-proxies and its own machine/);
+    assert.match(stderr, /accepts requests only from its --trusted-proxies and its own machine/);
     await direct.end("SIGTERM");
     const trusting = await start(address);
     assert.deepEqual(await statuses(trusting), [200, 200, 200, 200]);
@@ -163,8 +167,8 @@ interface Proxy {
 async function startProxy(nodeUrl: string): Promise<Proxy> {
   const server = http.createServer((incoming, outgoing) => {
     const { method = "GET", url = "/", socket } = incoming;
-    const told = [incoming.headers["x-forwarded-for"] ?? [], socket.remoteAddress ?? ""].flat().join(", ");
-    const headers = { ...incoming.headers, "x-forwarded-for": told };
+    const chain = [incoming.headers["x-forwarded-for"] ?? [], socket.remoteAddress ?? ""].flat().join(", ");
+    const headers = { ...incoming.headers, "x-forwarded-for": chain };
     const options = { method, headers, localAddress: proxyAddress, agent: false } as const;
     const upstream = http.request(`${plain(nodeUrl)}${url}`, options, (response) => {
       outgoing.writeHead(response.statusCode ?? 502, response.headers);

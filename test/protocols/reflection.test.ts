@@ -1,4 +1,4 @@
-/** Server reflection. stock-clients.test.ts has it from outside, with real tools. */
+/** Server reflection. stock-clients.test.ts tests it with real tools. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
@@ -20,7 +20,7 @@ function filesIn({ messageResponse: answer }: ServerReflectionResponse) {
   return all.map((bytes) => fromBinary(FileDescriptorProtoSchema, bytes));
 }
 
-/** The names of the files, the code of the error, or the kind of the answer. */
+/** The names of the files, the code of the error, or the kind of the response. */
 function summary(response: ServerReflectionResponse): unknown {
   const { messageResponse: answer } = response;
   if (answer.case === "errorResponse") return answer.value.errorCode;
@@ -86,7 +86,7 @@ describe("reflection", () => {
     assert.ok(comments.some(({ leadingComments }) => leadingComments.includes("fence token")));
   });
 
-  test("doesn't know the messages between nodes, or the stored ones", { timeout }, async () => {
+  test("doesn't expose peer or stored messages", { timeout }, async () => {
     const questions = [
       symbol("tailrace.peer.v1.LeaseService"),
       file("tailrace/peer/v1/peer.proto"),
@@ -114,7 +114,7 @@ describe("reflection", () => {
     await limited.close();
   });
 
-  test("an open call is answered at once, and doesn't hold a stop up", { timeout }, async () => {
+  test("an open call is answered at once, and doesn't delay a stop", { timeout }, async () => {
     const stopping = await startTestNode({ settings: { drainGraceMs: 2 * timeout } });
     const tool = new StandardClient(stopping.url);
     const seen = tool.keepReflecting();
@@ -125,7 +125,7 @@ describe("reflection", () => {
     tool.close();
   });
 
-  test("is for each caller that the node admits", { timeout }, async () => {
+  test("is available to every admitted caller", { timeout }, async () => {
     const known = await Credentials.create(temporaryFolder());
     const secured = await startSecuredNode(known, { roles: new Map(), rules: [] });
     const outcome = async (credential: Credential) => {

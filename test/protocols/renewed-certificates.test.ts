@@ -94,15 +94,15 @@ class Secret {
     fs.renameSync(`${link}_tmp`, link);
   }
 
-  /** Replaces one of the files alone. */
+  /** Replaces a single file. */
   write(name: string, text: string): void {
     fs.writeFileSync(path.join(this.#folder, name), text);
   }
 }
 
-/** Appends on one connection that stays, and on a new one each; follows the stream meanwhile. Any failure is final. */
+/** Appends over one lasting connection and over new ones, and follows the stream meanwhile. Nothing is retried. */
 class Load {
-  /** Of the certificate that the newest connection was shown. */
+  /** The serial number of the certificate on the newest connection. */
   serialNumber = "";
   #appended = 0;
   #followed = 0;
@@ -128,7 +128,7 @@ class Load {
     await this.#until(() => this.serialNumber === serialNumberOf(pair));
   }
 
-  /** Resolves after so many more appends. */
+  /** Resolves after this many more appends. */
   async appends(count: number): Promise<void> {
     const end = this.#appended + count;
     await this.#until(() => this.#appended >= end);

@@ -56,7 +56,7 @@ for (const { runtime, program } of runtimePrograms)
         assert.deepEqual(statuses, [200, 401, 401, 401, 401]);
       });
 
-      test(`blanks around a credential don't count over ${version}`, { timeout: 30_000 }, async () => {
+      test(`white space around a credential is ignored over ${version}`, { timeout: 30_000 }, async () => {
         const valid = (await known.token("a")).headers["authorization"] ?? "";
         const statuses = [];
         for (const value of [`${valid} `, ` \t${valid}\t `, "Bearer ", " "]) {

@@ -88,7 +88,7 @@ test("a record in JSON has its key, headers and both times", async () => {
   ]);
 });
 
-test("the links of the answers lead through a range, in every format", async () => {
+test("the links of the responses lead through a range, in every format", async () => {
   await appendLines(url, "linked", "a", "b", "c", "d", "e");
   for (const format of ["json", "ndjson", "text", "bytes"]) {
     const ends: (string | null)[] = [];
@@ -152,7 +152,7 @@ test("a mistaken DELETE deletes nothing", async () => {
   assert.deepEqual([kept, logStart], [id, "0"]);
 });
 
-test("an error is a problem with the reason and the hint of the RPC's", async () => {
+test("an error is a problem document with the same reason and hint as the RPC", async () => {
   const response = await get("missing/records");
   const { detail, ...problem } = JSON.parse(await response.text());
   const rpc = await fetch(`${url}/tailrace.v1.LogService/Read`, {

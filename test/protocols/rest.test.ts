@@ -1,6 +1,4 @@
-/**
- * The REST face, as curl and fetch see it.
- */
+/** The REST interface, as curl and fetch see it. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { gunzipSync } from "node:zlib";
@@ -14,7 +12,7 @@ before(async () => {
 });
 after(() => node.close());
 
-interface Refusal {
+interface ErrorBody {
   readonly code: string;
   readonly message: string;
   readonly detail: { reason?: string; field?: string; todo: string; requestId: string; limit?: { name: string } };
@@ -32,7 +30,7 @@ const get = (stream: string, query = "", accept = "*/*") =>
 const lines = async (stream: string, query = "") => (await (await get(stream, query, "text/plain")).text()).split("\n");
 
 describe("REST", () => {
-  test("a body is one record, and the answer is an append's as JSON", async () => {
+  test("a body is one record, and the response is an AppendResponse in JSON", async () => {
     const response = await post("first", "hello\nworld");
     assert.equal(response.status, 200);
     assert.equal(response.headers.get("content-type"), "application/json");
@@ -68,7 +66,7 @@ describe("REST", () => {
     assert.equal((await get("types", "?from=latest")).headers.get("tailrace-next-offset"), String(types.length));
   });
 
-  test("of newline-delimited JSON each line is a record, and all are one batch", async () => {
+  test("each line of newline-delimited JSON is a record, and all lines are one batch", async () => {
     for (const type of ["application/x-ndjson", "application/jsonl; charset=utf-8"]) {
       const stream = type.slice(12, 17);
       const response = await post(stream, '{"a":1}\r\n\n{"a":2}\n{"a":3}', { "content-type": type });
@@ -79,14 +77,14 @@ describe("REST", () => {
     const utf16 = Buffer.from('\ufeff{"a":1}\n{"a":2}\n', "utf16le");
     const strange = await post("x-ndj", utf16, { "content-type": "application/x-ndjson" });
     assert.deepEqual(
-      [strange.status, ((await strange.json()) as Refusal).message],
+      [strange.status, ((await strange.json()) as ErrorBody).message],
       [400, "Invalid body: it is UTF-16 text"],
     );
     const empty = await post("x-ndj", "\n\n", { "content-type": "application/x-ndjson" });
-    assert.deepEqual([empty.status, ((await empty.json()) as Refusal).detail.field], [400, "body"]);
+    assert.deepEqual([empty.status, ((await empty.json()) as ErrorBody).detail.field], [400, "body"]);
   });
 
-  test("any bytes come back as they were, also none", async () => {
+  test("any bytes come back unchanged, even an empty value", async () => {
     const bytes = Uint8Array.from({ length: 256 }, (_, at) => at);
     for (const [offset, value] of [bytes, new Uint8Array(0)].entries()) {
       await post("bytes", value, { "content-type": "application/octet-stream" });
@@ -101,7 +99,7 @@ describe("REST", () => {
     assert.deepEqual([none.status, (await none.arrayBuffer()).byteLength], [204, 0]);
   });
 
-  test("reads from and to where it is told", async () => {
+  test("reads the requested range", async () => {
     for (const value of ["a", "b", "c", "d"]) await post("places", value);
     const cases = [
       ["", ["a", "b", "c", "d", ""]],
@@ -139,7 +137,7 @@ describe("REST", () => {
     }
   });
 
-  test("compresses large answers for clients that accept it", async () => {
+  test("compresses large responses for clients that accept it", async () => {
     const value = "0123456789".repeat(90);
     for (let count = 0; count < 20; count++) await post("packed", value);
     const rows = [
@@ -164,7 +162,7 @@ describe("REST", () => {
     }
   });
 
-  test("states what is 0, false or empty, too", async () => {
+  test("includes fields that are 0, false or empty", async () => {
     const append = { stream: "full", records: [{ value: "" }, { headers: [{ name: "empty", value: "" }] }] };
     const { status } = await fetch(`${node.url}/tailrace.v1.LogService/Append`, {
       method: "POST",
@@ -232,27 +230,27 @@ describe("REST: names in paths", () => {
     "_meta",
   ];
   for (const name of bad)
-    test(`C049: ${name} is refused`, async () => {
+    test(`C049: ${name} is rejected`, async () => {
       const { status, body } = await rawRequest(node.url, {
         path: `/v1/streams/${name}/records`,
         headers: text,
         body: Buffer.from("x"),
       });
-      const refusal = JSON.parse(body.toString()) as Refusal;
-      assert.deepEqual([status, refusal.code, refusal.detail.field], [400, "invalid_argument", "stream"]);
+      const problem = JSON.parse(body.toString()) as ErrorBody;
+      assert.deepEqual([status, problem.code, problem.detail.field], [400, "invalid_argument", "stream"]);
     });
 
   for (const path of ["/v1/streams//records", "/v1/streams/", "/v1/streams/a/records/"])
-    test(`${path} is no stream's`, async () => {
+    test(`${path} is not the path of a stream`, async () => {
       const { status } = await rawRequest(node.url, { path, method: "GET" });
       assert.equal(status, 400);
     });
 });
 
-describe("REST: refusals", () => {
+describe("REST: errors", () => {
   const rows: { name: string; ask: () => Promise<Response>; status: number; code: string; detail: object }[] = [
     {
-      name: "a stream that is not there",
+      name: "a missing stream",
       ask: () => get("gone"),
       status: 404,
       code: "not_found",
@@ -379,10 +377,10 @@ describe("REST: refusals", () => {
     test(name, async () => {
       await post("one", "x");
       const response = await ask();
-      const refusal = (await response.json()) as Refusal;
-      assert.deepEqual([response.status, refusal.code], [status, code], refusal.message);
-      assert.deepEqual({ ...refusal.detail, ...detail }, refusal.detail);
-      assert.match(refusal.detail.todo, /^[A-Z]/);
+      const problem = (await response.json()) as ErrorBody;
+      assert.deepEqual([response.status, problem.code], [status, code], problem.message);
+      assert.deepEqual({ ...problem.detail, ...detail }, problem.detail);
+      assert.match(problem.detail.todo, /^[A-Z]/);
       assert.equal(response.headers.get("cache-control"), "no-store");
     });
 });
@@ -415,7 +413,7 @@ describe("REST: the list of streams", () => {
     assert.deepEqual(await list("?prefix=nothing"), { status: 200, page: { streams: [] } });
   });
 
-  test("refuses what it does not know", async () => {
+  test("rejects unknown parameters", async () => {
     for (const query of ["?limit=1", "?page_size=x", "?page_size=2000"]) assert.equal((await list(query)).status, 400);
   });
 });
@@ -425,9 +423,9 @@ describe("REST: settings", () => {
     fetch(`${node.url}/v1/streams/${stream}/settings${query}`, init);
   const patch = (stream: string, body: string, query = "") => settingsOf(stream, query, { method: "PATCH", body });
 
-  test("are told and changed, those that are given", async () => {
+  test("are returned, and only the given ones are changed", async () => {
     await post("set/records", "x");
-    const told = (await (await settingsOf("set/records")).json()) as { name: string; settings: object };
+    const shown = (await (await settingsOf("set/records")).json()) as { name: string; settings: object };
     const settings = {
       segmentMaxBytes: "67108864",
       segmentMaxAgeS: "604800",
@@ -437,7 +435,7 @@ describe("REST: settings", () => {
       batchMaxBytes: "0",
       replicationFactor: "0",
     };
-    assert.deepEqual([told.name, told.settings], ["set/records", settings]);
+    assert.deepEqual([shown.name, shown.settings], ["set/records", settings]);
     const response = await patch("set/records", '{"retentionAgeS": 60, "retention_bytes": "1073741824"}');
     assert.deepEqual([response.status, response.headers.get("cache-control")], [200, "no-store"]);
     const changed = (await response.json()) as { settings: object; settingsVersion: string };
@@ -445,7 +443,7 @@ describe("REST: settings", () => {
     assert.deepEqual([changed.settings, changed.settingsVersion], [expected, "2"]);
   });
 
-  test("of another version are refused with those there are", async () => {
+  test("with a stale version are rejected with the current settings", async () => {
     await post("versioned", "x");
     const response = await patch("versioned", '{"retentionAgeS": "60"}', "?expected_version=3");
     const { code, detail } = (await response.json()) as { code: string; detail: Record<string, unknown> };
@@ -465,15 +463,15 @@ describe("REST: settings", () => {
     ['{"retentionAgeS": 60}', "?version=1", "version", 400],
     ['{"retentionAgeS": 60}', "?expected_version=x", "expected_version", 400],
   ] as const) {
-    test(`${body || "nothing"} with ${query || "no query"} is refused`, async () => {
+    test(`${body || "nothing"} with ${query || "no query"} is rejected`, async () => {
       await post("refused", "x");
       const response = await patch("refused", body, query);
-      const { detail } = (await response.json()) as Refusal;
+      const { detail } = (await response.json()) as ErrorBody;
       assert.deepEqual([response.status, detail.field], [status, field]);
     });
   }
 
-  test("of a stream that is not there are not there, and records are not patched", async () => {
+  test("of a missing stream are not found, and records can't be patched", async () => {
     assert.equal((await settingsOf("not/there")).status, 404);
     assert.equal((await patch("not/there", '{"retentionAgeS": 60}')).status, 404);
     const response = await fetch(`${node.url}/v1/streams/refused/records`, { method: "PATCH", body: "{}" });
@@ -492,7 +490,7 @@ for (const [method, path, status] of [
     assert.ok(detail?.requestId && detail.todo, JSON.stringify(detail));
   });
 
-describe("what caches may keep", () => {
+describe("caching", () => {
   const immutable = "public, max-age=31536000, immutable";
   const rows: { name: string; query: (id: string) => string; caching: string }[] = [
     {
@@ -506,15 +504,15 @@ describe("what caches may keep", () => {
       caching: immutable,
     },
     {
-      name: "a range by the name alone, which may come to mean another stream",
+      name: "a range by the name alone, which a new stream may reuse",
       query: () => "?from=0&end=2",
       caching: "no-store",
     },
     { name: "a range that is not full yet", query: (id) => `?from=0&end=3&stream_id=${id}`, caching: "no-store" },
     { name: "an empty range", query: (id) => `?from=2&end=2&stream_id=${id}`, caching: "no-store" },
     { name: "the end", query: (id) => `?from=latest&stream_id=${id}`, caching: "no-store" },
-    { name: "all from a place on", query: (id) => `?from=0&stream_id=${id}`, caching: "no-store" },
-    { name: "from the first that is kept", query: (id) => `?end=2&stream_id=${id}`, caching: "no-store" },
+    { name: "a range without an end", query: (id) => `?from=0&stream_id=${id}`, caching: "no-store" },
+    { name: "a range from the log start", query: (id) => `?end=2&stream_id=${id}`, caching: "no-store" },
   ];
   let id = "";
   before(async () => {
@@ -539,7 +537,7 @@ describe("what caches may keep", () => {
     return `/tailrace.v1.LogService/Read?${new URLSearchParams({ connect: "v1", encoding: "json", message })}`;
   };
 
-  test("an answer is kept for requests of the same form, encodings and origin", async () => {
+  test("a response is cached per format, encoding and origin", async () => {
     const records = `/v1/streams/cached/records?from=0&end=2&stream_id=${id}`;
     for (const headers of [{}, { origin: "http://localhost:5173" }]) {
       assert.deepEqual(await varies(node.url + records, headers), ["accept", "accept-encoding", "origin"]);
@@ -547,7 +545,7 @@ describe("what caches may keep", () => {
     }
   });
 
-  test("pages of other origins see all headers of ours, whatever they accept", async () => {
+  test("pages of other origins see all of the node's headers, whatever they accept", async () => {
     for (const accept of ["application/json", "text/plain", "application/octet-stream", "*/*"]) {
       const url = `${node.url}/v1/streams/cached/records`;
       const { headers } = await fetch(url, { headers: { accept, origin: "http://localhost:5173" } });
@@ -575,7 +573,7 @@ describe("what caches may keep", () => {
     assert.deepEqual(await rpc({ stream: "gone" }), [404, "no-store"]);
   });
 
-  test("a poll at the end finds what came since", async () => {
+  test("a poll at the end finds new records", async () => {
     const poll = async () => (await get("cached", "?from=2", "text/plain")).text();
     assert.equal(await poll(), "");
     await post("cached", "c");

@@ -1,6 +1,4 @@
-/**
- * The same calls by each protocol and library: what is written is read, whoever reads it.
- */
+/** The same calls by each protocol and library: every client reads what any client wrote. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { fromJson, type JsonObject, type JsonValue, toBinary } from "@bufbuild/protobuf";
@@ -10,7 +8,7 @@ import { type RealNode, startRealNode } from "./support/real-node.ts";
 
 const base64 = (bytes: string | Uint8Array) => Buffer.from(bytes).toString("base64");
 
-/** Records as JSON gives them back: fields with their default left out. */
+/** Records as JSON returns them, without fields that have their default value. */
 const records: JsonObject[] = [
   { key: base64("k"), value: base64("first"), time: "2026-01-02T03:04:05.000006Z" },
   { key: "", value: base64("second"), headers: [{ name: "trace", value: base64("a") }, { name: "trace" }] },
@@ -29,7 +27,7 @@ after(async () => {
   await node.close();
 });
 
-test("an answer in JSON has 10,000 records at most, and says where to go on", { timeout: 60_000 }, async () => {
+test("a response in JSON has 10,000 records at most, and says where to continue", { timeout: 60_000 }, async () => {
   const read = async (from: number) => {
     const answer = await fetch(`${node.url}/tailrace.v1.LogService/Read`, {
       method: "POST",
@@ -180,7 +178,7 @@ for (const [number, { name, canStreamRequests }] of callerKinds().entries())
     });
   });
 
-/** The answers of a call that went well. */
+/** The responses of a successful call. */
 function answersOf({ answers, error }: Outcome): JsonObject[] {
   assert.equal(error, undefined, error?.message);
   return answers;

@@ -1,4 +1,4 @@
-/** Faults that users of other systems met in authentication: each test is named by its case. */
+/** Authentication failures that users of other systems have reported. Each test is named after its case. */
 import assert from "node:assert/strict";
 import * as http2 from "node:http2";
 import * as path from "node:path";
@@ -91,7 +91,7 @@ describe("C101: rotated signing keys", () => {
   }
 });
 
-describe("C105: a request with large headers is rejected, and others on its connection go on", () => {
+describe("C105: a request with large headers is rejected, and others on its connection continue", () => {
   before(() => compileForNode());
   after(removeCompiled);
 

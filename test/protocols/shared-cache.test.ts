@@ -14,7 +14,7 @@ const folder = temporaryFolder();
 const node = await startNode({ data: path.join(folder, "data") });
 after(() => node.end("SIGKILL"));
 
-/** A cache that keeps every answer for an hour, unless the answer says otherwise. */
+/** A cache that keeps every response for an hour, unless the response says otherwise. */
 function startCache(upstream: string): Promise<Nginx> {
   return runNginx(
     (port) => `proxy_cache_path ${folder}/cache-${port} keys_zone=all:1m use_temp_path=off;
@@ -78,7 +78,7 @@ describe("behind a caching nginx", unless(hasNginx, "nginx is not installed"), (
     return [cache, status === 200 ? body : status];
   };
 
-  test("a complete range is kept, in each format by itself, also after a trim", { timeout }, async () => {
+  test("a complete range is kept, separately for each format, even after a trim", { timeout }, async () => {
     const range = `kept/records?from=0&end=2&stream_id=${await appendLines(node.url, "kept", "a", "b")}`;
     assert.deepEqual(await through(range), ["MISS", "a\nb\n"]);
     assert.deepEqual(await through(range, { accept: "application/octet-stream" }), ["MISS", "a"]);
@@ -99,7 +99,7 @@ describe("behind a caching nginx", unless(hasNginx, "nginx is not installed"), (
       assert.deepEqual(await through(target), ["MISS", "new\n"]);
   });
 
-  test("C051: empty answers, the end, errors and events are not kept", { timeout }, async () => {
+  test("C051: empty responses, the end, errors and events are not kept", { timeout }, async () => {
     const id = await appendLines(node.url, "live", "a");
     const poll = `live/records?from=1&end=2&wait_ms=50&stream_id=${id}`;
     const rows = [
@@ -117,7 +117,7 @@ describe("behind a caching nginx", unless(hasNginx, "nginx is not installed"), (
     }
   });
 
-  test("only what anybody may read is kept", { timeout }, async () => {
+  test("only public streams are cached", { timeout }, async () => {
     const known = await Credentials.create(path.join(folder, "certs"));
     const { headers } = await known.token("alice");
     const own = { subject: "*", allow: ["append", "create", "read"], streams: ["*"] } as const;

@@ -1,6 +1,6 @@
 /**
- * Stock clients and tools without .proto files, against a node in a process of its own: on each runtime, and behind nginx.
- * .github/workflows/runtimes.yml runs this file on the newest patch of each runtime.
+ * Stock clients and tools without .proto files, against a node in a process of its own: on each runtime, and behind
+ * nginx. .github/workflows/runtimes.yml runs this file on the newest patch of each runtime.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -31,7 +31,7 @@ const packages = ["grpcio==1.86.1", "grpcio-health-checking==1.86.0", "grpcio-re
 const { python, install } = pythonEnvironment("grpcio-1.86.1", packages);
 const whyNoPython = install();
 const ifPython = { timeout, ...unless(whyNoPython === undefined, whyNoPython ?? "") };
-/** No .proto file is here. */
+/** A folder without .proto files. */
 const cwd = temporaryFolder();
 
 async function run(program: string, args: readonly string[]): Promise<string> {
@@ -40,7 +40,7 @@ async function run(program: string, args: readonly string[]): Promise<string> {
 
 type Call = (method: string, requests: JsonObject[]) => Promise<JsonObject[]>;
 
-/** A unary call, a bidirectional one, and a stream of answers. */
+/** A unary call, a bidirectional one, and a stream of responses. */
 async function appendAndTail(call: Call, stream: string): Promise<void> {
   const request = (value: string) => ({ stream, records: [{ value: btoa(value) }] });
   const first = await call("Append", [request("a")]);
@@ -141,7 +141,7 @@ for (const { runtime, program } of runtimePrograms)
 
     if (runtime === "bun") testTools(() => node.url);
 
-    test("tells watchers when it stops, and ends open calls of reflection", { timeout }, async () => {
+    test("notifies watchers when it stops, and ends open calls of reflection", { timeout }, async () => {
       const client = new StandardClient(node.url);
       const [health, reflection] = [client.watch(), client.keepReflecting()];
       await until(() => health.length === 1 && reflection.length === 1);
@@ -156,7 +156,7 @@ for (const { runtime, program } of runtimePrograms)
     });
   });
 
-/** What doesn't depend on the runtime. */
+/** Tests that don't depend on the runtime. */
 function testTools(url: () => string): void {
   for (const protocol of ["grpc", "grpcweb", "connect"])
     test(`buf curl calls it by ${protocol}`, { timeout }, () => tryBuf(url(), protocol, `buf/${protocol}`));

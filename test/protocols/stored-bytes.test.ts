@@ -1,5 +1,5 @@
 /**
- * The stored payload is the request's own bytes, and a reader gets them as they are (B10), whichever way the call takes.
+ * The node stores the request's own bytes, and readers get them unchanged, on the hot path and in Connect's handlers.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -20,7 +20,7 @@ const plain = toBinary(RecordsSchema, create(RecordsSchema, { records: [{ value:
 const payload = new Uint8Array([...odd, ...plain]);
 
 const contentTypes = ["application/grpc", "application/grpc-web+proto", "application/proto"];
-/** Where in a request the records may stand. */
+/** The positions that the records can have in a request. */
 const requests = (stream: string) => {
   const name = toBinary(AppendRequestSchema, create(AppendRequestSchema, { stream }));
   return [
@@ -41,7 +41,7 @@ for (const contentType of contentTypes)
   describe(contentType, () => {
     const stream = contentType.replaceAll(/[^a-z]/g, "-");
     for (const { name, bytes } of requests(stream))
-      test(`stores records as they came, those that stand ${name}`, { timeout: 20_000 }, async () => {
+      test(`stores records unchanged, when they come ${name}`, { timeout: 20_000 }, async () => {
         const before = node.streams.list({ prefix: stream, limit: 1 }).streams[0]?.highWatermark ?? 0;
         const appended = await rawCall(node.url, "LogService/Append", contentType, Uint8Array.from(bytes));
         assert.equal(appended.error, undefined);
@@ -49,7 +49,7 @@ for (const contentType of contentTypes)
         assert.deepEqual([...(stored.batches[0]?.batch.payload ?? [])], [...payload]);
       });
 
-    test("gives records as they are stored, cut to those asked for", { timeout: 20_000 }, async () => {
+    test("returns the requested records as they are stored", { timeout: 20_000 }, async () => {
       const request = { stream, start: { at: { case: "offset" as const, value: 0n } }, maxRecords: 3 };
       const { message } = await rawCall(
         node.url,

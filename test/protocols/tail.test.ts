@@ -36,7 +36,7 @@ async function append(stream: string, ...values: string[]): Promise<void> {
   await (await node.streams.getForAppend(stream)).append(payloadOf(...values));
 }
 
-/** A frame in few words. */
+/** A short summary of a frame. */
 function words({ stream, frame }: TailResponse): string {
   switch (frame.case) {
     case "batch":
@@ -58,7 +58,7 @@ function words({ stream, frame }: TailResponse): string {
 }
 
 interface OpenTail {
-  /** The next frames, in words. */
+  /** Summaries of the next frames. */
   next(count: number): Promise<string[]>;
   /** How the tail ended. */
   ended: Promise<ConnectError | undefined>;
@@ -100,7 +100,7 @@ function tail(request: MessageInitShape<typeof TailRequestSchema>, by: TailraceC
 }
 
 describe("Tail", { timeout: 30_000 }, () => {
-  test("tells where it starts, what is there, when it has caught up, and what comes", async () => {
+  test("sends its start, the stored records, a caught-up heartbeat, then new records", async () => {
     await append("a", "one", "two");
     await append("a", "three");
     const open = tail({ streams: [{ stream: "a", start: { at: { case: "offset", value: 1n } } }] });
@@ -111,7 +111,7 @@ describe("Tail", { timeout: 30_000 }, () => {
     assert.equal((await open.ended)?.code, Code.Canceled);
   });
 
-  test("without a start it gives what comes after", async () => {
+  test("without a start it sends only new records", async () => {
     await append("b", "old");
     const open = tail({ streams: [{ stream: "b" }] });
     assert.deepEqual(await open.next(1), ["0: at 1 of 1, caught up"]);

@@ -1,4 +1,6 @@
-/** The port of a node with certificates: every protocol in both versions of HTTP, by TLS 1.2 and 1.3, on each runtime. */
+/**
+ * The port of a node with certificates: every protocol in both versions of HTTP, by TLS 1.2 and 1.3, on each runtime.
+ */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import * as http2 from "node:http2";
@@ -50,7 +52,7 @@ for (const { runtime, program } of runtimePrograms)
     for (const version of versions) {
       const trust = () => ({ ca: authority.pem, minVersion: version, maxVersion: version });
 
-      test(`every protocol works by ${version}`, { timeout: 60_000 }, async () => {
+      test(`every protocol works with ${version}`, { timeout: 60_000 }, async () => {
         for (const [number, caller] of allCallers(node.url, undefined, trust()).entries()) {
           const stream = `${version}-${number}`;
           const records = [{ value: Buffer.from(caller.name).toString("base64") }];
@@ -102,7 +104,7 @@ for (const { runtime, program } of runtimePrograms)
       assert.deepEqual({ kind, level, alert }, { kind: 21, level: 2, alert: 70 }, answer.toString("hex"));
     });
 
-    test("a request without TLS is told what to do", { timeout: 30_000 }, async () => {
+    test("a request without TLS gets an error that says what to do", { timeout: 30_000 }, async () => {
       const plain = node.url.replace("https:", "http:");
       const { status, body } = await readAnswer(plain, { path: "/healthz" });
       const message = "This port requires TLS. Use https:// instead of http://";
@@ -194,7 +196,7 @@ test("a client that tries TLS on a port without it is counted, too", { timeout: 
   assert.equal(await node.end("SIGTERM"), 0);
 });
 
-test("clients that stop in their handshake are disconnected, and nobody else notices", {
+test("clients that stall in their handshake are disconnected, without affecting others", {
   timeout: 60_000,
 }, async () => {
   assert.notEqual(nodes.length, 0);
@@ -229,7 +231,7 @@ async function stopInHandshake(node: NodeProcess): Promise<void> {
   await until(async () => (await connections(node)) <= before);
 }
 
-/** How many connections the node counts, among them the one that asks. */
+/** The node's connection count, including the connection of this request. */
 async function connections({ url }: NodeProcess): Promise<number> {
   const { body } = await getSecurely(`${url}/metrics`, { ca: authority.pem });
   return Number(/^tailrace_connections (\d+)$/m.exec(body)?.[1]);
@@ -243,7 +245,7 @@ function connect({ url }: NodeProcess, options: tls.ConnectionOptions): Promise<
   });
 }
 
-/** Sends bytes without TLS, and resolves with the answer when the node disconnects. */
+/** Sends bytes without TLS, and resolves with the response when the node disconnects. */
 function exchange({ url }: NodeProcess, bytes: Uint8Array): Promise<Buffer> {
   const { port } = new URL(url);
   return new Promise((resolve) => {

@@ -1,6 +1,6 @@
 /**
- * What readers of a stream are told whose first records are gone. Here it only looks so, at moments that a test chooses;
- * `streams/trim.test.ts` trims.
+ * Reads of a stream with a truncated prefix. The trim is simulated, at moments that a test chooses;
+ * `streams/trim.test.ts` tests real trims.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -26,7 +26,7 @@ after(async () => {
   await node.close();
 });
 
-/** Streams that give nothing below `logStart`. */
+/** Streams that return nothing below `logStart`. */
 function trimmed(streams: Streams): Streams {
   const check = (offset: number, stream: Stream) => {
     if (offset >= logStart) return;
@@ -70,7 +70,7 @@ function trimmed(streams: Streams): Streams {
   };
 }
 
-function told({ error }: Outcome) {
+function errorFacts({ error }: Outcome) {
   const { reason, logStart: first, nextOffset, field } = error?.detail ?? {};
   return [error?.code, reason, first, nextOffset, field];
 }
@@ -83,16 +83,16 @@ for (const [number, { name }] of callerKinds().entries())
       return caller.call(rpc, request);
     };
 
-    test("below the log start is refused, with where it is", { timeout: 20_000 }, async () => {
+    test("a read below the log start is rejected with the log start", { timeout: 20_000 }, async () => {
       logStart = 2;
       const read = await call("LogService/Read", { stream: "s", start: { offset: "1" } });
-      assert.deepEqual(told(read), ["out_of_range", Reason.BELOW_LOG_START, 2n, 5n, ""]);
+      assert.deepEqual(errorFacts(read), ["out_of_range", Reason.BELOW_LOG_START, 2n, 5n, ""]);
       const tail = await call("LogService/Tail", { streams: [{ stream: "s", start: { offset: "1" } }] });
-      assert.deepEqual(told(tail), ["out_of_range", Reason.BELOW_LOG_START, 2n, 5n, "streams[0].start"]);
+      assert.deepEqual(errorFacts(tail), ["out_of_range", Reason.BELOW_LOG_START, 2n, 5n, "streams[0].start"]);
     });
   });
 
-test("a gap is a frame of its own, and reading goes on after it", { timeout: 20_000 }, async () => {
+test("a gap is a frame of its own, and reading continues after it", { timeout: 20_000 }, async () => {
   logStart = 0;
   const [caller] = callers;
   assert.ok(caller);

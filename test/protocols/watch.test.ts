@@ -56,7 +56,7 @@ async function assertStory(call: Pick<OpenCall, "answers">, expected: readonly s
 }
 
 for (const [at, protocol] of rpcProtocols.entries()) {
-  test(`over ${protocol}, the streams come first, then a mark, changes and heartbeats`, { timeout }, async () => {
+  test(`over ${protocol}, the streams come first, then caught up, changes and heartbeats`, { timeout }, async () => {
     const [a, b] = [`p${at}/a`, `p${at}/b`];
     await node.streams.create(a, {});
     const call = await watch(callerOf(node.url, protocol), { prefix: `p${at}/*`, heartbeatMs: 100 });
@@ -87,7 +87,7 @@ test("changes during the list are neither missed nor sent twice", { timeout }, a
   await Promise.all(names.map((name) => streams.create(name, {})));
   const list = streams.list.bind(streams);
   const changes: Promise<unknown>[] = [];
-  // After each page, streams change before and behind its last name.
+  // After each page, streams change before and after its last name.
   streams.list = (request) => {
     const at = changes.length;
     const again = (name: string) => streams.delete(name).then(() => streams.create(name, {}));
@@ -113,7 +113,9 @@ test("changes during the list are neither missed nor sent twice", { timeout }, a
   );
 });
 
-test("a watch shows what the caller may read, and ends with a right or the credential", { timeout }, async () => {
+test("a watch shows what the caller may read, and ends when a permission or the credential does", {
+  timeout,
+}, async () => {
   const known = await Credentials.create(folder);
   const reading = (...streams: string[]): Policy => ({
     roles: new Map(),
@@ -159,10 +161,10 @@ test("a watch counts as a tail, and ends when the node stops", { timeout }, asyn
   assert.match(error?.message ?? "", /the node is stopping/);
 });
 
-test("a watch ends when more changes wait than the node keeps for it", { timeout }, async () => {
+test("a watch ends when its queue of changes overflows", { timeout }, async () => {
   const { url, streams } = await start();
   const onChange = streams.onChange.bind(streams);
-  // Each change counts so often: as many real ones would take minutes.
+  // Each change is repeated, because that many real changes would take minutes.
   streams.onChange = (listener) =>
     onChange((events) => listener(events.flatMap((event) => Array<CatalogueEvent>(10_001).fill(event))));
   const call = await watch(callerOf(url), {});

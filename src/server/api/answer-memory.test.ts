@@ -11,7 +11,7 @@ import { Call } from "./call.ts";
 const newMemory = (maxBytes: number) => new AnswerMemory(maxBytes, new ManualClock(), undefined);
 const newClient = () => new ClientUse(defaultLimits, 0);
 
-/** Begins a read, or has it wait. The returned function closes it: its answer is sent, or its client is gone. */
+/** Begins or queues a read. The returned function ends it, as if its response was sent or its client disconnected. */
 function read(memory: AnswerMemory, client: ClientUse, bytes = 1): () => void {
   return open(memory, client, bytes).close;
 }
@@ -69,7 +69,7 @@ test("smaller reads overtake the first one of a client only when it gives up", (
   assert.deepEqual([large.answerBytes, small.answerBytes], [0, 1]);
 });
 
-test("a single answer may be larger than the limit", () => {
+test("a single response may be larger than the limit", () => {
   const memory = newMemory(10);
   const client = newClient();
   const close = read(memory, client, 20);
@@ -79,7 +79,7 @@ test("a single answer may be larger than the limit", () => {
   assert.equal(client.answerBytes, 30);
 });
 
-test("memory is wanted if its client waits for more, or a client that has none", () => {
+test("memory is reported as wanted if its holder or a client without any is waiting", () => {
   const memory = newMemory(64);
   const [busy, modest] = [newClient(), newClient()];
   const wanted = () => [ofBusy, ofModest].map(({ exchange }) => memory.isWanted(exchange));

@@ -1,5 +1,5 @@
 /**
- * The api port: one Hono app for gRPC, gRPC-Web, Connect, REST and the pages, and the port that feeds it.
+ * The API port: one Hono app for gRPC, gRPC-Web, Connect, REST and the pages, and the listener that serves it.
  * @module
  */
 
@@ -47,12 +47,11 @@ import { readinessOf } from "./readiness.ts";
 import { createRequestListener } from "./request-listener.ts";
 import { type ApiSettings, defaultApiSettings } from "./settings.ts";
 
-/** Options of an API port. */
 export interface ApiOptions {
-  /** The present state of the node, read for each call: the port may open before the streams do. */
+  /** The current state of the node, read for each call: the port may open before the streams do. */
   readonly state: () => NodeState;
   readonly limits: Limits;
-  /** Settings of streams that appends create. Absent if appends create none. */
+  /** Settings of streams that are created by their first append. If absent, appends don't create streams. */
   readonly newStreamSettings?: StreamSettings | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -62,49 +61,51 @@ export interface ApiOptions {
   readonly version: string;
   readonly settings?: Partial<ApiSettings>;
   readonly tls?: PortOptions["tls"];
-  /** Proxies that may connect without TLS, and tell the address of their clients. */
+  /** Proxies that may connect without TLS and report their clients' addresses. */
   readonly proxies?: TrustedProxies | undefined;
-  /** Left out: only administrators may do anything, unless the node is open. */
+  /** By default, only administrators are authorized, unless the node is open. */
   readonly permissions?: Permissions;
-  /** With the same permissions. Needed by nodes that tell each other of tokens. */
+  /** Must share `permissions`. A cluster node passes its own, to exchange renewed tokens with its peers. */
   readonly openCalls?: OpenCalls;
-  /** Left out: callers can't show tokens. */
+  /** If absent, the node accepts no JWTs. */
   readonly tokens?: JwtVerifier | undefined;
-  /** Whether the node may have an access policy that it doesn't know while it starts. Left out: no. */
+  /** Whether an access policy may exist that the node hasn't loaded yet while it starts. Default: false. */
   readonly expectsPolicy?: boolean;
-  /** Left out: calls are not recorded. */
+  /** If absent, calls are not audited. */
   readonly audit?: AuditLog;
-  /** Left out: tracing is off. */
+  /** If absent, tracing is off. */
   readonly tracer?: Tracer | undefined;
-  /** Left out: DebugService rejects all calls. */
+  /** If absent, DebugService rejects all calls. */
   readonly debug?: DebugContext;
-  /** URL of another node, for clients when this one stops. Empty if none is known. */
+  /** URL of another node that clients can use when this one stops. Empty if none is known. */
   readonly elsewhere?: () => string;
 }
 
-/** How to end open calls. */
+/** Time limits for shutting the port down. */
 export interface CloseOptions {
   /** How long open calls may take, in milliseconds. The default is in the port's settings. */
   readonly drainMaxMs?: number;
-  /** How long the last answers may take after `giveUp`, in milliseconds; at least 200. */
+  /** How long the last responses may take after `giveUp`, in milliseconds; at least 200. */
   readonly answerMaxMs?: number;
-  /** How long connections may take to close after that, in milliseconds; at most 2,500, or 10,000 for a client that still reads. */
+  /**
+   * How long connections may take to close after that, in milliseconds. Capped at 2,500, or at 10,000 for a client that
+   * is still reading.
+   */
   readonly closeMaxMs?: () => number;
   /** Called if calls are still open after `drainMaxMs`. It must end their waits, so that they are answered. */
   readonly giveUp?: () => void;
 }
 
-/** The api port of a node. */
 export interface Api {
   /** For mounting in another server. */
   readonly app: Hono;
-  /** Cursors and groups, as this node has them while it leads `_consumers`. */
+  /** The cursors and groups that this node serves while it leads `_consumers`. */
   readonly consumers: Pick<ApiContext, "cursors" | "groups">;
   /** Opens the port; 0 picks a free one. @throws {ListenError} */
   listen(address: { host: string; port: number }): Promise<Address>;
   /** Serves a call that another node forwarded to the peer port. */
   serve(exchange: Exchange): void;
-  /** Records a request that the peer port has rejected, because of who sent it. */
+  /** Audits a request that the peer port rejected because of its sender. */
   peerDenied(exchange: Exchange, failure: ConnectError): void;
   /**
    * Rejects new calls, sends the last frame of each tail, waits for the other calls, then closes all connections.
@@ -113,12 +114,12 @@ export interface Api {
   close(how?: CloseOptions): Promise<void>;
 }
 
-/** How long HTTP/2 clients may take to read answers that were sent before the port closes. */
+/** How long HTTP/2 clients may take to read responses that were sent before the port closes. */
 const lastAnswersMaxMs = 10_000;
-/** How long another server may take to accept the last answers of the mounted app. */
+/** How long the host server may take to accept the last responses of the mounted app. */
 const mountedAnswersMaxMs = 2_500;
 /** Lower limit of `answerMaxMs`. */
-const answerLeastMs = 200;
+const answerMinMs = 200;
 
 export function createApi(options: ApiOptions): Api {
   const { limits, clock, registry, logger } = options;
@@ -138,7 +139,7 @@ export function createApi(options: ApiOptions): Api {
   });
   const callers = new Callers({
     clock,
-    takesCertificates: options.tls?.files.keys.ca !== undefined,
+    acceptsCertificates: options.tls?.files.keys.ca !== undefined,
     tokens: options.tokens,
     expectsPolicy: options.expectsPolicy,
     permissions,
@@ -221,10 +222,10 @@ export function createApi(options: ApiOptions): Api {
     async close({ drainMaxMs = settings.drainGraceMs, answerMaxMs = 0, closeMaxMs, giveUp = () => {} } = {}) {
       const drained = drain.begin();
       port.avoid();
-      await Promise.race([drained, passed(clock, drainMaxMs)]);
+      await Promise.race([drained, sleep(clock, drainMaxMs)]);
       if (drain.openCalls > 0) {
         giveUp();
-        await Promise.race([drained, passed(clock, Math.max(answerMaxMs, answerLeastMs))]);
+        await Promise.race([drained, sleep(clock, Math.max(answerMaxMs, answerMinMs))]);
       }
       openCalls.accessTokens.close();
       const leftMs = closeMaxMs?.();
@@ -234,13 +235,13 @@ export function createApi(options: ApiOptions): Api {
   };
 }
 
-function passed(clock: Clock, delayMs: number): Promise<void> {
+function sleep(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => {
     clock.after(delayMs, resolve);
   });
 }
 
-/** Call ids: the start time, so that no two runs share one, and a counter. */
+/** Generates call ids from a counter and the start time, so that they are unique across restarts. */
 function callIds(clock: Clock): ApiContext["nextCallId"] {
   const start = Math.floor(clock.nowMicros() / 1000).toString(36);
   let count = 0;

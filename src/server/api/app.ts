@@ -20,7 +20,6 @@ import type { ApiContext } from "./context.ts";
 import { withDetail } from "./errors.ts";
 import { addPages, pagePaths } from "./pages.ts";
 
-/** Bindings of each request. */
 export interface ApiEnv {
   Bindings: { exchange: Exchange };
 }
@@ -38,25 +37,25 @@ export interface AppOptions {
 /** The end of a path that names an RPC: `/package.Service/Method`. */
 const rpcPath = /\/\w+(\.\w+)+\/\w+$/;
 
-/** The routes of the api port. */
+/** The routes of the API port. */
 export function createApp(api: ApiContext, { rpcs, cors, registry, version, logger }: AppOptions): ApiApp {
   const app: ApiApp = new Hono();
   for (const path of rpcs.paths) {
-    // Calls on the node's own port reach the RPCs before the app.
+    // The mounted app takes its paths from these routes. On the node's own port, RPCs bypass the app.
     app.on(["POST", "GET"], path, (c) => handOver(c, rpcs));
   }
-  // Also for RPCs that this version doesn't have: otherwise a page couldn't read the error that says so.
+  // Covers unknown RPCs too. Otherwise a web page couldn't read the error that reports them.
   app.options("*", (c, next) => (rpcPath.test(c.req.path) ? cors.middleware(c, next) : next()));
   for (const path of [...pagePaths, "/v1/*"]) app.use(path, cors.middleware);
-  app.use((c, next) => admitted(c, next, api));
+  app.use((c, next) => authenticate(c, next, api));
   for (const [path, operation] of pageOperations) {
-    if (operation !== "everybody") app.get(path, (c, next) => permitted(c, next, api, operation));
+    if (operation !== "everybody") app.get(path, (c, next) => authorize(c, next, api, operation));
   }
   addPages(app, api, registry, version);
   addRest(app, api);
   app.notFound((c) => {
     const { path } = c.req;
-    if (rpcs.takes(c.env.exchange)) return handOver(c, rpcs);
+    if (rpcs.accepts(c.env.exchange)) return handOver(c, rpcs);
     const allowed = methodsAt(app, path);
     const requestId = api.nextCallId();
     if (allowed.length > 0) return unsupportedMethod(c.req, allowed, { requestId });
@@ -73,8 +72,8 @@ export function createApp(api: ApiContext, { rpcs, cors, registry, version, logg
   return app;
 }
 
-/** Rejects callers that the node doesn't know. Load balancers can't sign in, so they are always served. */
-async function admitted(c: Context<ApiEnv>, next: Next, api: ApiContext): Promise<Response | undefined> {
+/** Rejects unauthenticated callers, except on public pages: load balancers have no credentials. */
+async function authenticate(c: Context<ApiEnv>, next: Next, api: ApiContext): Promise<Response | undefined> {
   try {
     await new Promise<void>((resolve, reject) => api.clients.admit(c.env.exchange, resolve, reject));
   } catch (error) {
@@ -84,8 +83,8 @@ async function admitted(c: Context<ApiEnv>, next: Next, api: ApiContext): Promis
   return undefined;
 }
 
-/** Rejects callers that may not do this. */
-async function permitted(
+/** Rejects callers that lack permission for the operation. */
+async function authorize(
   c: Context<ApiEnv>,
   next: Next,
   api: ApiContext,
@@ -100,7 +99,7 @@ async function permitted(
 function rejection(c: Context<ApiEnv>, api: ApiContext, error: unknown): Response {
   const fate = rejectedFate(c.req.method, c.req.path);
   const { exchange } = c.env;
-  // The path itself may have secrets in it.
+  // Names the call by its route, because the path may contain secrets.
   const call = new Call(api.nextCallId(), routePath(c, -1), exchange, api.callers.identified(exchange));
   const failure = api.mapError(error, { ...call.context, rpc: "rest", fate });
   call.failure = failure;

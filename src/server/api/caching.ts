@@ -1,25 +1,26 @@
 /**
- * What caches may keep, for how long, and how they ask whether it is still valid.
+ * HTTP caching of reads: `cache-control`, entity tags and conditional requests.
  * @module
  */
-import { stranger } from "../auth/callers.ts";
+import { anonymousCaller } from "../auth/callers.ts";
 import type { ReadAnswer } from "../handlers/read.ts";
 import type { ApiContext } from "./context.ts";
 
-/** For answers that may differ next time: empty reads, reads at the end, errors, and reads without a stream id. */
+/** For responses that may differ next time: empty reads, reads at the end, errors, and reads without a stream id. */
 export const noStore = "no-store";
 
 /** How long caches may serve records of a node that is open to everybody. */
 const openMaxAgeS = 31_536_000;
-/** How long caches may serve records to everybody after the access policy has changed. */
+/** How long caches may serve records that the access policy makes public. Bounds the delay of a policy change. */
 const policyMaxAgeS = 3_600;
 /** Bytes of a digest in an entity tag. */
 const tagDigestBytes = 12;
 
 /**
- * The caching rules for a GET read. Records below the high watermark never change, but their stream's name may later belong to another
- * stream. So only reads with a stream id can be cached, and only if anybody may read the stream: caches can't tell certificates apart,
- * and a browser keeps its cache when its user signs out. A cache keeps records no longer than the stream would.
+ * The `cache-control` header of a GET read. Records below the high watermark never change, but their stream's name may
+ * later belong to another stream. So only reads with a stream id can be cached, and only if the stream is public:
+ * caches can't tell certificates apart, and a browser keeps its cache when its user signs out. A cache keeps records no
+ * longer than the stream would.
  */
 export function cacheControl(
   { callers, permissions }: ApiContext,
@@ -27,15 +28,15 @@ export function cacheControl(
   { stream, streamId }: { readonly stream: string; readonly streamId: number | undefined },
 ): string {
   if (!answer.isImmutable || streamId === undefined) return noStore;
-  if (!callers.isOpen && !permissions.allows({ caller: stranger }, "read", stream)) return noStore;
+  if (!callers.isOpen && !permissions.allows({ caller: anonymousCaller }, "read", stream)) return noStore;
   const maxAgeS = Math.min(callers.isOpen ? openMaxAgeS : policyMaxAgeS, answer.retentionAgeS || openMaxAgeS);
   return `public, max-age=${maxAgeS}, immutable`;
 }
 
 /**
- * The entity tag of a complete range, the same on all nodes. Undefined for other answers. The digest of the last batch stands for
- * the whole log, so a stream that was created again has other tags. The tag is weak: the answer also tells the present end of the
- * stream, and may be compressed.
+ * The entity tag of a complete range, the same on all nodes. Undefined for other responses. The digest of the last
+ * batch covers the whole log, so a stream that was recreated has different tags. The tag is weak: the response also
+ * reports the current end of the stream, and may be compressed.
  */
 export function entityTag(
   { isImmutable, batches, nextOffset }: ReadAnswer,

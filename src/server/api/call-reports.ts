@@ -1,5 +1,5 @@
 /**
- * What a call leaves behind besides metrics and the audit: its span, its line in the log, and the response headers that lead to both.
+ * Reports each call as a span and a debug log line, and adds the response headers that identify both.
  * @module
  */
 import { Code, type ConnectError } from "@connectrpc/connect";
@@ -12,10 +12,12 @@ import { type Call, forwardedHeader, forwardedSampledHeader } from "./call.ts";
 import { detailOf } from "./errors.ts";
 
 export const requestIdHeader = "tailrace-request-id";
-/** Of W3C Trace Context, level 2: the span of the call, in the format of `traceparent`. */
+/** Header of W3C Trace Context, level 2: the span of the call, in the format of `traceparent`. */
 export const traceResponseHeader = "traceresponse";
 
-/** As in OpenTelemetry's conventions for gRPC, a server span fails only with these. The others are mistakes of the caller. */
+/**
+ * Codes that mark a server span as failed, as in OpenTelemetry's conventions for gRPC. The others are client errors.
+ */
 const serverFaults: ReadonlySet<Code> = new Set([
   Code.Unknown,
   Code.DeadlineExceeded,
@@ -35,16 +37,16 @@ export class CallReports {
     this.#tracer = tracer;
   }
 
-  /** Gives the call its span, if it is sampled. */
+  /** Starts the call's span, if the call is sampled. */
   begin(call: Call): void {
     if (this.#tracer === undefined) return;
     const { exchange } = call;
-    // Each node would draw again, and get parts of other traces.
+    // A forwarded call inherits the sampling decision. If each node sampled independently, traces would be incomplete.
     const isSampled = call.routing === "forwarded" ? exchange.header(forwardedSampledHeader) !== undefined : undefined;
     call.span = this.#tracer.call(call.rpc, exchange, isSampled);
   }
 
-  /** Whether a span or a debug line will have the id of the call. */
+  /** Whether the call's id will appear in a span or a debug line. */
   isReported(call: Call): boolean {
     return call.span !== undefined || this.#logger.isLevelEnabled("debug");
   }
@@ -82,7 +84,7 @@ export class CallReports {
   }
 }
 
-/** The message about a malformed request may quote any part of it, such as a record. So only its field is named. */
+/** The error message for a malformed request may quote any part of it, even a record, so only the field is reported. */
 function whyOf(failure: ConnectError): string {
   if (failure.code !== Code.InvalidArgument) return withoutTokenSecrets(failure.rawMessage);
   return `Invalid ${detailOf(failure)?.field || "request"}`;

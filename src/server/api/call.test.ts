@@ -6,7 +6,7 @@ import { systemClock } from "../../host/clock.ts";
 import { NodeExchange } from "../../http/node-exchange.ts";
 import { Call } from "./call.ts";
 
-test("what another node passed on goes no further, and is its client's; who only says so is whom he calls from", () => {
+test("a forwarded call keeps its client's address and is not forwarded again; forged headers are ignored", () => {
   const incoming = new IncomingMessage(new Socket());
   incoming.httpVersion = "1.1";
   Object.assign(incoming.headers, { "tailrace-forwarded": "b", "tailrace-forwarded-for": "10.0.0.9" });

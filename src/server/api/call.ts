@@ -17,33 +17,36 @@ export const forwardedHeader = "tailrace-forwarded";
 /** Header of a forwarded request: the client's address. */
 export const forwardedForHeader = "tailrace-forwarded-for";
 
-/** Header of a forwarded request: its caller, as `encodeCaller` writes it. Absent if anybody may call that node. */
+/** Header of a forwarded request: its caller, as `encodeCaller` writes it. Absent if the forwarding node is open. */
 export const forwardedCallerHeader = "tailrace-forwarded-caller";
 
-/** Header of a forwarded request: its id at the node that forwarded it. */
+/** Header of a forwarded request: its id on the forwarding node. */
 export const forwardedIdHeader = "tailrace-forwarded-request-id";
-/** Header of a forwarded request that the forwarding node traces. Its `traceparent` alone may be that of the client. */
+/**
+ * Header of a forwarded request: set if the forwarding node sampled it. `traceparent` doesn't show that, because it may
+ * come from the client.
+ */
 export const forwardedSampledHeader = "tailrace-forwarded-sampled";
 
 /** Values of `traceparent` and `tracestate` that are forwarded. */
 const traceValue = /^[\x20-\x7e]{1,512}$/;
 
-/** One call of a client, from its first byte to its answer. */
+/** One call of a client, from its first byte to its response. */
 export class Call implements Client {
   /** Identifies the call in its error and in the log. */
   readonly id: string;
   /** `Service/Method`, or the REST route. */
   readonly rpc: string;
   /**
-   * The outcome of the call's append if the call fails now. Undefined if the call is no append. Becomes `unknown`
-   * before the append is passed to the stream.
+   * The outcome of the append if the call fails now. Set to `unknown` before the append is passed to the stream.
+   * Undefined for other calls.
    */
   fate: "nothing_written" | "unknown" | undefined;
   /** The stream that the call changes, appends to or reads. */
   stream: string | undefined;
-  /** The access token or the policy that the call changes, for the audit. Never has a secret. */
+  /** The access token or the policy that the call changes, for the audit. Never contains a secret. */
   target: string | undefined;
-  /** The error that the client got. */
+  /** The error that was returned to the client. */
   failure: ConnectError | undefined;
   /** Set if the call is traced. */
   span: Span | undefined;
@@ -63,12 +66,12 @@ export class Call implements Client {
     this.#routing = exchange.isPassedOn ? "forwarded" : "pass_on";
   }
 
-  /** Undefined if anybody may call the node, or if another node forwarded the call. */
+  /** Undefined if the node that the client called is open. */
   get caller(): Caller | undefined {
     return this.#caller;
   }
 
-  /** The client has shown a later credential of the same subject. */
+  /** Replaces the caller after the client has presented a newer credential for the same subject. */
   renew(caller: Caller): void {
     this.#caller = caller;
   }
@@ -82,7 +85,9 @@ export class Call implements Client {
     return this.id;
   }
 
-  /** That of its span, or else of its `traceparent`: the caller may have spans although the node has none. */
+  /**
+   * The trace id of the span, or else of the `traceparent` header: the client may trace a call that the node doesn't.
+   */
   get traceId(): string | undefined {
     return this.span?.traceId ?? traceIdOf(this.exchange);
   }
@@ -92,7 +97,7 @@ export class Call implements Client {
     return this.#routing;
   }
 
-  /** The client wants a rejection if another node must serve the call. */
+  /** Makes the call fail instead of being forwarded, if another node must serve it. */
   refuseElsewhere(): void {
     if (this.#routing === "pass_on") this.#routing = "refuse";
   }
@@ -124,7 +129,7 @@ export class Call implements Client {
     return tracestate !== undefined && traceValue.test(tracestate) ? { traceparent, tracestate } : { traceparent };
   }
 
-  /** Why the call ended before its answer. Undefined if it didn't. */
+  /** Why the call ended before its response. Undefined if it didn't. */
   get ended(): Error | undefined {
     return this.#ended;
   }
@@ -150,13 +155,13 @@ export class Call implements Client {
     if (listeners !== undefined) for (const listener of listeners) listener(reason);
   }
 
-  /** The answer is being sent: stops the deadline and forgets all listeners. */
+  /** Cancels the deadline and drops all listeners, once the response is being sent. */
   finish(): void {
     this.#deadline?.cancel();
     this.#listeners = undefined;
   }
 
-  /** Calls `listener` if the call ends early, or at once if it already has, until the returned function is called. */
+  /** Calls `listener` if the call ends early, at once if it already has. Returns a function that unsubscribes. */
   onEnd(listener: (reason: Error) => void): () => void {
     if (this.#ended !== undefined) {
       listener(this.#ended);

@@ -43,14 +43,17 @@ export type NodeState =
 export interface ApiContext {
   readonly state: () => NodeState;
   readonly limits: Limits;
-  /** Settings of streams that appends create. Undefined if appends create none. */
+  /** Settings of streams that are created by their first append. Undefined if appends don't create streams. */
   readonly newStreamSettings: StreamSettings | undefined;
   readonly clock: Clock;
   readonly metrics: ApiMetrics;
   readonly appendTimes: AppendTimes;
   readonly debug: DebugContext | undefined;
   readonly drain: Drain;
-  /** URL of another node, for clients when this one stops, such as `http://10.0.0.2:8400`. Empty if none is known. */
+  /**
+   * URL of another node that clients can use when this one stops, such as `http://10.0.0.2:8400`. Empty if none is
+   * known.
+   */
   readonly elsewhere: () => string;
   readonly mapError: ErrorMapper;
   readonly audit: CallAudit;
@@ -58,9 +61,9 @@ export interface ApiContext {
   readonly clients: ClientLimits;
   readonly permissions: Permissions;
   readonly openCalls: OpenCalls;
-  /** For the leader of the stream `_consumers`. */
+  /** Used while this node leads `_consumers`. */
   readonly cursors: Cursors;
-  /** For the leader of the stream `_consumers`. */
+  /** Used while this node leads `_consumers`. */
   readonly groups: Groups;
   /** Workers that wait for records. */
   readonly receivers: Receivers;
@@ -70,12 +73,12 @@ export interface ApiContext {
   readonly bodyTimeoutMs: number;
   readonly bodyMemory: BodyMemory;
   readonly answerMemory: AnswerMemory;
-  /** Memory for the batches that tails are sending: slow consumers must not keep reads waiting. */
+  /** Memory for the batches that tails are sending. Separate, so that slow tails can't block reads. */
   readonly tailMemory: AnswerMemory;
   readonly turns: EventLoopTurns;
-  /** A client that reads nothing of a complete answer for this long is disconnected. */
+  /** A client that reads nothing of a complete response for this long is disconnected. */
   readonly answerStallMaxMs: number;
-  /** Returns a new call id. A forwarded request keeps the one that it has. */
+  /** Returns a new call id. A forwarded request keeps its id. */
   readonly nextCallId: (exchange?: Exchange) => string;
   readonly reports: CallReports;
 }
@@ -112,7 +115,7 @@ function serving({ state, drain }: ApiContext): Extract<NodeState, { kind: "serv
   }
 }
 
-/** The error for calls that a node rejects or ends because it stops. */
+/** The error for calls that a node rejects or ends because it is stopping. */
 export function stopping(): TailraceError {
   return notReady("the node is stopping", "Connect to another node, or try again in a moment");
 }

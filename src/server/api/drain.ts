@@ -8,7 +8,7 @@ export class Drain {
   readonly #listeners = new Set<() => void>();
   #wakeWhenIdle: (() => void) | undefined;
 
-  /** True once the node stops: new calls are rejected. */
+  /** True once the node is stopping. New calls are then rejected. */
   get isDraining(): boolean {
     return this.#isDraining;
   }
@@ -17,7 +17,7 @@ export class Drain {
     return this.#openCalls;
   }
 
-  /** A call begins; it must call `leave` once. */
+  /** Counts a new call, which must call `leave` exactly once. */
   enter(): void {
     this.#openCalls++;
   }
@@ -27,7 +27,7 @@ export class Drain {
     if (this.#openCalls === 0) this.#wakeWhenIdle?.();
   }
 
-  /** Calls `listener` when the node begins to stop, or at once if it has begun, until the returned function is called. */
+  /** Calls `listener` when draining begins, at once if it has begun. Returns a function that unsubscribes. */
   onDrain(listener: () => void): () => void {
     if (this.#isDraining) listener();
     this.#listeners.add(listener);

@@ -18,7 +18,7 @@ import { fromPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../handlers/settings-message.ts";
 import { bodyTimeoutName } from "../rpc/message-body.ts";
 
-/** The call ended before its answer: its deadline passed, or the client canceled it. */
+/** The call ended before its response: its deadline passed, or the client canceled it. */
 export class CallEndedError extends Error {
   override readonly name = "CallEndedError";
   readonly kind: "deadline" | "canceled";
@@ -29,19 +29,18 @@ export class CallEndedError extends Error {
   }
 }
 
-/** The failed request. */
+/** Describes the failed request. */
 export interface ErrorContext {
-  /** Id of the call. */
   readonly callId: string;
   readonly traceId?: string | undefined;
   readonly rpc: string;
-  /** The outcome of the failed append. Absent if the request is no append. */
+  /** The outcome of the failed append. Absent for other requests. */
   readonly fate?: "nothing_written" | "unknown" | undefined;
-  /** The error ended the whole call, so it doesn't know the append's outcome: `fate` does. */
+  /** The error ended the whole call and says nothing about the append, so the outcome is taken from `fate`. */
   readonly endsCall?: boolean;
   /** The invalid field of the request, if the error doesn't name it. */
   readonly field?: string;
-  /** Which request of a stream of appends failed. */
+  /** The number of the failed request in an AppendStream call. */
   readonly requestNumber?: number;
   /** The message limit of the RPC, if it has one of its own. */
   readonly requestMaxBytes?: number;
@@ -59,7 +58,7 @@ export function errorMapper(logger: Logger, requestMaxBytes: number): ErrorMappe
       const detail = detailOf(error);
       if (detail === undefined) return fromConnect(error, context, context.requestMaxBytes ?? requestMaxBytes);
       if (detail.requestId !== "" || error.code !== Code.InvalidArgument) return error;
-      // The decoder of JSON rejects a request without knowing its call.
+      // The JSON decoder creates its errors without access to the call, so the id and outcome are added here.
       const fate = fates[context.fate ?? "none"];
       return withDetail(error.code, error.rawMessage, { ...detail, ...common(context), fate });
     }
@@ -74,12 +73,12 @@ export function errorMapper(logger: Logger, requestMaxBytes: number): ErrorMappe
   };
 }
 
-/** The detail of an error. Absent only if this server didn't make the error. */
+/** The detail of an error. Absent only if this server didn't create the error. */
 export function detailOf(error: ConnectError): ErrorDetail | undefined {
   return error.findDetails(ErrorDetailSchema)[0];
 }
 
-/** An error for a request that never reached a handler. */
+/** Creates an error with a detail, for failures that are not a `TailraceError`. */
 export function withDetail(
   code: Code,
   message: string,
@@ -163,7 +162,7 @@ function fromConnect({ code, rawMessage }: ConnectError, context: ErrorContext, 
   });
 }
 
-/** The error for another node, which throws it as if it had made it. */
+/** Converts an error outside any call, such as for a peer that rethrows it as its own. */
 export function rejectionOf(error: TailraceError): ConnectError {
   return fromTailraceError(error, { callId: "", rpc: "", fate: "unknown" });
 }
@@ -193,7 +192,7 @@ function fromCallEnded(error: CallEndedError, context: ErrorContext): ConnectErr
   return withDetail(code, error.message, { ...common(context), todo, fate: fates[context.fate ?? "none"] });
 }
 
-/** The node itself logs the failure once, and stops. */
+/** Not logged here: the node logs a disk failure once, and stops. */
 function fromDiskError(context: ErrorContext): ConnectError {
   const isAppend = context.fate === "unknown";
   const message = isAppend

@@ -1,6 +1,6 @@
 /**
- * The app that another server mounts. It turns each request into an exchange, which is then served like one from the node's own
- * port, with the same checks.
+ * The app for mounting in a host server. It turns each request into an exchange, which gets the same checks and
+ * handlers as one from the node's own port.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -14,7 +14,7 @@ import type { ApiApp } from "./app.ts";
 import type { ApiContext } from "./context.ts";
 import { withDetail } from "./errors.ts";
 
-/** What servers pass beside the request. */
+/** The bindings that host servers pass with a request. */
 interface ServerBindings {
   /** @hono/node-server */
   readonly incoming?: Incoming;
@@ -27,14 +27,14 @@ interface ServerBindings {
 
 export interface MountedApp {
   readonly app: Hono;
-  /** Waits for the last answers, and cuts off those that take longer than `maxMs`. */
+  /** Waits for the last responses, and aborts those that take longer than `maxMs`. */
   close(maxMs: number): Promise<void>;
 }
 
-/** Paths of middleware. They would take requests away from the routes of the other server. */
+/** Paths of middleware. They are not mounted, because they would shadow routes of the host server. */
 const middlewarePaths = ["/*", "/v1/*"];
 
-/** @param routes The app of the node's own port: its paths are the ones to take. */
+/** @param routes The app of the node's own port, whose paths are mounted. */
 export function createMountedApp(api: ApiContext, routes: ApiApp, listener: (exchange: Exchange) => void): MountedApp {
   const open = new Set<Exchange>();
   const serve = (c: Context, prefixSegments: number): Response | Promise<Response> => {
@@ -48,10 +48,10 @@ export function createMountedApp(api: ApiContext, routes: ApiApp, listener: (exc
   const app = new Hono();
   for (const path of new Set(routes.routes.map((route) => route.path))) {
     if (middlewarePaths.includes(path)) continue;
-    // The helpers of hono/route fail if the other server has its own copy of Hono.
+    // The helpers of hono/route fail if the host server has its own copy of Hono.
     app.on(path === "/" ? "GET" : "ALL", path, (c) => serve(c, segmentsOf(c.req.routePath) - segmentsOf(path)));
   }
-  // Only if no other app is around this one.
+  // Only reached if this app is the outermost one.
   app.notFound((c) => serve(c, 0));
   return {
     app,
@@ -80,7 +80,7 @@ function exchangeOf(c: Context, api: ApiContext, url: string): Exchange | undefi
   const { incoming, outgoing } = bindings;
   const contentType = c.req.header("content-type") ?? "";
   const isGrpc = /^application\/grpc($|[+;])/i.test(contentType) && !url.startsWith("/v1/");
-  // A response can pass through the middleware of the other server, but has no trailers and can't stream in both directions.
+  // A `Response` passes through the host's middleware, but has no trailers and can't stream in both directions.
   const needsSocket = isGrpc || (incoming?.httpVersionMajor === 2 && contentType.startsWith("application/connect+"));
   const { clock, answerStallMaxMs, proxies } = api;
   const options = { clock, answerStallMaxMs, proxies, url };
@@ -90,7 +90,7 @@ function exchangeOf(c: Context, api: ApiContext, url: string): Exchange | undefi
   return new FetchExchange(c.req.raw, { ...options, remoteAddress });
 }
 
-/** The call is rejected before it has an effect, because its client could not learn the outcome. */
+/** Rejects the call before it has any effect, because its client could not learn the outcome. */
 function withoutTrailers(api: ApiContext): Response {
   const error = withDetail(Code.Unimplemented, "gRPC needs trailers, which this server can't send", {
     requestId: api.nextCallId(),

@@ -16,7 +16,7 @@ const hello = `tailrace: a durable log. Try:
   curl HOST/v1/streams/hello/records -H 'accept: text/plain'
   curl HOST/v1/streams
 
-If the node has TLS, use https://HOST and --cacert FILE. If it has to know you, add --cert FILE --key FILE, or
+If the node has TLS, use https://HOST and --cacert FILE. If it requires credentials, add --cert FILE --key FILE, or
 -H 'authorization: Bearer TOKEN'.
 
 gRPC, gRPC-Web and Connect serve tailrace.v1, with health checks and reflection:
@@ -29,7 +29,6 @@ Other pages: /v1/cluster /healthz /readyz /version /metrics /openapi.json
 /** The paths of all pages. */
 export const pagePaths = ["/", "/healthz", "/readyz", "/version", "/metrics", "/openapi.json"];
 
-/** Adds the routes. */
 export function addPages(app: ApiApp, api: ApiContext, registry: Registry, version: string): void {
   app.get("/", (c) => c.text(hello.replaceAll("HOST", new URL(c.req.url).host), 200, headers));
   app.get("/healthz", (c) => c.text("ok\n", 200, headers));
@@ -38,7 +37,7 @@ export function addPages(app: ApiApp, api: ApiContext, registry: Registry, versi
     const credentials = c.env.exchange;
     // The reason may name streams.
     const seesReason =
-      !api.callers.isStranger(credentials) &&
+      !api.callers.isUnadmitted(credentials) &&
       api.permissions.allows({ caller: api.callers.of(credentials) }, "observe");
     return c.json(seesReason ? readiness : { ready: readiness.ready }, readiness.ready ? 200 : 503, headers);
   });

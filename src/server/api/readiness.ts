@@ -9,7 +9,7 @@ export interface Readiness {
   readonly ready: boolean;
   /** Why the node is not ready. */
   readonly reason?: string;
-  /** How far its start is. */
+  /** Progress of the startup. */
   readonly progress?: string;
   /** Why a node that is ready rejects some requests. */
   readonly degraded?: string;
@@ -33,13 +33,15 @@ export function readinessOf({ state, drain }: Pick<ApiContext, "state" | "drain"
   }
 }
 
-/** Readiness also changes by time alone, such as when no leader has been heard for too long, so it is polled. */
+/**
+ * Readiness is polled, because it can change without an event, such as when the leader has been silent for too long.
+ */
 const pollIntervalMs = 200;
 
-/** Reports changes of readiness. One timer serves all listeners, and none runs without them. */
+/** Reports changes of readiness. All listeners share one timer, which runs only while there are any. */
 export class ReadinessWatch {
   readonly #api: Pick<ApiContext, "state" | "drain" | "clock">;
-  /** What each listener knows. */
+  /** The last value reported to each listener. */
   readonly #listeners = new Map<(isReady: boolean) => void, boolean>();
   #timer: Timer | undefined;
 

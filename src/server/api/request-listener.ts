@@ -1,5 +1,5 @@
 /**
- * Routes the requests of the port: rejects calls of web pages that aren't allowed, passes RPCs to their handlers, and
+ * Routes the requests of the port: rejects calls from disallowed origins, and passes RPCs to their handlers and
  * everything else to Hono.
  * @module
  */
@@ -19,10 +19,10 @@ import type { ApiContext } from "./context.ts";
 import { withDetail } from "./errors.ts";
 import { webRequest } from "./web-request.ts";
 
-/** Most rejected origins that are logged: otherwise, pages could fill the log. */
+/** Limit on the rejected origins that are logged, so that web pages can't flood the log. */
 const loggedOriginsMax = 20;
 
-/** Stands for the method of a call that was rejected because of the page that made it. */
+/** The method name in the audit for a call that was rejected because of its origin. */
 const pageCall = "page of another origin";
 
 export interface ListenerOptions {
@@ -35,14 +35,13 @@ export interface ListenerOptions {
   readonly logger: Logger;
 }
 
-/** Serves each request of the port. */
 export function createRequestListener({ api, app, rpcs, origins, isBehindProxies, logger }: ListenerOptions) {
   const logged = new Set<string>();
   const reject = (exchange: Exchange, origin: string) => {
     const shown = origin.slice(0, 200);
     const message = `Rejected a call from a web page of ${shown}: this node serves only pages of allowed origins`;
     const todo = /^(null|file:.*)$/.test(shown)
-      ? "Open the page from a web server: one that was opened from a file has no origin that --cors-origins could name"
+      ? "Open the page from a web server: a local file has no origin that --cors-origins could allow"
       : `To allow it, start the node with --cors-origins ${shown.includes(" ") ? "ORIGIN" : shown}`;
     const ids = { requestId: api.nextCallId(), traceId: traceIdOf(exchange) };
     if (!logged.has(shown) && logged.size < loggedOriginsMax) {
@@ -53,7 +52,7 @@ export function createRequestListener({ api, app, rpcs, origins, isBehindProxies
     api.audit.ended({ ...ids, rpc: pageCall, exchange, failure: error }, "permission_denied");
     const response = restError(error);
     // Connect's clients read an error only if it has this type.
-    if (rpcs.takes(exchange)) response.headers.set("content-type", "application/json");
+    if (rpcs.accepts(exchange)) response.headers.set("content-type", "application/json");
     void exchange.respond(response);
   };
   const isPastProxies = ({ isPassedOn, remoteAddress }: Exchange) =>
@@ -63,13 +62,12 @@ export function createRequestListener({ api, app, rpcs, origins, isBehindProxies
     // The node that forwarded a request has checked its origin.
     const rejected = exchange.isPassedOn ? undefined : origins.rejected(exchange);
     if (rejected !== undefined) reject(exchange, rejected);
-    else if (rpcs.takes(exchange)) rpcs.serve(exchange);
-    else void answer(api, app, exchange).finally(() => exchange.over());
+    else if (rpcs.accepts(exchange)) rpcs.serve(exchange);
+    else void serveByHono(api, app, exchange).finally(() => exchange.over());
   };
 }
 
-/** Has Hono answer one request. */
-async function answer(api: ApiContext, app: ApiApp, exchange: Exchange): Promise<void> {
+async function serveByHono(api: ApiContext, app: ApiApp, exchange: Exchange): Promise<void> {
   let request: Request;
   try {
     request = webRequest(exchange);

@@ -1,21 +1,20 @@
 /**
- * Settings of an API port, apart from the node's limits.
+ * Settings of the API port, apart from the node's limits.
  * @module
  */
 import type { PortSettings } from "../../http/port.ts";
 
-/** Settings of an api port. Bytes, milliseconds or counts, as the name ends. */
 export interface ApiSettings extends PortSettings {
   /**
-   * Origins whose web pages may call; `*` allows all. `undefined` allows all, but on a loopback port only those of
-   * loopback.
+   * Origins whose web pages may call; `*` allows all. If undefined, a loopback port allows only loopback origins, and
+   * any other port allows all.
    */
   readonly corsOrigins?: readonly string[] | undefined;
   /** Time limit for receiving the body of a unary request, or one message of a stream. */
   readonly bodyTimeoutMs: number;
   /** Limit for the bytes of all requests that are being received. */
   readonly requestBodiesMaxBytes: number;
-  /** How long calls may continue when the node stops. Then they are cut off. */
+  /** How long calls may continue when the node stops. Then they are aborted. */
   readonly drainGraceMs: number;
 }
 

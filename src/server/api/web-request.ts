@@ -1,5 +1,5 @@
 /**
- * Requests for Hono's routes. Their bodies are read from the exchange.
+ * Builds the `Request` objects for Hono's routes. They have no body: routes read it from the exchange.
  * @module
  */
 import { invalidField } from "../../base/errors.ts";
@@ -13,19 +13,19 @@ class ExchangeRequest implements Pick<Request, "method" | "url" | "body"> {
   readonly headers: { get(name: string): string | null };
 
   constructor(exchange: Exchange, url: string) {
-    // For HEAD, Hono would drop the answer's body, and its length with it.
+    // For HEAD, Hono would drop the response's body, and its length with it.
     this.method = exchange.method === "HEAD" ? "GET" : exchange.method;
     this.url = url;
     this.headers = { get: (name) => exchange.header(name.toLowerCase()) ?? null };
   }
 }
 
-/** @throws {TailraceError} `invalid_field`: the host or the path can't be in a URL. */
+/** @throws {TailraceError} `invalid_field`: the host or the path is not valid in a URL. */
 export function webRequest(exchange: Exchange): Request {
   const { url } = exchange;
   const target = url.startsWith("/") ? `http://${hostIn(exchange)}${url}` : url;
   if (!/^https?:\/\/[^\\?]*(\?|$)/.test(target) || !URL.canParse(target)) {
-    const why = `${JSON.stringify(url.slice(0, 200))} can't be in a URL`;
+    const why = `${JSON.stringify(url.slice(0, 200))} is not a valid URL path`;
     throw invalidField("path", why, "Begin the path with a slash, and encode other characters as %XX");
   }
   return new ExchangeRequest(exchange, plainPath.test(url) ? target : new URL(target).href) as unknown as Request;
@@ -34,7 +34,7 @@ export function webRequest(exchange: Exchange): Request {
 /** A path that no URL parser changes: none of its segments begins with a dot. */
 const plainPath = /^(\/[\w~-][\w.~-]*)+\/?$/;
 
-/** The headers of a request, without those that begin with a colon. */
+/** The headers of a request, without HTTP/2 pseudo-headers. */
 export function headersOf(exchange: Exchange): Headers {
   const headers = new Headers();
   for (const [name, value] of Object.entries(exchange.headers)) {
@@ -45,7 +45,6 @@ export function headersOf(exchange: Exchange): Headers {
   return headers;
 }
 
-/** The host that a request names. */
 export function hostOf(exchange: Exchange): string | undefined {
   return exchange.header(":authority") ?? exchange.header("host");
 }

@@ -1,9 +1,9 @@
 import type { Logger } from "pino";
 import type { Clock, Timer } from "../../host/clock.ts";
-import { type AuditEntry, type AuditedFacts, entryFields, entryWords, shortened } from "./entry.ts";
+import { type AuditEntry, type AuditedFacts, entryFields, entryMessage, sanitized } from "./entry.ts";
 import { Repetitions } from "./repetitions.ts";
 
-/** How long repeated calls are counted until they become an entry. */
+/** Repeated calls are aggregated into one entry per interval. */
 export const intervalMs = 60_000;
 
 export interface AuditLogOptions {
@@ -11,11 +11,11 @@ export interface AuditLogOptions {
   readonly logger: Logger;
   /** The id of this node. */
   readonly node: () => string;
-  /** Stores an entry, which is JSON. */
+  /** Stores an entry, given as JSON. */
   readonly store: (entry: string) => void;
 }
 
-/** For the line in the log. An entry that counts several calls has none. */
+/** Ids for the log line. An aggregated entry has none. */
 export interface RequestIds {
   readonly requestId?: string | undefined;
   readonly traceId?: string | undefined;
@@ -31,15 +31,15 @@ export class AuditLog {
     this.#options = options;
   }
 
-  /** @param client The subject or the network that the call counts for. */
+  /** @param client The subject or network that the call is attributed to. */
   add(facts: AuditedFacts, client: string, ids?: RequestIds): void {
     const { clock } = this.#options;
-    const entry = this.#repetitions.add(shortened(facts), client, clock.nowMicros());
+    const entry = this.#repetitions.add(sanitized(facts), client, clock.nowMicros());
     if (entry !== undefined) this.#write(entry, ids);
     this.#timer ??= clock.after(intervalMs, () => this.#endInterval());
   }
 
-  /** Writes what was only counted until now. */
+  /** Writes the pending aggregated entries. */
   close(): void {
     this.#timer?.cancel();
     for (const entry of this.#repetitions.endInterval()) this.#write(entry);
@@ -54,7 +54,7 @@ export class AuditLog {
   #write(entry: AuditEntry, ids?: RequestIds): void {
     const { logger, node, store } = this.#options;
     const fields = entryFields(entry, node());
-    logger.info({ ...ids, audit: fields }, entryWords(entry));
+    logger.info({ ...ids, audit: fields }, entryMessage(entry));
     store(JSON.stringify(fields));
   }
 }

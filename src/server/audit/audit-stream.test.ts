@@ -9,7 +9,7 @@ import { checkRecords } from "../../base/records.ts";
 import { RecordsSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { type AuditAppend, AuditStream, queueMaxLength } from "./audit-stream.ts";
 
-/** Lets what has begun reach its next wait. */
+/** Lets pending work run until it blocks again. */
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
 const words = { what: "Cannot append", why: "a test", todo: "" };
@@ -25,7 +25,7 @@ function entriesIn(payload: Uint8Array): string[] {
   return fromBinary(RecordsSchema, payload).records.map(({ value }) => Buffer.from(value).toString());
 }
 
-/** A stream that checks appends as a node does. @param losesAnswers To so many of the first appends that are stored. */
+/** A stream that checks appends as a node does. @param losesAnswers How many of the first responses are lost. */
 function limitedStream(given: Limits, { losesAnswers } = { losesAnswers: 0 }) {
   const limits: { -readonly [name in keyof Limits]: Limits[name] } = { ...given };
   const stored: string[] = [];
@@ -42,7 +42,7 @@ function limitedStream(given: Limits, { losesAnswers } = { losesAnswers: 0 }) {
   return { clock, stream, stored, limits };
 }
 
-describe("the stream of the audit", () => {
+describe("the audit stream", () => {
   test("gets each entry once and in order, although appends fail", async () => {
     const stored: string[] = [];
     const sent: string[] = [];
@@ -61,7 +61,7 @@ describe("the stream of the audit", () => {
     stream.add("d");
     await turn();
     assert.deepEqual(stored, ["a", "b", "c", "d"]);
-    // The first append took what was there. Tried again, it is the same one.
+    // The first append took the queued entry. Its retry is identical.
     assert.deepEqual(sent, ["1/0: a", "1/0: a", "2/0: a", "2/1: b,c", "2/2: d"]);
     assert.equal(stream.dropped, 0);
   });
@@ -92,7 +92,7 @@ describe("the stream of the audit", () => {
     { name: "small records", limits: { recordMaxBytes: 500 }, added: [tooLarge, ...entries, tooLarge] },
   ];
   for (const { name, limits, added } of cases) {
-    test(`gets all entries that fit if it takes only ${name}`, async () => {
+    test(`gets all entries that fit if it accepts only ${name}`, async () => {
       const { clock, stream, stored } = limitedStream({ ...defaultLimits, ...limits });
       for (const entry of added) stream.add(entry);
       await turn();
@@ -102,7 +102,7 @@ describe("the stream of the audit", () => {
     });
   }
 
-  test("gets the entries after one that is too large, although an earlier try may have stored that", async () => {
+  test("gets the entries after one that is too large, although an earlier attempt may have stored it", async () => {
     const { clock, stream, stored, limits } = limitedStream(defaultLimits, { losesAnswers: 1 });
     stream.add(tooLarge);
     await turn();
@@ -113,7 +113,7 @@ describe("the stream of the audit", () => {
     assert.deepEqual(stored, [tooLarge, ...entries]);
   });
 
-  test("loses no entry while the node stores as much as it may", async () => {
+  test("loses no entry while the node is at its storage limit", async () => {
     let isFull = true;
     const stored: string[] = [];
     const { clock, stream } = streamOf(async (payload) => {
@@ -128,7 +128,7 @@ describe("the stream of the audit", () => {
     assert.deepEqual([stored, stream.dropped], [entries, 0]);
   });
 
-  test("is given up after a while when the node stops", async () => {
+  test("is abandoned after a timeout when the node stops", async () => {
     const { clock, stream } = streamOf(() => new Promise(() => {}));
     stream.add("a");
     const closed = stream.close(500);

@@ -1,6 +1,6 @@
 /**
- * Appends the entries of this node to the stream `_audit`, in the background and in order. What waits is bounded: if the
- * stream can't be written for long, later entries are only in the node's log.
+ * Appends this node's entries to the stream `_audit`, in the background and in order. The queue is bounded: if the
+ * stream is unwritable for long, later entries reach only the node's log.
  * @module
  */
 import type { Logger } from "pino";
@@ -10,20 +10,20 @@ import { limitName } from "../../base/limits.ts";
 import { RecordsWriter } from "../../base/records-writer.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 
-/** Most characters of entries that wait. */
+/** Limit on the queued entries, in characters. */
 export const queueMaxLength = 4 << 20;
 const batchMaxEntries = 100;
 /** Pause after a failed append. */
 const retryAfterMs = 1_000;
 
-/** Limits of one append. The others pass by themselves, or when an operator acts. */
+/** Limits on the size of one append. Other limits clear with time or when an operator acts, so they are retried. */
 const sizeLimits: readonly string[] = [
   ...(["batchMaxBytes", "batchMaxRecords", "recordMaxBytes"] as const).map(limitName),
   "stored_batch_max_bytes",
   "journaled_batch_max_bytes",
 ];
 
-/** Appends a serialized `tailrace.v1.Records`. It is stored once, however often this is called with the same stamp. */
+/** Appends a serialized `tailrace.v1.Records`. Idempotent for a given producer stamp. */
 export type AuditAppend = (payload: Uint8Array, producer: ProducerStamp) => Promise<void>;
 
 export interface AuditStreamOptions {
@@ -66,7 +66,7 @@ export class AuditStream {
     if (!this.#isRunning) this.#running = this.#run();
   }
 
-  /** Takes no more entries. Resolves when the others are stored, or after `maxMs`. */
+  /** Accepts no more entries. Resolves when the queued ones are stored, or after `maxMs`. */
   async close(maxMs: number): Promise<void> {
     this.#isClosed = true;
     this.#wake();
@@ -88,17 +88,18 @@ export class AuditStream {
       while (outcome === "failed") {
         if (this.#isClosed) return;
         await this.#pause();
-        // The same entries each time: the failed append may have stored them.
+        // Retries with the same entries, because the failed append may have stored them.
         outcome = await this.#append(entries);
       }
       if (outcome === "too large" && entries.length > 1) {
-        // They keep the sequence: if an earlier try has stored all entries, only the other half is stored twice.
+        // The first half keeps the sequence number. If an earlier attempt stored all entries, only the second half is
+        // duplicated.
         count = Math.floor(entries.length / 2);
         continue;
       }
       if (outcome === "too large") {
         this.#dropped++;
-        // An earlier try may have stored the entry. Then the next ones would pass for it.
+        // An earlier attempt may have stored the entry. The next entries would then be dropped as its duplicates.
         this.#producer = this.#newProducer();
       }
       this.#queue.splice(0, entries.length);
@@ -115,7 +116,7 @@ export class AuditStream {
     } catch (error) {
       const isTooLarge = isOverSize(error);
       if (isTooLarge && entries.length > 1) return "too large";
-      // The stream has forgotten the producer, because the node had nothing to audit for long.
+      // The producer has expired, because the node had nothing to audit for a long time.
       if (error instanceof TailraceError && error.reason === "unknown_producer") this.#producer = this.#newProducer();
       else if (!this.#isFailing) {
         this.#isFailing = true;

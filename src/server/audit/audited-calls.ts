@@ -1,6 +1,6 @@
 /**
- * Decides which calls the audit records: those that change more than records, whatever their outcome, and all that are
- * denied. The node that the client called records them, when they have ended.
+ * Decides which calls are audited: all that change anything other than records, whatever their outcome, and all that
+ * are denied. The node that the client called records them when they end.
  * @module
  */
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
@@ -21,17 +21,17 @@ export interface EndedCall extends RequestIds {
   /** The RPC, the REST route or the path's pattern. */
   readonly rpc: string;
   readonly exchange: Exchange;
-  /** Undefined if the node doesn't know the caller. */
+  /** Undefined if the caller is not authenticated. */
   readonly caller?: Pick<Caller, "subject"> | undefined;
-  /** The stream that the call was to change. */
+  /** The stream that the call tried to change. */
   readonly stream?: string | undefined;
-  /** The access token or the policy that the call was to change. */
+  /** The access token or the policy that the call tried to change. */
   readonly target?: string | undefined;
-  /** The error that the client got. */
+  /** The error that was returned to the client. */
   readonly failure: ConnectError | undefined;
 }
 
-/** Stands for the method of a request that the peer port has rejected. */
+/** The method name in the audit for a request that the peer port rejected. */
 const peerRequest = "request to the peer port";
 
 /** Operations whose success is not recorded. */
@@ -45,7 +45,7 @@ const changingPaths = apiServices
 
 const shortName = (path: string) => path.replace("/tailrace.v1.", "");
 
-/** RPCs and REST routes that change more than records. */
+/** RPCs and REST routes that change anything other than records. */
 export const changes: ReadonlySet<string> = new Set([
   ...changingPaths.map(shortName),
   ...[...restRpcs].flatMap(([route, path]) => (changingPaths.includes(path) ? [route] : [])),
@@ -57,7 +57,7 @@ const operationsByName: ReadonlyMap<string, string> = new Map([
   ...pageOperations,
 ]);
 
-/** Empty if the RPC needs none. */
+/** Empty if the RPC needs no permission. */
 function operationOf(path: string): string {
   const requirement = rpcRequirements.get(path);
   return requirement === undefined || requirement.of === "caller" ? "" : requirement.operation;
@@ -67,13 +67,16 @@ export class CallAudit {
   readonly #log: AuditLog | undefined;
   readonly #callers: Pick<Callers, "isOpen">;
 
-  /** @param log Left out: nothing is recorded. */
+  /** @param log If undefined, nothing is recorded. */
   constructor(log: AuditLog | undefined, callers: Pick<Callers, "isOpen">) {
     this.#log = log;
     this.#callers = callers;
   }
 
-  /** The peer port has rejected a request, because its sender is no node, or not the one that it names. */
+  /**
+   * Records a request that the peer port rejected, because its sender is not a node, or not the node that it claims to
+   * be.
+   */
   peerDenied(exchange: Exchange, failure: ConnectError): void {
     const { certificate } = exchange;
     const isKnown = certificate !== undefined && certificate.problem === undefined;
@@ -84,27 +87,31 @@ export class CallAudit {
   /** @param code The Connect code of the outcome, or `ok`. */
   ended(call: EndedCall, code: string): void {
     const { rpc, exchange, caller, stream, target, failure } = call;
-    // After too many failed logins, the node doesn't check who calls.
+    // After too many failed logins, the node rejects requests without authenticating them.
     const isLoginLimited = failure?.code === Code.ResourceExhausted && caller === undefined && !exchange.isExcess;
     const isDenied =
       failure?.code === Code.Unauthenticated || failure?.code === Code.PermissionDenied || isLoginLimited;
     if (!isDenied && !changes.has(rpc)) return;
-    // Where anybody may do everything, it isn't known who does it.
+    // An open node doesn't know its callers, so it has no audit.
     if (this.#log === undefined || this.#callers.isOpen || exchange.isPassedOn) return;
     const detail = failure && detailOf(failure);
     const remote = exchange.clientAddress;
     const network = networkOf(remote);
-    // An IPv4 address may be written as one of IPv6.
+    // An IPv4 address may arrive mapped to IPv6.
     const address = network.includes(":") ? remote : network;
     const { name: subject = "", roles = [], serialNumber: serial = "" } = caller?.subject ?? {};
     const facts = {
-      ...{ address, subject, roles, serial },
+      address,
+      subject,
+      roles,
+      serial,
       unverified: caller === undefined ? unverifiedNames(exchange) : "",
-      ...{ method: rpc, operation: operationsByName.get(rpc) ?? "" },
+      method: rpc,
+      operation: operationsByName.get(rpc) ?? "",
       stream: stream ?? detail?.stream ?? "",
       target: target ?? "",
       outcome: (detail && reasonOf(detail)) ?? code,
-      // These messages name no part of a credential. What failed comes before the colon.
+      // These messages never quote a credential. The reason follows the first colon.
       why: failure?.code === Code.Unauthenticated ? failure.rawMessage.replace(/^[^:]*: /, "") : "",
       requestId: detail?.requestId ?? "",
     };

@@ -4,32 +4,32 @@
  */
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 
-/** Facts that all calls of an entry share. Text is empty if it isn't known, or if there is none. */
+/** The facts that all calls of an entry share. Unknown or absent values are empty strings. */
 export interface AuditedFacts {
   /** The client's address. */
   readonly address: string;
   readonly subject: string;
   /** Roles in the credential. */
   readonly roles: readonly string[];
-  /** Serial number of the caller's certificate: it can be blocked by that. */
+  /** Serial number of the caller's certificate, which a policy can block. */
   readonly serial: string;
-  /** The name or id in the credentials of an unknown caller. It is not verified. */
+  /** The name or id in the credentials of a caller that failed authentication. */
   readonly unverified: string;
   /** The RPC or REST route, as in the metrics. */
   readonly method: string;
   readonly operation: string;
   readonly stream: string;
-  /** The access token or the policy that the call was to change. */
+  /** The access token or the policy that the call tried to change. */
   readonly target: string;
   /** `ok`, or the error's reason. */
   readonly outcome: string;
-  /** Why the node doesn't know the caller, such as an expired token. Empty for other outcomes. */
+  /** Why authentication failed, such as an expired token. Empty for other outcomes. */
   readonly why: string;
-  /** Identifies the call in the error that the client got. Of several calls, that of the last one. */
+  /** The request id in the client's error. In an aggregated entry, that of the last call. */
   readonly requestId: string;
 }
 
-/** How many calls an entry stands for, and when the first and the last of them ended: microseconds since 1970. */
+/** The number of calls in an entry, and when the first and the last one ended, in microseconds since 1970. */
 export interface CountedCalls {
   readonly count: number;
   readonly firstMicros: number;
@@ -38,12 +38,12 @@ export interface CountedCalls {
 
 export interface AuditEntry extends AuditedFacts, CountedCalls {}
 
-/** Longest text, and most roles: some of both come from tokens. */
+/** Limits on the length of text and the number of roles, because both can come from tokens. */
 const textMaxLength = 256;
 const rolesMax = 16;
 
-/** The facts without secrets, and without what would make entries too large. */
-export function shortened(facts: AuditedFacts): AuditedFacts {
+/** Redacts secrets, and truncates values that would make an entry too large. */
+export function sanitized(facts: AuditedFacts): AuditedFacts {
   const { address, subject, roles, serial, unverified, method, operation, stream, target, outcome, why } = facts;
   return {
     address: short(address),
@@ -66,15 +66,27 @@ function short(text: string): string {
   return shown.length <= textMaxLength ? shown : `${shown.slice(0, textMaxLength - 1)}…`;
 }
 
-/** The entry as the log and the stream have it. */
+/** The entry as it is written to the log and the stream. */
 export function entryFields(entry: AuditEntry, node: string) {
   const { address, subject, roles, serial, unverified, method, operation, stream, target, outcome, why } = entry;
   const { requestId, count, firstMicros, lastMicros } = entry;
   return {
     time: timeOf(lastMicros),
     since: timeOf(firstMicros),
-    ...{ node, address, subject, roles, serial, unverified, method, operation, stream, target, outcome, why },
-    ...{ requestId, count },
+    node,
+    address,
+    subject,
+    roles,
+    serial,
+    unverified,
+    method,
+    operation,
+    stream,
+    target,
+    outcome,
+    why,
+    requestId,
+    count,
   };
 }
 
@@ -82,8 +94,8 @@ function timeOf(micros: number): string {
   return new Date(Math.floor(micros / 1000)).toISOString();
 }
 
-/** The entry in words. Names are quoted, so that their characters can't pass for something else. */
-export function entryWords(entry: AuditEntry): string {
+/** The entry as a log message. Names are quoted, so that they can't forge other parts of it. */
+export function entryMessage(entry: AuditEntry): string {
   const { address, subject, unverified, method, stream, target, outcome, why, count } = entry;
   if (outcome === othersOutcome) return `Audit: ${count} calls were denied or failed, too many to list`;
   const shown = unverified === "" ? "" : ` (unverified: ${JSON.stringify(unverified)})`;

@@ -28,7 +28,7 @@ const shown = (entry: AuditEntry | undefined) =>
   entry && [entry.outcome, entry.stream, entry.count, entry.firstMicros, entry.lastMicros];
 
 describe("repeated calls", () => {
-  test("that fail are one entry at once, and one for all others in each interval", () => {
+  test("that fail get one entry at once, then one entry per interval", () => {
     const repetitions = new Repetitions();
     const written = [1, 2, 3, 4].map((micros) => shown(add(repetitions, micros)));
     assert.deepEqual(written, [["denied", "a", 1, 1, 1], undefined, undefined, undefined]);
@@ -37,7 +37,7 @@ describe("repeated calls", () => {
     assert.deepEqual(repetitions.endInterval().map(shown), [["denied", "a", 1, 5, 5]]);
   });
 
-  test("begin again after an interval without any", () => {
+  test("get an entry at once again after an idle interval", () => {
     const repetitions = new Repetitions();
     add(repetitions, 1);
     assert.deepEqual(repetitions.endInterval(), []);
@@ -57,14 +57,14 @@ describe("repeated calls", () => {
     );
   });
 
-  test("that succeed are ten entries at once", () => {
+  test("that succeed get up to ten entries at once", () => {
     const repetitions = new Repetitions();
     const written = Array.from({ length: 15 }, (_, at) => add(repetitions, at, { outcome: "ok" }));
     assert.equal(written.filter((entry) => entry !== undefined).length, 10);
     assert.deepEqual(repetitions.endInterval().map(shown), [["ok", "a", 5, 10, 14]]);
   });
 
-  test("that change access tokens are an entry each, unless they fail", () => {
+  test("that change access tokens get an entry each, unless they fail", () => {
     const repetitions = new Repetitions();
     const targets = Array.from({ length: 15 }, (_, at) => `token:${at}`);
     const written = (outcome: string) =>
@@ -74,7 +74,7 @@ describe("repeated calls", () => {
     assert.deepEqual(repetitions.endInterval().map(shown), [["limit_exceeded", "a", 14, 1, 14]]);
   });
 
-  test("are counted together beyond the limit, and no success is hidden there", () => {
+  test("are counted together beyond the limit, but never hide a success", () => {
     const repetitions = new Repetitions();
     for (let at = 0; at < kindsMax; at++) assert.notEqual(add(repetitions, at, { stream: `s${at}` }), undefined);
     for (let at = 0; at < 1000; at++) assert.equal(add(repetitions, 1000 + at, { stream: `more${at}` }), undefined);

@@ -1,19 +1,19 @@
 /**
- * Counts repeated calls in one entry, so that a client can't fill the disk: the first ones become entries at once, the
- * others one entry in each interval. The table of calls is bounded. When it is full, failed calls of other kinds are
- * counted together, and successful ones become entries: floods of denials can't hide what was done.
+ * Aggregates repeated calls, so that a client can't fill the disk. The first calls of a kind get an entry each, and
+ * later ones share one entry per interval. The table of kinds is bounded. When it is full, failed calls of new kinds
+ * are counted together, but successful ones still get an entry each, so a flood of denials can't hide a change.
  * @module
  */
 import { type AuditEntry, type AuditedFacts, type CountedCalls, othersOutcome } from "./entry.ts";
 
-/** Most kinds of calls that are counted separately. */
+/** Limit on the kinds of calls that are counted separately. */
 export const kindsMax = 200;
-/** How many calls of a kind become entries at once. After an interval without any, this begins again. */
+/** How many calls of a kind get an entry at once. The allowance resets after an interval without such calls. */
 const atOnceMax = { ok: 10, failed: 1 };
 
 /** Calls of one client to one method, on one stream, with one outcome. */
 interface Kind {
-  /** Of the last call. */
+  /** The facts of the last call. */
   facts: AuditedFacts;
   atOnceLeft: number;
   counted: CountedCalls | undefined;
@@ -30,13 +30,13 @@ export class Repetitions {
   }
 
   /**
-   * Takes one call. Returns its entry, or undefined if it is counted.
-   * @param client The subject or the network that the call counts for.
+   * Adds a call. Returns its entry, or undefined if it is aggregated.
+   * @param client The subject or network that the call is attributed to.
    */
   add(facts: AuditedFacts, client: string, nowMicros: number): AuditEntry | undefined {
     const isOk = facts.outcome === "ok";
     const once = { count: 1, firstMicros: nowMicros, lastMicros: nowMicros };
-    // Each changes another token or version of the policy, and an entry names only one.
+    // Not aggregated: each such call changes a different token or policy version, and an entry names only one.
     if (isOk && facts.target !== "") return { ...facts, ...once };
     const { serial, unverified, method, stream, outcome, why } = facts;
     const key = JSON.stringify([client, serial, unverified, method, stream, outcome, why]);
@@ -76,17 +76,15 @@ export class Repetitions {
 }
 
 const others: AuditedFacts = {
-  ...{
-    address: "",
-    subject: "",
-    roles: [],
-    serial: "",
-    unverified: "",
-    method: "",
-    operation: "",
-    stream: "",
-    target: "",
-  },
+  address: "",
+  subject: "",
+  roles: [],
+  serial: "",
+  unverified: "",
+  method: "",
+  operation: "",
+  stream: "",
+  target: "",
   outcome: othersOutcome,
   why: "",
   requestId: "",

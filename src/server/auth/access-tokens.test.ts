@@ -5,10 +5,10 @@ import { createAccessToken } from "../../access/access-token.ts";
 import type { StoredToken } from "../../wire/catalogue.ts";
 import { AccessTokens, type ClusterTokens, tokensCutOffMaxMs, tokensWaitingMax } from "./access-tokens.ts";
 
-/** The tokens of a cluster that can be out of reach, and what this node knows of them. */
+/** The tokens of a cluster that can be unreachable, and this node's view of them. */
 class TestCluster implements ClusterTokens {
   all = new Map<string, StoredToken>();
-  /** Those that the cluster has. */
+  /** The cluster's own tokens. */
   committed = new Map<string, StoredToken>();
   isReachable = true;
   asked = 0;
@@ -55,7 +55,7 @@ function follow(cluster: ClusterTokens) {
 }
 
 describe("access tokens", () => {
-  test("make a subject with the limits and the creator of the token", async () => {
+  test("yield a subject with the token's limits and creator", async () => {
     const cluster = new TestCluster();
     const { tokens } = follow(cluster);
     const text = cluster.create(7e12);
@@ -71,7 +71,7 @@ describe("access tokens", () => {
     });
   });
 
-  test("that this node doesn't know yet make it ask the cluster, once for all that wait", async () => {
+  test("that are unknown locally cause one shared query to the cluster", async () => {
     const cluster = new TestCluster();
     const { tokens } = follow(cluster);
     const texts = Array.from({ length: 50 }, () => cluster.create());
@@ -82,7 +82,7 @@ describe("access tokens", () => {
     assert.equal(cluster.asked, known);
   });
 
-  test("are rejected with an error that says to try again, once the node was cut off for too long", async () => {
+  test("are rejected as retryable once the node has been partitioned for too long", async () => {
     const cluster = new TestCluster();
     const { clock, tokens, heard } = follow(cluster);
     const text = cluster.create();
@@ -102,7 +102,7 @@ describe("access tokens", () => {
     tokens.close();
   });
 
-  test("that are unknown aren't called revoked while the cluster is out of reach", async () => {
+  test("that are unknown aren't reported as revoked while the cluster is unreachable", async () => {
     const cluster = new TestCluster();
     const { tokens } = follow(cluster);
     await tokens.verify(cluster.create());
@@ -132,7 +132,7 @@ describe("access tokens", () => {
     tokens.close();
   });
 
-  test("end with their revocation", async () => {
+  test("are rejected once they are revoked", async () => {
     const cluster = new TestCluster();
     const { tokens, heard } = follow(cluster);
     const text = cluster.create();

@@ -1,6 +1,6 @@
 /**
- * Authenticates callers by the access tokens of the cluster. A node has all tokens in its catalogue, so that it needs no other node
- * for a check. It regularly makes sure that the catalogue is current: a node that is cut off wouldn't hear of a revocation.
+ * Authenticates callers by the cluster's access tokens. Every node has all tokens in its catalogue, so it verifies them
+ * locally. It regularly confirms that the catalogue is current, because a partitioned node would miss revocations.
  * @module
  */
 import { hasSecret, parseAccessToken } from "../../access/access-token.ts";
@@ -12,23 +12,26 @@ import type { Clock, Timer } from "../../host/clock.ts";
 import type { StoredToken, StoredTokens } from "../../wire/catalogue.ts";
 import type { Caller } from "./caller.ts";
 
-/** The access tokens in the catalogue, as a node follows them. */
+/** This node's view of the access tokens in the catalogue. */
 export interface ClusterTokens {
   /** By id. Undefined until the first one is created. */
   readonly all: StoredTokens | undefined;
-  /** Resolves once `all` has each change that was acknowledged before the call. Rejects if the cluster can't be reached. */
+  /**
+   * Resolves once `all` reflects every change that was acknowledged before the call. Rejects if the cluster can't be
+   * reached.
+   */
   caughtUp(): Promise<void>;
   /** Calls `listener` after changes, until the returned function is called. */
   onChange(listener: () => void): () => void;
 }
 
-/** A node that has been cut off from the cluster for longer accepts no access tokens, and ends their calls. */
+/** A node that has been partitioned from the cluster for longer rejects access tokens, and ends their calls. */
 export const tokensCutOffMaxMs = 10_000;
-/** How often a node that is used with tokens makes sure that it isn't cut off. */
+/** How often the node confirms that its catalogue is current, once tokens are in use. */
 const checkIntervalMs = 1_000;
-/** Longest wait of a request until the node has made sure. */
+/** How long a request waits for that confirmation. */
 const checkMaxWaitMs = 2_000;
-/** Most requests that wait for it: anybody can invent tokens. */
+/** Limit on the requests that wait for a confirmation: anyone can send made-up tokens. */
 export const tokensWaitingMax = 1_000;
 const retryAfterMs = 1_000;
 
@@ -37,9 +40,9 @@ export class AccessTokens {
   readonly #onRevoked: () => void;
   #find: () => ClusterTokens | undefined = () => undefined;
   #followed: ClusterTokens | undefined;
-  /** The last tokens that open calls were compared with. */
+  /** The tokens that open calls were last checked against. */
   #seen: StoredTokens | undefined;
-  /** `all` had each change that was acknowledged before this time. */
+  /** The catalogue reflects every change that was acknowledged before this time. */
   #currentAtMs = Number.NEGATIVE_INFINITY;
   #running: Promise<void> | undefined;
   #next: Promise<void> | undefined;
@@ -47,7 +50,7 @@ export class AccessTokens {
   #stop: () => void = () => {};
   #waiting = 0;
   #isClosed = false;
-  /** Requests with one token have one caller. */
+  /** Requests with the same token share one `Caller`. */
   readonly #callers = new WeakMap<StoredToken, Caller>();
 
   /** @param onRevoked Called when `whyNot` may have changed for callers that were accepted. */
@@ -88,12 +91,15 @@ export class AccessTokens {
       }
       return this.#callerOf(stored);
     };
-    // Another node may have created it a moment ago.
+    // An unknown token may have just been created through another node.
     if (this.#cluster?.all?.has(token.id) === true && !this.#isCutOff) return find();
-    return this.#makeCurrent().then(find);
+    return this.#confirmCurrent().then(find);
   }
 
-  /** Why a caller that was accepted no longer is. Undefined if it still is, or has another kind of credential. */
+  /**
+   * The error for a caller whose access token is no longer accepted. Undefined if it still is, or for other
+   * credentials.
+   */
   whyNot({ subject }: Caller): TailraceError | undefined {
     if (subject.creator === undefined) return undefined;
     if (this.#isCutOff) return cutOff();
@@ -134,8 +140,8 @@ export class AccessTokens {
   }
 
   /** @throws {TailraceError} `not_ready`: the cluster can't be reached, or too many requests wait for it. */
-  async #makeCurrent(): Promise<void> {
-    if (this.#waiting >= tokensWaitingMax) throw tooManyWait();
+  async #confirmCurrent(): Promise<void> {
+    if (this.#waiting >= tokensWaitingMax) throw tooManyWaiting();
     this.#waiting++;
     let timer: Timer | undefined;
     const late = new Promise<never>((_, reject) => {
@@ -151,7 +157,7 @@ export class AccessTokens {
     }
   }
 
-  /** Shares one question to the cluster among all that ask before it begins. */
+  /** Catches up with the cluster. Callers that arrive during a running request share the next one. */
   #caughtUp(): Promise<void> {
     if (this.#running === undefined) {
       this.#running = this.#ask().finally(() => {
@@ -177,7 +183,7 @@ export class AccessTokens {
     this.#schedule();
   }
 
-  /** From the first token on, open calls need the regular checks. */
+  /** Starts the periodic checks, which open calls need once the first token was used. */
   #schedule(): void {
     if (this.#isClosed) return;
     this.#timer ??= this.#clock.after(checkIntervalMs, () => {
@@ -189,7 +195,7 @@ export class AccessTokens {
   }
 }
 
-/** Begins the subject of each access token. */
+/** Prefix of the subject name of an access token. */
 export const tokenPrefix = "token:";
 
 /** The subject of a token, for the access policy. */
@@ -203,9 +209,9 @@ export function subjectOfToken({ id, operations: allowed, streams, creator }: St
   };
 }
 
-function tooManyWait(): TailraceError {
+function tooManyWaiting(): TailraceError {
   const limit = { name: "tokens_waiting_max", value: tokensWaitingMax };
-  const why = `too many requests wait until this node has checked their access tokens (${limit.name} is ${limit.value})`;
+  const why = `too many requests are waiting for their access tokens to be checked (${limit.name} is ${limit.value})`;
   const todo = "Try again in a moment, or connect to another node";
   return new TailraceError("not_ready", { what: "Cannot serve the request", why, todo }, { retryAfterMs, limit });
 }

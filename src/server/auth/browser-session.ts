@@ -1,6 +1,6 @@
 /**
- * Sessions for web pages of the node's own origin. EventSource and links can't send headers, so a token can be turned into a
- * cookie, which the browser sends with each request. Scripts can't read it, and other sites can't use it.
+ * Sessions for web pages of the node's own origin. EventSource and links can't send headers, so a token can be turned
+ * into a cookie, which the browser sends with each request. Scripts can't read it, and other sites can't use it.
  * @module
  */
 import type { Context } from "hono";
@@ -17,7 +17,7 @@ import type { Credentials } from "./callers.ts";
 
 /** Browsers accept this prefix only for cookies with Secure, with Path=/ and without Domain. */
 const cookieName = "__Host-tailrace";
-/** Browsers drop a larger cookie without a word. The limit includes its name. */
+/** Browsers silently drop a larger cookie. The limit includes the name. */
 const cookieMaxBytes = 4096;
 /** Browsers keep no cookie for longer than 400 days. */
 const cookieMaxAgeMs = 399 * 86_400_000;
@@ -30,7 +30,7 @@ export async function beginSession(c: Context<ApiEnv>, { clock }: ApiContext, ca
   if (isFromBrowser && !isOwnPage(site)) {
     throw new TailraceError("denied", {
       what: "Cannot begin a session",
-      why: "its cookie would count only for pages of the node's own origin, and this request is from another page",
+      why: "its cookie would be valid only for pages of the node's own origin, and this request is from another origin",
       todo: "Send the token in the header authorization of each request instead",
     });
   }
@@ -51,18 +51,18 @@ export async function beginSession(c: Context<ApiEnv>, { clock }: ApiContext, ca
   return c.body(null, 204, { "cache-control": noStore });
 }
 
-/** Makes the browser forget the token. */
+/** Deletes the session cookie. */
 export async function endSession(c: Context<ApiEnv>): Promise<Response> {
   deleteCookie(c, cookieName, attributes);
   return c.body(null, 204, { "cache-control": noStore });
 }
 
-/** The token in the cookie of a request, if a page of the node itself makes it. */
+/** The token in the session cookie, if the request comes from a page of the node's own origin. */
 export function sessionToken(request: Credentials): string | undefined {
   return isOwnPage(request.header("sec-fetch-site")) ? tokenInCookie(request) : undefined;
 }
 
-/** Whether a request has a cookie that doesn't count, because no page of the node itself makes it. */
+/** Whether a request has a session cookie that is ignored, because it doesn't come from the node's own origin. */
 export function hasIgnoredSession(request: Credentials): boolean {
   return !isOwnPage(request.header("sec-fetch-site")) && tokenInCookie(request) !== undefined;
 }

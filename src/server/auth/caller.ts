@@ -2,40 +2,41 @@ import { nodeItself, type Subject } from "../../access/subject.ts";
 import { TailraceError } from "../../base/errors.ts";
 import type { Clock } from "../../host/clock.ts";
 
-/** Who makes a request, and until when. */
+/** The authenticated subject of a request, and the expiry of its credential. */
 export interface Caller {
   readonly subject: Subject;
   /** The credential is rejected from this wall time on. */
   readonly expiresAtMicros: number;
-  /** When the credential itself says that it expires. Absent if that is no earlier. */
+  /** The expiry stated in the credential, without the clock tolerance. Absent if no tolerance applies. */
   readonly statedExpiryMicros?: number;
 }
 
 /**
- * Until when a cookie or access token may last that the caller gets for its credential. The clock tolerance is not passed on.
- * @throws {TailraceError} `unauthenticated`: that time is over.
+ * The latest expiry of a cookie or access token that is derived from the caller's credential. It excludes the clock
+ * tolerance.
+ * @throws {TailraceError} `unauthenticated`: that time has passed.
  */
 export function grantsEndMicros(caller: Caller, clock: Clock): number {
   const { statedExpiryMicros = caller.expiresAtMicros } = caller;
   if (statedExpiryMicros > clock.nowMicros()) return statedExpiryMicros;
   throw new TailraceError("unauthenticated", {
     what: "Cannot serve the request",
-    why: "the caller's token has expired, and is only accepted for a moment because clocks differ",
+    why: "the caller's token has expired, and is accepted only briefly to allow for clock skew",
     todo: "Get a new one from the issuer",
   });
 }
 
-/** Callers that were encoded: those of certificates make many requests. */
+/** Caches encodings, because a certificate's caller makes many requests. */
 const encoded = new WeakMap<Caller, string>();
 
-/** A caller as the value of a header, for another node. It has no credential. */
+/** Encodes a caller as a header value for another node. The credential is not included. */
 export function encodeCaller(caller: Caller): string {
   const known = encoded.get(caller) ?? encodeURIComponent(JSON.stringify(caller));
   encoded.set(caller, known);
   return known;
 }
 
-/** @param value From a node of the cluster, which `encodeCaller` has made. */
+/** @param value The result of `encodeCaller` on a node of this cluster. */
 export function decodeCaller(value: string): Caller {
   return JSON.parse(decodeURIComponent(value));
 }

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { strange } from "./callers.ts";
+import { noCredential } from "./callers.ts";
 
-describe("a caller without a credential is told to use", () => {
+describe("a caller without a credential gets a hint to use", () => {
   const cases = [
     { name: "a certificate or a token", certificates: true, tokens: true, says: /--cert and --key\), or send a token/ },
     {
@@ -10,9 +10,9 @@ describe("a caller without a credential is told to use", () => {
       tokens: true,
       says: /^Send a token .* --token-file\)$/,
     },
-    { name: "other flags, if this node checks neither", says: /^Have it started with --tls-cert, .* another node if/ },
+    { name: "other flags, if this node checks neither", says: /^Restart it with --tls-cert, .* call another node$/ },
   ];
   for (const { name, certificates = false, tokens = false, says } of cases) {
-    test(name, () => assert.match(strange({ certificates, tokens }).todo, says));
+    test(name, () => assert.match(noCredential({ certificates, tokens }).todo, says));
   }
 });

@@ -1,6 +1,6 @@
 /**
- * Finds out who makes a request: by the client's certificate or a bearer token. A token counts more than a certificate:
- * a gateway shows its own certificate, and the tokens of its users.
+ * Authenticates requests by client certificate or bearer token. A token takes precedence, because a gateway presents
+ * its own certificate along with the tokens of its users.
  * @module
  */
 import { isAccessToken } from "../../access/access-token.ts";
@@ -20,31 +20,31 @@ import { type Caller, decodeCaller } from "./caller.ts";
 import type { OpenCalls } from "./open-calls.ts";
 import type { Permissions } from "./permissions.ts";
 
-/** What a request has to show. */
+/** The parts of a request that authentication reads. */
 export type Credentials = Pick<Exchange, "certificate" | "header" | "isPassedOn"> &
   Partial<Pick<Exchange, "isPastProxies" | "closeConnection">>;
 
 export interface CallersOptions {
   readonly clock: Clock;
-  /** Whether callers may show a certificate. */
-  readonly takesCertificates: boolean;
-  /** Left out: the node accepts no tokens but those of the cluster. */
+  /** Whether the node accepts client certificates. */
+  readonly acceptsCertificates: boolean;
+  /** If absent, the node accepts only the cluster's access tokens. */
   readonly tokens?: JwtVerifier | undefined;
-  /** Whether a node that starts may have an access policy that it doesn't know yet. Left out: no. */
+  /** Whether an access policy may exist that the node hasn't loaded yet while it starts. Default: false. */
   readonly expectsPolicy?: boolean | undefined;
   readonly permissions: Pick<Permissions, "hasPolicy" | "servesAnonymous" | "isStarting" | "isOnCopy" | "whyBlocked">;
   readonly openCalls: Pick<OpenCalls, "renewals" | "accessTokens">;
 }
 
-/** A caller without a credential, on a node that serves some. */
-export const stranger: Caller = { subject: anonymous, expiresAtMicros: Number.MAX_SAFE_INTEGER };
+/** A caller without a credential. */
+export const anonymousCaller: Caller = { subject: anonymous, expiresAtMicros: Number.MAX_SAFE_INTEGER };
 const cannot = "Cannot serve the request";
 const retryAfterMs = 1_000;
 const bearerScheme = /^bearer +(.*)/i;
 
 export class Callers {
   readonly #options: CallersOptions;
-  /** Those of certificates: a connection has one for all its requests. */
+  /** All requests of a connection share the caller of its certificate. */
   readonly #byCertificate = new WeakMap<ClientCertificate, Caller>();
   readonly #admitted = new WeakMap<Credentials, Caller>();
   readonly #blocked = new WeakMap<Credentials, Caller>();
@@ -53,11 +53,11 @@ export class Callers {
     this.#options = options;
   }
 
-  /** Whether anybody may do everything, because the node can't tell callers apart and has no policy. */
+  /** Whether the node is open: it has no way to authenticate callers and no policy, so everything is allowed. */
   get isOpen(): boolean {
-    const { takesCertificates, tokens, permissions, expectsPolicy } = this.#options;
+    const { acceptsCertificates, tokens, permissions, expectsPolicy } = this.#options;
     const hasPolicy = permissions.hasPolicy || (expectsPolicy === true && permissions.isStarting);
-    return !takesCertificates && tokens === undefined && !hasPolicy;
+    return !acceptsCertificates && tokens === undefined && !hasPolicy;
   }
 
   /** The caller of a request that was admitted. Undefined if the node is open. */
@@ -65,24 +65,24 @@ export class Callers {
     return this.isOpen && !request.isPassedOn ? undefined : this.#admitted.get(request);
   }
 
-  /** The caller of a request, whether or not it was admitted. Undefined if the node doesn't know the caller. */
+  /** The caller of a request, whether or not it was admitted. Undefined if authentication failed. */
   identified(request: Credentials): Caller | undefined {
     return this.#admitted.get(request) ?? this.#blocked.get(request);
   }
 
-  /** Whether a request comes from somebody whom the node doesn't know: it must not learn anything. */
-  isStranger(request: Credentials): boolean {
+  /** Whether a request was not admitted. Such a client must learn nothing about the node. */
+  isUnadmitted(request: Credentials): boolean {
     return request.isPastProxies || (!this.isOpen && !this.#admitted.has(request));
   }
 
   /**
-   * Calls `serve` if the node serves the caller of this request: at once, unless a token has to be checked first. A
-   * request that another node forwarded was admitted there, and names its caller.
+   * Calls `serve` if the caller is authenticated and not blocked: synchronously, unless a token must be verified first.
+   * A forwarded request was authenticated by the forwarding node, and names its caller.
    */
   admit(request: Credentials, serve: () => void, reject: (error: unknown) => void): void {
     const rejectCaller = (error: unknown) => {
       const { certificate, isPassedOn } = request;
-      // The client can show a renewed certificate only on a new connection.
+      // The client can present a renewed certificate only on a new connection.
       if (certificate !== undefined && !isPassedOn && authorizationOf(request) === undefined)
         request.closeConnection?.();
       reject(error);
@@ -126,33 +126,33 @@ export class Callers {
    * @throws {TailraceError} `unauthenticated`, also from the promise.
    */
   identify(credentials: Credentials): Caller | Promise<Caller> {
-    const { tokens, takesCertificates } = this.#options;
+    const { tokens, acceptsCertificates } = this.#options;
     const header = credentials.header("authorization");
     const shown = authorizationOf(credentials);
     const byToken = shown === undefined ? undefined : this.#fromToken(shown);
     if (byToken !== undefined) return byToken;
-    const knowsCallers = takesCertificates || tokens !== undefined;
-    // Also beside a certificate: a gateway passes on the headers of its users, who must not get its rights.
+    const knowsCallers = acceptsCertificates || tokens !== undefined;
+    // Rejected even with a certificate: a gateway forwards the headers of its users, who must not get its permissions.
     if (header !== undefined && knowsCallers) {
-      const todo = "Leave out the header authorization, or send a token that tailrace tokens create has printed";
+      const todo = "Leave out the header authorization, or send a token from tailrace tokens create";
       throw unauthenticated("this node accepts only access tokens of the cluster", todo);
     }
     if (credentials.certificate !== undefined) return this.#fromCertificate(credentials.certificate);
-    if (header === undefined && this.#options.permissions.servesAnonymous) return stranger;
+    if (header === undefined && this.#options.permissions.servesAnonymous) return anonymousCaller;
     if (hasIgnoredSession(credentials)) {
       throw unauthenticated(
-        "the session cookie counts only for pages of the node's own origin, and the browser must say that it comes from " +
-          "one (Sec-Fetch-Site: same-origin)",
+        "the session cookie is valid only for pages of the node's own origin, " +
+          "and the request lacks the header Sec-Fetch-Site: same-origin",
         "Use a page of the node's origin and a current browser, or send the token in the header authorization",
       );
     }
     const { isStarting, isOnCopy } = this.#options.permissions;
     throw isStarting
       ? policyUnknown(isOnCopy)
-      : strange({ certificates: takesCertificates, tokens: tokens !== undefined });
+      : noCredential({ certificates: acceptsCertificates, tokens: tokens !== undefined });
   }
 
-  /** Undefined if the node doesn't take tokens of this kind. */
+  /** Undefined if the node doesn't accept tokens of this kind. */
   #fromToken(header: string): Promise<Caller> | undefined {
     const { tokens, openCalls } = this.#options;
     const verify = async (): Promise<Caller> => {
@@ -162,7 +162,7 @@ export class Callers {
       if (isAccessToken(token)) return await openCalls.accessTokens.verify(token);
       return await present(tokens, "only these two kinds are checked").verify(token);
     };
-    return tokens !== undefined || namesAccessToken(header) ? explained(verify) : undefined;
+    return tokens !== undefined || namesAccessToken(header) ? withMappedErrors(verify) : undefined;
   }
 
   #fromCertificate(certificate: ClientCertificate): Caller {
@@ -175,7 +175,10 @@ export class Callers {
   }
 }
 
-/** The header `authorization`, or what it would be with the token of the session or of basic authentication. */
+/**
+ * The `authorization` header. A token from the session cookie or from basic authentication is returned as a bearer
+ * token.
+ */
 function authorizationOf(credentials: Credentials): string | undefined {
   const header = credentials.header("authorization");
   const token = header === undefined ? sessionToken(credentials) : passwordToken(header);
@@ -191,8 +194,8 @@ function passwordToken(header: string): string | undefined {
 }
 
 /**
- * What tells an operator whose credentials a request has, although the node doesn't accept them: the id of an access token, and
- * the serial number and the name in a certificate. Anybody can make credentials with these.
+ * Names from rejected credentials, as a clue for operators: the id of an access token, and the serial number and name
+ * of a certificate. They are unverified, so anyone can forge them.
  */
 export function unverifiedNames(credentials: Credentials): string {
   const { certificate } = credentials;
@@ -200,7 +203,7 @@ export function unverifiedNames(credentials: Credentials): string {
   const names = id === undefined ? [] : [`token:${id}`];
   if (certificate !== undefined) {
     const { name, serialNumber } = subjectOf(certificate, []);
-    // Only a name can have a space in it.
+    // The name comes last, because only it can contain spaces.
     names.push(`${serialPrefix}${serialNumber}`, name);
   }
   return names.join(" ");
@@ -229,19 +232,19 @@ function callerOf(certificate: ClientCertificate): Caller {
   const uris = alternativeNames.flatMap((name) => (name.startsWith("URI:") ? [name.slice("URI:".length)] : []));
   if (nodeIdsIn(uris).length > 0) {
     throw unauthenticated(
-      "the certificate is that of a node, which counts only between nodes",
-      'Use the certificate of a client, such as one of "tailrace certs issue client"',
+      "the certificate is that of a node, which is valid only between nodes",
+      'Use a client certificate, such as one from "tailrace certs issue client"',
     );
   }
   return { subject: subjectOf(certificate, rolesIn(uris)), expiresAtMicros: expiresMs * 1_000 };
 }
 
-/** Kinds of alternative names that can name a caller, in this order. */
+/** Kinds of alternative names that can identify a caller, in order of preference. */
 const namingKinds = ["URI:", "DNS:", "email:"];
 
 /**
- * The common name. Without one, the first alternative name with its kind, such as `URI:spiffe://example.org/billing`. A common name that looks
- * like that doesn't count: not all authorities check it, and it could be the alternative name of somebody else.
+ * The common name, or else the first alternative name with its kind, such as `URI:spiffe://example.org/billing`. A
+ * common name in that form is ignored: not all authorities validate it, and it could impersonate another subject.
  */
 function nameOf({ commonName, alternativeNames }: ClientCertificate): string {
   if (commonName !== "" && !namingKinds.some((kind) => commonName.startsWith(kind))) return commonName;
@@ -249,7 +252,7 @@ function nameOf({ commonName, alternativeNames }: ClientCertificate): string {
   return namingKinds.flatMap((kind) => names.find((name) => name.startsWith(kind)) ?? [])[0] ?? "";
 }
 
-/** @param problem OpenSSL's name for it. */
+/** @param problem OpenSSL's verification error. */
 function untrusted(problem: string): TailraceError {
   switch (problem) {
     case "CERT_HAS_EXPIRED":
@@ -259,17 +262,17 @@ function untrusted(problem: string): TailraceError {
     case "INVALID_PURPOSE":
       return unauthenticated(
         "the client's certificate is not for clients",
-        'Use one that is, such as "tailrace certs issue client" makes',
+        'Use a client certificate, such as one from "tailrace certs issue client"',
       );
     default:
       return unauthenticated(
         `the client's certificate is not trusted (${problem})`,
-        "Put any intermediate certificates behind it in its file, or use one that an authority in --client-ca of this node has signed",
+        "Append any intermediate certificates to its file, or use one signed by an authority in this node's --client-ca",
       );
   }
 }
 
-async function explained(verify: () => Promise<Caller>): Promise<Caller> {
+async function withMappedErrors(verify: () => Promise<Caller>): Promise<Caller> {
   try {
     return await verify();
   } catch (error) {
@@ -280,19 +283,19 @@ async function explained(verify: () => Promise<Caller>): Promise<Caller> {
   }
 }
 
-/** The credentials that a node was started to check. It can always check access tokens of the cluster. */
+/** The kinds of credentials that a node is configured to verify. It can always verify the cluster's access tokens. */
 export interface CheckedCredentials {
   readonly certificates: boolean;
   /** JWT. */
   readonly tokens: boolean;
 }
 
-/** The request has no credential. */
-export function strange(checked: CheckedCredentials, facts: Pick<ErrorFacts, "stream"> = {}): TailraceError {
+/** The error for a request without a credential. */
+export function noCredential(checked: CheckedCredentials, facts: Pick<ErrorFacts, "stream"> = {}): TailraceError {
   if (!checked.certificates && !checked.tokens) {
     return unauthenticated(
-      "this node can't tell who calls it, because it was started without --client-ca and --jwt-keys",
-      "Have it started with --tls-cert, --tls-key and --client-ca, or with --jwt-keys. Until then, call another node if there is one",
+      "this node can't authenticate callers, because it was started without --client-ca and --jwt-keys",
+      "Restart it with --tls-cert, --tls-key and --client-ca, or with --jwt-keys. Until then, call another node",
       facts,
     );
   }
@@ -303,31 +306,31 @@ export function strange(checked: CheckedCredentials, facts: Pick<ErrorFacts, "st
   return unauthenticated("the caller is not known", todo, facts);
 }
 
-/** The request came directly to a node that takes requests only from proxies. */
-export function pastProxies(): TailraceError {
+/** The error for a direct request to a node that accepts requests only from proxies. */
+export function proxiesBypassed(): TailraceError {
   return new TailraceError("denied", {
     what: cannot,
-    why: "this node has no certificate, so it takes requests only from its --trusted-proxies and its own machine",
+    why: "this node has no certificate, so it accepts requests only from its --trusted-proxies and its own machine",
     todo: "Call it through a proxy",
   });
 }
 
 /**
- * The node can't tell yet whether the caller may be served.
- * @param isOnCopy It never will: it runs on a copied data folder.
+ * The error while the node can't authorize callers, because it may not have the access policy yet.
+ * @param isOnCopy The node will never get the policy, because it runs on a copied data folder.
  */
 export function policyUnknown(isOnCopy: boolean): TailraceError {
   const words = isOnCopy
     ? {
-        // Strangers learn no more. Administrators get the whole reason.
+        // Only administrators get the full reason.
         why: "the node stays out of its cluster",
-        todo: "Call another node. The log of this one says why, and how to go on",
+        todo: "Call another node. This node's log gives the reason and the remedy",
       }
     : { why: "the node is starting, and may not know the access policy yet", todo: "Try again in a moment" };
   return new TailraceError("not_ready", { what: cannot, ...words }, { retryAfterMs });
 }
 
-/** The caller's credential was accepted before, and has expired. */
+/** The error for a credential that expired after it was accepted. */
 export function expired(): TailraceError {
   return unauthenticated("the caller's credential has expired", "Call again with a new one");
 }

@@ -1,7 +1,7 @@
 /**
- * Limits what each client takes of the node, so that there is enough for the others. A client is the subject of a
- * credential with all access tokens that it has created, or an address if there is no credential. A request that another
- * node forwarded was counted there.
+ * Per-client limits, so that one client can't starve the others. A client is the subject of a credential together with
+ * the access tokens that it created, or an address if there is no credential. Forwarded requests are counted by the
+ * forwarding node.
  * @module
  */
 import { anonymous, clientOf } from "../../access/subject.ts";
@@ -16,13 +16,13 @@ import type { Exchange } from "../../http/exchange.ts";
 import type { ClientConnection } from "../../http/port.ts";
 import type { Call } from "../api/call.ts";
 import { sessionToken } from "./browser-session.ts";
-import { type Callers, pastProxies } from "./callers.ts";
+import { type Callers, proxiesBypassed } from "./callers.ts";
 
-/** Most clients that are remembered while they have nothing open. */
+/** Limit on the idle clients that are remembered. */
 const clientsMax = 10_000;
-/** Most failed logins in a second from one address: checking a signature takes up to 0.3 ms. */
+/** Limit on failed logins per second and address: verifying a signature takes up to 0.3 ms. */
 const failedLoginsMaxPerS = 1_000;
-/** When to try again if too much is open. */
+/** When a client should retry after it has reached a concurrency limit. */
 const retryAfterMs = 1_000;
 
 /** Hints for clients that reach a limit. */
@@ -48,7 +48,7 @@ export class ClientLimits {
   readonly #proxies: TrustedProxies | undefined;
   readonly #clients = new RecentValues<ClientUse>(clientsMax, ({ calls, connections }) => calls + connections > 0);
   readonly #connected = new Set<ClientUse>();
-  /** Networks of addresses. */
+  /** Caches `networkOf`. */
   readonly #networks = new RecentValues<string>(clientsMax);
 
   constructor({ limits, clock, callers, proxies }: ClientLimitsOptions) {
@@ -58,10 +58,10 @@ export class ClientLimits {
     this.#proxies = proxies;
   }
 
-  /** Counts a connection. Those of trusted proxies have many clients, and are not limited. */
+  /** Counts a connection. Connections of trusted proxies carry many clients, and are not limited. */
   connected(address: string): ClientConnection {
     if (this.#proxies?.has(address)) return { isExcess: false, closed() {} };
-    const client = this.#at(address);
+    const client = this.#byAddress(address);
     const isExcess = this.#isReached("clientConnectionsMax", client.connections);
     client.connections++;
     this.#connected.add(client);
@@ -80,7 +80,7 @@ export class ClientLimits {
     return most;
   }
 
-  /** Calls `serve` if the node knows the caller of the request, and the caller is within its limits. */
+  /** Calls `serve` if the caller is authenticated and within its limits. */
   admit(request: Exchange, serve: () => void, reject: (error: unknown) => void): void {
     const callers = this.#callers;
     if (request.isPassedOn) {
@@ -93,13 +93,13 @@ export class ClientLimits {
       else reject(error);
     };
     if (request.isExcess) reject(this.#error("clientConnectionsMax", retryAfterMs));
-    else if (request.isPastProxies) reject(pastProxies());
+    else if (request.isPastProxies) reject(proxiesBypassed());
     else if (callers.isOpen) begin();
     else this.#authenticate(request, begin, reject);
   }
 
   /** Like `admit`, for requests that need no credential. None is checked, so the client is the address. */
-  admitAnybody(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
+  admitAnonymous(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
     const error = exchange.isExcess ? this.#error("clientConnectionsMax", retryAfterMs) : this.#begin(exchange);
     if (error === undefined) serve();
     else reject(error);
@@ -143,10 +143,10 @@ export class ClientLimits {
     };
   }
 
-  /** Counts a request, and its call until that ends. Returns the error if there are too many. */
+  /** Counts a request, and its call while that is open. Returns the error if a limit is reached. */
   #begin(exchange: Exchange): TailraceError | undefined {
     const name = clientOf(this.#callers.of(exchange)?.subject ?? anonymous);
-    const client = name === undefined ? this.#at(exchange.clientAddress) : this.#of(name);
+    const client = name === undefined ? this.#byAddress(exchange.clientAddress) : this.#byName(name);
     if (this.#isReached("clientCallsMax", client.calls)) return this.#error("clientCallsMax", retryAfterMs);
     const waitMs = client.requests.take(1, this.#clock.monotonicMs());
     if (waitMs > 0) return this.#error("clientRequestsMaxPerS", waitMs);
@@ -159,15 +159,17 @@ export class ClientLimits {
   }
 
   /**
-   * Failed logins and requests of blocked callers count as requests of the address, but for more of them. When there are
-   * too many, no token from there is checked for a while.
+   * Failed logins and requests of blocked callers are charged to the request rate of the address, at a higher cost.
+   * Once that is used up, no tokens from the address are verified for a while.
    */
   #authenticate(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
     const hasToken = exchange.header("authorization") !== undefined || sessionToken(exchange) !== undefined;
-    // Anybody can make a certificate that the node doesn't trust, so such a one counts as none.
+    // Anyone can create an untrusted certificate, so it is treated as no certificate.
     const isByCertificate =
       !hasToken && exchange.certificate !== undefined && exchange.certificate.problem === undefined;
-    const waitMs = isByCertificate ? 0 : this.#at(exchange.clientAddress).requests.waitMs(this.#clock.monotonicMs());
+    const waitMs = isByCertificate
+      ? 0
+      : this.#byAddress(exchange.clientAddress).requests.waitMs(this.#clock.monotonicMs());
     if (waitMs > 0) {
       reject(this.#error("clientRequestsMaxPerS", waitMs));
       return;
@@ -178,20 +180,19 @@ export class ClientLimits {
         !(error instanceof TailraceError) || error.reason === "unauthenticated" || error.reason === "denied";
       if (!isFailed) return reject(error);
       const cost = Math.max(1, this.#limits.clientRequestsMaxPerS / failedLoginsMaxPerS);
-      const failedWaitMs = this.#at(exchange.clientAddress).requests.take(cost, this.#clock.monotonicMs());
+      const failedWaitMs = this.#byAddress(exchange.clientAddress).requests.take(cost, this.#clock.monotonicMs());
       reject(failedWaitMs === 0 ? error : this.#error("clientRequestsMaxPerS", failedWaitMs));
     });
   }
 
-  /** The client at an address. */
-  #at(address: string): ClientUse {
+  #byAddress(address: string): ClientUse {
     const known = this.#networks.get(address);
     const network = known ?? networkOf(address);
     if (known === undefined) this.#networks.set(address, network);
-    return this.#of(network);
+    return this.#byName(network);
   }
 
-  #of(name: string): ClientUse {
+  #byName(name: string): ClientUse {
     const known = this.#clients.get(name);
     if (known !== undefined) return known;
     const client = new ClientUse(this.#limits, this.#clock.monotonicMs());

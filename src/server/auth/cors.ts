@@ -4,7 +4,7 @@ import type { MiddlewareHandler } from "hono";
 import type { AnswerHeaders } from "../../http/exchange.ts";
 import type { PageOrigins } from "./page-origins.ts";
 
-/** How long browsers may cache a preflight response, in seconds. The strictest one allows at most 7,200. */
+/** How long browsers may cache a preflight response, in seconds. Chrome allows at most 7,200. */
 const preflightMaxAgeS = 7200;
 
 const exposedHeaders = [
@@ -24,15 +24,15 @@ const usualHeaders = [...connectCors.allowedHeaders, "authorization", "x-request
 
 const varyByOrigin = Object.freeze({ vary: "Origin" });
 
-/** CORS headers: they tell browsers which pages may read answers. */
+/** CORS headers: they tell browsers which pages may read responses. */
 export interface Cors {
-  /** Answers preflights, and adds headers to Hono's answers. */
+  /** Answers preflights, and adds headers to Hono's responses. */
   readonly middleware: MiddlewareHandler;
-  /** Headers for answers that don't pass through Hono. Undefined if they need none. */
+  /** Headers for responses that don't pass through Hono. Undefined if they need none. */
   headersFor(origin: string | undefined): AnswerHeaders | undefined;
 }
 
-/** Lets pages of these origins use all protocols, and read all headers that the protocols need. */
+/** Lets web pages of the allowed origins use all protocols, and read all headers that the protocols need. */
 export function createCors(origins: PageOrigins): Cors {
   const grant = (origin: string | undefined): Record<string, string> => {
     if (origins.isOpen) {
@@ -49,7 +49,7 @@ export function createCors(origins: PageOrigins): Cors {
         const isPrivate = c.req.header("access-control-request-private-network") === "true";
         const isGranted = granted["access-control-allow-origin"] !== undefined;
         const network = isPrivate && isGranted ? { "access-control-allow-private-network": "true" } : {};
-        // A page that may call may send any header: tracing libraries, for example, add their own.
+        // An allowed page may send any header: tracing libraries, for example, add their own.
         const headers = c.req.header("access-control-request-headers") ?? usualHeaders;
         const allowed = { ...preflightHeaders, "access-control-allow-headers": headers };
         return c.body(null, 204, {
@@ -67,7 +67,7 @@ export function createCors(origins: PageOrigins): Cors {
       return undefined;
     },
     headersFor(origin) {
-      // Also needed without an origin: a cache may return the same answer to a page.
+      // Also needed without an origin: a cache may return the same response to a page.
       const varies = origins.isOpen ? undefined : varyByOrigin;
       return origin === undefined ? varies : { ...varies, ...grant(origin) };
     },

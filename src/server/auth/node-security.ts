@@ -1,5 +1,5 @@
 /**
- * Reports to the operator about the node's own security: in its log, in `tailrace cluster status` and in metrics.
+ * Reports the node's security problems to the operator: in the log, in `tailrace cluster status` and in metrics.
  * @module
  */
 import { X509Certificate } from "node:crypto";
@@ -75,21 +75,21 @@ export class NodeSecurity {
     };
   }
 
-  /** Warns if nobody can administer the cluster: tokens don't make administrators unless the policy says so. */
+  /** Warns if nobody can administer the cluster: a token grants that only through a rule of the policy. */
   async checkAdministrators(cluster: Pick<ClusterView, "describe">): Promise<void> {
     const { tokens, permissions, logger } = this.#options;
     if (tokens === undefined || permissions.namesAdministrators) return;
-    // A node that is stopping may not be able to tell.
+    // This can fail while the node is stopping.
     const servers = (await cluster.describe(0).catch(() => undefined))?.servers ?? [];
-    // Nodes that don't answer may take certificates.
+    // A node that doesn't respond may accept certificates.
     if (!servers.every(({ health }) => health?.takesClientCertificates === false)) return;
     logger.warn(
-      "Nobody can administer the cluster: tokens make no administrators until the access policy names some, and no node takes " +
-        "client certificates. Start this node, or another one of the cluster, with --tls-cert, --tls-key and --client-ca, too",
+      "Nobody can administer the cluster: the access policy names no administrators, and no node accepts client " +
+        "certificates. Start any node of the cluster with --tls-cert, --tls-key and --client-ca, too",
     );
   }
 
-  /** The node knows whether there is an access policy. Until then, it can't tell whether it is open. */
+  /** Called once the node knows whether an access policy exists. Until then, it can't tell whether it is open. */
   policyKnown(): void {
     this.#isPolicyKnown = true;
     this.#watch.check();
@@ -109,7 +109,7 @@ export class NodeSecurity {
     return exposuresOf({
       clients: {
         isReachable: isReachable(clients) || hasProxies,
-        // Where the node has no certificate, its proxies terminate TLS.
+        // If the node has no certificate, its proxies terminate TLS.
         tls: clients.tls === undefined && hasProxies ? "required" : tlsUseOf(clients),
         knowsCallers: this.#knowsCallers,
         anonymousMay: permissions.anonymousMay,

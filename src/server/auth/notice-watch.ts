@@ -4,17 +4,17 @@ import type { Clock, Timer } from "../../host/clock.ts";
 
 /** How often notices are checked. Certificates and key sets are read as often. */
 const checkIntervalMs = 5_000;
-/** A notice that lasts is logged again after so long: logs are rotated. */
+/** A lasting notice is logged again at this interval, because logs are rotated. */
 export const repeatIntervalMs = 86_400_000;
 
 export interface NoticeWatchOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Those that are true now. */
+  /** Returns the notices that currently apply. */
   readonly notices: () => readonly Notice[];
 }
 
-/** Logs each notice when it begins and when it is over, and once a day in between. */
+/** Logs each notice when it appears and when it is resolved, and once a day in between. */
 export class NoticeWatch {
   readonly #options: NoticeWatchOptions;
   /** By kind. */

@@ -60,7 +60,7 @@ describe("with many open calls", () => {
     permissions.checked = 0;
   });
 
-  test("a revoked access token ends its own ones, and nobody's rights are checked again", async () => {
+  test("revoking an access token ends only its calls, without checking permissions again", async () => {
     const { id, text, secretHash } = createAccessToken();
     const creator = { name: "cert:a", roles: [], isAdministrator: false };
     const stored: StoredToken = {
@@ -86,7 +86,7 @@ describe("with many open calls", () => {
     openCalls.accessTokens.close();
   });
 
-  test("a new policy is applied to them in turns", async () => {
+  test("a new policy is applied over several turns of the event loop", async () => {
     permissions.use({ ...policy, rules: [] });
     assert.ok(ended() > 0 && ended() < count, `${ended()} ended`);
     await until(() => ended() === count);

@@ -1,5 +1,5 @@
 /**
- * Ends open calls when the policy changes and no longer allows them, or when the caller's credential expires or is revoked.
+ * Ends open calls when a policy change forbids them, or when the caller's credential expires or is revoked.
  * @module
  */
 import type { Operation } from "../../access/operations.ts";
@@ -12,10 +12,10 @@ import { expired } from "./callers.ts";
 import type { Permissions } from "./permissions.ts";
 import { isRenewable, Renewals } from "./renewals.ts";
 
-/** An operation that an open call goes on with. */
+/** An ongoing operation of an open call. */
 interface Use {
   readonly call: Call;
-  /** The error if the caller may no longer do it. */
+  /** Returns the error if the operation is no longer allowed. */
   readonly whyNot: () => TailraceError | undefined;
   /** Stops waiting for the expiry of the caller's credential. */
   stop: () => void;
@@ -23,9 +23,12 @@ interface Use {
 
 /** Longest delay of a runtime's timer. */
 const timerMaxMs = 2 ** 31 - 1;
-/** A later token is looked for so long before one expires. Reads that other nodes serve for the call then have time to end. */
+/**
+ * How long before a token expires the node looks for a newer one. This leaves time for the call's forwarded reads to
+ * finish.
+ */
 const renewBeforeMicros = 3e6;
-/** Most calls that are checked in one turn of the event loop. A check by a new policy takes up to 0.1 ms. */
+/** Limit on the calls checked in one turn of the event loop. A check against a new policy takes up to 0.1 ms. */
 const checkedPerTurnMax = 100;
 
 export class OpenCalls {
@@ -59,9 +62,9 @@ export class OpenCalls {
   }
 
   /**
-   * Like `Permissions.require`, for a call that goes on: ends it once the caller may no longer do this, or its credential has
-   * expired and there is no later one.
-   * @throws {TailraceError} `denied`, or `unauthenticated`: the caller's credential was revoked or has expired since the call
+   * Like `Permissions.require`, for a long-running call. Ends the call when the caller loses the permission, or when
+   * its credential expires without being renewed.
+   * @throws {TailraceError} `denied`, or `unauthenticated`: the credential was revoked or has expired since the call
    * began.
    */
   follow(call: Call, operation: Operation, stream?: string): Promise<void> {
@@ -69,7 +72,8 @@ export class OpenCalls {
   }
 
   /**
-   * Like `follow`, for a call that checks the caller's rights itself: ends it only if the caller is blocked or its credential ends.
+   * Like `follow`, for a call that checks the caller's permissions itself: ends it only if the caller is blocked or its
+   * credential expires or is revoked.
    * @param onNewRights Called when the policy has changed, or the credential was renewed.
    */
   followCaller(call: Call, onNewRights: () => void): Promise<void> {
@@ -96,8 +100,8 @@ export class OpenCalls {
   }
 
   /**
-   * For a unary call whose request has arrived, which may have taken long.
-   * @throws {TailraceError} The caller's credential has expired since the call began, or was revoked or blocked.
+   * Checks the caller again once a request body has arrived, which can take a long time.
+   * @throws {TailraceError} The credential has expired, or was revoked or blocked, since the call began.
    */
   requireCaller(call: Call): void {
     const { caller, exchange } = call;
@@ -106,7 +110,7 @@ export class OpenCalls {
     if (why !== undefined) throw why;
   }
 
-  /** The node that a client called checks its token: another one may not know the token yet. */
+  /** Only the node that the client called checks for revocation: other nodes may not know the token yet. */
   #whyRevoked({ caller, exchange }: Call): TailraceError | undefined {
     return caller === undefined || exchange.isPassedOn ? undefined : this.accessTokens.whyNot(caller);
   }
@@ -116,8 +120,8 @@ export class OpenCalls {
   }
 
   /**
-   * The caller as its latest token identifies it, which it may have shown to another node.
-   * @throws {TailraceError} `unauthenticated`: that one has expired, too.
+   * The caller according to its newest token, which it may have presented to another node.
+   * @throws {TailraceError} `unauthenticated`: that token has expired too.
    */
   async #latest(caller: Caller): Promise<Caller> {
     const known = this.renewals.after(caller) ?? caller;
@@ -144,7 +148,10 @@ export class OpenCalls {
     });
   }
 
-  /** Lets the call go on with a later credential of its caller, and the rights of that one. Returns false if there is none. */
+  /**
+   * Switches the call to a newer credential of its caller, and to that credential's permissions. Returns false if there
+   * is none.
+   */
   #renew(use: Use, expiring: Caller): boolean {
     const { call } = use;
     // The call may have several uses, and the first one renews it.

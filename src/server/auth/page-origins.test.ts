@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { Exchange } from "../../http/exchange.ts";
 import { PageOrigins } from "./page-origins.ts";
 
-test("programs that send none of a browser's headers are served by every port, whatever they call its host", () => {
+test("requests without browser headers are served by every port, whatever their host header", () => {
   for (const listed of [undefined, [], ["*"], ["https://app.example"]])
     for (const address of ["127.0.0.1", "10.0.0.1"])
       for (const host of [undefined, "127.0.0.1:8400", "log.internal:8400"])

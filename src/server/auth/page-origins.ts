@@ -1,27 +1,25 @@
 /**
- * Decides which web pages may call a port. A node that only its own machine can reach serves only pages of that machine.
- * Otherwise, any page that the user visits could read and delete streams. For the same reason, pages of other origins can't
- * use the certificate that the user has in the browser, unless they are named.
+ * Decides which web pages may call a port. A loopback port serves only pages from the same machine. Otherwise, any page
+ * that the user visits could read and delete streams. For the same reason, pages of other origins can't use the client
+ * certificate in the user's browser, unless their origin is listed.
  *
- * Browsers send headers about a page's origin, which the page can't change. Other programs send none of them, and are
- * always served.
+ * Browsers send origin headers that a page can't change. Other programs send none of them, and are always served.
  * @module
  */
 import { isLoopback } from "../../base/loopback.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { hostOf } from "../api/web-request.ts";
 
-/** Decides by the origin of the calling page. */
 export class PageOrigins {
   readonly #listed: readonly string[] | undefined;
   #loopbackPort: number | undefined;
 
-  /** @param listed Origins that are allowed, `*` for all. `undefined`: all, unless the port is for this machine only. */
+  /** @param listed The allowed origins; `*` allows all. If undefined, all are allowed, except on a loopback port. */
   constructor(listed: readonly string[] | undefined) {
     this.#listed = listed?.map((origin) => origin.toLowerCase().replace(/\/$/, ""));
   }
 
-  /** The port listens on these addresses. */
+  /** Records the addresses that the port is bound to. */
   listening(addresses: readonly string[], port: number): void {
     if (addresses.every(isLoopback)) this.#loopbackPort = port;
   }
@@ -31,7 +29,7 @@ export class PageOrigins {
     return this.#listed === undefined ? this.#loopbackPort === undefined : this.#listed.includes("*");
   }
 
-  /** Whether pages of this origin may call, wherever the port is. */
+  /** Whether pages of this origin may call. */
   includes(origin: string): boolean {
     return this.isOpen || this.#isNamed(origin);
   }
@@ -74,8 +72,8 @@ export class PageOrigins {
 }
 
 /**
- * Browsers trust only localhost and hosts with TLS. To others they send no `Sec-Fetch-…` and accept no Brotli, but they
- * always send `Accept-Language`. That distinguishes them from `fetch()` in Node and Deno.
+ * Browsers treat only localhost and TLS hosts as secure. To other hosts they send no `Sec-Fetch-…` and offer no Brotli,
+ * but they always send `Accept-Language`. That distinguishes them from `fetch()` in Node and Deno.
  */
 function isFromBrowser(exchange: Exchange): boolean {
   if (exchange.header("origin") !== undefined || exchange.header("sec-fetch-site") !== undefined) return true;
@@ -84,15 +82,15 @@ function isFromBrowser(exchange: Exchange): boolean {
 }
 
 /**
- * Browsers show the user's certificate for requests of any page, but only a page that has a token can send it. A preflight
- * changes nothing, and announces the token's header.
+ * Whether the request relies on a certificate. Browsers present the user's certificate for any page, whereas a page can
+ * send only a token that it holds. A preflight is exempt: it changes nothing, and can't carry the token yet.
  */
 function isByCertificate(exchange: Exchange): boolean {
   const isPreflight = exchange.method === "OPTIONS";
   return exchange.certificate !== undefined && exchange.header("authorization") === undefined && !isPreflight;
 }
 
-/** The user followed a link: the user sees the answer, but the page with the link doesn't. */
+/** The user followed a link: the user sees the response, but the page with the link doesn't. */
 function isNavigation(exchange: Exchange): boolean {
   const isRead = exchange.method === "GET" || exchange.method === "HEAD";
   const isFollowed = exchange.header("sec-fetch-mode") === "navigate";
@@ -101,7 +99,7 @@ function isNavigation(exchange: Exchange): boolean {
 
 function isOfThisMachine(origin: string): boolean {
   const hostname = parse(origin)?.hostname;
-  // Development servers that listen everywhere are often opened by the address that they print.
+  // Development servers that bind to all interfaces print such an address, and users open it.
   return hostname !== undefined && (isLoopback(hostname) || hostname === "0.0.0.0" || hostname === "[::]");
 }
 

@@ -10,13 +10,13 @@ import { anonymous, type Subject } from "../../access/subject.ts";
 import { TailraceError } from "../../base/errors.ts";
 import type { Call } from "../api/call.ts";
 import type { Caller } from "./caller.ts";
-import { type CheckedCredentials, policyUnknown, strange, stranger } from "./callers.ts";
+import { anonymousCaller, type CheckedCredentials, noCredential, policyUnknown } from "./callers.ts";
 
 type Called = Pick<Call, "caller">;
 
 export class Permissions {
   readonly checkedCredentials: CheckedCredentials;
-  /** The node may not know the latest policy yet. What the present one doesn't allow is to be tried again. */
+  /** The node may not have the latest policy yet, so denials are reported as retryable. */
   isStarting = false;
   /** The node stays out of its cluster, because its data folder is a copy. */
   isOnCopy = false;
@@ -36,17 +36,17 @@ export class Permissions {
     return this.#hasPolicy;
   }
 
-  /** What the policy allows to callers without a credential. Undefined if there is no policy. */
+  /** The operations that the policy allows without a credential. Undefined if there is no policy. */
   get anonymousMay(): readonly Operation[] | undefined {
     return this.#anonymousMay;
   }
 
-  /** Whether the policy allows callers without a credential anything. */
+  /** Whether the policy allows any operation without a credential. */
   get servesAnonymous(): boolean {
     return this.#anonymousMay !== undefined && this.#anonymousMay.length > 0;
   }
 
-  /** Whether the policy allows somebody to administer the cluster. Administrators' certificates need no rule. */
+  /** Whether any rule allows administering the cluster. Administrator certificates need no rule. */
   get namesAdministrators(): boolean {
     return this.#namesAdministrators;
   }
@@ -56,11 +56,11 @@ export class Permissions {
     return this.#access.blockOf(subject);
   }
 
-  /** The error for a caller that the policy blocks, whatever it asks for. */
+  /** The error for a caller that the policy blocks, regardless of the operation. */
   whyBlocked({ subject }: Caller): TailraceError | undefined {
     const entry = this.blockOf(subject);
     if (entry === undefined) return undefined;
-    if (subject.name === anonymous.name) return strange(this.checkedCredentials);
+    if (subject.name === anonymous.name) return noCredential(this.checkedCredentials);
     const who = entry.startsWith(serialPrefix)
       ? `the certificate with the serial number ${entry.slice(serialPrefix.length)}`
       : `"${subject.name}"`;
@@ -77,7 +77,6 @@ export class Permissions {
     return this.#access.blocksCertificate(serialNumberOf(serialNumber) ?? "");
   }
 
-  /** Replaces the policy. */
   use(policy: Policy): void {
     this.#access.change(policy);
     this.#hasPolicy = true;
@@ -86,28 +85,27 @@ export class Permissions {
     this.onChange();
   }
 
-  /** Whether the caller may do this. */
   allows(call: Called, operation: Operation, stream?: string): boolean {
     const caller = this.#callerOf(call);
     return caller === undefined || this.#access.decide(caller.subject, operation, stream);
   }
 
-  /** Undefined if there is no policy. */
+  /** Undefined if the node is open. */
   #callerOf({ caller }: Called): Caller | undefined {
-    // Without a caller, the call began when anybody might call the node, or the one that forwarded it.
-    return caller ?? (this.#hasPolicy ? stranger : undefined);
+    // A call has no caller if it began while this node, or the forwarding node, was open.
+    return caller ?? (this.#hasPolicy ? anonymousCaller : undefined);
   }
 
   /**
-   * @param verb What the caller asked for, if it has another name than the operation.
-   * @throws {TailraceError} `denied`: the caller may not do this.
+   * @param verb The action to name in the error, if it differs from the operation.
+   * @throws {TailraceError} `denied`
    */
   require(call: Called, operation: Operation, stream?: string, verb?: string): void {
     const why = this.whyNot(call, operation, stream, verb);
     if (why !== undefined) throw why;
   }
 
-  /** The error if the caller may not do this. */
+  /** The error if the caller lacks the permission. */
   whyNot(call: Called, operation: Operation, stream: string | undefined, asked?: string): TailraceError | undefined {
     if (this.allows(call, operation, stream)) return undefined;
     if (this.isStarting) return policyUnknown(this.isOnCopy);
@@ -115,19 +113,20 @@ export class Permissions {
     const blocked = caller && this.whyBlocked(caller);
     if (blocked !== undefined) return blocked;
     const subject = caller?.subject.name ?? "";
-    if (subject === anonymous.name) return strange(this.checkedCredentials, stream === undefined ? {} : { stream });
+    if (subject === anonymous.name)
+      return noCredential(this.checkedCredentials, stream === undefined ? {} : { stream });
     const verb = asked ?? (operation === "append" ? "append to" : operation);
     const permission = asked === undefined ? "it" : `"${operation}", which that needs,`;
     const what = stream === undefined ? `${verb} the cluster` : `${verb} stream "${stream}"`;
     const { creator, limits } = caller?.subject ?? {};
     const orCreator = creator === undefined ? "" : `, nor to "${creator.name}", who created it`;
-    const isMeant = isWithin(limits, operation, stream);
+    const isInScope = isWithin(limits, operation, stream);
     const words = {
       what: `Cannot ${what}`,
-      why: isMeant
+      why: isInScope
         ? `no rule of the access policy allows ${permission} to "${subject}"${orCreator}`
-        : `the access token "${subject}" was not created for it`,
-      todo: isMeant ? "Ask an administrator of the cluster to allow it" : "Ask its creator for another one",
+        : `the access token "${subject}" was not created for this operation`,
+      todo: isInScope ? "Ask an administrator of the cluster to allow it" : "Ask its creator for another one",
     };
     return new TailraceError("denied", words, stream === undefined ? {} : { stream });
   }

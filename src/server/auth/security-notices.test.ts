@@ -97,7 +97,7 @@ describe("keySetNotice()", () => {
       name: "a set with a private key beside others",
       status: { ...good, ignored: ["key 2 of 2: it is a private key"], hasPrivateKeys: true },
       expected:
-        "jwt_keys_private, warning: the key set keys.json (--jwt-keys) has private keys, so whoever reads it can sign tokens",
+        "jwt_keys_private, warning: the key set keys.json (--jwt-keys) has private keys, so anyone who reads it can sign tokens",
     },
     {
       name: "a set without a useful key",

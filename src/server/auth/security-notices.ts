@@ -1,5 +1,5 @@
 /**
- * Finds out what the operator of a node should change about its certificates and the ways in which callers authenticate.
+ * Builds the notices that tell an operator about problems with certificates, keys and authentication.
  * @module
  */
 import type { KeySetStatus } from "../../access/key-set.ts";
@@ -9,17 +9,19 @@ import type { TlsFiles, Validity } from "../../host/tls-files.ts";
 /** The flag that names a certificate's file, as a label. */
 export type CertificateName = "tls_cert" | "client_ca" | "peer_cert" | "peer_ca";
 
-/** A certificate in use. Of several authorities, the one that expires next. */
+/** A certificate in use. For a file with several authorities, the one that expires next. */
 export interface UsedCertificate extends Validity {
   readonly name: CertificateName;
   readonly path: string;
 }
 
-/** An operator is warned for so long before a certificate expires. */
+/** How long before a certificate expires the warning begins. */
 export const expiryWarningMs = 21 * 86_400_000;
-/** Certificates of a short life are renewed late. They are reported when only this share of it is left. */
+/**
+ * Short-lived certificates are renewed late, so their warning begins when only this share of their lifetime is left.
+ */
 export const expiryWarningShare = 0.2;
-/** Keys of a set that are named in one notice. */
+/** Limit on the ignored keys that a notice names. */
 const ignoredKeysMax = 3;
 
 type Files = Pick<TlsFiles, "paths" | "validity" | "authorities">;
@@ -39,7 +41,7 @@ export function certificatesOf(
   return [...of(ports.clients, "tls_cert", "client_ca"), ...of(ports.peers, "peer_cert", "peer_ca")];
 }
 
-/** Private keys that others may know. */
+/** Notices about private keys that may have leaked. */
 export function exposedKeyNotices(ports: {
   readonly clients: KeyFiles | undefined;
   readonly peers: KeyFiles | undefined;
@@ -58,7 +60,7 @@ export function exposedKeyNotices(ports: {
       notices.push({
         kind: `${ca}_has_key`,
         severity: "warning",
-        what: `${files.paths.ca} (--${ca.replace("_", "-")}) has a private key, which can make certificates if it is the authority's`,
+        what: `${files.paths.ca} (--${ca.replace("_", "-")}) has a private key. If it is the authority's, it can issue certificates`,
         todo: "Leave only certificates in the file, and move to another authority if others could read it",
       });
     }
@@ -68,7 +70,7 @@ export function exposedKeyNotices(ports: {
   return notices;
 }
 
-/** An expired authority does no harm beside its successor. */
+/** An expired authority is harmless if its successor is present. */
 function nextToExpire(authorities: readonly Validity[], nowMs: number): Validity | undefined {
   const inOrder = authorities.toSorted((a, b) => a.endMs - b.endMs);
   return inOrder.find(({ endMs }) => endMs > nowMs) ?? inOrder.at(-1);
@@ -107,7 +109,7 @@ export function keySetNotice(status: KeySetStatus): Notice | undefined {
       kind: "jwt_keys_unreadable",
       severity: isUsable ? "warning" : "problem",
       what: `the key set ${source} (--jwt-keys) can't be used: ${failure}. Until it can, ${effect}`,
-      todo: "Check that this machine can read it, and what it contains",
+      todo: "Check that this machine can read it, and that it is a valid key set",
     };
   }
   if (!isUsable) return undefined;
@@ -116,7 +118,7 @@ export function keySetNotice(status: KeySetStatus): Notice | undefined {
     return {
       kind: "jwt_keys_private",
       severity: "warning",
-      what: `the key set ${source} (--jwt-keys) has private keys, so whoever reads it can sign tokens`,
+      what: `the key set ${source} (--jwt-keys) has private keys, so anyone who reads it can sign tokens`,
       todo: "Leave only public keys in it, and replace the private ones if others could read them",
     };
   }
@@ -128,7 +130,7 @@ export function keySetNotice(status: KeySetStatus): Notice | undefined {
   };
 }
 
-/** Completes a sentence about a key set of no use. */
+/** Completes a sentence about a key set without usable keys. */
 export function withoutKeys({ ignored }: KeySetStatus): string {
   const why = ignored.slice(0, ignoredKeysMax).join("; ");
   return `has no key that can check tokens${why === "" ? "" : `: ${why}`}`;
@@ -142,8 +144,8 @@ export const callersUnknown: Notice = {
     "every caller counts as anonymous to the access policy, because the node was started without --client-ca and " +
     "--jwt-keys",
   todo:
-    "Start the node with --tls-cert, --tls-key and --client-ca, or with --jwt-keys. Use the authorities and key sets of the other " +
-    "nodes or, after a restore, of the cluster that was backed up",
+    "Start the node with --tls-cert, --tls-key and --client-ca, or with --jwt-keys. Use the authorities and key " +
+    "sets of the other nodes or, after a restore, of the cluster that was backed up",
 };
 
 function timeOf(ms: number): string {

@@ -3,19 +3,20 @@ import { Counter, type Registry } from "prom-client";
 import type { Clock } from "../../host/clock.ts";
 import type { TlsFailure } from "../../http/tls-front.ts";
 
-/** Each reason is logged once in this time. */
+/** Each reason is logged at most once per interval. */
 const logIntervalMs = 600_000;
 
-/** What happened, behind "A client at ADDRESS", and what to do. */
+/** Completes "A client at ADDRESS" with what happened and what to do. */
 const words: Readonly<Record<TlsFailure, string>> = {
   without_tls: "connected without TLS, which this port requires. Use https:// in its URL",
   unexpected_tls:
-    "tried a TLS handshake, but this node has no certificate. Use http:// in its URL, or start the node with --tls-cert and --tls-key",
+    "tried a TLS handshake, but this node has no certificate. Use http:// in its URL, " +
+    "or start the node with --tls-cert and --tls-key",
   certificate_rejected:
-    "rejected this node's certificate. Let it trust the authority that has issued the certificate, such as with tailrace --ca",
+    "rejected this node's certificate. Make it trust the issuing authority, for example with tailrace --ca",
   disconnected:
-    "disconnected in the TLS handshake, or after it without a request. Some load balancers check a port like that. Others may reject " +
-    'this node\'s certificate: check with "tailrace certs show" that it has the host name that they use',
+    "disconnected in the TLS handshake, or after it without a request. Some load balancers probe ports that way. " +
+    'Other clients may be rejecting this node\'s certificate: check its host names with "tailrace certs show"',
   handshake_failed: "failed in the TLS handshake",
 };
 

@@ -31,7 +31,7 @@ describe("a block of a voter's peer certificate", () => {
     return assert.fail("it was accepted");
   }
 
-  test("names the voter whose silence leaves no majority, and says what to do", async () => {
+  test("names the unresponsive voter that the majority depends on, and says what to do", async () => {
     const { message, todo } = await errorWith({});
     assert.match(message, /certificate of b, and the cluster would have no majority .*, because c did not answer$/);
     assert.match(todo, /^Renew the certificate .*, then block it\. Or try again when c answers$/);

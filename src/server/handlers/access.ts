@@ -47,7 +47,7 @@ export async function setPolicy(api: ApiContext, request: SetPolicyRequest, call
   api.permissions.require(call, "administer");
   const parsed = parsePolicy(request.policy);
   const text = formatPolicy(parsed);
-  // Formatted, it may be longer. What GetPolicy returns must be accepted again.
+  // Formatting can make the policy longer, and the result of GetPolicy must be accepted by SetPolicy.
   parsePolicy(text);
   const policy = { version: toPosition(request.expectedVersion, "expected_version") + 1, text };
   if (call.routing !== "forwarded") {
@@ -97,7 +97,10 @@ export async function checkAccess(
   });
 }
 
-/** Without this, the first policy would lock out everybody if the nodes don't take certificates yet. */
+/**
+ * Rejects a policy that locks out its author. A first policy would otherwise lock out everyone if the nodes don't
+ * accept certificates yet.
+ */
 function checkNotLockedOut(subject: Subject, policy: Policy): void {
   const access = createAccess(policy);
   if (access.decide(subject, "administer")) return;
@@ -118,7 +121,10 @@ function checkNotLockedOut(subject: Subject, policy: Policy): void {
   });
 }
 
-/** Without a majority of its voters the cluster would stop, and nobody could unblock them. Nodes can share a certificate. */
+/**
+ * Rejects a policy that blocks this node or leaves no majority of voters: the cluster would stop, and nobody could undo
+ * the block. Several nodes can share a certificate.
+ */
 function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy): void {
   const access = createAccess(policy);
   const isBlocked = ({ health }: ServerStatus) => access.blocksCertificate(health?.peerSerialNumber ?? "");
@@ -129,7 +135,7 @@ function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy
   const isMajority = (count: number) => count > voters.length / 2;
   const hasMajority = isMajority(left.length);
   if (blocked.length === 0 || (hasMajority && !blocked.some(({ isSelf }) => isSelf))) return;
-  // Voters that an earlier policy blocks don't answer either, but they stay away.
+  // Voters that an earlier policy blocks don't respond either, but they won't come back.
   const silent = others.filter(({ health, blockedSerialNumber }) => !health && blockedSerialNumber === undefined);
   const missed = !hasMajority && isMajority(left.length + silent.length) ? silent.map(({ id }) => id).join(", ") : "";
   const because = missed === "" ? "" : `, because ${missed} did not answer`;
@@ -145,7 +151,7 @@ function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy
   });
 }
 
-/** Reading a large policy takes longer than a decision. */
+/** Caches parsed policies: parsing a large one takes longer than a decision. */
 const accesses = new WeakMap<StoredPolicy, Access>();
 
 function accessOf(policy: StoredPolicy): Access {

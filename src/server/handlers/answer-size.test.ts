@@ -20,7 +20,7 @@ function tinyBatch(at: number): StoredBatch {
 }
 
 for (const form of ["records", "payload", "stored"] satisfies AnswerForm[])
-  test(`an answer of many small batches fits into 4 MiB in form ${form}`, () => {
+  test(`a response of many small batches fits into 4 MiB in form ${form}`, () => {
     const slices = Array.from({ length: 40_000 }, (_, at) => ({ batch: tinyBatch(at), skip: 0, take: 1 }));
     const batches = fitting(slices, form, answerMaxBytes(4 << 20));
     const ends = { streamId: positions, nextOffset: positions, logStart: 0, highWatermark: positions };

@@ -9,30 +9,32 @@ import { cutRecords, recordsWithin } from "../../base/records.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import type { AnswerForm } from "./requests.ts";
 
-/** The largest message that gRPC clients take by default. */
+/** The largest message that gRPC clients accept by default. */
 const clientMaxBytes = 4 << 20;
-/** Reserved for the other fields of an answer. */
+/** Reserved for the other fields of a response. */
 const answerFieldsMaxBytes = 16 << 10;
 /** Upper bound for the fields of a batch without its payload. In form STORED there is the stored header, too. */
 const batchFieldsMaxBytes = 128;
 const storedHeaderMaxBytes = 136;
-/** Decoding a record takes as long as encoding so many bytes of stored batches, or longer. */
+/** Cost of decoding one record, in bytes of stored batches that take as long to encode. A lower bound. */
 const recordBytes = 256;
 
 /**
- * Upper bound for the batches in one answer, fields included.
- * @param maxBytes The request's `max_bytes`: a client that asks for more than 4 MiB accepts larger answers.
+ * Upper bound for the batches in one response, fields included.
+ * @param maxBytes The request's `max_bytes`: a client that asks for more than 4 MiB accepts larger responses.
  */
 export function answerMaxBytes(maxBytes: number): number {
   return Math.max(maxBytes, clientMaxBytes) - answerFieldsMaxBytes;
 }
 
-/** What `EventLoopTurns` should count for batches whose records are decoded: small records take time, not space. */
+/**
+ * The `EventLoopTurns` cost of decoding these batches. Includes the record count, because small records take time too.
+ */
 export function answerCost(slices: readonly BatchSlice[]): number {
   return slices.reduce((sum, { batch, take }) => sum + batch.payload.length + take * recordBytes, 0);
 }
 
-/** The first batches, as many as fit into one answer. If the first one is too large, only its first part. */
+/** The first batches, as many as fit into one response. If the first one is too large, only its first part. */
 export function fitting(slices: readonly BatchSlice[], form: AnswerForm, maxBytes: number): readonly BatchSlice[] {
   let bytes = 0;
   for (const [at, slice] of slices.entries()) {

@@ -24,7 +24,7 @@ import type { ReadAnswer } from "./read.ts";
 import type { AnswerForm } from "./requests.ts";
 import type { TailFrame } from "./tail.ts";
 
-/** How an answer is encoded. JSON needs decoded records; protobuf takes the stored bytes. */
+/** How a response is encoded. JSON needs decoded records; protobuf takes the stored bytes. */
 export type Encoding = "json" | "protobuf";
 
 export function appendResponse(receipt: AppendAnswer): AppendResponse {

@@ -2,7 +2,7 @@
  * Pipelined appends in one call: requests are accepted while earlier ones are being written, and answered in order.
  * - An invalid request is rejected before the next one is read, and no later one is stored.
  * - At most `append_stream_max_in_flight` requests are unanswered. Beyond that, the client's next request is not read.
- * - When the node stops, it accepts no more requests, and the call ends after the last answer.
+ * - When the node stops, it accepts no more requests, and the call ends after the last response.
  * @module
  */
 
@@ -19,10 +19,10 @@ import { streamForAppend } from "./stream-for-append.ts";
 import { Waker } from "./waker.ts";
 
 /**
- * Microtask turns within which a rejection arrives, however many promises it passes through. The next request waits for
- * them, so that a rejection that is already decided (a limit, a deleted stream, a full disk) stops it.
+ * A rejection arrives within this many microtask turns. The next request waits that long, so that a rejection that is
+ * already decided (a limit, a deleted stream, a full disk) stops it.
  */
-const refusalTurns = 16;
+const rejectionTurns = 16;
 
 interface InFlight {
   readonly outcome: Promise<AppendAnswer>;
@@ -30,7 +30,7 @@ interface InFlight {
 }
 
 /**
- * Yields one receipt for each request. Fails with a ConnectError that has the number of the failed request.
+ * Yields one receipt for each request. Fails with a ConnectError that carries the number of the failed request.
  * @param requests Functions that return the command, or throw if the request is invalid.
  */
 export async function* appendStream(
@@ -39,7 +39,7 @@ export async function* appendStream(
   call: Call,
 ): AsyncGenerator<AppendAnswer> {
   const intake = new Intake(api, requests, call);
-  const stops = [call.onEnd(intake.stop), api.drain.onDrain(intake.leave)];
+  const stops = [call.onEnd(intake.stop), api.drain.onDrain(intake.drain)];
   let number = 0;
   try {
     void intake.run();
@@ -55,20 +55,20 @@ export async function* appendStream(
     if (intake.failure !== undefined) throw intake.failure.error;
     if (call.ended !== undefined) throw call.ended;
   } catch (error) {
-    // Appends that were passed to the stream may be stored, whatever ended the call. A request that was rejected before
-    // that is not.
+    // An append that was passed to the stream may be stored, whatever ended the call. One that was rejected earlier is
+    // not.
     const endsCall = error === call.ended;
     const isAnswered = endsCall ? intake.isAnswered : error === intake.failure?.error;
     const fate = isAnswered ? "nothing_written" : "unknown";
-    const refusal = number === 0 ? await intake.refusal(error) : error;
-    throw api.mapError(refusal, { ...call.context, fate, endsCall, requestNumber: number });
+    const failure = number === 0 ? await intake.firstRequestError(error) : error;
+    throw api.mapError(failure, { ...call.context, fate, endsCall, requestNumber: number });
   } finally {
     for (const stop of stops) stop();
     intake.stop();
   }
 }
 
-/** Accepts requests, passes them to the stream, and keeps those in flight. */
+/** Accepts requests, passes them to the stream, and tracks those in flight. */
 class Intake {
   /** The error that ended the intake, if any. */
   failure: { readonly error: unknown } | undefined;
@@ -76,7 +76,7 @@ class Intake {
   readonly #requests: AsyncIterator<() => AppendCommand>;
   readonly #call: Call;
   readonly #inFlight: InFlight[] = [];
-  /** Accepted requests without an answer: those in flight, and the one whose outcome is awaited. */
+  /** Accepted requests without a response: those in flight, and the one whose outcome is awaited. */
   #unanswered = 0;
   readonly #filled = new Waker();
   readonly #emptied = new Waker();
@@ -85,8 +85,8 @@ class Intake {
   #stream: ServedStream | undefined;
   /** The first request, until it is answered. */
   #first: AppendCommand | undefined;
-  /** After a rejected append, all later ones of the series are rejected, even if they are in flight already. */
-  readonly #series: PipelineState = { isBroken: false };
+  /** After a rejected append, all later ones in the pipeline are rejected, even if they are in flight already. */
+  readonly #pipeline: PipelineState = { isBroken: false };
 
   constructor(api: ApiContext, requests: AsyncIterable<() => AppendCommand>, call: Call) {
     this.#api = api;
@@ -102,13 +102,13 @@ class Intake {
   /** Accepts no more requests. `next` still returns those in flight. */
   readonly stop = (): void => {
     this.#isStopped = true;
-    this.#series.ended?.();
+    this.#pipeline.ended?.();
     this.#emptied.wake();
     this.#filled.wake();
   };
 
-  /** The node stops: accepts no more requests. Those in flight are answered. */
-  readonly leave = (): void => {
+  /** Called when the node stops. Accepts no more requests, but those in flight are still answered. */
+  readonly drain = (): void => {
     if (this.#hasEnded) return;
     try {
       openStreams(this.#api);
@@ -138,20 +138,20 @@ class Intake {
   }
 
   /**
-   * The error for a client whose first request failed. If the stream was deleted and another one has its name now, the
-   * client should send the records again: this node knows the new stream from now on. They aren't resent here, because
-   * later requests may be in flight.
+   * The error for a client whose first request failed. If the stream was deleted and recreated, the client should
+   * resend the records: this node now knows the new stream. They aren't resent here, because later requests may be in
+   * flight.
    */
-  async refusal(error: unknown): Promise<unknown> {
+  async firstRequestError(error: unknown): Promise<unknown> {
     const stream = this.#stream;
     const first = this.#first;
     if (stream === undefined || first === undefined || first.streamId !== undefined) return error;
     try {
       await renamed(this.#api, stream, error, this.#call, () => streamForAppend(this.#api, first, this.#call));
-    } catch (told) {
-      return told;
+    } catch (failure) {
+      return failure;
     }
-    return anotherHasName(stream.name);
+    return streamRecreated(stream.name);
   }
 
   /** Accepts requests until there are no more, one fails, or it is stopped. Never rejects. */
@@ -163,7 +163,7 @@ class Intake {
           continue;
         }
         const request = await this.#requests.next();
-        for (let turn = 0; turn < refusalTurns && !this.#isStopped; turn++) await undefined;
+        for (let turn = 0; turn < rejectionTurns && !this.#isStopped; turn++) await undefined;
         if (request.done === true || this.#isStopped) break;
         await this.#take(request.value());
       }
@@ -182,7 +182,7 @@ class Intake {
     this.#call.stream = stream.name;
     const span = this.#call.span?.nextAppend();
     span?.set({ "tailrace.stream": stream.name, "tailrace.bytes": command.payload.length });
-    const options = { ...command.options, pipeline: this.#series };
+    const options = { ...command.options, pipeline: this.#pipeline };
     const startMs = this.#api.clock.monotonicMs();
     const outcome = stream.append(command.payload, span ? { ...options, trace: span } : options);
     if (span) endWith(span, outcome);
@@ -204,7 +204,7 @@ class Intake {
       if (command.isRefusedElsewhere) this.#call.refuseElsewhere();
       this.#first = command;
       checkStreamName(name, "stream");
-      // First of all: an expired credential must not create a stream.
+      // Checked first, so that an expired credential can't create a stream.
       await this.#api.openCalls.follow(this.#call, "append", name);
       this.#stream = await this.#call.race(streamForAppend(this.#api, command, this.#call));
       return this.#stream;
@@ -231,7 +231,7 @@ function endWith(span: Span, outcome: Promise<AppendAnswer>): void {
   );
 }
 
-function anotherHasName(name: string): TailraceError {
+function streamRecreated(name: string): TailraceError {
   const words = {
     what: `Cannot append to stream "${name}"`,
     why: "the stream was deleted, and another one has its name now",

@@ -9,7 +9,7 @@ import { renamed } from "./renamed.ts";
 import type { AppendCommand } from "./requests.ts";
 import { knownStream, streamForAppend } from "./stream-for-append.ts";
 
-/** The outcome of an append: as its stream returned it, or as another node sent it, a serialized AppendResponse. */
+/** The result of an append: from the local stream, or a serialized AppendResponse from another node. */
 type Appended = AppendAnswer | Uint8Array;
 
 /**

@@ -42,9 +42,9 @@ import { givenSettings, settingsMessage } from "./settings-message.ts";
 
 const pageSizeMax = 1000;
 const pageSizeDefault = 100;
-/** Streams of a page that are described concurrently: each one that isn't on this node takes a round trip. */
+/** How many streams of a page are described concurrently. Each stream on another node takes a round trip. */
 const describedAtOnce = 16;
-/** Time limit for each remaining stream after the page has used up its own, in milliseconds. */
+/** Time limit for each remaining stream once the page has used up its time. */
 const lateStreamMs = 100;
 
 export async function createStream(
@@ -56,7 +56,7 @@ export async function createStream(
   call.stream = request.name;
   api.permissions.require(call, "create", request.name);
   const settings = givenSettings(request.settings);
-  return await changing(api, request, call, async (mayRead) => {
+  return await changeStream(api, request, call, async (mayRead) => {
     const { stream, created } = await call.race(openStreams(api).create(request.name, settings, call));
     const described = mayRead ? await call.race(describe(stream)) : givenStream(request, stream.id);
     return create(CreateStreamResponseSchema, { stream: described, created });
@@ -64,10 +64,10 @@ export async function createStream(
 }
 
 /**
- * Changes a stream. A caller who may not read it learns nothing else about it.
- * @param change Returns what such a caller may see.
+ * Runs a change to a stream. If the caller may not read the stream, errors don't reveal its state.
+ * @param change Must hide that state in its result unless `mayRead` is true.
  */
-export async function changing<T>(
+export async function changeStream<T>(
   { permissions }: ApiContext,
   { name }: { readonly name: string },
   call: Call,
@@ -81,7 +81,7 @@ export async function changing<T>(
   }
 }
 
-/** The stream as a caller sees it who may not read it. */
+/** The stream for a caller without read permission: only its id and the fields of the request. */
 function givenStream({ name, settings }: CreateStreamRequest | UpdateStreamRequest, id: number): StreamMessage {
   return create(StreamSchema, { name, id: fromPosition(id), ...(settings === undefined ? {} : { settings }) });
 }
@@ -108,13 +108,13 @@ export async function updateStream(
       return create(UpdateStreamResponseSchema, { stream: streamMessage(await stream.describe()) });
     },
     there: forwarded(StreamService.method.updateStream, request),
-    // A second try could undo a change that another client made in between.
+    // A retry could undo a change that another client made in between.
     repeats: false,
   };
-  return await changing(api, request, call, (mayRead) =>
+  return await changeStream(api, request, call, (mayRead) =>
     withStream(api, { name: request.name, streamId }, call, async (stream) => {
       const response = await call.race(atLeader(stream, updating));
-      // Wait until this node shows the change. If that fails, the change is still made.
+      // Waits until the change is visible on this node. The change stands even if that fails.
       await call.race(stream.confirm()).catch(() => {});
       if (mayRead) return response;
       return create(UpdateStreamResponseSchema, { stream: givenStream(request, stream.id) });
@@ -134,7 +134,7 @@ export async function listStreams(
   request: ListStreamsRequest,
   call: Call,
 ): Promise<ListStreamsResponse> {
-  // A pattern, as policies have them. No name contains a `*`.
+  // Accepts a trailing `*`, as in policy patterns. Names can't contain one.
   const prefix = request.prefix.replace(/\*$/, "");
   const limit = pageSizeOf(request);
   const client = pageClient(api, call);
@@ -150,13 +150,15 @@ export function pageSizeOf({ pageSize }: { readonly pageSize: number }): number 
     throw invalidField(
       "page_size",
       `${pageSize} is more than ${pageSizeMax}`,
-      "Use a smaller page size, and next_page_token to read on",
+      "Use a smaller page size, and next_page_token to get the next page",
     );
   }
   return pageSize === 0 ? pageSizeDefault : pageSize;
 }
 
-/** Describes the streams of a page, which have the client of `pageClient`. Leaves out those that were deleted meanwhile. */
+/**
+ * Describes the streams of a page, which must be bound to a `pageClient`. Omits streams that were deleted meanwhile.
+ */
 export async function describeAll(page: readonly ServedStream[], call: Call): Promise<StreamMessage[]> {
   const streams: StreamMessage[] = [];
   for (let at = 0; at < page.length; at += describedAtOnce) {
@@ -168,8 +170,8 @@ export async function describeAll(page: readonly ServedStream[], call: Call): Pr
 }
 
 /**
- * A page of the streams that the caller may read. Others must not even make a page shorter or begin the next one: callers could
- * find out their names.
+ * A page of the streams that the caller may read. Hidden streams must not affect the page's length or token, or callers
+ * could infer their names.
  */
 async function readablePage(
   api: ApiContext,
@@ -178,7 +180,7 @@ async function readablePage(
   call: Call,
 ): Promise<StreamPage<ServedStream>> {
   const streams: ServedStream[] = [];
-  // One more than the page has shows whether another page follows.
+  // One extra stream shows whether another page follows.
   const checkedAtOnce = Math.max(limit + 1, pageSizeDefault);
   for (let last = after; ; ) {
     const begin = last === "" ? {} : { after: last };
@@ -191,7 +193,7 @@ async function readablePage(
     }
     if (some.next === undefined) return { streams };
     last = some.next;
-    // A decision can take 0.1 ms. Other calls go on in between.
+    // A policy decision can take 0.1 ms, so yield to other calls.
     await call.race(new Promise<void>((resolve) => api.clock.after(0, resolve)));
   }
 }
@@ -224,7 +226,7 @@ export async function trimStream(api: ApiContext, request: TrimStreamRequest, ca
     there: forwarded(StreamService.method.trimStream, request),
     repeats: true,
   };
-  return await changing(api, request, call, (mayRead) =>
+  return await changeStream(api, request, call, (mayRead) =>
     withStream(api, { name: request.name, streamId }, call, async (stream) => {
       const { streamId: id, logStart } = await call.race(atLeader(stream, trimming));
       return create(TrimStreamResponseSchema, { streamId: id, logStart: mayRead ? logStart : request.logStart });
@@ -232,7 +234,7 @@ export async function trimStream(api: ApiContext, request: TrimStreamRequest, ca
   );
 }
 
-/** All streams of a page share the time that one request may wait for a leader. */
+/** A client for one page: all its streams share one `leaderMaxWaitMs`. */
 export function pageClient({ clock, limits }: ApiContext, call: Call): Client {
   const endMs = clock.monotonicMs() + limits.leaderMaxWaitMs;
   return {

@@ -1,6 +1,6 @@
 /**
- * What the handlers of ConsumerService share. The leader of the stream `_consumers` serves the requests. The node that the client called
- * adds what it knows of the streams that they are about.
+ * Code shared by the handlers of ConsumerService. The leader of the stream `_consumers` serves the requests. The node
+ * that the client called adds the state of the consumed streams.
  * @module
  */
 import { type DescMessage, type MessageShape, toBinary } from "@bufbuild/protobuf";
@@ -26,7 +26,7 @@ interface StreamNamed {
   readonly streamId?: bigint | undefined;
 }
 
-export function ofStream<T>(
+export function withNamedStream<T>(
   api: ApiContext,
   request: StreamNamed,
   call: Call,
@@ -42,13 +42,17 @@ export interface ConsumerRequest<T> {
   readonly there: ForwardedRequest<T>;
 }
 
-/** Has the leader of `_consumers` serve a request. The stream is created if it doesn't exist. */
-export async function served<T>(api: ApiContext, call: Call, request: ConsumerRequest<T>): Promise<T> {
+/** Serves a request on the leader of `_consumers`, and creates that stream if it doesn't exist. */
+export async function atConsumersLeader<T>(api: ApiContext, call: Call, request: ConsumerRequest<T>): Promise<T> {
   return await servedBy(await call.race(openStreams(api).cursors(call)), call, request);
 }
 
-/** As `served`, but undefined if the stream doesn't exist: there has never been a cursor or a group. */
-export async function existing<T>(api: ApiContext, call: Call, request: ConsumerRequest<T>): Promise<T | undefined> {
+/** Like `atConsumersLeader`, but undefined if `_consumers` doesn't exist: no cursor or group was ever created. */
+export async function atConsumersLeaderIfExists<T>(
+  api: ApiContext,
+  call: Call,
+  request: ConsumerRequest<T>,
+): Promise<T | undefined> {
   let log: ServedStream;
   try {
     log = await call.race(openStreams(api).find(consumersName, undefined, call));
@@ -64,10 +68,10 @@ function servedBy<T>(log: ServedStream, call: Call, request: ConsumerRequest<T>)
 }
 
 /**
- * Lists what belongs to one stream or to all. Resolves with undefined if there is nothing that the caller may see.
- * @param list Lists what belongs to the stream with this id, or to all, if the caller may see that.
+ * Lists the cursors or groups of one stream or of all. Resolves with undefined if the caller may see none.
+ * @param list Builds the request for one page.
  */
-export async function listed<T>(
+export async function listConsumers<T>(
   api: ApiContext,
   request: StreamNamed & { readonly pageToken: string; readonly pageSize: number },
   call: Call,
@@ -75,29 +79,35 @@ export async function listed<T>(
 ): Promise<T | undefined> {
   const isShown = (stream: string) => api.permissions.allows(call, "read", stream);
   const page = { after: request.pageToken, limit: pageSizeOf(request), isShown };
-  if (request.stream === "") return await existing(api, call, list(page));
+  if (request.stream === "") return await atConsumersLeaderIfExists(api, call, list(page));
   checkStreamName(request.stream, "stream");
-  // As in a list of streams, a caller can't find out whether others exist.
+  // As in ListStreams, a caller must not learn whether a hidden stream exists.
   if (!isShown(request.stream)) return undefined;
-  return await ofStream(api, request, call, ({ id: streamId }) => existing(api, call, list({ ...page, streamId })));
+  return await withNamedStream(api, request, call, ({ id: streamId }) =>
+    atConsumersLeaderIfExists(api, call, list({ ...page, streamId })),
+  );
 }
 
-/** Has the leader of `_consumers` serve a request on the stream with this id, or on all. */
-export function asksLeader<I extends DescMessage, O extends DescMessage>(
+/** The forwarded form of a request about the stream with this id, or about all streams. */
+export function forwardedFor<I extends DescMessage, O extends DescMessage>(
   method: UnaryMethod<I, O>,
   request: MessageShape<I> & { readonly streamId?: bigint | undefined },
   streamId: number | undefined,
 ): ForwardedRequest<MessageShape<O>> {
   const { message, ...rest } = forwarded(method, request);
-  // Otherwise it would get the id of `_consumers`.
+  // By default, the request would carry the id of `_consumers`.
   return { ...rest, message: () => (streamId === undefined ? toBinary(method.input, request) : message(streamId)) };
 }
 
-/** @param subject What moves, such as `the cursor`. @throws {TailraceError} `past_end` */
+/**
+ * Checks that an offset is not past the end of the stream.
+ * @param subject Names the consumer in the error, such as `the cursor`.
+ * @throws {TailraceError} `past_end`
+ */
 export async function checkEnd(api: ApiContext, stream: ServedStream, offset: number, subject: string): Promise<void> {
   const { name, id } = stream;
   if (offset <= stream.highWatermark) return;
-  // This node may lag, and the leader knows the end. The caller may have no right to read.
+  // This node may lag, so it asks the leader. It uses its own identity, because the caller may lack read permission.
   const { highWatermark: end } = await describeAtLeader(openStreams(api).get(name, id, itself));
   if (offset <= Number(end)) return;
   await stream.confirm();
@@ -105,7 +115,7 @@ export async function checkEnd(api: ApiContext, stream: ServedStream, offset: nu
   if (offset > highWatermark) throw positionPastEnd(subject, name, offset, { logStart, nextOffset: highWatermark });
 }
 
-/** The streams that items belong to, by id: those that can be described. */
+/** Describes the streams that the items belong to, by id. Omits unavailable streams. */
 export async function streamsOf(
   api: ApiContext,
   items: readonly { readonly stream: string; readonly streamId: bigint }[],

@@ -31,8 +31,16 @@ import { fromMicros } from "../../wire/timestamp.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import type { ForwardedRequest } from "../forward/served-stream.ts";
-import { changing } from "./catalogue.ts";
-import { asksLeader, checkEnd, existing, listed, ofStream, served, streamsOf } from "./consumer-requests.ts";
+import { changeStream } from "./catalogue.ts";
+import {
+  atConsumersLeader,
+  atConsumersLeaderIfExists,
+  checkEnd,
+  forwardedFor,
+  listConsumers,
+  streamsOf,
+  withNamedStream,
+} from "./consumer-requests.ts";
 
 export async function commitCursor(
   api: ApiContext,
@@ -44,7 +52,7 @@ export async function commitCursor(
   return await move(api, request, call, {
     isForced: false,
     answer: (cursor) => create(CommitCursorResponseSchema, { cursor }),
-    there: (id) => asksLeader(ConsumerService.method.commitCursor, request, id),
+    there: (id) => forwardedFor(ConsumerService.method.commitCursor, request, id),
   });
 }
 
@@ -52,11 +60,11 @@ export async function setCursor(api: ApiContext, request: SetCursorRequest, call
   checkStreamName(request.stream, "stream");
   call.stream = request.stream;
   api.permissions.require(call, "configure", request.stream, "set a cursor of");
-  return await changing(api, { name: request.stream }, call, () =>
+  return await changeStream(api, { name: request.stream }, call, () =>
     move(api, request, call, {
       isForced: true,
       answer: (cursor) => create(SetCursorResponseSchema, { cursor }),
-      there: (id) => asksLeader(ConsumerService.method.setCursor, request, id),
+      there: (id) => forwardedFor(ConsumerService.method.setCursor, request, id),
     }),
   );
 }
@@ -65,13 +73,13 @@ export async function getCursor(api: ApiContext, request: GetCursorRequest, call
   checkStreamName(request.stream, "stream");
   api.permissions.require(call, "read", request.stream);
   checkConsumerName("cursor", request.cursor);
-  return await ofStream(api, request, call, async ({ id: streamId }) => {
-    const response = await existing(api, call, {
+  return await withNamedStream(api, request, call, async ({ id: streamId }) => {
+    const response = await atConsumersLeaderIfExists(api, call, {
       here: async (log) => {
         const cursor = await api.cursors.get(log, { streamId, name: request.cursor });
         return create(GetCursorResponseSchema, cursor === undefined ? {} : { cursor: messageOf(cursor) });
       },
-      there: asksLeader(ConsumerService.method.getCursor, request, streamId),
+      there: forwardedFor(ConsumerService.method.getCursor, request, streamId),
     });
     if (response?.cursor === undefined) return create(GetCursorResponseSchema);
     await withLag(api, [response.cursor], call);
@@ -84,12 +92,12 @@ export async function listCursors(
   request: ListCursorsRequest,
   call: Call,
 ): Promise<ListCursorsResponse> {
-  const response = await listed(api, request, call, (page) => ({
+  const response = await listConsumers(api, request, call, (page) => ({
     here: async (log) => {
       const { items, next = "" } = await api.cursors.list(log, page);
       return create(ListCursorsResponseSchema, { cursors: items.map(messageOf), nextPageToken: next });
     },
-    there: asksLeader(ConsumerService.method.listCursors, request, page.streamId),
+    there: forwardedFor(ConsumerService.method.listCursors, request, page.streamId),
   }));
   const { cursors = [], nextPageToken = "" } = response ?? {};
   const shown = cursors.filter(({ stream }) => api.permissions.allows(call, "read", stream));
@@ -105,13 +113,13 @@ export async function deleteCursor(
   call.stream = request.stream;
   api.permissions.require(call, "configure", request.stream, "delete a cursor of");
   checkConsumerName("cursor", request.cursor);
-  return await ofStream(api, request, call, async ({ id: streamId }) => {
-    const response = await existing(api, call, {
+  return await withNamedStream(api, request, call, async ({ id: streamId }) => {
+    const response = await atConsumersLeaderIfExists(api, call, {
       here: async (log) => {
         const deleted = await api.cursors.delete(log, { streamId, name: request.cursor });
         return create(DeleteCursorResponseSchema, { deleted });
       },
-      there: asksLeader(ConsumerService.method.deleteCursor, request, streamId),
+      there: forwardedFor(ConsumerService.method.deleteCursor, request, streamId),
     });
     return response ?? create(DeleteCursorResponseSchema);
   });
@@ -131,11 +139,11 @@ async function move<T>(
 ): Promise<T> {
   checkConsumerName("cursor", request.cursor);
   const offset = toPosition(request.offset, "offset");
-  return await ofStream(api, request, call, async (stream) => {
+  return await withNamedStream(api, request, call, async (stream) => {
     const { name, id: streamId } = stream;
-    // The leader of the cursors may not have the stream.
+    // Checked before forwarding, because the leader of `_consumers` may not have the stream.
     if (call.routing !== "forwarded") await call.race(checkEnd(api, stream, offset, "the cursor"));
-    return await served(api, call, {
+    return await atConsumersLeader(api, call, {
       here: async (here) => {
         const moved = { stream: name, streamId, name: request.cursor, offset };
         return answer(messageOf(await api.cursors.commit(here, moved, isForced)));
@@ -145,7 +153,7 @@ async function move<T>(
   });
 }
 
-/** Adds the lag of each cursor whose stream can be described. A forwarded request gets it from the node that the client called. */
+/** Adds the lag of each cursor whose stream is available. For a forwarded request, the forwarding node does this. */
 async function withLag(api: ApiContext, cursors: CursorMessage[], call: Call): Promise<CursorMessage[]> {
   if (call.routing === "forwarded") return cursors;
   const streams = await streamsOf(api, cursors, call);
@@ -159,7 +167,8 @@ async function withLag(api: ApiContext, cursors: CursorMessage[], call: Call): P
 
 function messageOf({ stream, streamId, name, offset, committedMicros }: Cursor): CursorMessage {
   return create(CursorSchema, {
-    ...{ stream, name },
+    stream,
+    name,
     streamId: fromPosition(streamId),
     offset: fromPosition(offset),
     committed: fromMicros(committedMicros),

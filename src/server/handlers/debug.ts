@@ -1,5 +1,6 @@
 /**
- * The handlers of DebugService. They don't need the streams or the cluster, so they work on a node that is stuck in its start.
+ * The handlers of DebugService. They don't need the streams or the cluster, so they work on a node that is stuck during
+ * startup.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -40,16 +41,16 @@ import { fromMicros } from "../../wire/timestamp.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext, NodeState } from "../api/context.ts";
 
-/** A setting as it may be shown: without secrets. */
+/** A setting with its secrets redacted. */
 export interface ShownSetting {
   readonly name: string;
   readonly value: string;
   readonly source: string;
 }
 
-/** What DebugService shows of a node. */
+/** The parts of a node that DebugService exposes. */
 export interface DebugContext {
-  /** Empty while it isn't known. */
+  /** Empty until the id is known. */
   readonly nodeId: () => string;
   readonly version: string;
   readonly started: { readonly micros: number; readonly monotonicMs: number };
@@ -67,8 +68,8 @@ export async function getActivity(
   request: GetActivityRequest,
   call: Call,
 ): Promise<GetActivityResponse> {
-  const { started, registry, inspection } = admitted(api, request, call, "observe");
-  // First, because it may wait for other nodes: the counters and the time must belong to one moment.
+  const { started, registry, inspection } = debugContext(api, request, call, "observe");
+  // Read first, because it may wait for other nodes, and the counters and the time must be from the same moment.
   const laggingConsumers = await laggingConsumersIn(registry);
   const samples = (name: string) => samplesOf(registry, name);
   const sum = (some: readonly { value: number }[]) => some.reduce((total, { value }) => total + value, 0);
@@ -113,7 +114,7 @@ async function laggingConsumersIn(registry: Registry): Promise<LaggingConsumer[]
   );
 }
 
-/** Empty for a metric that is registered later in the start. */
+/** Empty if the metric isn't registered yet during startup. */
 async function samplesOf(registry: Registry, name: string) {
   return (await registry.getSingleMetric(`tailrace_${name}`)?.get())?.values ?? [];
 }
@@ -123,13 +124,13 @@ export async function getDiagnostics(
   request: GetDiagnosticsRequest,
   call: Call,
 ): Promise<GetDiagnosticsResponse> {
-  const debug = admitted(api, request, call, "observe");
+  const debug = debugContext(api, request, call, "observe");
   const facts = debug.inspection.facts();
   const volume = await call.race(debug.inspection.volume());
   return create(GetDiagnosticsResponseSchema, {
     nodeId: debug.nodeId(),
     version: debug.version,
-    state: stateWords(api.state()),
+    state: stateText(api.state()),
     started: fromMicros(debug.started.micros),
     now: fromMicros(api.clock.nowMicros()),
     logLevel: levelMessage(debug.logLevel),
@@ -158,7 +159,7 @@ export async function getLogLevel(
   request: GetLogLevelRequest,
   call: Call,
 ): Promise<GetLogLevelResponse> {
-  const { logLevel } = admitted(api, request, call, "observe");
+  const { logLevel } = debugContext(api, request, call, "observe");
   return create(GetLogLevelResponseSchema, { logLevel: levelMessage(logLevel) });
 }
 
@@ -167,26 +168,30 @@ export async function setLogLevel(
   request: SetLogLevelRequest,
   call: Call,
 ): Promise<SetLogLevelResponse> {
-  const { logLevel } = admitted(api, request, call, "administer");
+  const { logLevel } = debugContext(api, request, call, "administer");
   const { level, durationS } = request;
   if (!logLevels.some((known) => known === level)) {
     throw invalidField("level", "it is not a log level", `Use one of ${logLevels.join(", ")}`);
   }
   if (durationS > logLevelMaxS) {
-    throw invalidField("duration_s", `${durationS} is more than ${logLevelMaxS}`, "Use a shorter time, or 0 for none");
+    throw invalidField(
+      "duration_s",
+      `${durationS} is more than ${logLevelMaxS}`,
+      "Use a shorter time, or 0 for no limit",
+    );
   }
   call.target = durationS === 0 ? `log level ${level}` : `log level ${level} for ${durationS} s`;
   logLevel.set(level, { cause: `set by call ${call.id}`, durationS: durationS === 0 ? undefined : durationS });
   return create(SetLogLevelResponseSchema, { logLevel: levelMessage(logLevel) });
 }
 
-/** The log has the entries of the audit, which name callers: `observe` is not enough. */
+/** Needs `administer`, because the log contains audit entries, which name callers. */
 export async function getRecentLog(
   api: ApiContext,
   request: GetRecentLogRequest,
   call: Call,
 ): Promise<GetRecentLogResponse> {
-  const { recentLog } = admitted(api, request, call, "administer");
+  const { recentLog } = debugContext(api, request, call, "administer");
   if (recentLog === undefined) throw embedded("Cannot return the recent log");
   const { lines, omitted } = recentLog.read();
   return create(GetRecentLogResponseSchema, {
@@ -196,7 +201,7 @@ export async function getRecentLog(
 }
 
 export async function profile(api: ApiContext, request: ProfileRequest, call: Call): Promise<ProfileResponse> {
-  const { inspection } = admitted(api, request, call, "administer");
+  const { inspection } = debugContext(api, request, call, "administer");
   const { kind } = request;
   switch (kind.case) {
     case "cpuMs": {
@@ -235,8 +240,13 @@ async function sleep(api: ApiContext, delayMs: number, call: Call): Promise<void
   for (const stop of stops) stop();
 }
 
-/** @throws {TailraceError} The caller may not do this, or the request is meant for another node. */
-function admitted(api: ApiContext, { nodeId }: { nodeId: string }, call: Call, needs: ClusterOperation): DebugContext {
+/** @throws {TailraceError} The caller lacks the permission, or the request is meant for another node. */
+function debugContext(
+  api: ApiContext,
+  { nodeId }: { nodeId: string },
+  call: Call,
+  needs: ClusterOperation,
+): DebugContext {
   api.permissions.require(call, needs);
   const { debug } = api;
   if (debug === undefined) throw embedded("Cannot inspect the node");
@@ -251,11 +261,11 @@ function admitted(api: ApiContext, { nodeId }: { nodeId: string }, call: Call, n
 }
 
 function embedded(what: string): TailraceError {
-  const why = "the node is a part of another program";
+  const why = "the node is embedded in another program";
   return new TailraceError("not_built", { what, why, todo: "Use the tools of that program" });
 }
 
-function stateWords(state: NodeState): string {
+function stateText(state: NodeState): string {
   switch (state.kind) {
     case "serving": {
       const why = state.notReadyFor?.();

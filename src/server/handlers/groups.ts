@@ -45,24 +45,24 @@ import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { itself } from "../forward/peers.ts";
 import { atLeader } from "../forward/served-stream.ts";
-import { changing } from "./catalogue.ts";
+import { changeStream } from "./catalogue.ts";
 import {
-  asksLeader,
+  atConsumersLeader,
+  atConsumersLeaderIfExists,
   type ConsumerRequest,
   checkEnd,
-  existing,
-  listed,
-  ofStream,
-  served,
+  forwardedFor,
+  listConsumers,
   streamsOf,
+  withNamedStream,
 } from "./consumer-requests.ts";
 
-/** A lease is that long at least: a worker must get the records, and answer. */
+/** Shortest lease: a worker needs time to receive the records and respond. */
 const leaseMinMs = 1_000;
 /** Longest lease or delay: 12 hours. */
 const leaseMaxMs = 43_200_000;
 /** Highest `deliveries_max`. */
-const deliveriesMost = 1_000;
+const deliveriesMaxLimit = 1_000;
 
 /** @throws {TailraceError} `invalid_field` */
 export function leaseMsOf(leaseMs: number): number {
@@ -75,12 +75,12 @@ export async function acknowledgeRecords(
   request: AcknowledgeRecordsRequest,
   call: Call,
 ): Promise<AcknowledgeRecordsResponse> {
-  const response = await ofLease(api, request, call, ({ name, leaseId, offsets }) => ({
+  const response = await changeLease(api, request, call, ({ name, leaseId, offsets }) => ({
     here: async (log) => {
       const lost = await api.groups.acknowledge(log, name, leaseId, offsets);
       return create(AcknowledgeRecordsResponseSchema, { lostOffsets: lost.map(fromPosition) });
     },
-    there: asksLeader(ConsumerService.method.acknowledgeRecords, request, name.streamId),
+    there: forwardedFor(ConsumerService.method.acknowledgeRecords, request, name.streamId),
   }));
   return response ?? create(AcknowledgeRecordsResponseSchema, { lostOffsets: request.offsets });
 }
@@ -90,14 +90,14 @@ export async function releaseRecords(
   request: ReleaseRecordsRequest,
   call: Call,
 ): Promise<ReleaseRecordsResponse> {
-  const response = await ofLease(api, request, call, ({ name, leaseId, offsets }) => ({
+  const response = await changeLease(api, request, call, ({ name, leaseId, offsets }) => ({
     here: async (log) => {
       const lost = request.undelivered
         ? await api.groups.undoDelivery(log, name, leaseId, offsets)
         : (await api.groups.postpone(log, name, leaseId, offsets, request.delayMs)).lost;
       return create(ReleaseRecordsResponseSchema, { lostOffsets: lost.map(fromPosition) });
     },
-    there: asksLeader(ConsumerService.method.releaseRecords, request, name.streamId),
+    there: forwardedFor(ConsumerService.method.releaseRecords, request, name.streamId),
   }));
   return response ?? create(ReleaseRecordsResponseSchema, { lostOffsets: request.offsets });
 }
@@ -107,13 +107,13 @@ export async function extendLease(
   request: ExtendLeaseRequest,
   call: Call,
 ): Promise<ExtendLeaseResponse> {
-  const response = await ofLease(api, request, call, ({ name, leaseId, offsets }) => ({
+  const response = await changeLease(api, request, call, ({ name, leaseId, offsets }) => ({
     here: async (log) => {
       const chosenMs = request.leaseMs === 0 ? undefined : request.leaseMs;
       const { lost, ms: leaseMs } = await api.groups.postpone(log, name, leaseId, offsets, chosenMs);
       return create(ExtendLeaseResponseSchema, { lostOffsets: lost.map(fromPosition), leaseMs });
     },
-    there: asksLeader(ConsumerService.method.extendLease, request, name.streamId),
+    there: forwardedFor(ConsumerService.method.extendLease, request, name.streamId),
   }));
   return response ?? create(ExtendLeaseResponseSchema, { lostOffsets: request.offsets });
 }
@@ -124,30 +124,30 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
   api.permissions.require(call, "configure", request.stream, "change a group of");
   checkConsumerName("group", request.group);
   const { deadLetterStream, deliveriesMax, offset } = request;
-  if (deliveriesMax !== undefined && (deliveriesMax < 1 || deliveriesMax > deliveriesMost)) {
-    throw invalidField("deliveries_max", `it is ${deliveriesMax}`, `Use 1 to ${deliveriesMost}`);
+  if (deliveriesMax !== undefined && (deliveriesMax < 1 || deliveriesMax > deliveriesMaxLimit)) {
+    throw invalidField("deliveries_max", `it is ${deliveriesMax}`, `Use 1 to ${deliveriesMaxLimit}`);
   }
   const leaseMs = request.leaseMs === undefined ? undefined : leaseMsOf(request.leaseMs);
   if (offset !== undefined) toPosition(offset, "offset");
   if (deadLetterStream !== undefined && deadLetterStream !== "" && call.routing !== "forwarded") {
     await checkDeadLetterStream(api, deadLetterStream, request.stream, call);
   }
-  return await changing(api, { name: request.stream }, call, () =>
-    ofStream(api, request, call, async (stream) => {
+  return await changeStream(api, { name: request.stream }, call, () =>
+    withNamedStream(api, request, call, async (stream) => {
       const name = { streamId: stream.id, stream: stream.name, name: request.group };
       if (offset !== undefined && call.routing !== "forwarded") {
         await call.race(checkEnd(api, stream, Number(offset), "the group"));
       }
-      // This node may have no copy of the stream, and the caller no right to read it.
+      // Uses the node's identity: it may have to ask another node, and the caller may lack read permission.
       const findLogStart = () => openStreams(api).get(stream.name, stream.id, itself).resolve({ at: "earliest" });
-      const response = await served(api, call, {
+      const response = await atConsumersLeader(api, call, {
         here: async (log) => {
           const nextOffset = offset === undefined ? undefined : toPosition(offset, "offset");
           const change = { leaseMs, deadLetterStream, deliveriesMax, nextOffset };
           const group = await api.groups.set(log, name, change, findLogStart);
           return create(SetGroupResponseSchema, { group: messageOf(group) });
         },
-        there: asksLeader(ConsumerService.method.setGroup, request, stream.id),
+        there: forwardedFor(ConsumerService.method.setGroup, request, stream.id),
       });
       api.receivers.of(stream.id, request.group).waker.wake();
       return response;
@@ -155,7 +155,7 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
   );
 }
 
-/** The node appends the records. So the caller must be allowed to do it. */
+/** The node appends dead letters under its own identity, so the caller's permission to append is checked here. */
 async function checkDeadLetterStream(api: ApiContext, name: string, stream: string, call: Call): Promise<void> {
   const field = "dead_letter_stream";
   checkStreamName(name, field);
@@ -169,7 +169,7 @@ export async function getGroup(api: ApiContext, request: GetGroupRequest, call: 
   checkStreamName(request.stream, "stream");
   api.permissions.require(call, "read", request.stream);
   checkConsumerName("group", request.group);
-  return await ofStream(api, request, call, async ({ id: streamId, name: stream }) => {
+  return await withNamedStream(api, request, call, async ({ id: streamId, name: stream }) => {
     const group = await findGroup(api, { streamId, stream, name: request.group }, call);
     if (group === undefined) return create(GetGroupResponseSchema);
     await withLag(api, [group], call);
@@ -179,23 +179,23 @@ export async function getGroup(api: ApiContext, request: GetGroupRequest, call: 
 
 async function findGroup(api: ApiContext, name: GroupName, call: Call): Promise<GroupMessage | undefined> {
   const request = create(GetGroupRequestSchema, { stream: name.stream, group: name.name });
-  const response = await existing(api, call, {
+  const response = await atConsumersLeaderIfExists(api, call, {
     here: async (log) => {
       const group = await api.groups.get(log, name);
       return create(GetGroupResponseSchema, group === undefined ? {} : { group: messageOf(group) });
     },
-    there: asksLeader(ConsumerService.method.getGroup, request, name.streamId),
+    there: forwardedFor(ConsumerService.method.getGroup, request, name.streamId),
   });
   return response?.group;
 }
 
 export async function listGroups(api: ApiContext, request: ListGroupsRequest, call: Call): Promise<ListGroupsResponse> {
-  const response = await listed(api, request, call, (page) => ({
+  const response = await listConsumers(api, request, call, (page) => ({
     here: async (log) => {
       const { items, next = "" } = await api.groups.list(log, page);
       return create(ListGroupsResponseSchema, { groups: items.map(messageOf), nextPageToken: next });
     },
-    there: asksLeader(ConsumerService.method.listGroups, request, page.streamId),
+    there: forwardedFor(ConsumerService.method.listGroups, request, page.streamId),
   }));
   const { groups = [], nextPageToken = "" } = response ?? {};
   const shown = groups.filter(({ stream }) => api.permissions.allows(call, "read", stream));
@@ -212,19 +212,19 @@ export async function deleteGroup(
   call.stream = request.stream;
   api.permissions.require(call, "configure", request.stream, "delete a group of");
   checkConsumerName("group", request.group);
-  return await ofStream(api, request, call, async ({ id: streamId }) => {
-    const response = await existing(api, call, {
+  return await withNamedStream(api, request, call, async ({ id: streamId }) => {
+    const response = await atConsumersLeaderIfExists(api, call, {
       here: async (log) => {
         const deleted = await api.groups.delete(log, { streamId, name: request.group });
         return create(DeleteGroupResponseSchema, { deleted });
       },
-      there: asksLeader(ConsumerService.method.deleteGroup, request, streamId),
+      there: forwardedFor(ConsumerService.method.deleteGroup, request, streamId),
     });
     return response ?? create(DeleteGroupResponseSchema);
   });
 }
 
-/** Adds the lag of each group whose stream can be described. A forwarded request gets it from the node that the client called. */
+/** Adds the lag of each group whose stream is available. For a forwarded request, the forwarding node does this. */
 async function withLag(api: ApiContext, groups: readonly GroupMessage[], call: Call): Promise<void> {
   if (call.routing === "forwarded") return;
   const streams = await streamsOf(api, groups, call);
@@ -239,7 +239,11 @@ async function withLag(api: ApiContext, groups: readonly GroupMessage[], call: C
 function messageOf(group: Group): GroupMessage {
   const { stream, name, leaseMs, deadLetterStream, deliveriesMax, open } = group;
   return create(GroupSchema, {
-    ...{ stream, name, leaseMs, deadLetterStream, deliveriesMax },
+    stream,
+    name,
+    leaseMs,
+    deadLetterStream,
+    deliveriesMax,
     streamId: fromPosition(group.streamId),
     nextOffset: fromPosition(group.nextOffset),
     open: open.length,
@@ -249,18 +253,18 @@ function messageOf(group: Group): GroupMessage {
 }
 
 /**
- * Gives records back that no client has got. If that fails, they are delivered when their lease ends. Dead ones stay leased: this node may
- * be moving them.
+ * Releases leased records that never reached a client. If that fails, they are redelivered when the lease expires. Dead
+ * letters stay leased, because this node may be moving them.
  */
 export function releaseUnread(api: ApiContext, name: GroupName, granted: LeaseRecordsResponse): void {
   const { leaseId } = granted;
   const dead = new Set(granted.deadOffsets);
   const offsets = granted.offsets.filter((offset) => !dead.has(offset));
   if (offsets.length === 0) return;
-  const request = create(ReleaseRecordsRequestSchema, { ...leaseNamed(name, leaseId), offsets, undelivered: true });
-  const released = byItself(api, {
+  const request = create(ReleaseRecordsRequestSchema, { ...leaseFields(name, leaseId), offsets, undelivered: true });
+  const released = asNode(api, {
     here: (log) => api.groups.undoDelivery(log, name, Number(leaseId), offsets.map(Number)),
-    there: asksLeader(ConsumerService.method.releaseRecords, request, name.streamId),
+    there: forwardedFor(ConsumerService.method.releaseRecords, request, name.streamId),
   });
   released.catch(() => {});
 }
@@ -273,27 +277,27 @@ export async function acknowledgeDead(
   offset: number,
 ): Promise<void> {
   const request = create(AcknowledgeRecordsRequestSchema, {
-    ...leaseNamed(name, leaseId),
+    ...leaseFields(name, leaseId),
     offsets: [fromPosition(offset)],
   });
-  await byItself(api, {
+  await asNode(api, {
     here: (log) => api.groups.acknowledge(log, name, Number(leaseId), [offset]),
-    there: asksLeader(ConsumerService.method.acknowledgeRecords, request, name.streamId),
+    there: forwardedFor(ConsumerService.method.acknowledgeRecords, request, name.streamId),
   });
 }
 
-function leaseNamed({ stream, name, streamId }: GroupName, leaseId: bigint) {
+function leaseFields({ stream, name, streamId }: GroupName, leaseId: bigint) {
   return { stream, streamId: fromPosition(streamId), group: name, leaseId };
 }
 
-/** Has the leader of `_consumers` serve a request of this node. */
-async function byItself(api: ApiContext, request: ConsumerRequest<unknown>): Promise<void> {
+/** Serves a request on the leader of `_consumers`, under this node's own identity. */
+async function asNode(api: ApiContext, request: ConsumerRequest<unknown>): Promise<void> {
   const log = openStreams(api).get(consumersName, undefined, itself);
   await atLeader(log, { verb: "use the consumers in stream", ...request, repeats: true });
 }
 
-/** A request for records that are leased. */
-interface LeaseNamed {
+/** A request about leased records. */
+interface LeaseRequest {
   readonly stream: string;
   readonly streamId?: bigint | undefined;
   readonly group: string;
@@ -309,10 +313,10 @@ interface LeasedRecords {
   readonly offsets: readonly number[];
 }
 
-/** Has the leader of `_consumers` change leases. Resolves with undefined if there has never been one. */
-async function ofLease<T>(
+/** Changes leases on the leader of `_consumers`. Resolves with undefined if that stream doesn't exist. */
+async function changeLease<T>(
   api: ApiContext,
-  request: LeaseNamed,
+  request: LeaseRequest,
   call: Call,
   change: (leased: LeasedRecords) => ConsumerRequest<T>,
 ): Promise<T | undefined> {
@@ -328,8 +332,12 @@ async function ofLease<T>(
   }
   const leaseId = toPosition(request.leaseId, "lease_id");
   const offsets = request.offsets.map((offset, at) => toPosition(offset, `offsets[${at}]`));
-  return await ofStream(api, request, call, async ({ id: streamId }) => {
-    const response = await existing(api, call, change({ name: { streamId, name: request.group }, leaseId, offsets }));
+  return await withNamedStream(api, request, call, async ({ id: streamId }) => {
+    const response = await atConsumersLeaderIfExists(
+      api,
+      call,
+      change({ name: { streamId, name: request.group }, leaseId, offsets }),
+    );
     api.receivers.of(streamId, request.group).waker.wake();
     return response;
   });

@@ -1,5 +1,5 @@
 /**
- * The handlers of grpc.health.v1.Health. They answer everybody, so they tell the status and never its reason.
+ * The handlers of grpc.health.v1.Health. They need no credential, so they report the status but never its reason.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -19,18 +19,18 @@ import { type ReadinessWatch, readinessOf } from "../api/readiness.ts";
 import { apiServices } from "../rpc/public-services.ts";
 import { Waker } from "./waker.ts";
 
-/** The name that follows `/healthz`. */
+/** The service name that mirrors `/healthz`. */
 const liveness = "liveness";
-/** All other names follow `/readyz`. The empty one means the whole node. */
+/** All other names mirror `/readyz`. The empty name means the whole node. */
 const names = ["", "readiness", liveness, ...apiServices.map(({ typeName }) => typeName)];
 
-/** How long a node that stops waits for a watcher that doesn't read its last status. */
+/** How long a stopping node waits for a watcher that doesn't read its last status. */
 const lastStatusMaxMs = 1_000;
 
 export function checkHealth(api: ApiContext, service: string, call: Call): HealthCheckResponse {
   const status = statusOf(service, readinessOf(api).ready);
   if (status !== Status.SERVICE_UNKNOWN) return create(HealthCheckResponseSchema, { status });
-  throw withDetail(Code.NotFound, "Cannot check the health of the service: the node has none of this name", {
+  throw withDetail(Code.NotFound, "Cannot check the health of the service: the node has no service with this name", {
     requestId: call.id,
     reason: Reason.INVALID_FIELD,
     field: "service",

@@ -1,5 +1,5 @@
 /**
- * The handler of ReadLog, with which backups copy a log as it is stored.
+ * The handler of ReadLog, which backups use to copy a log byte for byte.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -25,7 +25,7 @@ import { streamIdOf } from "./requests.ts";
 const answerMaxBytes = 2 << 20;
 
 export async function readLog(api: ApiContext, request: ReadLogRequest, call: Call): Promise<ReadLogResponse> {
-  // It returns records that a trim has hidden from readers.
+  // Needs `administer`, because it returns records that a trim has hidden from readers.
   api.permissions.require(call, "administer");
   checkStreamName(request.name, "name");
   const { streamId } = streamIdOf(request.streamId, "stream_id");

@@ -21,7 +21,7 @@ import { Permissions } from "../auth/permissions.ts";
 import { leaseRecords, receiveRecords } from "./receive.ts";
 import { Receivers } from "./receivers.ts";
 
-/** What a node has of a stream. */
+/** A node's view of a stream. */
 type Here = {
   -readonly [Name in "logStart" | "highWatermark" | "read" | "resolve" | "confirm"]: Stream[Name];
 };
@@ -33,7 +33,7 @@ interface Failure {
   readonly key?: bigint;
 }
 
-/** A node with the streams "a" and "dead", and a group of "a". `change` changes what the node has of "a". */
+/** A node with the streams "a" and "dead", and a group of "a". `change` alters the node's view of "a". */
 async function nodeWith(values: readonly string[], change: (here: Here) => void = () => {}) {
   const streams = await streamsOf(new MemoryFolder());
   const stream = await streams.getForAppend("a");
@@ -66,7 +66,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   return {
     ...{ api, dead, id },
     trim: (offset: number) => stream.trim(offset),
-    /** Leases records at another node, whose worker fails. It has only done those at the offsets `done`. */
+    /** Leases records at another node, whose worker fails. It acknowledges only the offsets `done`. */
     fail: async ({ done = [], maxRecords = 1_000, key = 0n }: Failure = {}) => {
       const bytes = values.map(() => 10);
       const facts = { logStart: 0, startOffset: 0, keys: values.map(() => key), bytes };
@@ -93,7 +93,7 @@ async function nodeWith(values: readonly string[], change: (here: Here) => void 
   };
 }
 
-/** The node has no records before it asks the leader. */
+/** Makes the node see no records until it asks the leader. */
 function lag(here: Here): void {
   const { highWatermark, read } = here;
   here.highWatermark = 0;
@@ -191,11 +191,11 @@ test("only records that are delivered again are read again", async () => {
   ]);
 });
 
-test("trimmed records don't hold up their key at a node without a copy", async () => {
+test("trimmed records don't block their key on a node without a replica", async () => {
   const { api, fail, id, receive, trim } = await nodeWith(["x", "y"]);
   await fail({ key: 7n });
   await trim(1);
-  // The node has served the group before. It hears of the trim only when it reads.
+  // The node has served the group before. It learns of the trim only when it reads.
   api.receivers.of(id, "g").nextOffset = 2;
   const received: string[] = [];
   await until(async () => {
@@ -244,11 +244,11 @@ test("records are leased again at once if their worker leaves before it has them
   assert.deepEqual((await lease(gone)).deliveries, [1]);
   assert.deepEqual((await lease(new Call("2", "r", bareExchange()))).offsets, []);
   gone.end("canceled");
-  // That was no delivery.
+  // The abandoned lease doesn't count as a delivery.
   await until(async () => (await lease(new Call("3", "r", bareExchange()))).deliveries[0] === 1);
 });
 
-test("a worker that others always outrun gets an answer in time", async () => {
+test("a worker that always loses records to others gets a response in time", async () => {
   const streams = await streamsOf(new MemoryFolder());
   await (await streams.getForAppend("a")).append(payloadOf("a", "b", "c", "d"));
   let heldBytes = 0;

@@ -1,6 +1,6 @@
 /**
- * ReceiveRecords: the node that the client called reads the records, and tells the leader of `_consumers` their keys and sizes. That one
- * decides which of them are leased.
+ * The handler of ReceiveRecords. The node that the client called reads a window of records, and sends their key hashes
+ * and sizes to the leader of `_consumers`. The leader decides which records are leased.
  * @module
  */
 import { createHash } from "node:crypto";
@@ -41,7 +41,7 @@ import { type ApiContext, openStreams } from "../api/context.ts";
 import { itself, pathOf } from "../forward/peers.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import { answerMaxBytes } from "./answer-size.ts";
-import { type ConsumerRequest, ofStream, served } from "./consumer-requests.ts";
+import { atConsumersLeader, type ConsumerRequest, withNamedStream } from "./consumer-requests.ts";
 import { acknowledgeDead, leaseMsOf, releaseUnread } from "./groups.ts";
 import { hold, notHereYet } from "./read.ts";
 import type { GroupReceivers } from "./receivers.ts";
@@ -56,17 +56,20 @@ interface ReceiveQuery {
 }
 
 const defaultMaxRecords = 100;
-/** Records that a window has at least: those whose keys are leased can't be leased themselves. */
+/** Smallest window. It exceeds small requests, because records whose key is already leased must be skipped. */
 const windowMinRecords = 100;
-/** Most bytes of stored batches that are read at once. */
+/** Limit on the stored bytes of one read. */
 const readMaxBytes = 1 << 20;
-/** Upper bound for the fields beside a record in the response. */
+/** Upper bound for the response fields that accompany a record. */
 const recordFieldsMaxBytes = 48;
-/** While a node moves more records of a group to its dead-letter stream, workers wait for that. */
+/** Workers wait while the node is moving more records than this to the group's dead-letter stream. */
 const movingMax = 100;
-/** A worker whose records others get first tries again for so long at least: an empty answer usually means that there are none. */
-const outrunMaxMs = 1_000;
-/** Another node may have acknowledged records, so that others can be leased: how often to ask while there are open ones. */
+/**
+ * A worker that keeps losing records to other workers retries for at least this long, because clients take an empty
+ * response to mean that there are none.
+ */
+const contentionRetryMs = 1_000;
+/** How often to poll while records are unacknowledged. An acknowledgement through another node may unblock more. */
 const pollMs = 250;
 
 export async function receiveRecords(
@@ -89,7 +92,7 @@ export async function receiveRecords(
     leaseMs: request.leaseMs === 0 ? 0 : leaseMsOf(request.leaseMs),
     endMs: api.clock.monotonicMs() + waitMs,
   };
-  return await ofStream(api, request, call, async (stream) => {
+  return await withNamedStream(api, request, call, async (stream) => {
     const receivers = api.receivers.of(stream.id, group);
     const receiver = new Receiver({ api, call, stream, group, query, receivers });
     const response = await (waitMs > 0 ? receiver.wait() : receiver.ask());
@@ -117,10 +120,10 @@ interface StoredRecord {
 
 type StoredRecords = Map<number, StoredRecord>;
 
-/** Nothing could be leased. */
+/** The group's state when nothing could be leased. */
 interface Idle {
   readonly open: number;
-  /** When to ask again, even if nothing is known to have changed. Undefined: never. */
+  /** When to retry even without a known change. Undefined means never. */
   readonly retryMs: number | undefined;
 }
 
@@ -142,7 +145,7 @@ class Receiver {
     return this.#hasNew ? await this.#lease() : undefined;
   }
 
-  /** As `ask`, but waits for records. */
+  /** Like `ask`, but waits for records. */
   async wait(): Promise<ReceiveRecordsResponse | undefined> {
     const received = await this.#lease();
     if (received !== undefined) return received;
@@ -201,7 +204,7 @@ class Receiver {
     return this.#idle.open < groupOpenMax && stream.highWatermark > (receivers.nextOffset ?? 0);
   }
 
-  /** Resolves with undefined if nothing can be leased now. First come, first served. */
+  /** Resolves with undefined if nothing can be leased now. Workers are served in order of arrival. */
   async #lease(): Promise<ReceiveRecordsResponse | undefined> {
     const { api, call, query, receivers } = this.#options;
     await receivers.turns.acquire();
@@ -220,18 +223,21 @@ class Receiver {
 
   async #leaseNow(): Promise<ReceiveRecordsResponse | undefined> {
     const { api, stream, receivers, query } = this.#options;
-    const giveUpMs = Math.max(query.endMs, api.clock.monotonicMs() + outrunMaxMs);
+    const giveUpMs = Math.max(query.endMs, api.clock.monotonicMs() + contentionRetryMs);
     for (;;) {
       if (stream.deleted) throw streamNotFound(stream.name, "it was deleted");
       const { facts, records } = await this.#window();
       const granted = await this.#grant(facts);
       receivers.nextOffset = toPosition(granted.nextOffset, "next_offset");
       if (granted.leaseId > 0n) {
-        const received = await this.#take(granted, records);
+        const received = await this.#load(granted, records);
         if (received.length > 0) {
           const { leaseId, leaseMs } = granted;
           return create(ReceiveRecordsResponseSchema, {
-            ...{ records: received, streamId: fromPosition(stream.id), leaseId, leaseMs },
+            records: received,
+            streamId: fromPosition(stream.id),
+            leaseId,
+            leaseMs,
           });
         }
       } else if (
@@ -281,18 +287,22 @@ class Receiver {
   #grant({ logStart, startOffset, keys, bytes }: RecordFacts): Promise<LeaseRecordsResponse> {
     const { api, call, stream, group, query } = this.#options;
     const request = create(LeaseRecordsRequestSchema, {
-      ...{ stream: stream.name, streamId: fromPosition(stream.id), group },
+      stream: stream.name,
+      streamId: fromPosition(stream.id),
+      group,
       maxRecords: query.maxRecords,
       maxBytes: Math.min(query.maxBytes, answerMaxBytes(query.maxBytes)),
       leaseMs: query.leaseMs,
-      ...{ logStart: fromPosition(logStart), startOffset: fromPosition(startOffset) },
-      ...{ keys: [...keys], bytes: [...bytes] },
+      logStart: fromPosition(logStart),
+      startOffset: fromPosition(startOffset),
+      keys: [...keys],
+      bytes: [...bytes],
     });
-    return served(api, call, leasing(api, request, call));
+    return atConsumersLeader(api, call, leasing(api, request, call));
   }
 
-  /** The leased records with their contents. Those that were trimmed meanwhile are left out. */
-  async #take(granted: LeaseRecordsResponse, records: StoredRecords): Promise<ReceivedRecord[]> {
+  /** Loads the leased records. Omits those that were trimmed meanwhile. */
+  async #load(granted: LeaseRecordsResponse, records: StoredRecords): Promise<ReceivedRecord[]> {
     const { api, call, stream, group, receivers } = this.#options;
     const offsets = granted.offsets.map(Number);
     const name = { streamId: stream.id, stream: stream.name, name: group };
@@ -302,7 +312,7 @@ class Receiver {
       releaseUnread(api, name, granted);
       throw error;
     }
-    // The next lease finds that they were deleted. Until then, they hold up later records of their keys.
+    // Trimmed records block later records with their key. Once they are released, the next lease drops them.
     const trimmed = granted.offsets.filter((offset) => !records.has(Number(offset)));
     releaseUnread(api, name, { ...granted, offsets: trimmed });
     const dead = new Set(granted.deadOffsets.map(Number));
@@ -322,7 +332,8 @@ class Receiver {
       received.push(record);
     }
     const moves = Promise.allSettled([...dead].map((offset) => this.#moveDead(granted, offset, records.get(offset))));
-    // With other records, the worker has something to do. The next one that has not gets the error.
+    // A worker that has other records doesn't wait for the moves. A failed move is reported only to a worker without
+    // any.
     if (received.length === 0 || receivers.moving.size > movingMax) {
       const failed = (await call.race(moves)).find(({ status }) => status === "rejected");
       if (failed?.status === "rejected" && received.length === 0) throw failed.reason;
@@ -332,7 +343,10 @@ class Receiver {
     return received;
   }
 
-  /** Moves a record to the dead-letter stream, even if the call ends. It may be there twice if this node fails meanwhile. */
+  /**
+   * Moves a record to the dead-letter stream, even if the call ends. It may be duplicated there if this node fails
+   * meanwhile.
+   */
   async #moveDead(granted: LeaseRecordsResponse, offset: number, stored: StoredRecord | undefined): Promise<void> {
     const { api, stream, group, receivers } = this.#options;
     const { moving } = receivers;
@@ -354,7 +368,10 @@ class Receiver {
     }
   }
 
-  /** Adds the records at these offsets, which are ascending, unless they are known. Those that are missing then were trimmed. */
+  /**
+   * Reads the records at these ascending offsets into `records`, unless they are there. Only trimmed records stay
+   * missing.
+   */
   async #read(offsets: readonly number[], records: StoredRecords): Promise<void> {
     const { call, stream, receivers } = this.#options;
     for (const [at, offset] of offsets.entries()) {
@@ -365,7 +382,7 @@ class Receiver {
         const wanted = { startOffset: offset, maxRecords, maxBytes: readMaxBytes };
         try {
           const { batches } = await call.race(stream.read({ ...wanted, controlBatches: false }));
-          for (const slice of batches) addRecords(records, alone(slice));
+          for (const slice of batches) addRecords(records, detached(slice));
         } catch (error) {
           if (!isTrimmed(error)) throw error;
           receivers.logStart = Math.max(receivers.logStart, error.facts.logStart);
@@ -373,7 +390,7 @@ class Receiver {
       };
       if (isMissing()) await read();
       if (!isMissing()) continue;
-      // Another node had the record when it was leased first. This one lags.
+      // The record was first leased through another node, and this node lags.
       await call.race(stream.confirm());
       await read();
       if (isMissing()) {
@@ -391,16 +408,17 @@ export async function leaseRecords(
 ): Promise<LeaseRecordsResponse> {
   checkStreamName(request.stream, "stream");
   api.permissions.require(call, "read", request.stream);
-  return await served(api, call, leasing(api, request, call));
+  return await atConsumersLeader(api, call, leasing(api, request, call));
 }
 
 function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): ConsumerRequest<LeaseRecordsResponse> {
   const name: GroupName = {
     streamId: toPosition(request.streamId, "stream_id"),
-    ...{ stream: request.stream, name: request.group },
+    stream: request.stream,
+    name: request.group,
   };
-  /** If the client leaves before it has the response, others get the records at once. */
-  const unlessGone = (granted: LeaseRecordsResponse) => {
+  /** Releases the lease if the client leaves before the response, so that other workers get the records at once. */
+  const releaseOnCancel = (granted: LeaseRecordsResponse) => {
     call.onEnd(() => releaseUnread(api, name, granted));
     return granted;
   };
@@ -409,13 +427,14 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
       const facts = {
         logStart: toPosition(request.logStart, "log_start"),
         startOffset: toPosition(request.startOffset, "start_offset"),
-        ...{ keys: request.keys, bytes: request.bytes },
+        keys: request.keys,
+        bytes: request.bytes,
       };
       const { maxRecords, maxBytes, leaseMs } = request;
       const asked = { maxRecords, maxBytes, leaseMs: leaseMs === 0 ? undefined : leaseMs };
       const granted = await api.groups.lease(log, name, facts, asked);
       const { group, records, dead, dueMs } = granted;
-      return unlessGone(
+      return releaseOnCancel(
         create(LeaseRecordsResponseSchema, {
           leaseId: fromPosition(records.length === 0 ? 0 : group.lastLeaseId),
           offsets: records.map(({ offset }) => fromPosition(offset)),
@@ -432,7 +451,7 @@ function leasing(api: ApiContext, request: LeaseRecordsRequest, call: Call): Con
     there: {
       path: pathOf(LeaseService.method.leaseRecords),
       message: () => toBinary(LeaseRecordsRequestSchema, request),
-      answer: (response) => unlessGone(fromBinary(LeaseRecordsResponseSchema, response)),
+      answer: (response) => releaseOnCancel(fromBinary(LeaseRecordsResponseSchema, response)),
     },
   };
 }
@@ -444,18 +463,18 @@ function addRecords(records: StoredRecords, { batch, skip, take }: BatchSlice): 
   eachRecord(payload, (start, end) => records.set(offset++, { payload, start, end, appendTimeMicros }));
 }
 
-/** A copy of the records, without the rest of their batch: that would stay in memory as long as they do. */
-function alone({ batch, skip, take }: BatchSlice): BatchSlice {
+/** Copies the records out of their batch, so that they don't keep the whole batch in memory. */
+function detached({ batch, skip, take }: BatchSlice): BatchSlice {
   const payload = new Uint8Array(cutRecords(batch.payload, skip, take));
   return { batch: { ...batch, baseOffset: batch.baseOffset + skip, payload }, skip: 0, take };
 }
 
-/** The first 64 bits of the key's SHA-256. 0: there is no key. All nodes must have the same. */
+/** The first 64 bits of the key's SHA-256, or 0 if there is no key. Must be the same on all nodes. */
 function hashOf(key: Uint8Array | undefined): bigint {
   return key === undefined ? 0n : createHash("sha256").update(key).digest().readBigUInt64LE() || 1n;
 }
 
-/** Appends a record with headers that say where it comes from. */
+/** Appends a dead letter, with headers that name its origin. */
 async function appendDead(
   to: ServedStream,
   record: Record,
@@ -471,7 +490,7 @@ async function appendDead(
     await append([...record.headers, ...origin]);
   } catch (error) {
     if (!(error instanceof TailraceError) || error.reason !== "limit") throw error;
-    // The record has no room for more.
+    // The extra headers exceed a limit.
     await append(record.headers);
   }
 }

@@ -1,15 +1,15 @@
 /**
- * Workers that wait at this node for records of a group. One of them watches for all: so an idle group costs next to nothing, however
- * many workers it has.
+ * The workers that wait on this node for records of a group. One worker watches on behalf of all, so an idle group
+ * costs almost nothing, however many workers it has.
  * @module
  */
 import { RecentValues } from "../../base/recent-values.ts";
 import { Slots } from "../../base/slots.ts";
 import { Waker } from "./waker.ts";
 
-/** Workers of a group that ask for records at once. Of more, most would read records that others get. */
+/** Limit on a group's concurrent lease requests. With more, most workers would read records that others get. */
 const turnsMax = 8;
-/** Groups that are remembered while nobody waits. */
+/** Limit on the idle groups that are remembered. */
 const idleGroupsMax = 1_000;
 
 export class Receivers {
@@ -29,11 +29,11 @@ export class Receivers {
 }
 
 export class GroupReceivers {
-  /** Where the next window of new records begins, as far as this node knows. Undefined: it has not asked yet. */
+  /** Where the next window of new records begins, as far as this node knows. Undefined before its first request. */
   nextOffset: number | undefined;
-  /** The highest log start that a read has told. A node without a copy may know no other. */
+  /** The highest log start that a read has reported. A node without a replica may have no other source for it. */
   logStart = 0;
-  /** Wakes the worker that watches, because other records may be leased now. */
+  /** Wakes the watching worker when more records may be available. */
   readonly waker = new Waker();
   waiting = 0;
   /** Records that this node is moving to the dead-letter stream: the last lease of each, by offset. */
@@ -41,7 +41,7 @@ export class GroupReceivers {
   readonly turns = new Slots(turnsMax);
   readonly #watch = new Slots(1);
 
-  /** Waits for the turn to watch. @param end Resolves when the call is over. Then this resolves with false. */
+  /** Waits to become the watching worker. Resolves with false if `end` resolves first. */
   async watch(end: Promise<void>): Promise<boolean> {
     const turn = this.#watch.acquire();
     const isMine = await Promise.race([turn.then(() => true), end.then(() => false)]);
@@ -49,7 +49,7 @@ export class GroupReceivers {
     return isMine;
   }
 
-  /** The next worker watches. */
+  /** Hands the watch to the next worker. */
   leave(): void {
     this.#watch.release();
   }

@@ -1,7 +1,7 @@
 /**
- * Calls by name on a node that lags: the stream that it knows by this name may have been deleted, and another one may
- * have the name now. A call that fails for this reason is tried once more with the new stream. Elsewhere: calls whose
- * client has seen the old stream, or has waited for it, don't switch to another (`tail.ts`, `read.ts`).
+ * Handles calls by name on a lagging node, which may still map the name to a stream that was deleted and recreated. A
+ * call that fails for this reason is retried once with the new stream. Calls whose client has seen or waited for the
+ * old stream don't switch (`tail.ts`, `read.ts`).
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -11,8 +11,7 @@ import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 
 /**
- * Works on the stream that a call names. If that was deleted, and nothing was done, tries the stream that has the name
- * now.
+ * Runs `work` on the named stream. If that stream was deleted and the work had no effect, retries with its successor.
  */
 export async function withStream<T>(
   api: ApiContext,
@@ -30,9 +29,9 @@ export async function withStream<T>(
 }
 
 /**
- * Finds the stream that has the name of a deleted one.
- * @param error The error for the deleted stream. Thrown again if it has another cause, if something may have been done,
- * or if no other stream has the name.
+ * Finds the stream that now has the name of a deleted one.
+ * @param error The error from the deleted stream. Rethrown if it has another cause, if the request may have had an
+ * effect, or if no other stream has the name.
  * @param find Finds the stream by its name.
  */
 export async function renamed(

@@ -1,5 +1,5 @@
 /**
- * Requests as the handlers use them: checked, and with numbers instead of bigints.
+ * Converts requests to the form that the handlers use: validated, and with numbers instead of bigints.
  * @module
  */
 import type { ProducerStamp } from "../../base/batch.ts";
@@ -25,20 +25,20 @@ import { toMicros } from "../../wire/timestamp.ts";
 
 /** A batch to append. */
 export interface AppendCommand {
-  /** Empty in later requests of a stream of appends. */
+  /** May be empty after the first request of an AppendStream call. */
   readonly stream: string;
   readonly streamId?: number;
-  /** A serialized Records, not checked. */
+  /** A serialized Records, not validated. */
   readonly payload: Uint8Array;
   /** The serialized AppendRequest, if there was one: it can be forwarded unchanged. */
   readonly message?: Uint8Array | undefined;
-  /** It must not be forwarded to another node. */
+  /** The append must be rejected instead of forwarded to another node. */
   readonly isRefusedElsewhere: boolean;
   /** The conditions of the append, and the request's field that had the payload. */
   readonly options: AppendOptions;
 }
 
-/** How an answer carries records; `stored` has control batches too. */
+/** How a response carries records; `stored` has control batches too. */
 export type AnswerForm = "records" | "payload" | "stored";
 
 /** A read of one stream. */
@@ -57,7 +57,7 @@ export interface ReadQuery {
   readonly atLeastOffset?: number;
   /** Batches below this index are left out. */
   readonly startIndex?: number;
-  /** The request, if the answer is needed as a serialized ReadResponse: that of another node is returned unchanged. */
+  /** Set if the caller needs a serialized ReadResponse. A response from another node is then returned unchanged. */
   readonly message?: ReadRequest;
 }
 
@@ -67,9 +67,14 @@ export interface TailedStream {
   readonly streamId?: number;
   readonly start: Start;
   readonly endOffset?: number;
-  /** Whether a gap frame reports trimmed records, instead of an error. Always so for a start at the earliest record. */
+  /**
+   * Whether a gap frame reports trimmed records, instead of an error. Always true for a start at the earliest record.
+   */
   readonly skipsGaps?: boolean;
-  /** If no such stream exists: fail (the default), follow it from its first record once it is created, or report it as deleted. */
+  /**
+   * If no such stream exists: fail (the default), follow it from its first record once it is created, or report it as
+   * deleted.
+   */
   readonly ifMissing?: "fail" | "wait" | "end";
 }
 
@@ -84,10 +89,12 @@ export interface TailQuery {
 const producerIdBytes = 16;
 const fenceTokenMaxBytes = 64;
 
-/** Most records of an answer in JSON: it is encoded at once, and takes many times the memory of its batches. */
+/**
+ * Limit on the records of a JSON response: it is encoded in one step, and takes many times the memory of its batches.
+ */
 export const jsonMaxRecords = 10_000;
 
-/** Limit for an answer if the request has none. */
+/** Limit for a response if the request has none. */
 const defaultMaxBytes = 1 << 20;
 const tailHeartbeatMinMs = 100;
 
@@ -134,7 +141,7 @@ function producerOf({ id, epoch, sequence, retryAgeMs }: Producer): ProducerStam
   return retryAgeMs === 0 ? stamp : { ...stamp, retryAgeMs };
 }
 
-/** A fence token. Empty is none. */
+/** Validates a fence token. An empty token means no fence. */
 export function fenceToken(token: Uint8Array, field: string): Uint8Array {
   if (token.length <= fenceTokenMaxBytes) return token;
   const why = `it has ${token.length} bytes, more than ${fenceTokenMaxBytes}`;
@@ -188,7 +195,7 @@ export function tailQuery(request: TailRequest, limits: Limits): TailQuery {
   return { streams, form: formOf(request.form), maxBytes: maxBytesOf(request.maxBytes, limits), heartbeatMs };
 }
 
-/** The longest silence of a tail or a watch. @throws {TailraceError} `invalid_field`, `limit` */
+/** The heartbeat interval of a tail or a watch. @throws {TailraceError} `invalid_field`, `limit` */
 export function heartbeatMsOf(request: { readonly heartbeatMs: number }, limits: Limits): number {
   const heartbeatMs = request.heartbeatMs === 0 ? limits.tailHeartbeatMs : request.heartbeatMs;
   if (heartbeatMs > limits.tailHeartbeatMs) throw overLimit("tailHeartbeatMs", heartbeatMs, "heartbeat_ms", limits);
@@ -253,7 +260,6 @@ export function maxBytesOf(maxBytes: number, limits: Limits): number {
   return maxBytes === 0 ? Math.min(defaultMaxBytes, limits.readMaxBytes) : maxBytes;
 }
 
-/** The requested form of records. */
 export function formOf(form: Form | number): AnswerForm {
   switch (form) {
     case Form.UNSPECIFIED:

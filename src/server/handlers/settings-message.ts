@@ -10,15 +10,7 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 
 /** A message with all settings. */
 export function settingsMessage(settings: StreamSettings): SettingsMessage {
-  return create(StreamSettingsSchema, {
-    segmentMaxBytes: fromPosition(settings.segmentMaxBytes),
-    segmentMaxAgeS: fromPosition(settings.segmentMaxAgeS),
-    retentionBytes: fromPosition(settings.retentionBytes),
-    retentionAgeS: fromPosition(settings.retentionAgeS),
-    recordMaxBytes: fromPosition(settings.recordMaxBytes),
-    batchMaxBytes: fromPosition(settings.batchMaxBytes),
-    replicationFactor: fromPosition(settings.replicationFactor),
-  });
+  return givenSettingsMessage(settings);
 }
 
 /** A message with only the given settings. */
@@ -32,19 +24,9 @@ export function givenSettingsMessage(settings: Partial<StreamSettings>): Setting
 
 /** The settings that a request contains. @throws {TailraceError} `invalid_field`. */
 export function givenSettings(message: SettingsMessage | undefined): Partial<StreamSettings> {
-  if (message === undefined) return {};
-  return {
-    ...given("segmentMaxBytes", message),
-    ...given("segmentMaxAgeS", message),
-    ...given("retentionBytes", message),
-    ...given("retentionAgeS", message),
-    ...given("recordMaxBytes", message),
-    ...given("batchMaxBytes", message),
-    ...given("replicationFactor", message),
-  };
-}
-
-function given(name: keyof StreamSettings, message: SettingsMessage): Partial<StreamSettings> {
-  const value = message[name];
-  return value === undefined ? {} : { [name]: toPosition(value, `settings.${settingName(name)}`) };
+  const given = settingNames.flatMap((name) => {
+    const value = message?.[name];
+    return value === undefined ? [] : [[name, toPosition(value, `settings.${settingName(name)}`)] as const];
+  });
+  return Object.fromEntries(given);
 }

@@ -1,6 +1,6 @@
 /**
- * Finds the stream that an append names. If there is none, the append creates it, unless a new stream would reject the append:
- * then the client gets that rejection, and no empty stream is left behind.
+ * Finds the stream that an append names, and creates it if it doesn't exist. If a new stream would reject the append,
+ * the client gets that rejection, and no empty stream is left behind.
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -16,10 +16,7 @@ import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import type { AppendCommand } from "./requests.ts";
 
-/**
- * The stream that an append names, without waiting. Undefined if that takes longer, or if anything is wrong:
- * `streamForAppend` is for these cases.
- */
+/** The synchronous fast path. Undefined if the lookup would wait or fail; `streamForAppend` handles these cases. */
 export function knownStream(
   api: ApiContext,
   { stream, streamId }: AppendCommand,

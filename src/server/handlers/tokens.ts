@@ -28,10 +28,10 @@ import type { Call } from "../api/call.ts";
 import { type ApiContext, openCluster } from "../api/context.ts";
 import { subjectOfToken } from "../auth/access-tokens.ts";
 import { type Caller, grantsEndMicros } from "../auth/caller.ts";
-import { strange } from "../auth/callers.ts";
+import { noCredential } from "../auth/callers.ts";
 
 const expiresInDefaultS = 3_600;
-/** Most rights that an error names. */
+/** Limit on the missing permissions that an error lists. */
 const namesMax = 10;
 const creating = "Cannot create an access token";
 
@@ -40,8 +40,8 @@ export async function createToken(
   request: CreateTokenRequest,
   call: Call,
 ): Promise<CreateTokenResponse> {
-  checkKnown(api, call);
-  // The leader of the cluster stores the token without checking the caller's rights again.
+  requireAuthenticated(api, call);
+  // The catalogue's leader doesn't check the caller's permissions again, so this node's catalogue must be current.
   await call.race(openCluster(api).tokens.caughtUp());
   const rights = rightsIn(request);
   const caller = creatorOf(call);
@@ -50,7 +50,10 @@ export async function createToken(
   const createdMicros = api.clock.nowMicros();
   const endMicros = grantsEndMicros(caller, api.clock);
   const token: StoredToken = {
-    ...{ id, secretHash, ...rights, createdMicros },
+    id,
+    secretHash,
+    ...rights,
+    createdMicros,
     creator: caller.subject,
     expiresMicros: Math.min(createdMicros + (request.expiresInS || expiresInDefaultS) * 1e6, endMicros),
   };
@@ -61,7 +64,7 @@ export async function createToken(
 }
 
 export async function listTokens(api: ApiContext, call: Call): Promise<ListTokensResponse> {
-  checkKnown(api, call);
+  requireAuthenticated(api, call);
   const tokens = await call.race(tokensOf(api, call));
   return create(ListTokensResponseSchema, { tokens: tokens.map((token) => tokenMessage(api, token)) });
 }
@@ -72,9 +75,9 @@ export async function revokeToken(
   call: Call,
 ): Promise<RevokeTokenResponse> {
   const id = accessTokenId(request.id);
-  checkKnown(api, call);
+  requireAuthenticated(api, call);
   const tokens = await call.race(tokensOf(api, call));
-  // Whether others have such a token is not for this caller to know.
+  // The caller must not learn whether another subject has this token.
   if (!tokens.some((token) => token.id === id)) throw noSuchToken(id);
   call.target = `token:${id}`;
   await call.race(openCluster(api).revokeToken(id, call));
@@ -93,14 +96,16 @@ async function tokensOf(api: ApiContext, call: Call): Promise<readonly StoredTok
   );
 }
 
-/** @throws {TailraceError} `unauthenticated`: what the policy allows to callers without a credential is not this. */
-function checkKnown({ permissions }: ApiContext, { caller }: Call): void {
-  if (caller?.subject.name === anonymous.name) throw strange(permissions.checkedCredentials);
+/**
+ * @throws {TailraceError} `unauthenticated`: anonymous callers can't manage tokens, whatever the policy allows them.
+ */
+function requireAuthenticated({ permissions }: ApiContext, { caller }: Call): void {
+  if (caller?.subject.name === anonymous.name) throw noCredential(permissions.checkedCredentials);
 }
 
 function creatorOf({ caller }: Call): Caller {
   if (caller === undefined) {
-    const why = "this node can't tell its callers apart";
+    const why = "this node doesn't authenticate callers";
     const todo = "Start it with --client-ca or --jwt-keys";
     throw new TailraceError("cluster_refused", { what: creating, why, todo });
   }
@@ -136,9 +141,10 @@ function rightsIn({ allow, streams }: CreateTokenRequest): Rights {
   return { operations, streams: [...new Set(streams)] };
 }
 
-/** @throws {TailraceError} `denied`, naming what the caller may not do itself. */
+/** @throws {TailraceError} `denied`, listing the permissions that the caller lacks. */
 function checkOwnRights({ permissions }: ApiContext, call: Call, { operations, streams }: Rights): void {
-  // A pattern that covers another one as if that were a name also covers all its names: `orders/*` and `orders/eu/*`.
+  // The requested pattern is checked as if it were a name. A rule that covers it also covers all its names: `orders/*`
+  // covers `orders/eu/*`.
   const missing = operations.flatMap((operation) => {
     if (isClusterOperation(operation)) return permissions.allows(call, operation) ? [] : [`${operation} the cluster`];
     return streams
@@ -149,15 +155,18 @@ function checkOwnRights({ permissions }: ApiContext, call: Call, { operations, s
   const more = missing.length > namesMax ? ` and ${missing.length - namesMax} more` : "";
   throw new TailraceError("denied", {
     what: creating,
-    why: `"${call.caller?.subject.name}" may not do all of it: ${missing.slice(0, namesMax).join(", ")}${more}`,
-    todo: "Leave that out, or ask an administrator of the cluster to allow it",
+    why: `"${call.caller?.subject.name}" lacks these permissions: ${missing.slice(0, namesMax).join(", ")}${more}`,
+    todo: "Leave them out, or ask an administrator of the cluster to allow them",
   });
 }
 
 function tokenMessage({ permissions }: ApiContext, token: StoredToken): AccessToken {
   const { id, operations, streams, creator, createdMicros, expiresMicros } = token;
   return create(AccessTokenSchema, {
-    ...{ id, allow: [...operations], streams: [...streams], creator: creator.name },
+    id,
+    allow: [...operations],
+    streams: [...streams],
+    creator: creator.name,
     created: fromMicros(createdMicros),
     expires: fromMicros(expiresMicros),
     blocked: permissions.blockOf(subjectOfToken(token)) ?? "",

@@ -1,4 +1,4 @@
-/** Lets one waiter sleep until any of several sources wakes it. If nobody sleeps, the next sleep ends at once. */
+/** Lets one waiter sleep until any of several sources wakes it. A wake without a waiter ends the next sleep at once. */
 export class Waker {
   #isWoken = false;
   #resume: (() => void) | undefined;

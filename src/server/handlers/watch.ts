@@ -1,9 +1,10 @@
 /**
  * The handler of Watch: the streams under a prefix, then their creations and deletions.
  * - Each node has the whole catalogue, so nothing is forwarded.
- * - Changes are queued before the first page is listed, and the queue is empty whenever a page is listed. So no change is missed, and a
- *   stream's deletion comes before the next stream of its name.
- * - When the caller's rights change, the streams are listed again: new rights add streams, and a lost right ends the call.
+ * - Changes are queued before the first page is listed, and the queue is empty whenever a page is listed. So no change
+ *   is missed, and a stream's deletion comes before the next stream of its name.
+ * - When the caller's permissions change, the streams are listed again: new permissions add streams, and a lost one
+ *   ends the call.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -23,13 +24,13 @@ import { type ApiContext, openStreams } from "../api/context.ts";
 import { heartbeatMsOf } from "./requests.ts";
 import { Waker } from "./waker.ts";
 
-/** Most changes that wait for a client. */
+/** Limit on the changes that are queued for a client. */
 const watchMaxChanges = 10_000;
-/** Most streams that are checked for one frame: a decision can take 0.1 ms. */
+/** Limit on the streams that are checked for one frame: a policy decision can take 0.1 ms. */
 const frameMaxChanges = 100;
-/** A watch remembers the streams that it has sent, so it counts as one more tail for each so many. */
+/** A watch remembers the streams that it has sent. Each this many count as another tail against the client's limit. */
 const streamsPerTail = 1_000;
-/** When the node stops, it doesn't wait longer for a client that reads nothing. */
+/** How long a stopping node waits for a client that doesn't read. */
 const lastFrameStallMaxMs = 2_000;
 
 /** Yields frames until the call ends or the node stops. Fails with a ConnectError. */
@@ -70,7 +71,7 @@ export async function* watch(api: ApiContext, request: WatchRequest, call: Call)
   }
 }
 
-/** What one client knows of the catalogue, and what it has yet to learn. */
+/** The streams that one client has been sent, and the changes that are still pending. */
 class WatchedStreams {
   /** Whether the first list is complete. */
   isCaughtUp = false;
@@ -117,7 +118,10 @@ class WatchedStreams {
     this.#waker.wake();
   }
 
-  /** The changes of the next frame; there may be none although `hasMore`. @throws {TailraceError} `denied`, `not_ready` */
+  /**
+   * The changes of the next frame; there may be none even if `hasMore` is true. @throws {TailraceError} `denied`,
+   * `not_ready`
+   */
   next(): StreamChange[] {
     const streams = openStreams(this.#api);
     if (this.#queue.length > 0) {

@@ -6,7 +6,7 @@ import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.
 /** Values of the label `protocol`. */
 export type Protocol = "grpc" | "grpc-web" | "connect" | "rest";
 
-/** What the port has open, read at each scrape, and the limits for that. */
+/** The port's open calls and connections, read at each scrape, and their limits. */
 export interface OpenCounts {
   calls(): number;
   connections(): number;
@@ -25,7 +25,7 @@ interface CallCount {
 export class ApiMetrics {
   readonly #calls = new Map<string, CallCount>();
   readonly #seconds = new Map<string, Distribution>();
-  // Plain numbers, read at each scrape: a counter of the library would cost an append more than all other metrics here.
+  // Plain numbers, read at each scrape: a prom-client counter would cost an append more than all other metrics here.
   readonly #sums = { appendedBatches: 0, appendedRecords: 0, appendedBytes: 0, readRecords: 0, readBytes: 0 };
   #tails = 0;
   #connectionsRefused = 0;
@@ -43,7 +43,7 @@ export class ApiMetrics {
         for (const { labels, count } of calls.values()) this.inc(labels, count);
       },
     });
-    const secondsHelp = "Time from the first byte of a unary call to its answer";
+    const secondsHelp = "Time from the first byte of a unary call to its response";
     scraped.histogram("tailrace_call_seconds", secondsHelp, "rpc", this.#seconds);
     const sums = this.#sums;
     scraped.counter("tailrace_appended_batches_total", "Batches acknowledged to clients", () => sums.appendedBatches);
@@ -86,7 +86,7 @@ export class ApiMetrics {
     distribution.add(seconds);
   }
 
-  /** Records count at the node that the client called, so that the sum of all nodes has each once. */
+  /** Records are counted on the node that the client called, so that a sum over all nodes counts each once. */
   appended({ routing }: Call, { duplicate, startOffset = 0, nextOffset = 0 }: AppendedRange, bytes: number): void {
     if (duplicate || routing === "forwarded") return;
     this.#sums.appendedBatches++;

@@ -1,12 +1,12 @@
 import type { Clock } from "../../host/clock.ts";
 
-/** Streams in each window. */
+/** Limit on the streams that a window keeps. */
 const slowStreamsMax = 20;
 const windowMs = 10_000;
 
 /**
- * How long appends take: their sum, and the streams with the longest ones in this window and the one before. Memory doesn't grow with
- * the number of streams, and most appends cost two additions and two comparisons.
+ * Tracks append latency: the total, and the slowest streams of the current and the previous window. Memory doesn't grow
+ * with the number of streams, and most appends cost two additions and two comparisons.
  */
 export class AppendTimes {
   count = 0;
@@ -22,7 +22,7 @@ export class AppendTimes {
     this.#clock = clock;
   }
 
-  /** An append that began at `startMs` has its outcome now. */
+  /** Records an append that began at `startMs` and has just completed. */
   ended(stream: string, startMs: number): void {
     const nowMs = this.#clock.monotonicMs();
     const tookMs = nowMs - startMs;

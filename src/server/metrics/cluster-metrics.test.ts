@@ -37,14 +37,14 @@ function registered(groups: () => readonly GroupMetrics[], facts: Partial<Cluste
     members,
     ...facts,
   });
-  /** Lines of what begins so, as Prometheus reads them. */
+  /** The scraped lines with this prefix. */
   const lines = async (start: string) =>
     (await registry.metrics()).split("\n").filter((line) => line.startsWith(start) && !line.startsWith("#"));
   return { metrics, lines };
 }
 
 describe("metrics of a cluster", () => {
-  test("count groups by what their replicas do, and those without a leader", async () => {
+  test("count groups by role, and those without a leader", async () => {
     const { lines } = registered(() => [
       group("_meta", { role: "leader" }),
       group("a", { hasLeader: false, role: "candidate" }),
@@ -61,7 +61,7 @@ describe("metrics of a cluster", () => {
     ]);
   });
 
-  test("tell term, role and lags of a stream, and forget what is not so any more", async () => {
+  test("report the term, role and lags of a stream, and drop stale series", async () => {
     let groups = [
       group("_meta", {
         ...{ role: "leader", term: 7 },
@@ -93,7 +93,7 @@ describe("metrics of a cluster", () => {
     assert.deepEqual(await lines("tailrace_group_apply"), ['tailrace_group_apply_lag_batches{stream="_meta"} 4']);
   });
 
-  test("name few streams and few nodes, however many there are; the worst is told of all", async () => {
+  test("have a bounded number of streams and nodes, and report the worst lag over all", async () => {
     const groups = Array.from({ length: 500 }, (_, at) =>
       group(`s${at}`, { role: "leader", followers: [{ node: `n${at}`, logLag: at, commitLag: at }] }),
     );
@@ -116,7 +116,7 @@ describe("metrics of a cluster", () => {
     );
   });
 
-  test("name the catalogue, streams without a leader and those that lag most, and the oldest in the room that is left", async () => {
+  test("name the catalogue, then leaderless streams, then those that lag most, then the oldest", async () => {
     const lagging = (commitLag: number) => ({ followers: [{ node: "b", logLag: commitLag, commitLag }] });
     const calm = Array.from({ length: 50 }, (_, at) => group(`s${at}`, lagging(at)));
     const late = [group("slow", lagging(500)), group("slower", { applyLag: 900 }), group("lost", { hasLeader: false })];
@@ -125,7 +125,7 @@ describe("metrics of a cluster", () => {
     assert.deepEqual(named, ["_meta", "lost", "slower", "slow", ...calm.slice(0, 16).map(({ name }) => name)]);
   });
 
-  test("count a node's missed heartbeats from 0, and have no series of it after it has departed", async () => {
+  test("count a node's missed heartbeats from 0, and drop its series after it has left", async () => {
     const states = new Map([["b", "alive" as const]]);
     const missed = new Map<string, number>();
     const { metrics, lines } = registered(() => [], { nodes: () => states, counts: () => ({ ...nothing, missed }) });
@@ -139,7 +139,7 @@ describe("metrics of a cluster", () => {
     );
   });
 
-  test("tell what happened, and how long beats took", async () => {
+  test("report event counts and heartbeat round trips", async () => {
     const counts = {
       elections: 1,
       electionsWon: 2,

@@ -1,6 +1,6 @@
 /**
- * Metrics of replication and of the other nodes, read at each scrape. The number of labels is limited: only `_meta` and
- * the streams in the worst state have metrics of their own.
+ * Metrics of replication and of the other nodes, read at each scrape. Cardinality is bounded: only `_meta` and the
+ * streams in the worst state have series of their own.
  * @module
  */
 import { Counter, Gauge, type Registry } from "prom-client";
@@ -24,23 +24,23 @@ export interface GroupMetrics {
 
 export type GroupRole = "leader" | "follower" | "observer" | "candidate" | "stopped";
 
-/** A follower. Undefined values: it has not reported its position. */
+/** A follower. Its lags are undefined until it has reported its position. */
 export interface FollowerMetrics {
   readonly node: string;
   /** Batches of the leader's log that it hasn't stored durably. */
   readonly logLag: number | undefined;
-  /** Committed ones among them. */
+  /** The committed batches among those. */
   readonly commitLag: number | undefined;
 }
 
-/** `stopped`: it has left gossip with a clean stop, but is still a voter or holds streams. */
+/** `stopped`: the node left gossip cleanly, but is still a voter or holds streams. */
 export type NodeState = "alive" | "suspect" | "dead" | "stopped";
 
 /** Source of the metrics, read at each scrape. */
 export interface ClusterFacts {
   /** Id of this node. */
   readonly self: string;
-  /** The nodes of the cluster, including this one. Those that have left it for good are absent. */
+  /** The nodes of the cluster, including this one. Nodes that have left permanently are absent. */
   nodes(): ReadonlyMap<string, NodeState>;
   /** All groups of this node, by id: `_meta` first. */
   groups(): Iterable<GroupMetrics>;
@@ -48,7 +48,6 @@ export interface ClusterFacts {
   unreachable(): number;
   /** Streams that this node leads, and that have fewer voters than they should. */
   underReplicated(): Promise<number>;
-  /** Counters. */
   counts(): ClusterCounts;
   /** Voters and nodes known by gossip, including this one, by state. */
   members(): { readonly [state in "alive" | "suspect" | "dead" | "left"]: number };
@@ -68,11 +67,11 @@ export interface ClusterCounts {
   readonly missed: ReadonlyMap<string, number>;
 }
 
-/** Streams with metrics of their own, `_meta` included. */
+/** Streams with series of their own, `_meta` included. */
 const streamSeriesMax = 20;
-/** A smaller lag, in batches, doesn't rank a stream: a busy node would name other streams at each scrape. */
+/** Smaller lags don't affect the ranking. Otherwise a busy node would report different streams at each scrape. */
 const notableLagBatches = 100;
-/** Nodes with metrics of their own. The others share the name `other`. */
+/** Nodes with series of their own. The others share the name `other`. */
 const nodeSeriesMax = 100;
 const roles: readonly GroupRole[] = ["leader", "follower", "observer", "candidate", "stopped"];
 
@@ -82,21 +81,20 @@ export interface ClusterMetrics {
   roundTrip(node: string, ms: number): void;
 }
 
-/** Registers the metrics of a cluster. */
 export function registerClusterMetrics(registry: Registry, facts: ClusterFacts): ClusterMetrics {
   const scraped = new ScrapedMetrics(registry);
-  const nodes = new Names(nodeSeriesMax);
+  const nodes = new BoundedNames(nodeSeriesMax);
   const roundTrips = new Map<string, Distribution>();
-  const infoHelp = "1, with the id of this node";
+  const infoHelp = "Always 1. The label is the id of this node";
   scraped.gauges("tailrace_node_info", infoHelp, ["node"], () => [[{ node: facts.self }, 1]]);
-  // The library collects metrics in the order of their registration. This one forgets departed nodes for those below.
+  // prom-client collects in order of registration, so this metric drops departed nodes before the others are read.
   scraped.gauges("tailrace_node_state", "1 for the state of a node, as this node sees it", ["node", "state"], () => {
     const states = facts.nodes();
     for (const node of nodes.keepOnly(states)) roundTrips.delete(node);
-    return [...states].map(([node, state]) => [{ node: nodes.known(node), state }, 1]);
+    return [...states].map(([node, state]) => [{ node: nodes.labelOf(node), state }, 1]);
   });
   registerGroups(registry, facts, nodes);
-  const lackingHelp = "Streams led by this node with fewer replicas than their replication factor asks for";
+  const lackingHelp = "Streams led by this node with fewer replicas than their replication factor";
   scraped.gauges("tailrace_streams_under_replicated", lackingHelp, [], async () => [
     [{}, await facts.underReplicated()],
   ]);
@@ -114,7 +112,7 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
   scraped.histogram("tailrace_session_round_trip_seconds", roundTripHelp, "node", roundTrips);
   return {
     roundTrip(id, ms) {
-      const node = nodes.known(id);
+      const node = nodes.labelOf(id);
       const distribution = roundTrips.get(node) ?? new Distribution(secondsBuckets);
       roundTrips.set(node, distribution);
       distribution.add(ms / 1000);
@@ -122,11 +120,10 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
   };
 }
 
-function registerGroups(registry: Registry, facts: ClusterFacts, nodes: Names): void {
+function registerGroups(registry: Registry, facts: ClusterFacts, nodes: BoundedNames): void {
   const gauge = <Label extends string>(name: string, help: string, ...labelNames: Label[]) =>
     new Gauge<Label>({ name, help, labelNames, registers: [registry] });
-  // The library collects metrics in the order of their registration. This one iterates over all groups, for itself and
-  // for those below.
+  // prom-client collects in order of registration, so this metric scans the groups once for itself and those below.
   const groups = new Gauge({
     name: "tailrace_groups",
     help: "Raft groups with a replica on this node, by the replica's role",
@@ -139,7 +136,7 @@ function registerGroups(registry: Registry, facts: ClusterFacts, nodes: Names): 
     "Raft groups of this node without a known leader, and streams whose nodes are all down",
   );
   const term = gauge("tailrace_group_term", "Current term of a Raft group", "stream");
-  const role = gauge("tailrace_group_role", "1 for what this node's replica does in a group", "stream", "role");
+  const role = gauge("tailrace_group_role", "1 for the role of this node's replica in a group", "stream", "role");
   const applyHelp = "Committed batches that this node can't serve to readers yet";
   const apply = gauge("tailrace_group_apply_lag_batches", applyHelp, "stream");
   const logHelp = "Batches of a group led by this node that a follower has not synced to disk";
@@ -164,7 +161,7 @@ function registerGroups(registry: Registry, facts: ClusterFacts, nodes: Names): 
       byRole.set(group.role, (byRole.get(group.role) ?? 0) + 1);
       if (!group.hasLeader) withoutLeader += 1;
       for (const { node: id, commitLag } of group.followers) {
-        const node = nodes.known(id);
+        const node = nodes.labelOf(id);
         const of = byNode.get(node) ?? { worst: 0, lagging: 0 };
         of.worst = Math.max(of.worst, commitLag ?? 0);
         // A follower that has not reported its position counts as lagging.
@@ -178,7 +175,7 @@ function registerGroups(registry: Registry, facts: ClusterFacts, nodes: Names): 
       for (const name of roles) role.set({ stream, role: name }, name === group.role ? 1 : 0);
       apply.set({ stream }, group.applyLag);
       for (const { node: id, logLag, commitLag } of group.followers) {
-        const node = nodes.known(id);
+        const node = nodes.labelOf(id);
         if (logLag !== undefined) log.set({ stream, node }, logLag);
         if (commitLag !== undefined) commit.set({ stream, node }, commitLag);
       }
@@ -204,7 +201,7 @@ function namedGroups(groups: readonly GroupMetrics[]): GroupMetrics[] {
   return ranked.slice(0, streamSeriesMax).map(({ group }) => group);
 }
 
-function registerCounts(registry: Registry, facts: ClusterFacts, nodes: Names): void {
+function registerCounts(registry: Registry, facts: ClusterFacts, nodes: BoundedNames): void {
   const registers = [registry];
   const scraped = new ScrapedMetrics(registry);
   const counter = (name: string, help: string, value: (counts: ClusterCounts) => number): void => {
@@ -219,7 +216,7 @@ function registerCounts(registry: Registry, facts: ClusterFacts, nodes: Names): 
   const leadersHelp = "Leader changes seen by replicas of this node: one for each group and term";
   counter("tailrace_leader_changes_total", leadersHelp, (counts) => counts.leaders);
   const reelectionsHelp =
-    "Elections that replicas of this node won after a leader was lost: no first leaders, no handovers";
+    "Elections that replicas of this node won after a leader was lost, excluding first elections and transfers";
   counter("tailrace_reelections_total", reelectionsHelp, (counts) => counts.reelections);
   const restartedHelp = "Replicas of this node that lagged too far and restarted from the leader's first checkpoint";
   counter("tailrace_replicas_restarted_total", restartedHelp, (counts) => counts.restarted);
@@ -240,31 +237,31 @@ function registerCounts(registry: Registry, facts: ClusterFacts, nodes: Names): 
       this.reset();
       const { missed } = facts.counts();
       for (const node of facts.nodes().keys()) {
-        if (node !== facts.self) this.inc({ node: nodes.known(node) }, missed.get(node) ?? 0);
+        if (node !== facts.self) this.inc({ node: nodes.labelOf(node) }, missed.get(node) ?? 0);
       }
     },
   });
 }
 
-/** Keeps the first names. All later ones become `other`. */
-class Names {
+/** Bounds the values of a label: the first names are kept, and all later ones become `other`. */
+class BoundedNames {
   readonly #known = new Set<string>();
-  readonly #most: number;
+  readonly #maxCount: number;
 
   constructor(most: number) {
-    this.#most = most;
+    this.#maxCount = most;
   }
 
-  /** Returns the names that it has forgotten. */
+  /** Drops all other names, and returns them. */
   keepOnly(kept: { has(name: string): boolean }): string[] {
     const forgotten = [...this.#known].filter((name) => !kept.has(name));
     for (const name of forgotten) this.#known.delete(name);
     return forgotten;
   }
 
-  known(name: string): string {
+  labelOf(name: string): string {
     if (this.#known.has(name)) return name;
-    if (this.#known.size >= this.#most) return "other";
+    if (this.#known.size >= this.#maxCount) return "other";
     this.#known.add(name);
     return name;
   }

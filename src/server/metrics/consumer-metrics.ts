@@ -1,7 +1,8 @@
 /**
- * The lag of cursors and consumer groups. Only the leader of `_consumers` reports it, so each consumer has one series in a cluster.
+ * The lag of cursors and consumer groups. Only the leader of `_consumers` reports it, so each consumer has one series
+ * in a cluster.
  * - The ends of streams on this node come from memory: no dormant log is loaded.
- * - Those of other streams come from other nodes, a limited number at each scrape. An older answer makes a lag look smaller.
+ * - Those of other streams come from other nodes, a limited number at each scrape. A stale end understates the lag.
  * @module
  */
 import type { Logger } from "pino";
@@ -19,18 +20,20 @@ import { describe } from "../forward/describe.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import { ScrapedMetrics } from "./scraped-metrics.ts";
 
-/** Cursors with series of their own, and as many groups: those with the largest lag. */
+/**
+ * Limit on the cursors with series of their own, and likewise on the groups. Those with the largest lag are reported.
+ */
 export const consumerSeriesMax = 100;
-/** Streams of other nodes whose ends one scrape asks for. */
+/** Limit on the remote streams that one scrape queries. */
 const remoteStreamsMax = 100;
-/** A scrape waits so long for other nodes. Then it reports the last known lags. */
+/** How long a scrape waits for other nodes before it reports the last known lags. */
 const scrapeWaitMaxMs = 1_000;
 
 export interface ConsumerSources {
   readonly cursors: Pick<Cursors, "list">;
   readonly groups: Pick<Groups, "list">;
   readonly local: Pick<LocalStreams, "byId" | "list">;
-  /** The same streams, wherever their logs are. */
+  /** The same streams, including those whose logs are on other nodes. */
   readonly served: Pick<Streams<ServedStream>, "get">;
   readonly clock: Pick<Clock, "after">;
   readonly logger: Logger;
@@ -39,7 +42,7 @@ export interface ConsumerSources {
 export function registerConsumerMetrics(registry: Registry, sources: ConsumerSources): void {
   const scraped = new ScrapedMetrics(registry);
   const lags = new ConsumerLags(sources);
-  const cursorHelp = "Records that a stream has from a cursor on, for the cursors with the largest lag";
+  const cursorHelp = "Records between a cursor and the end of its stream, for the cursors with the largest lag";
   scraped.gauges("tailrace_cursor_lag_records", cursorHelp, ["stream", "cursor"], async () =>
     (await lags.scrape()).cursors.map(({ stream, name, lag }) => [{ stream, cursor: name }, lag]),
   );
@@ -54,9 +57,9 @@ interface Consumer {
   readonly streamId: number;
   readonly stream: string;
   readonly name: string;
-  /** First offset that it has not read, or leased. */
+  /** The first offset that the consumer has not read or leased. */
   readonly offset: number;
-  /** Records below that offset that it has not acknowledged. */
+  /** Unacknowledged records below that offset. */
   readonly open: number;
 }
 
@@ -74,7 +77,7 @@ class ConsumerLags {
   readonly #sources: ConsumerSources;
   #cursors: readonly Consumer[] = [];
   #groups: readonly Consumer[] = [];
-  /** Streams with consumers and without a replica here, by id. The one that was asked for longest ago comes first. */
+  /** Streams with consumers but no replica on this node, by id, least recently queried first. */
   readonly #remote = new Map<number, Ends | undefined>();
   #refreshing: Promise<void> | undefined;
   #scraping: Promise<Lags> | undefined;
@@ -83,7 +86,7 @@ class ConsumerLags {
     this.#sources = sources;
   }
 
-  /** Concurrent callers share one answer. Never rejects: the other metrics matter most when this one can't be had. */
+  /** Concurrent callers share one result. Never rejects, because the other metrics matter most when this one fails. */
   scrape(): Promise<Lags> {
     this.#scraping ??= this.#scrape().finally(() => {
       this.#scraping = undefined;
@@ -165,7 +168,7 @@ class ConsumerLags {
   #failed(error: unknown): void {
     this.#forget();
     if (error instanceof TailraceError || isLeadershipError(error)) return;
-    this.#sources.logger.warn({ err: error }, "The metrics lack the lag of cursors and consumer groups");
+    this.#sources.logger.warn({ err: error }, "Cannot collect the lag metrics of cursors and consumer groups");
   }
 
   #forget(): void {

@@ -7,7 +7,7 @@ import type { Limits } from "../../base/limits.ts";
 import type { LogMetrics } from "../../replica/types.ts";
 import { type Distribution, ScrapedMetrics } from "./scraped-metrics.ts";
 
-/** What the metrics of a data folder are read from. */
+/** The sources of a data folder's metrics. */
 export interface LogSources {
   readonly folder: { readonly metrics: LogMetrics };
   readonly streams: { readonly count: number; readonly storedBytes: number };
@@ -17,7 +17,8 @@ export interface LogSources {
 
 export function registerLogMetrics(registry: Registry, sources: LogSources): void {
   const { streams, limits, syncSeconds } = sources;
-  // Reading them visits each log. The library collects in the order of registration, so the first metric reads them for all.
+  // Reading the metrics visits every log. prom-client collects in order of registration, so the first metric reads them
+  // for all.
   let metrics: LogMetrics | undefined;
   const log = () => metrics ?? sources.folder.metrics;
   const registers = [registry];
@@ -35,7 +36,7 @@ export function registerLogMetrics(registry: Registry, sources: LogSources): voi
       for (const [purpose, count] of Object.entries(purposes)) this.inc({ purpose }, count);
     },
   });
-  scraped.distribution("tailrace_log_sync_seconds", "Time of a sync of the journal or of a segment", syncSeconds);
+  scraped.distribution("tailrace_log_sync_seconds", "Duration of a sync of the journal or of a segment", syncSeconds);
   scraped.counter("tailrace_journal_frames_total", "Frames written to the journal", () => log().frames);
   scraped.counter(
     "tailrace_journal_frame_bytes_total",
@@ -48,7 +49,7 @@ export function registerLogMetrics(registry: Registry, sources: LogSources): voi
     () => log().ringWaits,
   );
   scraped.gauge("tailrace_journal_used_bytes", "Bytes of the journal that are still needed", () => log().ringBytesUsed);
-  scraped.gauge("tailrace_journal_max_bytes", "Size of the journal, bytes", () => log().ringBytesMax);
+  scraped.gauge("tailrace_journal_max_bytes", "Size of the journal in bytes", () => log().ringBytesMax);
   scraped.counter("tailrace_log_flushes_total", "Writes to segments", () => log().flushes);
   scraped.counter("tailrace_log_flush_bytes_total", "Bytes written to segments", () => log().flushBytes);
   scraped.counter(
@@ -70,14 +71,12 @@ export function registerLogMetrics(registry: Registry, sources: LogSources): voi
   scraped.gauge("tailrace_log_waiting_max_bytes", "Limit append_queue_max_bytes", () => limits.appendQueueMaxBytes);
   scraped.gauge(
     "tailrace_log_tail_bytes",
-    "Bytes of batches that are only in the journal yet",
+    "Bytes of batches that are in the journal, but not flushed to segments yet",
     () => log().unflushedBytes,
   );
-  scraped.gauge("tailrace_logs_corrupt", "Logs with corruption that is not repaired", () => log().corruptLogs);
-  scraped.gauge(
-    "tailrace_disk_full",
-    "1 while the disk has no room for appends, or for some of them; otherwise 0",
-    () => Number(log().isFull),
+  scraped.gauge("tailrace_logs_corrupt", "Logs with unrepaired corruption", () => log().corruptLogs);
+  scraped.gauge("tailrace_disk_full", "1 while the disk is too full for some or all appends; otherwise 0", () =>
+    Number(log().isFull),
   );
   const availableHelp = "Bytes that appends may still use on the volume of the data folder";
   scraped.gauge("tailrace_disk_available_bytes", availableHelp, () => log().availableBytes);

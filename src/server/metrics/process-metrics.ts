@@ -6,7 +6,8 @@ import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.
 export function registerDefaultMetrics(registry: Registry): void {
   collectDefaultMetrics({ register: registry });
   if (process.versions["bun"] === undefined) return;
-  // Bun walks all objects for these, which stalls the node for 30 ms or more, and then reports its whole heap as the old space.
+  // Bun walks all objects for these, which stalls the node for 30 ms or more, and then reports its whole heap as the
+  // old space.
   for (const part of ["total", "used", "available"] as const) {
     const name = `nodejs_heap_space_size_${part}_bytes`;
     registry.removeSingleMetric(name);
@@ -29,9 +30,9 @@ export function registerReadinessMetric(registry: Registry, isReady: () => boole
   new ScrapedMetrics(registry).gauge("tailrace_ready", help, () => (isReady() ? 1 : 0));
 }
 
-/** @param count The number of ways in which the node is open to everybody who can reach its ports. */
+/** @param count The number of ways in which the node is open to anyone who can reach its ports. */
 export function registerExposureMetric(registry: Registry, count: () => number): void {
-  const help = "Ways in which this node is open to everybody who can reach its ports: its log names them";
+  const help = "Security exposures of this node to anyone who can reach its ports; its log lists them";
   new ScrapedMetrics(registry).gauge("tailrace_exposures", help, count);
 }
 
@@ -52,7 +53,7 @@ export function registerCertificateMetric(
   });
 }
 
-/** @param status Of the key set of --jwt-keys. */
+/** @param status The status of the key set of --jwt-keys. */
 export function registerKeySetMetrics(
   registry: Registry,
   status: () => { readonly failures: number; readonly failure: string | undefined },
@@ -64,13 +65,12 @@ export function registerKeySetMetrics(
   scraped.gauge("tailrace_jwt_key_set_failing", failingHelp, () => Number(status().failure !== undefined));
 }
 
-/** @param dropped The number of entries that the stream `_audit` lacks. */
+/** @param dropped The number of entries that were not stored in the stream `_audit`. */
 export function registerAuditMetric(registry: Registry, dropped: () => number): void {
   const help = "Audit entries that are only in the node's log, because the stream _audit could not be written";
   new ScrapedMetrics(registry).counter("tailrace_audit_entries_dropped_total", help, dropped);
 }
 
-/** Registers metrics of the process itself. */
 export function registerProcessMetrics(registry: Registry, lostLogLines: () => number): void {
   const help = "Lines of the node's own log that could not be written: nobody reads its output, or the disk is full";
   new ScrapedMetrics(registry).counter("tailrace_lost_log_lines_total", help, lostLogLines);
@@ -80,9 +80,9 @@ export function registerProcessMetrics(registry: Registry, lostLogLines: () => n
 const delaySampleMs = 50;
 
 /**
- * Registers what the library's metrics of the process lack. Its own event loop lag starts anew at each scrape, so two scrapers take
- * each other's samples, and each runtime measures it in its own way.
- * @returns Ends the measuring.
+ * Registers the process metrics that prom-client lacks. Its own event loop lag resets at each scrape, so two scrapers
+ * steal each other's samples, and each runtime measures it differently.
+ * @returns A function that stops sampling.
  */
 export function registerRuntimeMetrics(registry: Registry, clock: Clock, memoryLimitBytes: () => number): () => void {
   const scraped = new ScrapedMetrics(registry);

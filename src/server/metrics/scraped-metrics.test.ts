@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Histogram, Registry } from "prom-client";
 import { Distribution, ScrapedMetrics } from "./scraped-metrics.ts";
 
-test("a scraped histogram reads like one of the library", async () => {
+test("a scraped histogram has the same output as prom-client's", async () => {
   const [name, help, buckets] = ["call_seconds", "Time of a call", [0.0005, 0.25, 1, 30]] as const;
   const [scraped, library] = [new Registry(), new Registry()];
   const distributions = new Map<string, Distribution>();

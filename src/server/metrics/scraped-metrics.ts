@@ -1,6 +1,6 @@
 import { Counter, Gauge, type Histogram, type Registry } from "prom-client";
 
-/** Bounds of all histograms of time, in seconds. */
+/** Bucket bounds of all duration histograms, in seconds. */
 export const secondsBuckets: readonly number[] = [
   0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30,
 ];
@@ -8,19 +8,19 @@ export const secondsBuckets: readonly number[] = [
 /** The labels of a series, and its value. */
 export type Series<Label extends string> = readonly [labels: Record<Label, string>, value: number];
 
-/** Registers metrics whose values are read at each scrape, so that counting costs nothing but the number itself. */
+/** Registers metrics that are read at each scrape, so that the hot path only updates a plain number. */
 export class ScrapedMetrics {
-  readonly #registers: Registry[];
+  readonly #registry: Registry;
 
   constructor(registry: Registry) {
-    this.#registers = [registry];
+    this.#registry = registry;
   }
 
   counter(name: string, help: string, value: () => number): void {
     new Counter({
       name,
       help,
-      registers: this.#registers,
+      registers: [this.#registry],
       collect() {
         this.reset();
         this.inc(value());
@@ -32,7 +32,7 @@ export class ScrapedMetrics {
     new Gauge({
       name,
       help,
-      registers: this.#registers,
+      registers: [this.#registry],
       collect() {
         this.set(value());
       },
@@ -50,7 +50,7 @@ export class ScrapedMetrics {
       name,
       help,
       labelNames,
-      registers: this.#registers,
+      registers: [this.#registry],
       async collect() {
         const all = await series();
         this.reset();
@@ -74,13 +74,14 @@ export class ScrapedMetrics {
   #histogram(name: string, help: string, labelNames: string[], samples: () => ReturnType<typeof samplesOf>): void {
     const about = { name, help, type: "histogram", aggregator: "sum" };
     const get = async () => ({ ...about, values: samples() });
-    // The library's histogram can't take counts. Of this one, the registry only calls `get`.
+    // prom-client's histogram can't be given bucket counts. This stand-in suffices, because the registry only calls
+    // `get`.
     const histogram = { ...about, labelNames, get } as unknown as Histogram;
-    for (const registry of this.#registers) registry.registerMetric(histogram);
+    this.#registry.registerMetric(histogram);
   }
 }
 
-/** Counts values by size: one count for those up to each bound, and one for larger ones. */
+/** The buckets of a histogram: one for each upper bound, and one for larger values. */
 export class Distribution {
   readonly bounds: readonly number[];
   readonly counts: number[];

@@ -1,8 +1,8 @@
 /**
  * Appends by plain HTTP: `POST` and `PUT /v1/streams/NAME/records`. docs/ingest.md is the reference.
  *
- * The body is the value of one record, whatever its content type, unless it is split into lines or the elements of an array.
- * Such a body may have any size, and is stored while it arrives (`body-batches.ts`, `body-upload.ts`).
+ * The body is the value of one record, whatever its content type, unless it is split into lines or the elements of an
+ * array. Such a body may have any size, and is stored while it arrives (`body-batches.ts`, `body-upload.ts`).
  * @module
  */
 import { fromBinary, type JsonObject, toJson } from "@bufbuild/protobuf";
@@ -15,7 +15,7 @@ import type { ApiEnv } from "../api/app.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { append } from "../handlers/append.ts";
-import { encodingHeader, encodingsIn, unpackChunks } from "../rpc/compression.ts";
+import { decompressChunks, encodingHeader, encodingsIn } from "../rpc/compression.ts";
 import { RequestBody } from "../rpc/request-body.ts";
 import { type BodyFormat, bodyBatches, type Pace, wholePayload } from "./body-batches.ts";
 import type { SplitFormat } from "./body-splitters.ts";
@@ -36,7 +36,8 @@ export async function appendBody(c: Context<ApiEnv>, api: ApiContext, call: Call
   const fields = RecordFields.of({ keyField: pathOf(query, "key_field"), timeField: pathOf(query, "time_field") });
   const options = { ...conditionsIn(query), field: "body" };
   const target = { stream, ...idOf(query), isRefusedElsewhere: routingOf(query) === Routing.REFUSE, options };
-  // A sequence number names one batch. If a body used several, its client's next request would be dropped as a duplicate.
+  // A producer's body is never split into batches. A sequence number names one batch, so if a body used several, the
+  // client's next request would be dropped as a duplicate.
   if (split !== undefined && options.producer === undefined) {
     const upload = await appendStreamed(c, api, call, target, { split, fields }, paceOf(c, api, query));
     const { receipt, recordCount, batchCount } = upload;
@@ -56,7 +57,8 @@ function splitOf(c: Context<ApiEnv>, query: Map<string, string>): SplitFormat | 
   if (split !== undefined && split !== "lines" && split !== "array") {
     throw invalidField("split", `${JSON.stringify(split.slice(0, 40))} is not a known value`, "Use lines or array");
   }
-  // The default type of libcurl, and so of syslog-ng. Without `split` it is likely from `curl -d`, which drops line breaks.
+  // The default type of libcurl, and so of syslog-ng. Without `split` it is likely from `curl -d`, which drops line
+  // breaks.
   const isForm = type === "application/x-www-form-urlencoded" && split === undefined;
   if (isForm || type.startsWith("multipart/")) {
     const todo =
@@ -74,7 +76,10 @@ function pathOf(query: Map<string, string>, name: string): string | undefined {
   return path;
 }
 
-/** A plain POST of NDJSON that fits into a batch is atomic even if it is chunked and slow, so a live body has to identify itself. */
+/**
+ * A plain POST of NDJSON that fits into a batch is atomic even if it is chunked and slow. So a client must opt in to a
+ * live upload, with PUT or `split=lines`.
+ */
 function paceOf(c: Context<ApiEnv>, api: ApiContext, query: Map<string, string>): Pace {
   if (Number(c.req.header("content-length")) <= api.limits.requestMaxBytes) return "sized";
   return c.req.method === "PUT" || query.get("split") === "lines" ? "live" : "patient";
@@ -95,7 +100,10 @@ async function appendStreamed(
     framing: "none",
     explain: (reason) => reason,
   });
-  const chunks = unpackChunks(received, encodings, { maxBytes: api.limits.requestMaxBytes, memory: api.bodyMemory });
+  const chunks = decompressChunks(received, encodings, {
+    maxBytes: api.limits.requestMaxBytes,
+    memory: api.bodyMemory,
+  });
   const upload = new BodyUpload(api, call, target);
   try {
     for await (const batch of bodyBatches(api, chunks, format, pace)) await upload.append(batch);

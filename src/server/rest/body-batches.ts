@@ -1,7 +1,7 @@
 /**
  * Turns a request body of any size into batches, in bounded memory.
- * - A batch is cut only when the next record doesn't fit, or when its records have waited too long. So a body that fits into one
- *   batch and arrives in time is one batch, which is yielded after the whole body was found valid.
+ * - A batch is cut only when the next record doesn't fit, or when its records have waited too long. So a body that fits
+ *   into one batch and arrives in time is one batch, which is yielded after the whole body was found valid.
  * - The body is not read while the consumer works on a batch, which slows down the client.
  * @module
  */
@@ -11,9 +11,12 @@ import { type ApiContext, openStreams } from "../api/context.ts";
 import { tooSlow } from "../rpc/message-body.ts";
 import { type OnValue, type SplitFormat, splitterFor } from "./body-splitters.ts";
 
-/** How long the records of a live body wait for more. */
+/** How long the records of a live body wait for more before their batch is cut. */
 const lingerMs = 100;
-/** A body may pause for any time within a line up to this size: a program that buffers its log writes parts of lines. */
+/**
+ * A body may pause indefinitely within a line up to this size, because programs that buffer their logs write partial
+ * lines.
+ */
 const idlePartialMaxBytes = 16 << 10;
 const writerStartBytes = 4 << 10;
 
@@ -31,10 +34,10 @@ export interface BodyFormat {
 }
 
 /**
- * What happens to records whose batch is not full while the body is slow.
- * - `sized`: they wait for the rest of the body. After `body_timeout_ms` the request fails.
- * - `patient`: the first batch is cut after `body_timeout_ms`, and then the body is `live`.
- * - `live`: they are a batch after `lingerMs`.
+ * When a partly filled batch is cut while the body arrives slowly.
+ * - `sized`: never. The request fails after `body_timeout_ms`.
+ * - `patient`: the first batch after `body_timeout_ms`; from then on the body is `live`.
+ * - `live`: after `lingerMs`.
  */
 export type Pace = "sized" | "patient" | "live";
 
@@ -66,11 +69,11 @@ export async function* bodyBatches(
   let heldBytes = 0;
   const reserve = () => {
     const bytes = batcher.bytes + splitter.partialBytes;
-    if (bytes > heldBytes) bodyMemory.take(bytes - heldBytes);
-    else bodyMemory.giveBack(heldBytes - bytes);
+    if (bytes > heldBytes) bodyMemory.reserve(bytes - heldBytes);
+    else bodyMemory.release(heldBytes - bytes);
     heldBytes = bytes;
   };
-  /** When the request fails unless a batch is cut before. */
+  /** When the request times out, unless a batch is cut first. */
   let timeoutAtMs = never;
   let next = chunks.next();
   try {
@@ -100,7 +103,7 @@ export async function* bodyBatches(
     yield* batcher.takeAll();
     throw error;
   } finally {
-    bodyMemory.giveBack(heldBytes);
+    bodyMemory.release(heldBytes);
   }
 }
 
@@ -108,7 +111,7 @@ const never = Number.POSITIVE_INFINITY;
 
 /**
  * Resolves with the outcome of `work`, or with undefined at `endMs`.
- * @throws {TailraceError} `not_ready`: the node stops, and can't wait for a body that may never end.
+ * @throws {TailraceError} `not_ready`: the node is stopping, and can't wait for a body that may never end.
  */
 async function before<T>(endMs: number, work: Promise<T>, api: ApiContext): Promise<T | undefined> {
   const stops: (() => void)[] = [];
@@ -127,7 +130,7 @@ async function before<T>(endMs: number, work: Promise<T>, api: ApiContext): Prom
   }
 }
 
-/** Gathers values in batches that are within the node's limits. */
+/** Collects values into batches within the node's limits. */
 class Batcher {
   /** When the open batch got its first record. */
   firstRecordAtMs = never;

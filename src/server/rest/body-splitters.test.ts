@@ -15,7 +15,7 @@ function split(format: SplitFormat, body: Uint8Array, chunkBytes: number): strin
 
 const chunkBytes = fc.integer({ min: 1, max: 40 });
 
-test("lines don't depend on where chunks end", () => {
+test("lines don't depend on chunk boundaries", () => {
   fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom("\n", "\r", "é", "\0") }), chunkBytes, (text, size) => {
       const lines = text === "" ? [] : text.replace(/\n$/, "").split("\n");
@@ -26,7 +26,7 @@ test("lines don't depend on where chunks end", () => {
   );
 });
 
-test("elements keep their bytes, wherever chunks end", () => {
+test("elements keep their bytes, regardless of chunk boundaries", () => {
   fc.assert(
     fc.property(fc.array(fc.jsonValue()), fc.nat(2), chunkBytes, (values, indent, size) => {
       const elements = values.map((value) => JSON.stringify(value, null, indent));

@@ -1,6 +1,6 @@
 /**
- * Finds the values of records in a request body, chunk by chunk: its lines, or the elements of its JSON array. The result doesn't
- * depend on where chunks end.
+ * Splits a request body into record values, chunk by chunk: its lines, or the elements of its JSON array. The result
+ * doesn't depend on chunk boundaries.
  * @module
  */
 import { joinBytes } from "../../base/bytes.ts";
@@ -8,11 +8,14 @@ import { invalidField, limitPassed, type TailraceError } from "../../base/errors
 import * as json from "../../base/json-field.ts";
 import { wideEncoding } from "../../base/text-file.ts";
 
-/** `lines` keeps every byte but the newlines. `ndjson` skips empty lines, and drops a carriage return at the end of a line. */
+/**
+ * `lines` keeps every byte but the newlines. `ndjson` skips empty lines, and drops a carriage return at the end of a
+ * line.
+ */
 export type SplitFormat = "lines" | "ndjson" | "array";
 
 /**
- * Gets the value `bytes[start, end)`, which is valid during the call.
+ * Receives the value `bytes[start, end)`, which is valid only during the call.
  * @param bodyBytes Length of the body up to the value's end, with its delimiter.
  */
 export type OnValue = (bytes: Uint8Array, start: number, end: number, bodyBytes: number) => void;
@@ -20,9 +23,9 @@ export type OnValue = (bytes: Uint8Array, start: number, end: number, bodyBytes:
 /** Both methods throw a `TailraceError` as soon as the body is known to be invalid. */
 export interface Splitter {
   add(chunk: Uint8Array): void;
-  /** The body is complete. */
+  /** Call once the body is complete. */
   finish(): void;
-  /** Size of the value whose end has not arrived. */
+  /** Size of the incomplete last value. */
   readonly partialBytes: number;
 }
 
@@ -70,7 +73,7 @@ class LineSplitter implements Splitter {
     if (this.#partial.length > 0) this.#partial.complete(noBytes, 0, 0, this.#position, this.#onLine);
   }
 
-  /** Lines of UTF-16 and UTF-32 text don't end with one byte. */
+  /** Rejects UTF-16 and UTF-32, whose line breaks are longer than one byte. */
   #checkEncoding(chunk: Uint8Array): void {
     const head = this.#head.length === 0 ? chunk : joinBytes([this.#head, chunk]);
     const encoding = wideEncoding(head);
@@ -121,7 +124,7 @@ class ArraySplitter implements Splitter {
   /** Returns false if an element begins with the byte. */
   #takePunctuation(byte: number | undefined, position: number): boolean {
     if (json.isJsonSpace(byte)) return true;
-    if (this.#state === "after array") throw notArray(`there is more after its closing ], at byte ${position}`);
+    if (this.#state === "after array") throw notArray(`there is data after its closing ], at byte ${position}`);
     if (this.#state === "before array") {
       if (byte === json.openBracket) this.#state = "after bracket";
       else if (byte !== json.byteOrderMark[position]) throw notArray("it doesn't begin with [");
@@ -171,7 +174,7 @@ class PartialValue {
   readonly #noun: string;
   readonly #maxBytes: number;
   #bytes: Uint8Array = noBytes;
-  /** Of the value in the body, from 1. */
+  /** The position of the value in the body, counted from 1. */
   #number = 1;
 
   constructor(noun: string, maxBytes: number) {

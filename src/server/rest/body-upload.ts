@@ -1,8 +1,9 @@
 /**
- * Appends the batches of one request body, one after the other, and knows at each moment which part of the body is stored.
- * - All batches go to the stream that got the first one, even if another stream has its name by then.
- * - With an expected offset, each batch must follow the one before it.
- * - A stream may have a lower `batch_max_bytes` than the node. Its rejection says so, and batches are divided from then on.
+ * Appends the batches of one request body in sequence, and tracks which part of the body is stored.
+ * - All batches go to the stream that got the first one, even if it is deleted and recreated meanwhile.
+ * - With an expected offset, each batch must directly follow the previous one.
+ * - A stream may have a lower `batch_max_bytes` than the node. Its rejection reports that limit, and batches are split
+ *   to fit from then on.
  * @module
  */
 import { clone, create, fromBinary } from "@bufbuild/protobuf";
@@ -18,7 +19,7 @@ import { append } from "../handlers/append.ts";
 import type { AppendCommand } from "../handlers/requests.ts";
 import type { BodyBatch } from "./body-batches.ts";
 
-/** Where a body goes, and under which conditions. */
+/** The stream and the conditions of an upload. */
 export type UploadTarget = Omit<AppendCommand, "payload">;
 
 export class BodyUpload {
@@ -62,7 +63,7 @@ export class BodyUpload {
     const { receipt, recordCount } = this;
     if (receipt === undefined && this.#uncertain === undefined) return failure;
     const detail = clone(ErrorDetailSchema, present(detailOf(failure), "a mapped error has a detail"));
-    // A client that knows only this field must not conclude that it can send the body again.
+    // A client that reads only this field must not conclude that it can resend the body.
     detail.fate = Fate.UNKNOWN;
     if (receipt === undefined && this.#uncertain?.isLast) return withDetail(failure.code, failure.rawMessage, detail);
     const uncertainCount = this.#uncertain?.bodyEnds.length ?? 0;
@@ -77,7 +78,7 @@ export class BodyUpload {
     return withDetail(failure.code, `${failure.rawMessage}. ${stored}. ${rest}`, detail);
   }
 
-  /** A limit that passes with time slows down a body of several batches: its client could not simply send it again. */
+  /** Waits out temporary limits if the body has several batches, because its client could not simply resend it. */
   async #appendThrottled(batch: BodyBatch): Promise<Uint8Array> {
     const api = this.#api;
     const call = this.#call;
@@ -86,7 +87,7 @@ export class BodyUpload {
     const endMs = api.clock.monotonicMs() + api.bodyTimeoutMs;
     for (;;) {
       api.openCalls.requireCaller(call);
-      // A body may have any number of batches. Each gets a span of its own, within the limit of AppendStream.
+      // A body may have any number of batches. Each gets a span of its own, up to the same limit as in AppendStream.
       const span = isOnly ? undefined : whole?.nextAppend();
       if (!isOnly) call.span = span;
       let failure: unknown;

@@ -1,9 +1,10 @@
 /**
- * Ids of Server-Sent Events. A browser sends the last one back when it reconnects, so an id holds the reader's position in
- * each stream of the request, separated by commas:
- * - `41@7`: the reader has the records up to offset 41 of the stream with id 7. Before the first record, the offset is -1.
+ * Ids of Server-Sent Events. A browser sends the last one back when it reconnects, so an id holds the reader's position
+ * in each stream of the request, separated by commas:
+ * - `41@7`: the reader has the records up to offset 41 of the stream with id 7. Before the first record, the offset is
+ *   -1.
  * - `41`: the same, in whichever stream has the name.
- * - `end`: nothing more will come of this stream. Alone, it stands for all streams.
+ * - `end`: this stream has ended. As the whole id, it applies to all streams.
  * @module
  */
 import { invalidField } from "../../base/errors.ts";

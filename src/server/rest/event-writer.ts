@@ -12,22 +12,25 @@ import { recordMembers, type ValueForm } from "./record-json.ts";
 /** A stream of the request, and the reader's position in it. */
 export interface EventStream {
   readonly name: string;
-  /** Earlier batches are left out: a tail from a time in the future begins at the end of the stream. */
+  /** Earlier batches are skipped. Needed because a tail from a future time begins at the current end of the stream. */
   readonly notBeforeMicros: number;
   position: ReaderPosition;
 }
 
-/** Events are passed on when they have this many characters: with their ids, those of one batch can have 20 MB. */
+/** Events are flushed at this many characters: with their ids, the events of one batch can reach 20 MB. */
 const chunkLength = 64 << 10;
 
 export class EventWriter {
   readonly #all: readonly EventStream[];
-  /** Streams by their number in the tail, which lacks those that had ended before. */
+  /** Streams by their index in the tail, which omits those that had already ended. */
   readonly #followed: readonly EventStream[];
   readonly #values: ValueForm;
   #lastId: string | undefined;
 
-  /** @param first The first frame of each stream. Every id names all streams, so these must be known before the first event. */
+  /**
+   * @param first The first frame of each stream. Every id names all streams, so these must be known before the first
+   * event.
+   */
   constructor(streams: readonly EventStream[], first: readonly TailFrame[], values: ValueForm) {
     this.#all = streams;
     this.#followed = streams.filter(({ position }) => position !== "end");
@@ -37,7 +40,8 @@ export class EventWriter {
 
   /** The events of a frame, in chunks. */
   write(frame: TailFrame): Iterable<string> {
-    if (frame.kind === "end_all") return [this.event("reconnect", { message: "The node stops", url: frame.retryUrl })];
+    if (frame.kind === "end_all")
+      return [this.event("reconnect", { message: "The node is stopping", url: frame.retryUrl })];
     const followed = this.#stream(frame);
     const stream = followed.name;
     switch (frame.kind) {
@@ -63,7 +67,7 @@ export class EventWriter {
         followed.position = "end";
         const data = { stream, nextOffset: String(frame.nextOffset) };
         if (frame.reason === "reached_end") return [this.event("end", data)];
-        const message = `Stream "${stream}" was deleted. A new one of this name would be another stream`;
+        const message = `Stream "${stream}" was deleted. A new stream with this name is not followed`;
         return [this.event("deleted", { ...data, message })];
       }
       default:
@@ -71,7 +75,7 @@ export class EventWriter {
     }
   }
 
-  /** An event that is no record. It has an id only if that has changed: browsers keep the last one. */
+  /** An event other than a record. It carries an id only if the id has changed, because browsers keep the last one. */
   event(type: string, data: object): string {
     const id = idOfAll(this.#all);
     const idLine = id === this.#lastId ? "" : `id: ${id}\n`;

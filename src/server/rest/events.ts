@@ -1,7 +1,7 @@
 /**
- * Follows streams by Server-Sent Events.
- * A browser's EventSource reconnects whenever an answer ends, gives up at any other status than 200, and shows its page
- * neither the status nor the body. So errors that may pass are answered with 200, and a final error is an event.
+ * Follows streams by Server-Sent Events. A browser's EventSource reconnects whenever a response ends, gives up on any
+ * status but 200, and exposes neither the status nor the body to its page. So temporary errors are sent with status
+ * 200, and a permanent error is sent as an event.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -24,10 +24,10 @@ import { problemOf } from "./problems.ts";
 import { isFollowing, optional, startOf, valueFormOf } from "./query.ts";
 import { bigintOf, isHead, numberOf, queryOf, streamOf } from "./request.ts";
 
-/** An answer that goes on after its headers. */
+/** A response whose body continues to stream. */
 export interface LiveAnswer {
   readonly response: Response;
-  /** Resolves at the end of the answer, with its error if it has one. */
+  /** Resolves at the end of the response, with its error if it has one. */
   readonly ended: Promise<ConnectError | undefined>;
 }
 
@@ -81,7 +81,7 @@ export async function followSeveral(c: Context<ApiEnv>, api: ApiContext, call: C
   return await follow(c, api, call, tailQuery(request, api.limits), query);
 }
 
-/** The answer to an EventSource whose request fails. Undefined if it should get the error's own status. */
+/** The response to a failed EventSource request. Undefined if the error should be sent with its own status. */
 export function eventRejection(c: Context<ApiEnv>, failure: ConnectError): Response | undefined {
   if (c.req.method !== "GET" || isHead(c) || acceptedFormat(c) !== "events") return undefined;
   if (isTemporary(failure)) {
@@ -90,7 +90,7 @@ export function eventRejection(c: Context<ApiEnv>, failure: ConnectError): Respo
     return new Response(`retry: ${waitMs}\n: ${JSON.stringify(problemOf(failure))}\n`, { headers });
   }
   const isReconnect = c.req.header("last-event-id") !== undefined;
-  return isReconnect && !isAboutCaller(failure) ? new Response(finalFailure(failure), { headers }) : undefined;
+  return isReconnect && !isAuthError(failure) ? new Response(finalFailure(failure), { headers }) : undefined;
 }
 
 async function follow(
@@ -129,7 +129,7 @@ async function follow(
     }
   }
   const { body, ended } = bodyOf(events(), call);
-  // The generator of the events may never have begun.
+  // Closed here, because the event generator may never have started.
   const closed = ended.then(() => frames.return(undefined));
   return {
     response: new Response(body, { headers }),
@@ -137,7 +137,7 @@ async function follow(
   };
 }
 
-/** Where a stream is followed from, with or without a position from the last event. Undefined if it has ended. */
+/** Where to follow a stream from, given its position in the last event, if any. Undefined if the stream has ended. */
 function continued(asked: TailedStream, position: ReaderPosition | undefined): TailedStream | undefined {
   if (position === "end") return undefined;
   const start = position === undefined ? asked.start : ({ at: "offset", offset: position.nextOffset } as const);
@@ -149,7 +149,10 @@ function continued(asked: TailedStream, position: ReaderPosition | undefined): T
   return { ...asked, start, skipsGaps: true, ifMissing: hasSeen ? "fail" : "wait" };
 }
 
-/** A body that takes the next chunk when the client has read the last. `ended`: it is complete, or the client is gone. */
+/**
+ * A body that pulls the next chunk once the client has read the last. `ended` resolves when it is complete or the
+ * client disconnects.
+ */
 function bodyOf(
   chunks: AsyncGenerator<string>,
   call: Call,
@@ -176,8 +179,8 @@ function bodyOf(
 
 function failureEvent(failure: ConnectError, writer: EventWriter): string {
   if (isTemporary(failure)) return writer.event("reconnect", { message: failure.rawMessage, url: "" });
-  // The browser may have a new cookie when it reconnects. If not, the status ends its tries.
-  return isAboutCaller(failure) ? writer.event("failure", problemOf(failure)) : finalFailure(failure);
+  // The browser may have a new cookie when it reconnects. If not, the error status stops its retries.
+  return isAuthError(failure) ? writer.event("failure", problemOf(failure)) : finalFailure(failure);
 }
 
 /** The browser reconnects once more, with an id that gets status 204. */
@@ -191,6 +194,6 @@ function isTemporary(failure: ConnectError): boolean {
   return temporaryCodes.includes(failure.code) || detailOf(failure)?.retryAfterMs !== undefined;
 }
 
-function isAboutCaller({ code }: ConnectError): boolean {
+function isAuthError({ code }: ConnectError): boolean {
   return code === Code.Unauthenticated || code === Code.PermissionDenied;
 }

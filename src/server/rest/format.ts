@@ -23,7 +23,7 @@ const formatsByType: ReadonlyMap<string, Format> = new Map([
   [eventsType, "events"],
 ]);
 
-/** The parameter `format`, or else the format that the header `accept` prefers. JSON if that names none of ours. */
+/** The parameter `format`, or else the format that the header `accept` prefers. Defaults to JSON. */
 export function formatOf(c: Context<ApiEnv>, query: Map<string, string>): Format {
   if (query.has("format"))
     return oneOf(query, "format", { json: "json", ndjson: "ndjson", text: "text", bytes: "bytes" });
@@ -35,7 +35,7 @@ export function acceptedFormat(c: Context<ApiEnv>): Format {
   return format;
 }
 
-/** What a header such as `accept` names, in lower case, in the order of the client's preference. */
+/** The values of a header such as `accept`, in lower case and in the client's order of preference. */
 export function acceptedIn(header = ""): readonly string[] {
   const named = header.split(",").map((range) => {
     const [name = "", ...parameters] = range.split(";").map((part) => part.trim().toLowerCase());

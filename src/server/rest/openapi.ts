@@ -1,5 +1,5 @@
 /**
- * The OpenAPI document of the REST interface. Tests compare it with the routes, their parameters and real answers.
+ * The OpenAPI document of the REST interface. Tests compare it with the routes, their parameters and real responses.
  * @module
  */
 
@@ -15,16 +15,16 @@ const oneOf = (...words: string[]): Schema => ({ type: "string", enum: words });
 const parameters = {
   from: [text, "An offset, earliest (default), latest, -N for N records before the end, or a time of RFC 3339"],
   end: [digits, "Stop before this offset"],
-  max_records: [count, "Most records in the answer"],
-  max_bytes: [count, "Soft limit for the stored bytes in the answer; 1 MiB by default"],
+  max_records: [count, "Maximum number of records in the response"],
+  max_bytes: [count, "Soft limit for the stored bytes in the response; 1 MiB by default"],
   wait_ms: [count, "Long polling: wait up to this time for a record"],
   stream_id: [digits, "Only if the stream still has this id"],
-  consistency: [oneOf("local", "linearizable"), "How fresh the answer must be, in a cluster"],
+  consistency: [oneOf("local", "linearizable"), "How fresh the response must be, in a cluster"],
   at_least_offset: [digits, "First wait, up to wait_ms, until the node has the records below this offset"],
-  format: [oneOf("json", "ndjson", "text", "bytes"), "The format of the answer, instead of the header Accept"],
-  values: [oneOf("text", "json", "base64"), "How JSON shows values. With it, JSON is a list of records"],
+  format: [oneOf("json", "ndjson", "text", "bytes"), "The format of the response; overrides the Accept header"],
+  values: [oneOf("text", "json", "base64"), "How values are encoded in JSON. If set, JSON is a list of records"],
   follow: [{ type: "boolean" }, "Send Server-Sent Events"],
-  heartbeat_ms: [count, "Events: the longest silence, 100 to 5000"],
+  heartbeat_ms: [count, "Events: the heartbeat interval, 100 to 5000"],
   last_event_id: [text, "Events: continue after this event, unless the header Last-Event-ID names another"],
   stream: [{ type: "array", items: text }, "The streams to follow"],
   split: [oneOf("lines", "array"), "Store a record for each line, or for each element of a JSON array"],
@@ -38,10 +38,10 @@ const parameters = {
   expected_offset: [digits, "Append only at this offset"],
   expected_version: [digits, "Change only if the settings have this version"],
   before: [digits, "The first offset to keep"],
-  prefix: [text, "Only names that begin so"],
-  page_size: [count, "Most streams in the page: 100 by default, at most 1000"],
+  prefix: [text, "Only names with this prefix"],
+  page_size: [count, "Maximum number of streams in the page: 100 by default, at most 1000"],
   page_token: [text, "nextPageToken of the previous page"],
-  names_max: [count, "Most names of streams in each list of the answer"],
+  names_max: [count, "Maximum number of stream names in each list of the response"],
 } satisfies Record<string, readonly [Schema, string]>;
 
 type Parameter = keyof typeof parameters;
@@ -139,7 +139,7 @@ const read: Operation = {
     ...(["from", "end", "max_records", "max_bytes", "wait_ms", "stream_id", "consistency", "at_least_offset"] as const),
     ...(["format", "values", "follow", "heartbeat_ms", "last_event_id"] as const),
   ],
-  headers: { "If-None-Match": "The ETag of an earlier answer", ...lastEventId },
+  headers: { "If-None-Match": "The ETag of an earlier response", ...lastEventId },
   responses: {
     200: answer(
       "The records",
@@ -180,7 +180,7 @@ const paths = {
     post: operation("appendRecords", append),
     put: operation("uploadRecords", {
       ...append,
-      summary: "As POST, for curl -T. Without a type, each line is a record",
+      summary: "Like POST, for curl -T. Without a type, each line is a record",
     }),
     get: operation("readRecords", read),
     delete: operation("trimStream", {
@@ -247,12 +247,12 @@ const paths = {
       responses: { 204: { description: "The cookie is set" } },
     }),
     delete: operation("endSession", {
-      summary: "Remove this cookie",
+      summary: "Remove the session cookie",
       responses: { 204: { description: "The cookie is removed" } },
     }),
   },
   "/": page("getExamples", "Examples to try", "text/plain"),
-  "/healthz": page("getLiveness", "The process lives", "text/plain"),
+  "/healthz": page("getLiveness", "The process is alive", "text/plain"),
   "/readyz": page("getReadiness", "The node is ready for clients", "application/json", {
     503: answer("The node is not ready", { "application/json": { type: "object" } }),
   }),
@@ -261,7 +261,7 @@ const paths = {
   "/openapi.json": page("getOpenApi", "This document", "application/json"),
 };
 
-/** Everybody may get it, so it names the version of the interface, not that of the node. */
+/** The document is public, so it states the version of the interface, not that of the node. */
 export const openApiDocument: Schema = {
   openapi: "3.1.0",
   info: {
@@ -270,7 +270,7 @@ export const openApiDocument: Schema = {
     description: "A durable, replicated log. Offsets and ids are strings of digits.",
     license: { name: "Apache-2.0", identifier: "Apache-2.0" },
   },
-  // Relative to this document, so that it holds behind a proxy and below a prefix.
+  // Relative to this document, so that it works behind a proxy and below a prefix.
   servers: [{ url: "." }],
   security: [{}, { token: [] }, { certificate: [] }],
   paths,

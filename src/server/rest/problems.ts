@@ -9,7 +9,7 @@ import { detailOf, reasonOf, withDetail } from "../api/errors.ts";
 import { acceptedEncodings, isUnsupportedEncoding } from "../rpc/compression.ts";
 import { bodyTimeoutName } from "../rpc/message-body.ts";
 
-/** Query parameters, by the names that the fields of requests have in errors. */
+/** Maps the request fields that errors name to their query parameters. */
 const parameters: ReadonlyMap<string, string> = new Map([
   ["end_offset", "end"],
   ["log_start", "before"],
@@ -30,7 +30,7 @@ export interface Problem {
 
 export const problemType = "application/problem+json";
 
-/** @param status Left out: the status for the error's code and detail. */
+/** @param status By default, derived from the error's code and detail. */
 export function problemOf(error: ConnectError, status = statusOf(error.code, detailOf(error))): Problem {
   const detail = detailOf(error);
   const code = codeToString(error.code);
@@ -59,7 +59,7 @@ export function restError(error: ConnectError, status?: number): Response {
   return new Response(JSON.stringify(problem), { status: problem.status, headers });
 }
 
-/** The answer to a method that a path doesn't have. */
+/** The response for a method that a path doesn't support. */
 export function unsupportedMethod(
   { method, path }: { readonly method: string; readonly path: string },
   methods: readonly string[],
@@ -75,17 +75,24 @@ export function unsupportedMethod(
   return response;
 }
 
-/** Limits that the same request exceeds each time, with their HTTP status. */
+/** Limits that a retry of the same request would exceed again, with their HTTP status. */
 const requestLimits: Readonly<Partial<Record<keyof Limits, number>>> = {
-  ...{ requestMaxBytes: 413, batchMaxBytes: 413, batchMaxRecords: 413, recordMaxBytes: 413, recordMaxHeaders: 413 },
-  ...{ readMaxBytes: 400, readMaxWaitMs: 400, tailMaxStreams: 400, tailHeartbeatMs: 400 },
+  requestMaxBytes: 413,
+  batchMaxBytes: 413,
+  batchMaxRecords: 413,
+  recordMaxBytes: 413,
+  recordMaxHeaders: 413,
+  readMaxBytes: 400,
+  readMaxWaitMs: 400,
+  tailMaxStreams: 400,
+  tailHeartbeatMs: 400,
 };
 const statusByLimit = new Map([
   ...Object.entries(requestLimits).map(([limit, status]) => [limitName(limit as keyof Limits), status] as const),
   [bodyTimeoutName, 408],
 ]);
 
-/** Clients repeat a request after status 429, forever if it can't succeed. */
+/** Uses status 429 only for temporary limits, because clients retry it, forever if the request can't succeed. */
 function statusOf(code: Code, detail: ErrorDetail | undefined): number {
   if (detail !== undefined && isUnsupportedEncoding(detail)) return 415;
   const limit = detail?.reason === Reason.LIMIT ? detail.limit?.name : undefined;

@@ -47,7 +47,7 @@ export function conditionsIn(query: Map<string, string>): AppendOptions {
   return conditionsOf(request);
 }
 
-/** 16 bytes in hexadecimal, with dashes or without: a UUID is one. */
+/** Parses 16 bytes in hexadecimal, with or without dashes, such as a UUID. */
 function producerId(text: string): Uint8Array {
   const digits = text.replaceAll("-", "");
   if (!/^[0-9a-fA-F]{32}$/.test(digits)) {
@@ -61,7 +61,7 @@ export function startOf(from: string): MessageInitShape<typeof PositionSchema> {
   if (from === "earliest" || from === "latest") return { at: { case: from, value: true } };
   if (/^\d+$/.test(from)) return { at: { case: "offset", value: BigInt(from) } };
   if (/^-\d+$/.test(from)) return { at: { case: "beforeEnd", value: BigInt(from.slice(1)) } };
-  // In a query, the + of an offset that wasn't escaped arrives as a space.
+  // An unescaped + of a time zone offset arrives as a space.
   const time = parseWrittenTime(from.replace(/(\d[T ]\d\d:\d\d\S*) (\d\d(?::?\d\d)?)$/i, "$1+$2"));
   const shown = JSON.stringify(from.slice(0, 40));
   if (time === undefined) {
@@ -88,7 +88,6 @@ export function optional<Name extends string>(name: Name, value: bigint | undefi
 /** Query parameters for the consistency of a read. */
 export const freshnessNames = ["consistency", "at_least_offset"] as const;
 
-/** The consistency of a read. */
 export function consistencyOf(query: Map<string, string>): Consistency {
   return oneOf(query, "consistency", { local: Consistency.UNSPECIFIED, linearizable: Consistency.LINEARIZABLE });
 }
@@ -98,7 +97,6 @@ export function routingOf(query: Map<string, string>): Routing {
   return oneOf(query, "routing", { pass_on: Routing.UNSPECIFIED, refuse: Routing.REFUSE });
 }
 
-/** How JSON shows values. */
 export function valueFormOf(query: Map<string, string>): ValueForm {
   return oneOf(query, "values", { text: "text", json: "json", base64: "base64" });
 }

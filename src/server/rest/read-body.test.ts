@@ -10,7 +10,7 @@ import { batchesBody, valuesOf } from "./read-body.ts";
 const batches = 20;
 const recordsEach = 1_000;
 
-/** An answer with many small records. */
+/** A response with many small records. */
 function answerOf(): ReadAnswer {
   const payload = payloadOf(...new Array<string>(recordsEach).fill("x"));
   const none = new Uint8Array(0);
@@ -46,8 +46,8 @@ async function turnsDuring(work: Promise<unknown>): Promise<number> {
   return turns;
 }
 
-test("other calls are served between the batches of a large answer", async () => {
-  const options = { headers: {}, takesGzip: false };
+test("other calls are served between the batches of a large response", async () => {
+  const options = { headers: {}, acceptsGzip: false };
   assert.ok((await turnsDuring(batchesBody(answerOf(), new EventLoopTurns(), options))) >= batches, "as JSON");
   assert.ok((await turnsDuring(valuesOf(answerOf(), new EventLoopTurns()))) >= batches, "as lines");
 });

@@ -1,6 +1,6 @@
 /**
- * Bodies of REST reads, built from the stored batches with few copies: a waiting answer takes little more memory than
- * its batches. An answer may have a million small records, so other calls are served between its batches.
+ * Bodies of REST reads, built from the stored batches with few copies: a waiting response takes little more memory than
+ * its batches. A response may have a million small records, so other calls are served between its batches.
  * @module
  */
 import { Readable } from "node:stream";
@@ -20,20 +20,19 @@ import { allFields } from "./request.ts";
 
 /** Size of the buffers in which lines are written to the socket. */
 const bufferBytes = 64 << 10;
-/** Smaller answers arrive in the first round trip of a connection, compressed or not. */
+/** Smaller responses arrive in the first round trip of a connection, compressed or not. */
 const gzipMinBytes = 16 << 10;
-/** The fastest one. The next levels take two to four times as long, for answers that are a third smaller. */
+/** The fastest level. The next ones take two to four times as long, for responses that are a third smaller. */
 const gzipLevel = 1;
 /** Fields of a batch that are written before the others, or belong to the forms PAYLOAD and STORED only. */
 const notInRecordsForm = ["records", "payload", "header", "codec", "kind", "skip", "take"];
 type HeaderFields = { readonly [name: string]: string };
 const none = new Uint8Array(0);
 
-/** How a client wants an answer. */
 interface BodyOptions {
   readonly headers: HeaderFields;
-  /** Whether the client accepts compressed answers. */
-  readonly takesGzip: boolean;
+  /** Whether the client accepts compressed responses. */
+  readonly acceptsGzip: boolean;
 }
 
 /** Values of records, each followed by a line feed. Empties `values` while the client reads. */
@@ -122,7 +121,7 @@ function recordJson(record: Record): string {
   return `${start},${end(json, headers.length === 0 ? ["value", "headers"] : ["value"])}`;
 }
 
-/** The rest of an object that is partly written: the fields of `json` without `written`, at least one. */
+/** Completes a partly written object with the fields of `json` that are not in `written`. At least one must remain. */
 function end(json: JsonValue, written: readonly string[]): string {
   const fields = Object.entries(json ?? {}).filter(([name]) => !written.includes(name));
   return JSON.stringify(Object.fromEntries(fields)).slice(1);
@@ -150,7 +149,7 @@ class TextParts {
   }
 }
 
-/** The values of an answer's records, as views of its batches. */
+/** The values of a response's records, as views of its batches. */
 export async function valuesOf(answer: ReadAnswer, turns: EventLoopTurns): Promise<Uint8Array[]> {
   const values: Uint8Array[] = [];
   for await (const { batch, skip, take } of inTurns(answer, turns)) {
@@ -200,15 +199,15 @@ function* taken(parts: Uint8Array[]): Generator<Uint8Array> {
   }
 }
 
-/** The answer, compressed if the client wants that and it saves time. */
+/** The response, compressed if the client wants that and it saves time. */
 async function response(
   parts: Iterable<Uint8Array>,
   length: number,
   contentType: string,
-  { headers, takesGzip }: BodyOptions,
+  { headers, acceptsGzip }: BodyOptions,
 ): Promise<Response> {
   const complete = { ...headers, "content-type": contentType };
-  if (!takesGzip || length < gzipMinBytes) return streamed(parts, length, complete);
+  if (!acceptsGzip || length < gzipMinBytes) return streamed(parts, length, complete);
   const packed = await buffer(Readable.from(parts).pipe(createGzip({ level: gzipLevel })));
   return streamed([packed], packed.length, { ...complete, "content-encoding": "gzip" });
 }

@@ -1,6 +1,6 @@
 /**
- * Reads by REST: a range of records in the format that the client prefers, with the headers that say where to go on and
- * how long caches may keep it.
+ * Reads by REST: a range of records in the client's preferred format, with headers for continuing the read and for
+ * caching.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -21,7 +21,7 @@ import { bigintOf, idOf, numberOf, queryOf, streamOf } from "./request.ts";
 const rangeNames = ["from", "end", "max_records", "max_bytes", "wait_ms", "stream_id"];
 const parameterNames = [...rangeNames, ...freshnessNames, "format", "values", "follow"];
 
-/** What the body of an answer looks like. Without `values`, JSON is a ReadResponse. */
+/** The form of a response body. Without `values`, JSON is a ReadResponse. */
 interface Representation {
   readonly format: Exclude<Format, "events">;
   readonly values: ValueForm | undefined;
@@ -48,26 +48,28 @@ export async function readRecords(c: Context<ApiEnv>, api: ApiContext, call: Cal
   headers["cache-control"] = cacheControl(api, answer, { stream, streamId });
   // The same for all formats: otherwise, nginx replaces one format with the other.
   headers["vary"] = "Accept, Accept-Encoding";
-  // A value is whatever its writer chose, so browsers must not take it for a page or a script.
+  // Values are arbitrary user data, so browsers must not treat them as a page or a script.
   headers["x-content-type-options"] = "nosniff";
   const tag = entityTag(answer, `${representation.format}.${representation.values ?? ""}`);
   if (tag !== undefined) {
     headers["etag"] = tag;
     if (matchesTag(c.req.header("if-none-match"), tag)) return new Response(null, { status: 304, headers });
   }
-  const takesGzip = acceptedIn(c.req.header("accept-encoding")).includes("gzip");
-  return await respond(api, answer, representation, { headers, takesGzip });
+  const acceptsGzip = acceptedIn(c.req.header("accept-encoding")).includes("gzip");
+  return await respond(api, answer, representation, { headers, acceptsGzip });
 }
 
 function representationOf(c: Context<ApiEnv>, query: Map<string, string>): Representation {
-  // Rejects other values than true and false. Only HEAD gets here with true.
+  // Validates `follow`. Only HEAD gets here with true.
   isFollowing(query);
   const format = formatOf(c, query);
   const values = query.has("values") || format === "ndjson" ? valueFormOf(query) : undefined;
   return { format: format === "events" ? "json" : format, values };
 }
 
-/** A record with its offset and time may take thirty times its stored size, so `max_bytes` doesn't bound such answers. */
+/**
+ * A record with its offset and time may take thirty times its stored size, so `max_bytes` doesn't bound such responses.
+ */
 function maxRecordsOf({ format, values }: Representation, asked: number): number {
   if (format === "bytes") return 1;
   if (format === "text" || values === undefined) return asked;
@@ -96,7 +98,7 @@ async function respond(
   { turns }: ApiContext,
   answer: ReadAnswer,
   { format, values }: Representation,
-  options: { readonly headers: Record<string, string>; readonly takesGzip: boolean },
+  options: { readonly headers: Record<string, string>; readonly acceptsGzip: boolean },
 ): Promise<Response> {
   switch (format) {
     case "json":

@@ -3,7 +3,7 @@
  *
  *     {"offset":"7","time":"2026-01-31T12:00:00Z","key":"a","value":"hello","headers":[{"name":"b","value":"c"}]}
  *
- * No byte is lost: what doesn't fit the requested form comes under another name, such as `valueBase64`.
+ * No byte is lost: a value that doesn't fit the requested form gets another field name, such as `valueBase64`.
  * @module
  */
 import { isUtf8 } from "node:buffer";
@@ -17,10 +17,10 @@ import { fromMicros } from "../../wire/timestamp.ts";
 /** How JSON shows the value of a record. Keys and headers are text, except in the form `base64`. */
 export type ValueForm = "text" | "json" | "base64";
 
-/** JSON allows them in strings, but Python ends a line at them. */
+/** JSON allows these characters in strings, but Python treats them as line breaks. */
 const otherLineBreaks = /[\u0085\u2028\u2029]/g;
 
-/** Yields the members of each record's object, without the braces. Decodes a record only when it is due. */
+/** Yields the members of each record's object, without the braces. Decodes records lazily. */
 export function* recordMembers({ batch, skip, take }: BatchSlice, form: ValueForm): Generator<string> {
   const payload = cutRecords(batch.payload, skip, take);
   const bounds: number[] = [];
@@ -58,7 +58,7 @@ function member(name: string, bytes: Uint8Array, form: ValueForm): string {
   const text = buffer.toString();
   if (form === "text") return `"${name}":${JSON.stringify(text)}`;
   if (!isJson(text)) return `"${name}Text":${JSON.stringify(text)}`;
-  // The text itself, so that no number is rounded. In JSON, a line break can only stand between tokens.
+  // Embeds the original text, so that no number is rounded. In valid JSON, line breaks occur only between tokens.
   return `"${name}":${text.replace(/[\r\n]/g, " ")}`;
 }
 

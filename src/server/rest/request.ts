@@ -9,30 +9,32 @@ import { toPosition } from "../../wire/position.ts";
 import type { ApiEnv } from "../api/app.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
-import { encodingsIn, unpack } from "../rpc/compression.ts";
+import { decompress, encodingsIn } from "../rpc/compression.ts";
 import { PlainBody } from "../rpc/message-body.ts";
 import { wholeBody } from "../rpc/whole-body.ts";
 
-/** The beginning of all paths of streams. */
+/** The prefix of all stream paths. */
 export const restPrefix = "/v1/streams/";
 
-/** What a path below `restPrefix` asks for: the stream itself, or the part that its last segment names. */
+/** The resource that a path below `restPrefix` addresses: the stream itself, or the part in its last segment. */
 export type RestPart = "stream" | "records" | "settings";
 
-/** The end of a name that equals a part is told apart by its escaped slash: `a%2Frecords`. */
+/** A stream name that ends like a part is distinguished by an escaped slash: `a%2Frecords`. */
 export function partOf(c: Context<ApiEnv>): RestPart {
   const rest = pathOf(c).slice(restPrefix.length);
   if (rest.endsWith("/records")) return "records";
   return rest.endsWith("/settings") ? "settings" : "stream";
 }
 
-/** The outcome of a request that is rejected before it is served. Undefined if it is no append. */
+/** The outcome of a request that is rejected before it is served. Undefined unless it is an append. */
 export function rejectedFate(method: string, path: string): "nothing_written" | undefined {
   const isAppend = method === "POST" || (method === "PUT" && /\/records($|\?)/.test(path));
   return isAppend && path.startsWith(restPrefix) ? "nothing_written" : undefined;
 }
 
-/** The stream's name: all between `/v1/streams/` and the part, decoded once, so that `%2F` and `/` are the same. */
+/**
+ * The stream's name: everything between `/v1/streams/` and the part, decoded once, so that `%2F` and `/` are the same.
+ */
 export function streamOf(c: Context<ApiEnv>): string {
   const part = partOf(c);
   const encoded = pathOf(c).slice(restPrefix.length, part === "stream" ? undefined : -part.length - 1);
@@ -43,14 +45,14 @@ export function streamOf(c: Context<ApiEnv>): string {
     throw invalidField(
       "stream",
       "the name in the path has an invalid % escape",
-      "Encode the name as UTF-8, with %XX for other bytes than ASCII",
+      "Encode the name as UTF-8, with %XX for non-ASCII bytes",
     );
   }
   checkStreamName(name, "stream");
   return name;
 }
 
-/** The path as it came, since a URL parser would resolve `..` in it. */
+/** The raw path, because a URL parser would resolve `..` in it. */
 function pathOf(c: Context<ApiEnv>): string {
   const received = c.env.exchange.url;
   const url = received.startsWith(restPrefix) ? received : c.req.url.replace(/^[a-z]+:\/\/[^/]*/, "");
@@ -94,7 +96,7 @@ export async function bodyOf(c: Context<ApiEnv>, api: ApiContext, call: Call): P
   const body = new PlainBody(maxBytes, c.req.header("content-length"));
   const bytes = await wholeBody(api, call.exchange, call, body);
   api.openCalls.requireCaller(call);
-  return await unpack(bytes, encodings, { maxBytes, memory: api.bodyMemory });
+  return await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory });
 }
 
 /** An integer parameter. */
@@ -124,7 +126,6 @@ export function idOf(query: Map<string, string>): { streamId?: number } {
 /** Protobuf's JSON leaves out fields that are 0, false or empty, but scripts expect them. */
 export const allFields = { alwaysEmitImplicit: true } as const;
 
-/** An answer in JSON. */
 export function json(body: string, headers: Record<string, string>, status = 200): Response {
   return new Response(body, { status, headers: { "content-type": "application/json", ...headers } });
 }

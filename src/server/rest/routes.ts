@@ -55,7 +55,6 @@ export const otherRoutes: Readonly<Record<string, Routes>> = {
   },
 };
 
-/** Adds the routes. */
 export function addRest(app: ApiApp, api: ApiContext): void {
   for (const [path, routes] of Object.entries(otherRoutes)) app.all(path, (c) => dispatch(c, api, routes));
   app.all(`${restPrefix}*`, (c) => dispatch(c, api, streamRoutes[partOf(c)]));
@@ -72,7 +71,7 @@ function dispatch(c: Context<ApiEnv>, api: ApiContext, routes: Routes): Promise<
   return serve(c, api, route === read && wantsEvents(c) ? follow : route);
 }
 
-/** Serves one call, from its first byte to the end of its answer. */
+/** Serves one call, from its first byte to the end of its response. */
 async function serve(c: Context<ApiEnv>, api: ApiContext, route: Route): Promise<Response> {
   const { exchange } = c.env;
   const call = new Call(api.nextCallId(exchange), route.name, exchange, api.callers.of(exchange));

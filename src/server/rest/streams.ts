@@ -101,7 +101,7 @@ export async function deleteOne(c: Context<ApiEnv>, api: ApiContext, call: Call)
   return json(toJsonString(DeleteStreamResponseSchema, await deleteStream(api, request, call), allFields), uncached);
 }
 
-/** The query of a change. A condition in a header is rejected, because the client would rely on it in vain. */
+/** The query of a change. Conditional headers are rejected, because ignoring them would mislead the client. */
 function conditionalQuery(c: Context<ApiEnv>, known: readonly string[]): Map<string, string> {
   const header = ["if-match", "if-unmodified-since"].find((name) => (c.req.header(name) ?? "*") !== "*");
   if (header === undefined) return queryOf(c, known);
@@ -115,13 +115,14 @@ function settingsIn(body: Uint8Array): StreamSettings {
   } catch (error) {
     const why = error instanceof Error ? error.message.slice(0, 200) : "it can't be parsed";
     const todo =
-      'Send only the settings, as JSON with seconds and bytes in digits: {"retentionAgeS": "604800"}. To append, add /records to the path';
+      'Send only the settings, as JSON with seconds and bytes in digits: {"retentionAgeS": "604800"}. ' +
+      "To append, add /records to the path";
     throw invalidField("body", why, todo);
   }
 }
 
 function streamAnswer(stream: Stream = create(StreamSchema), status = 200): Response {
-  // A caller who may not read the stream gets no zeros for what it doesn't see.
+  // For a caller without read permission, hidden fields are omitted instead of shown as zeros.
   if (stream.settingsVersion === 0n) return json(toJsonString(StreamSchema, stream), uncached, status);
   const headers = {
     ...uncached,

@@ -14,11 +14,11 @@ import type { OpenCalls } from "../auth/open-calls.ts";
 import { completeErrors } from "./complete-errors.ts";
 import {
   acceptedEncodings,
+  decompress,
   encodingHeader,
   encodingName,
   encodingsIn,
   isUnsupportedEncoding,
-  unpack,
 } from "./compression.ts";
 import { binaryTypeOf, decodedText, encodedText, isWebText, textTypeOf } from "./grpc-web-text.ts";
 import { PlainBody } from "./message-body.ts";
@@ -33,8 +33,9 @@ export type AdapterContext = Pick<ApiContext, "bodyMemory" | "bodyTimeoutMs" | "
 };
 
 /**
- * Serves one call, from its first byte to its answer.
- * @param isHalfDuplex The method is bidirectional, but the client reads no answer before it has sent all its requests.
+ * Serves one call, from its first byte to its response.
+ * @param isHalfDuplex The method is bidirectional, but the client reads no response before it has sent all its
+ * requests.
  * @returns The outcome's code. Never rejects.
  */
 export async function serveByConnect(
@@ -47,7 +48,7 @@ export async function serveByConnect(
 ): Promise<string> {
   const { methodKind } = handler.method;
   const isOneMessage = methodKind === "unary" || methodKind === "server_streaming" || isHalfDuplex;
-  // Connect's handler rejects the text form of a call that streams requests.
+  // Connect's handler rejects gRPC-Web text for calls that stream requests.
   const isText = isOneMessage && isWebText(exchange.header("content-type"));
   const explain = (reason: unknown): ConnectError => api.mapError(reason, call.context);
   const abort = new AbortController();
@@ -59,15 +60,15 @@ export async function serveByConnect(
     explain,
   });
   try {
-    const header = takeHeaders(api, exchange, kind, call);
+    const header = handlerHeaders(api, exchange, kind, call);
     let request = methodKind === "unary" ? checkedRequest(api, body, call, explain) : body;
     if (isText) {
       header.set("content-type", binaryTypeOf(header.get("content-type") ?? ""));
       request = decodedText(request, explain);
     }
     if (isHalfDuplex) request = wholeRequest(api, request, explain);
-    const isPacked = !kind.isEnveloped && header.has(encodingHeader);
-    const message = isPacked ? unpackedMessage(api, request, header, explain) : request;
+    const isCompressed = !kind.isEnveloped && header.has(encodingHeader);
+    const message = isCompressed ? decompressedMessage(api, request, header, explain) : request;
     if (methodKind === "server_streaming") exchange.mayPause = () => true;
     const response = await handler({
       // Connect's handlers reject all bidirectional calls over HTTP/1.1.
@@ -93,7 +94,7 @@ export async function serveByConnect(
       await exchange.send(completed.status, headers, chunks);
       return completed.outcome.code;
     }
-    // Without it, nginx holds a tail's frames back until it has filled a buffer.
+    // Without this header, nginx holds back a tail's frames until its buffer is full.
     if (methodKind !== "unary") headers["x-accel-buffering"] = "no";
     const isSent = await exchange.stream(completed.status, headers, answer, completed.trailer);
     return isSent ? completed.outcome.code : "canceled";
@@ -107,7 +108,7 @@ export async function serveByConnect(
   }
 }
 
-/** A request that fails if its caller's credential no longer counts when all of it has arrived. */
+/** Yields the body, then checks that the caller's credential is still valid. */
 async function* checkedRequest(
   api: AdapterContext,
   body: AsyncIterable<Uint8Array>,
@@ -122,7 +123,7 @@ async function* checkedRequest(
   }
 }
 
-/** Holds a request back until all of it has arrived. A proxy stops sending it when the answer begins. */
+/** Buffers the whole request, because a proxy stops sending it once the response begins. */
 async function* wholeRequest(
   api: AdapterContext,
   body: AsyncIterable<Uint8Array>,
@@ -141,7 +142,7 @@ async function* wholeRequest(
  * Decodes the message of a unary Connect call, which may have any HTTP content encoding. Removes the encoding from the
  * headers, because connect's handler gets the decoded body.
  */
-function unpackedMessage(
+function decompressedMessage(
   api: AdapterContext,
   body: AsyncIterable<Uint8Array>,
   header: Headers,
@@ -155,10 +156,10 @@ function unpackedMessage(
   async function* message() {
     try {
       const names = encodingsIn(encoding);
-      const packed = new PlainBody(maxBytes, length);
-      for await (const chunk of body) packed.add(chunk);
-      const bytes = packed.finish();
-      yield bytes.length === 0 ? bytes : await unpack(bytes, names, { maxBytes, memory: api.bodyMemory });
+      const compressed = new PlainBody(maxBytes, length);
+      for await (const chunk of body) compressed.add(chunk);
+      const bytes = compressed.finish();
+      yield bytes.length === 0 ? bytes : await decompress(bytes, names, { maxBytes, memory: api.bodyMemory });
     } catch (reason) {
       const error = explain(reason);
       const detail = detailOf(error);
@@ -170,7 +171,9 @@ function unpackedMessage(
   return message();
 }
 
-/** Headers that name the compression of gRPC messages and of Connect's streams, and those that name what the client accepts. */
+/**
+ * Header pairs of gRPC and of Connect's streams: the compression of the messages, and the ones that the client accepts.
+ */
 const messageEncodingHeaders = [
   ["grpc-encoding", "grpc-accept-encoding"],
   ["connect-content-encoding", "connect-accept-encoding"],
@@ -179,10 +182,10 @@ const messageEncodingHeaders = [
 /**
  * The request's headers for connect's handlers.
  * - Without the deadline: the call enforces that, because connect's timer can't hold a long one.
- * - Only clients that compress their messages get compressed ones. Most libraries accept them in each call, and every tail of a
- *   stream would be compressed separately.
+ * - Only clients that compress their messages get compressed ones. Most libraries advertise compression in every call,
+ *   and every tail of a stream would be compressed separately.
  */
-function takeHeaders(api: AdapterContext, exchange: Exchange, { protocol }: RequestKind, call: Call): Headers {
+function handlerHeaders(api: AdapterContext, exchange: Exchange, { protocol }: RequestKind, call: Call): Headers {
   const headers = headersOf(exchange);
   for (const [name, accepted] of messageEncodingHeaders) {
     const encoding = encodingName(headers.get(name) ?? "identity");

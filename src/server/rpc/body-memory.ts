@@ -1,6 +1,6 @@
 import { limitPassed, type TailraceError } from "../../base/errors.ts";
 
-/** When a client should retry a request that found no room. */
+/** When a client should retry a request that was rejected for lack of memory. */
 const retryAfterMs = 1000;
 
 /** Limits the memory of all requests that are being received. */
@@ -12,28 +12,27 @@ export class BodyMemory {
     this.#maxBytes = maxBytes;
   }
 
-  /** Bytes that are reserved now. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Reserves `bytes` more; they must be given back. @throws {TailraceError} `limit`; then they are not reserved. */
-  take(bytes: number): void {
+  /** Reserves `bytes`, which the caller must release. @throws {TailraceError} `limit`; nothing is reserved then. */
+  reserve(bytes: number): void {
     if (this.#bytes + bytes > this.#maxBytes) throw this.#full(bytes);
     this.#bytes += bytes;
   }
 
   /**
-   * Reserves `bytes` for data that could also wait at the client. It leaves half of the memory to other requests.
-   * @returns Whether there was room.
+   * Reserves `bytes` for data that could also wait at the client, but only while half of the memory stays free.
+   * @returns Whether the bytes were reserved.
    */
-  takeSpare(bytes: number): boolean {
+  reserveSpare(bytes: number): boolean {
     if (this.#bytes + bytes > this.#maxBytes / 2) return false;
     this.#bytes += bytes;
     return true;
   }
 
-  giveBack(bytes: number): void {
+  release(bytes: number): void {
     this.#bytes -= bytes;
   }
 

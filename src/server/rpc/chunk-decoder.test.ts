@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import * as zlib from "node:zlib";
 import { BodyMemory } from "./body-memory.ts";
-import { acceptedEncodings, unpackChunks } from "./compression.ts";
+import { acceptedEncodings, decompressChunks } from "./compression.ts";
 
 const maxBytes = 1 << 20;
 const text = Array.from({ length: 30_000 }, (_, at) => `${at * at}\n`).join("");
@@ -18,7 +18,7 @@ async function unpacked(packed: Uint8Array, names: readonly string[], size: numb
   const memory = new BodyMemory(64 << 20);
   const output: Uint8Array[] = [];
   try {
-    for await (const chunk of unpackChunks(chunksOf(packed, size), names, { maxBytes, memory })) output.push(chunk);
+    for await (const chunk of decompressChunks(chunksOf(packed, size), names, { maxBytes, memory })) output.push(chunk);
     return Buffer.concat(output).toString();
   } finally {
     assert.equal(memory.bytes, 0);
@@ -38,12 +38,12 @@ for (const [title, name, pack] of packers) {
   describe(title, () => {
     const small = pack("one\ntwo\n".repeat(9));
 
-    test("doesn't depend on where chunks end", async () => {
+    test("doesn't depend on chunk boundaries", async () => {
       for (const size of [1000, maxBytes]) assert.equal(await unpacked(pack(text), [name], size), text);
       assert.equal(await unpacked(small, [name], 1), "one\ntwo\n".repeat(9));
     });
 
-    test("rejects a body that is cut off anywhere, or has more after its end", async () => {
+    test("rejects a body that is truncated anywhere, or has trailing bytes", async () => {
       const bodies = Array.from(small, (_, end) => small.subarray(0, end));
       for (const body of [...bodies, pack(text).subarray(0, -20), Buffer.concat([small, Buffer.from("more bytes")])]) {
         await assert.rejects(unpacked(body, [name], 5000), /it is not valid/, `${body.length} bytes`);
@@ -63,9 +63,12 @@ test("applies several encodings in reverse order", async () => {
   assert.equal(await unpacked(zlib.gzipSync(zlib.deflateSync(text)), ["deflate", "gzip"], 1000), text);
 });
 
-test("decompresses no faster than the output is taken", async () => {
+test("decompresses no faster than the output is consumed", async () => {
   const bomb = zlib.gzipSync(Buffer.alloc(32 << 20));
-  const chunks = unpackChunks(chunksOf(bomb, bomb.length), ["gzip"], { maxBytes, memory: new BodyMemory(maxBytes) });
+  const chunks = decompressChunks(chunksOf(bomb, bomb.length), ["gzip"], {
+    maxBytes,
+    memory: new BodyMemory(maxBytes),
+  });
   await chunks.next();
   await pause(200);
   const { value } = await chunks.next();

@@ -1,5 +1,5 @@
 /**
- * Decompresses a body chunk by chunk with the streams of `node:zlib`, no faster than its output is taken.
+ * Decompresses a body chunk by chunk with the streams of `node:zlib`, no faster than its output is consumed.
  * @module
  */
 import type { Transform } from "node:stream";
@@ -35,7 +35,7 @@ export class ChunkDecoder {
     });
   }
 
-  /** Yields all that `chunk` decompresses to. @throws {Error} It is corrupt. */
+  /** Yields the output for `chunk`. @throws {Error} The input is corrupt. */
   async *write(chunk: Uint8Array): AsyncGenerator<Uint8Array, void> {
     const endBytes = this.#writtenBytes + chunk.length;
     for (let at = 0; at < chunk.length && this.#decoder.bytesWritten === this.#writtenBytes; at += writeMaxBytes) {
@@ -52,7 +52,9 @@ export class ChunkDecoder {
     this.unusedBytes = endBytes - this.#decoder.bytesWritten;
   }
 
-  /** Ends the input with `last`, and yields the rest of the output. @throws {Error} It is corrupt or truncated. */
+  /**
+   * Ends the input with `last`, and yields the rest of the output. @throws {Error} The input is corrupt or truncated.
+   */
   async *end(last: Uint8Array): AsyncGenerator<Uint8Array, void> {
     this.#decoder.end(last);
     yield* this.#output(() => false);

@@ -12,7 +12,7 @@ import { completeErrors } from "./complete-errors.ts";
 import { compressions } from "./compression.ts";
 import { requestKind } from "./protocols.ts";
 
-/** Connect's handlers compress messages from 1024 bytes on. */
+/** Connect's handlers compress messages of 1024 bytes or more. */
 const long = "x".repeat(2000);
 
 const unary = {

@@ -17,7 +17,7 @@ import {
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { trailerFlag, trailerParse, trailerSerialize } from "@connectrpc/connect/protocol-grpc-web";
 import type { Protocol } from "../metrics/api-metrics.ts";
-import { encodingHeader, encodingsIn, unpack } from "./compression.ts";
+import { decompress, encodingHeader, encodingsIn } from "./compression.ts";
 import { setGrpcStatus } from "./grpc-status.ts";
 import type { RequestKind } from "./protocols.ts";
 
@@ -50,7 +50,7 @@ export async function completeErrors(
   const body = response.body ?? none();
   const outcome = { code: "ok" };
   if (status !== 200) {
-    const bytes = await unpackOwn(await joined(body), header.get(encodingHeader));
+    const bytes = await decompressOwn(await collect(body), header.get(encodingHeader));
     header.delete(encodingHeader);
     return completeUnary(status, header, bytes, complete);
   }
@@ -71,7 +71,7 @@ async function* completeFrames(
     // Each chunk is one envelope: its flags come first, then its length.
     const flags = frame[0] ?? 0;
     const kind = flags & ~compressedFlag;
-    const message = () => unpackOwn(frame.subarray(envelopeBytes), flags === kind ? null : encoding);
+    const message = () => decompressOwn(frame.subarray(envelopeBytes), flags === kind ? null : encoding);
     if (protocol === "grpc-web" && kind === trailerFlag) {
       const trailers = trailerParse(await message());
       const isChanged = completeTrailers(trailers, complete, outcome);
@@ -108,8 +108,8 @@ function withoutMetadataOf({ metadata }: ConnectError, headers: Headers): Header
 }
 
 /** Connect's handlers also compress long errors if the client accepts that. */
-async function unpackOwn(bytes: Uint8Array, encoding: string | null): Promise<Uint8Array> {
-  return encoding === null ? bytes : await unpack(bytes, encodingsIn(encoding), { maxBytes: errorMaxBytes });
+async function decompressOwn(bytes: Uint8Array, encoding: string | null): Promise<Uint8Array> {
+  return encoding === null ? bytes : await decompress(bytes, encodingsIn(encoding), { maxBytes: errorMaxBytes });
 }
 
 /**
@@ -123,7 +123,7 @@ function completeUnary(status: number, header: Headers, body: Uint8Array, comple
   const bytes = errorToJsonBytes(completed, undefined);
   header.set("content-type", "application/json");
   header.set("content-length", String(bytes.length));
-  // HTTP errors keep their status: proxies and browsers know 405 and 415 better than a code.
+  // HTTP errors keep their status, because proxies and browsers understand 405 and 415.
   const finalStatus = isHttpError ? status : codeToHttpStatus(completed.code);
   return { status: finalStatus, header, body: only(bytes), trailer: undefined, outcome };
 }
@@ -139,7 +139,7 @@ function httpError(status: number): ConnectError {
         Code.InvalidArgument,
       );
     case 505:
-      return new ConnectError("Streaming requests needs HTTP/2", Code.Unimplemented);
+      return new ConnectError("Request streaming needs HTTP/2", Code.Unimplemented);
     default:
       return new ConnectError(`HTTP status ${status}`, Code.Unknown);
   }
@@ -152,7 +152,7 @@ function completeError(error: ConnectError, complete: Complete, outcome: { code:
   return completed;
 }
 
-async function joined(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
+async function collect(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of body) chunks.push(chunk);
   return chunks.length === 1 ? (chunks[0] ?? new Uint8Array(0)) : Buffer.concat(chunks);

@@ -1,6 +1,8 @@
 /**
- * Decompresses request bodies (`content-encoding`, `grpc-encoding`), and compresses the answers of connect's handlers.
- * - Memory is bounded: decompression of a whole body stops at `request_max_bytes`, and that of chunks waits for their reader.
+ * Decompresses request bodies (`content-encoding`, `grpc-encoding`), and compresses the responses of connect's
+ * handlers.
+ * - Memory is bounded: decompression of a whole body stops at `request_max_bytes`, and that of chunks waits for their
+ *   reader.
  * - Truncated and corrupt bodies are rejected, and so are those with trailing bytes.
  * @module
  */
@@ -18,28 +20,28 @@ import { zstdFrameBytes } from "./zstd-frame.ts";
 
 /** Header of REST calls and unary Connect calls. */
 export const encodingHeader = "content-encoding";
-/** Most encodings of one body, applied one after the other. */
+/** Limit on the encodings that are stacked on one body. */
 const encodingsMax = 5;
-/** Most compressed bodies that may be concatenated: each costs a call, however small it is. */
+/** Limit on concatenated compressed bodies: each one costs a decoder call, however small it is. */
 const partsMax = 1_000;
 
 interface Encoding {
   readonly name: string;
   /** Whether several compressed bodies may be concatenated. */
   readonly isRepeatable: boolean;
-  /** Decompresses the first body in `packed`, and resolves with its compressed size. */
-  readonly unpack: (packed: Uint8Array, output: Output) => Promise<number>;
+  /** Decompresses the first body in `compressed`, and resolves with its compressed size. */
+  readonly decompress: (compressed: Uint8Array, output: Output) => Promise<number>;
   /** Undefined if this runtime can't decompress it chunk by chunk. */
   readonly streaming: Streaming | undefined;
-  readonly pack: (bytes: Uint8Array, done: (error: Error | null, packed: Uint8Array) => void) => void;
+  readonly compress: (bytes: Uint8Array, done: (error: Error | null, compressed: Uint8Array) => void) => void;
 }
 
 interface Streaming {
   /** @param head The first bytes of the body. */
   readonly create: (head: Uint8Array) => Decoder;
-  /** Most output that a decoder remembers. */
+  /** The decoder's window: an upper bound for the output that it keeps in memory. */
   readonly windowBytes: number;
-  /** Ends the input of a decoder. */
+  /** Ends the decoder's input, and reports whether the compressed stream was complete. */
   readonly isComplete: (decoder: ChunkDecoder) => Promise<boolean>;
 }
 
@@ -54,8 +56,8 @@ interface Output {
 const options: zlib.ZlibOptions = { chunkSize: 64 << 10 };
 
 /**
- * Answers are compressed at the fastest level: the default one of Brotli takes seconds for a MiB, on the threads that also sync the
- * disk.
+ * Responses are compressed at the fastest level. Brotli's default level takes seconds per MiB, on the threads that also
+ * sync the disk.
  */
 const fastest = { level: 1 };
 const fastestBrotli = { params: { [zlib.constants.BROTLI_PARAM_QUALITY]: 1 } };
@@ -65,7 +67,7 @@ const encodings: Encoding[] = [
     name: "gzip",
     isRepeatable: true,
     ...decodedBy(() => zlib.createGunzip(options), 32 << 10),
-    pack: (bytes, done) => zlib.gzip(bytes, fastest, done),
+    compress: (bytes, done) => zlib.gzip(bytes, fastest, done),
   },
   {
     name: "deflate",
@@ -74,20 +76,20 @@ const encodings: Encoding[] = [
       (head) => (hasZlibHeader(head) ? zlib.createInflate(options) : zlib.createInflateRaw(options)),
       32 << 10,
     ),
-    pack: (bytes, done) => zlib.deflate(bytes, fastest, done),
+    compress: (bytes, done) => zlib.deflate(bytes, fastest, done),
   },
   {
     name: "br",
     isRepeatable: false,
     ...decodedBy(() => zlib.createBrotliDecompress(options), 16 << 20),
-    pack: (bytes, done) => zlib.brotliCompress(bytes, fastestBrotli, done),
+    compress: (bytes, done) => zlib.brotliCompress(bytes, fastestBrotli, done),
   },
 ];
 
 /** Zstandard, which Node 20 doesn't have. */
 interface Zstd {
-  readonly zstdDecompressSync: (packed: Uint8Array, options: zlib.ZlibOptions) => Uint8Array;
-  readonly zstdCompress: Encoding["pack"];
+  readonly zstdDecompressSync: (compressed: Uint8Array, options: zlib.ZlibOptions) => Uint8Array;
+  readonly zstdCompress: Encoding["compress"];
   readonly createZstdDecompress: (options: zlib.BrotliOptions) => Decoder;
 }
 
@@ -107,22 +109,28 @@ if (zstdDecompressSync !== undefined && zstdCompress !== undefined && createZstd
     isRepeatable: true,
     // On Deno (2.9), a stream's error after the first chunk can't be caught.
     streaming: "Deno" in globalThis ? undefined : streaming,
-    async unpack(packed, output) {
-      const bytes = zstdFrameBytes(packed);
-      if (bytes === undefined) throw new Error("it is cut off, or no zstd frame");
+    async decompress(compressed, output) {
+      const bytes = zstdFrameBytes(compressed);
+      if (bytes === undefined) throw new Error("it is truncated, or not a zstd frame");
       output.add(
-        decompressed(() => zstdDecompressSync(packed.subarray(0, bytes), { maxOutputLength: output.maxBytes }), output),
+        withinLimit(
+          () => zstdDecompressSync(compressed.subarray(0, bytes), { maxOutputLength: output.maxBytes }),
+          output,
+        ),
       );
       return bytes;
     },
-    pack: zstdCompress,
+    compress: zstdCompress,
   });
 }
 
 /** A zstd frame whose content is its last byte. */
 const probeFrame = Uint8Array.of(0x28, 0xb5, 0x2f, 0xfd, 0x20, 1, 9, 0, 0, 0x78);
 
-/** A zstd decoder reports no error if its input is truncated. But then it can't decode another frame. */
+/**
+ * A zstd decoder reports no error for truncated input. This detects truncation by checking that it can still decode
+ * another frame.
+ */
 async function isBetweenFrames(decoder: ChunkDecoder): Promise<boolean> {
   // In two parts: a whole frame would be decoded even after half of another frame's header.
   for await (const _ of decoder.write(probeFrame.subarray(0, 1))) return false;
@@ -134,9 +142,9 @@ async function isBetweenFrames(decoder: ChunkDecoder): Promise<boolean> {
   return isFound;
 }
 
-function decompressed(unpack: () => Uint8Array, { maxBytes }: Output): Uint8Array {
+function withinLimit(decompress: () => Uint8Array, { maxBytes }: Output): Uint8Array {
   try {
-    return unpack();
+    return decompress();
   } catch (error) {
     const isTooLarge = error instanceof Error && "code" in error && error.code === "ERR_BUFFER_TOO_LARGE";
     throw isTooLarge ? tooLarge(maxBytes) : error;
@@ -146,21 +154,21 @@ function decompressed(unpack: () => Uint8Array, { maxBytes }: Output): Uint8Arra
 /** The value of `accept-encoding` for clients. */
 export const acceptedEncodings = encodings.map(({ name }) => name).join(", ");
 
-/** Follows the body, to detect truncation. */
+/** An extra byte that is written after the body, to detect truncation. */
 const beyondEnd = Uint8Array.of(0);
 
 /**
  * Decompresses with a stream of the runtime. On Deno, the `br` decoder reports no error if its input is truncated. So
  * each decoder gets one extra byte. If it consumes that byte, the input was truncated.
  */
-function decodedBy(create: Streaming["create"], windowBytes: number): Pick<Encoding, "unpack" | "streaming"> {
+function decodedBy(create: Streaming["create"], windowBytes: number): Pick<Encoding, "decompress" | "streaming"> {
   const isComplete = async (decoder: ChunkDecoder) => {
     for await (const _ of decoder.end(beyondEnd)) return false;
     return decoder.unusedBytes === beyondEnd.length;
   };
-  const unpack: Encoding["unpack"] = (packed, output) =>
+  const decompress: Encoding["decompress"] = (compressed, output) =>
     new Promise((resolve, reject) => {
-      const decoder = create(packed);
+      const decoder = create(compressed);
       decoder.on("data", (chunk: Uint8Array) => {
         try {
           output.add(chunk);
@@ -172,13 +180,13 @@ function decodedBy(create: Streaming["create"], windowBytes: number): Pick<Encod
       decoder.on("error", reject);
       decoder.on("end", () => {
         const { bytesWritten } = decoder;
-        if (bytesWritten > 0 && bytesWritten <= packed.length) resolve(bytesWritten);
-        else reject(new Error("it is cut off"));
+        if (bytesWritten > 0 && bytesWritten <= compressed.length) resolve(bytesWritten);
+        else reject(new Error("it is truncated"));
       });
-      decoder.write(packed);
+      decoder.write(compressed);
       decoder.end(beyondEnd);
     });
-  return { unpack, streaming: { create, windowBytes, isComplete } };
+  return { decompress, streaming: { create, windowBytes, isComplete } };
 }
 
 /** Some clients send `deflate` without the header that the standard requires. */
@@ -198,27 +206,27 @@ export function encodingName(text: string): string {
  */
 export function encodingsIn(header: string | undefined): string[] {
   const names = (header ?? "").split(",").map(encodingName);
-  const packed = names.filter((name) => name !== "" && name !== "identity");
-  if (packed.length > encodingsMax) {
-    const why = `it names ${packed.length} encodings, more than ${encodingsMax}`;
+  const compressed = names.filter((name) => name !== "" && name !== "identity");
+  if (compressed.length > encodingsMax) {
+    const why = `it names ${compressed.length} encodings, more than ${encodingsMax}`;
     throw invalidField(encodingHeader, why, "Compress the body once");
   }
-  for (const name of packed) encodingOf(name);
-  return packed;
+  for (const name of compressed) encodingOf(name);
+  return compressed;
 }
 
 function encodingOf(name: string): Encoding {
   const encoding = encodings.find((known) => known.name === name);
   if (encoding !== undefined) return encoding;
   const words = {
-    what: "Cannot unpack the request body",
+    what: "Cannot decompress the request body",
     why: `this node does not support the encoding ${JSON.stringify(name.slice(0, 40))}`,
     todo: `Use one of ${acceptedEncodings}, or send the body uncompressed`,
   };
   throw new TailraceError("not_built", words, { field: encodingHeader });
 }
 
-/** Whether the client should choose another encoding. Then the answer needs `accept-encoding`. */
+/** Whether the error rejects the request's encoding. The response then needs `accept-encoding`. */
 export function isUnsupportedEncoding({ reason, field }: ErrorDetail): boolean {
   return reason === Reason.NOT_BUILT && field === encodingHeader;
 }
@@ -229,19 +237,19 @@ export function isUnsupportedEncoding({ reason, field }: ErrorDetail): boolean {
  * @throws {TailraceError} `limit`: it is larger than `maxBytes`; `invalid_field`: it is corrupt, or has another
  * encoding.
  */
-export async function unpack(
+export async function decompress(
   body: Uint8Array,
   names: readonly string[],
   { maxBytes, memory }: { readonly maxBytes: number; readonly memory?: BodyMemory },
 ): Promise<Uint8Array> {
   let bytes = body;
-  for (const name of names.toReversed()) bytes = await unpackOnce(bytes, encodingOf(name), maxBytes, memory);
+  for (const name of names.toReversed()) bytes = await decompressOnce(bytes, encodingOf(name), maxBytes, memory);
   return bytes;
 }
 
-async function unpackOnce(
-  packed: Uint8Array,
-  { name, isRepeatable, unpack }: Encoding,
+async function decompressOnce(
+  compressed: Uint8Array,
+  { name, isRepeatable, decompress }: Encoding,
   maxBytes: number,
   memory: BodyMemory | undefined,
 ): Promise<Uint8Array> {
@@ -251,22 +259,22 @@ async function unpackOnce(
   const add = (chunk: Uint8Array) => {
     bytes += chunk.length;
     if (bytes > maxBytes) throw tooLarge(maxBytes);
-    memory?.take(chunk.length);
+    memory?.reserve(chunk.length);
     heldBytes += chunk.length;
     chunks.push(chunk);
   };
   try {
     let at = 0;
-    for (let parts = 0; parts === 0 || (isRepeatable && at < packed.length); parts++) {
+    for (let parts = 0; parts === 0 || (isRepeatable && at < compressed.length); parts++) {
       if (parts === partsMax) throw new Error(`it has more than ${partsMax} parts`);
-      at += await unpack(packed.subarray(at), { maxBytes, add });
+      at += await decompress(compressed.subarray(at), { maxBytes, add });
     }
-    if (at < packed.length) throw new Error(`it ends at byte ${at} of ${packed.length}`);
+    if (at < compressed.length) throw new Error(`it ends at byte ${at} of ${compressed.length}`);
     return plainBytes(Buffer.concat(chunks, bytes));
   } catch (error) {
     throw corrupt(name, error);
   } finally {
-    memory?.giveBack(heldBytes);
+    memory?.release(heldBytes);
   }
 }
 
@@ -278,16 +286,16 @@ function corrupt(name: string, error: unknown): TailraceError {
 }
 
 interface ChunkLimits {
-  /** Applies only to an encoding that this runtime has to decompress at once. */
+  /** Applies only to encodings that this runtime can't decompress incrementally. */
   readonly maxBytes: number;
   readonly memory: BodyMemory;
 }
 
 /**
- * Decompresses a body of any size while it arrives. Fails like `unpack`.
+ * Decompresses a body of any size while it arrives. Fails like `decompress`.
  * @param names As `encodingsIn` returns them.
  */
-export function unpackChunks(
+export function decompressChunks(
   body: AsyncIterableIterator<Uint8Array>,
   names: readonly string[],
   limits: ChunkLimits,
@@ -310,23 +318,23 @@ async function* streamed(
   memory: BodyMemory,
 ): AsyncGenerator<Uint8Array, void> {
   let decoder: ChunkDecoder | undefined;
-  let packed: Uint8Array = new Uint8Array(0);
+  let compressed: Uint8Array = new Uint8Array(0);
   let heldBytes = 0;
   try {
     for await (const chunk of chunks) {
-      packed = packed.length === 0 ? chunk : joinBytes([packed, chunk]);
+      compressed = compressed.length === 0 ? chunk : joinBytes([compressed, chunk]);
       try {
-        while (packed.length >= (decoder === undefined ? headBytes : 1)) {
-          decoder ??= new ChunkDecoder(create(packed));
-          for await (const output of decoder.write(packed)) {
+        while (compressed.length >= (decoder === undefined ? headBytes : 1)) {
+          decoder ??= new ChunkDecoder(create(compressed));
+          for await (const output of decoder.write(compressed)) {
             const grownBytes = Math.min(output.length, windowBytes - heldBytes);
-            memory.take(grownBytes);
+            memory.reserve(grownBytes);
             heldBytes += grownBytes;
             yield output;
           }
-          packed = packed.subarray(packed.length - decoder.unusedBytes);
-          if (packed.length === 0) break;
-          if (!isRepeatable) throw new Error("there is more after its end");
+          compressed = compressed.subarray(compressed.length - decoder.unusedBytes);
+          if (compressed.length === 0) break;
+          if (!isRepeatable) throw new Error("it has trailing bytes");
           decoder.close();
           decoder = undefined;
         }
@@ -335,10 +343,10 @@ async function* streamed(
       }
     }
     const isWhole = decoder !== undefined && (await isComplete(decoder).catch(() => false));
-    if (!isWhole) throw corrupt(name, "it is cut off");
+    if (!isWhole) throw corrupt(name, "it is truncated");
   } finally {
     decoder?.close();
-    memory.giveBack(heldBytes);
+    memory.release(heldBytes);
   }
 }
 
@@ -347,31 +355,31 @@ async function* buffered(
   encoding: Encoding,
   { maxBytes, memory }: ChunkLimits,
 ): AsyncGenerator<Uint8Array, void> {
-  const packed: Uint8Array[] = [];
+  const compressed: Uint8Array[] = [];
   let heldBytes = 0;
   try {
     for await (const chunk of chunks) {
       if (heldBytes + chunk.length > maxBytes) throw tooLarge(maxBytes);
-      memory.take(chunk.length);
+      memory.reserve(chunk.length);
       heldBytes += chunk.length;
-      packed.push(chunk);
+      compressed.push(chunk);
     }
-    yield await unpackOnce(joinBytes(packed), encoding, maxBytes, memory);
+    yield await decompressOnce(joinBytes(compressed), encoding, maxBytes, memory);
   } finally {
-    memory.giveBack(heldBytes);
+    memory.release(heldBytes);
   }
 }
 
-/** For connect's handlers, which decompress each message of a call. */
-export const compressions: readonly Compression[] = encodings.map(({ name, pack }) => ({
+/** For connect's handlers, which compress and decompress each message separately. */
+export const compressions: readonly Compression[] = encodings.map(({ name, compress }) => ({
   name,
   async compress(bytes) {
-    return new Uint8Array(await promisify(pack)(bytes));
+    return new Uint8Array(await promisify(compress)(bytes));
   },
   async decompress(bytes, maxBytes) {
     if (bytes.length === 0) return new Uint8Array(0);
     try {
-      return new Uint8Array(await unpack(bytes, [name], { maxBytes }));
+      return new Uint8Array(await decompress(bytes, [name], { maxBytes }));
     } catch (error) {
       // Without a detail: that is added when the call is answered.
       const isTooLarge = error instanceof TailraceError && error.reason === "limit";

@@ -22,7 +22,7 @@ async function messagesIn(bytes: Uint8Array, sizes: readonly number[]) {
   return found;
 }
 
-test("Messages are found however their bytes are cut", async () => {
+test("messages are found regardless of chunk boundaries", async () => {
   const sizes = fc.array(fc.integer({ min: 1, max: 400 }), { minLength: 1 });
   await fc.assert(
     fc.asyncProperty(fc.array(message), sizes, async (messages, chunkSizes) => {
@@ -35,15 +35,15 @@ test("Messages are found however their bytes are cut", async () => {
   );
 });
 
-test("A message that is cut off, compressed or too large is an error, after those before it", async () => {
+test("a truncated, compressed or oversized message fails after the earlier ones are returned", async () => {
   const good = enveloped(new Uint8Array(3));
   const read = async (last: Uint8Array) => {
     const messages = new EnvelopedMessages(cut(Buffer.concat([good, last]), [4]), maxBytes);
     assert.equal((await messages.next()).value?.length, 3);
     await messages.next();
   };
-  await assert.rejects(read(good.subarray(0, 7)), /cut off/);
-  await assert.rejects(read(good.subarray(0, 2)), /cut off/);
+  await assert.rejects(read(good.subarray(0, 7)), /truncated/);
+  await assert.rejects(read(good.subarray(0, 2)), /truncated/);
   await assert.rejects(read(Uint8Array.of(1, 0, 0, 0, 0)), /marked as compressed/);
   await assert.rejects(read(enveloped(new Uint8Array(maxBytes + 1))), /request_max_bytes/);
 });

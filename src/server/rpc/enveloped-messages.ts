@@ -1,5 +1,5 @@
 import { Envelopes } from "./envelopes.ts";
-import { messageCutOff } from "./message-body.ts";
+import { messageTruncated } from "./message-body.ts";
 
 /** The messages of a request's body. */
 export class EnvelopedMessages implements AsyncIterableIterator<Uint8Array> {
@@ -16,14 +16,14 @@ export class EnvelopedMessages implements AsyncIterableIterator<Uint8Array> {
     return this;
   }
 
-  /** @throws {TailraceError | ConnectError} A message is too large, compressed or cut off; or the body failed. */
+  /** @throws {TailraceError | ConnectError} A message is too large, compressed or truncated; or the body failed. */
   async next(): Promise<IteratorResult<Uint8Array>> {
     for (;;) {
       const message = this.#envelopes.take();
       if (message !== undefined) return { done: false, value: message };
       const chunk = await this.#body.next();
       if (chunk.done !== true) this.#envelopes.add(chunk.value);
-      else if (this.#envelopes.isWithin) throw messageCutOff();
+      else if (this.#envelopes.isWithin) throw messageTruncated();
       else return { done: true, value: undefined };
     }
   }

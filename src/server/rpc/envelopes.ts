@@ -21,7 +21,7 @@ export class Envelopes {
     this.#endFlag = endFlag;
   }
 
-  /** Whether a message is incomplete. */
+  /** Whether the buffered bytes end within a message. */
   get isWithin(): boolean {
     return this.#bytes > 0;
   }
@@ -39,7 +39,7 @@ export class Envelopes {
   /** The next message, if it is complete. @throws {TailraceError | ConnectError} It is too large, or compressed. */
   take(): Uint8Array | undefined {
     if (this.#bytes < this.#neededBytes) return undefined;
-    const here = joined(this.#chunks, this.#bytes);
+    const here = joined(this.#chunks);
     this.#isEndTaken = this.#endFlag !== 0 && here[0] === this.#endFlag;
     const end = prefixBytes + messageLength(here, this.#maxBytes, this.#endFlag);
     const isWhole = here.length >= end;

@@ -4,7 +4,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { setGrpcStatus } from "./grpc-status.ts";
 
-test("the message is encoded where gRPC asks for it, and nowhere else", () => {
+test("only the characters that gRPC requires are percent-encoded", () => {
   const message = 'Cannot read "a/b?c": 100 % of größe; see #1, or 日本\n';
   const trailers = setGrpcStatus(new Headers(), new ConnectError(message, Code.NotFound));
   assert.equal(

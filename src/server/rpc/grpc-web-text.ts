@@ -1,6 +1,6 @@
 /**
- * The text form of gRPC-Web: both bodies are Base64. Google's client uses it by default. Connect's handlers know only the
- * binary form.
+ * The text form of gRPC-Web: both bodies are Base64. Google's client uses it by default. Connect's handlers know only
+ * the binary form.
  * @module
  */
 import { invalidField } from "../../base/errors.ts";
@@ -20,7 +20,7 @@ export function binaryTypeOf(contentType: string): string {
   return contentType.replace(textType, binaryType);
 }
 
-/** The content type of the encoded answer. */
+/** The content type of the encoded response. */
 export function textTypeOf(contentType: string): string {
   return contentType.replace(binaryType, textType);
 }
@@ -40,14 +40,14 @@ export async function* decodedText(
     const end = text.length - (text.length % groupChars);
     rest = text.slice(end);
     const parts = text.slice(0, end).split(/(?<==)(?!=)/);
-    // The runtime's decoder would skip what it doesn't know.
+    // The runtime's decoder would silently skip invalid characters.
     if (!parts.every(isBase64)) throw explain(notBase64());
     if (end > 0) yield Buffer.concat(parts.map((part) => Buffer.from(part, "base64")));
   }
   if (rest !== "") throw explain(notBase64());
 }
 
-/** Encodes each frame of an answer with its own padding, so that the client can decode it at once. */
+/** Encodes each frame of a response with its own padding, so that the client can decode it at once. */
 export async function* encodedText(frames: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   for await (const frame of frames) yield Buffer.from(bufferOf(frame).toString("base64"), "latin1");
 }

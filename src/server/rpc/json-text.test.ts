@@ -5,7 +5,7 @@ import { apiServices } from "./public-services.ts";
 
 const decode = (json: string) => jsonTextDecoder(apiServices).decode(Buffer.from(json));
 
-test("request fields of one name are checked alike", () => {
+test("request fields with the same name are checked the same way", () => {
   const fields = requestFields(apiServices).filter((field) => field.message === undefined || kindOf(field) === "time");
   const differing = fields.filter((one) =>
     fields.some((other) => other.name === one.name && kindOf(other) !== kindOf(one)),
@@ -20,7 +20,7 @@ test("text that only looks like a number, a time or a key passes", () => {
   }
 });
 
-test("values are found behind white space and escapes", () => {
+test("values are found after white space and escapes", () => {
   for (const json of ['{"offset" \r\n: " "}', '{"\\u006fffset":"\\u0020"}', '{"name":"\\\\","max_records":"0x1"}']) {
     assert.throws(() => decode(json), /is not a whole decimal number/, json);
   }

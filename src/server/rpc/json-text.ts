@@ -1,8 +1,8 @@
 /**
  * Decodes the text of JSON requests, and rejects what the protobuf library would silently turn into something else:
  * - Bytes that are not UTF-8 would become U+FFFD.
- * - `JSON.parse` rounds 9007199254740993, and `BigInt` takes " " for 0.
- * - `Date.parse` takes 30 February for 2 March.
+ * - `JSON.parse` rounds 9007199254740993, and `BigInt` parses " " as 0.
+ * - `Date.parse` parses 30 February as 2 March.
  * @module
  */
 import { type DescField, type DescMessage, type DescService, ScalarType } from "@bufbuild/protobuf";
@@ -45,7 +45,10 @@ export function requestFields(services: readonly DescService[]): DescField[] {
   return [...messages].flatMap(({ fields }) => fields);
 }
 
-/** How the values of a field are checked. Fields are known by their names alone, so those of one name must agree in this. */
+/**
+ * How the values of a field are checked. Fields are looked up by name only, so fields with the same name must have the
+ * same kind.
+ */
 export function kindOf({ scalar, message }: DescField): "integer" | "time" | undefined {
   if (message !== undefined) return isTime(message) ? "time" : undefined;
   const others = [undefined, ScalarType.STRING, ScalarType.BYTES, ScalarType.BOOL, ScalarType.FLOAT, ScalarType.DOUBLE];
@@ -73,7 +76,7 @@ function textOf(bytes: Uint8Array | undefined): string {
   }
 }
 
-/** Checks each string and number by the last key before it. The parser finds errors of syntax afterwards. */
+/** Checks each string and number according to the last key before it. Syntax errors are left to the parser. */
 function checkValues(json: string, checks: Checks): void {
   const token = /"|-?\d[\d.e+-]*/gi;
   const colon = /\s*:/y;

@@ -2,8 +2,10 @@
  * Assembles the message of a unary request from its chunks.
  * @module
  */
+
 import { Code, ConnectError } from "@connectrpc/connect";
 import { readUint32 } from "../../base/big-endian.ts";
+import { joinBytes } from "../../base/bytes.ts";
 import { limitPassed, type TailraceError } from "../../base/errors.ts";
 
 /** Collects a body. Both methods throw as soon as the body is known to be invalid. */
@@ -40,13 +42,13 @@ export class EnvelopedBody implements MessageBody {
   finish(): Uint8Array {
     if (this.#bytes === 0) throw new ConnectError("The request has no message", Code.Unimplemented);
     if (this.#bytes !== prefixBytes + this.#length) {
-      throw messageCutOff();
+      throw messageTruncated();
     }
-    return joined(this.#chunks, this.#bytes).subarray(prefixBytes);
+    return joined(this.#chunks).subarray(prefixBytes);
   }
 
   #readPrefix(): void {
-    const start = joined(this.#chunks, this.#bytes);
+    const start = joined(this.#chunks);
     this.#chunks = [start];
     this.#length = messageLength(start, this.#maxBytes);
   }
@@ -61,7 +63,7 @@ export class EnvelopedBody implements MessageBody {
 export function messageLength(start: Uint8Array, maxBytes: number, endFlag = 0): number {
   const flags = start[0];
   if (flags !== 0 && flags !== endFlag) {
-    const message = "The message of the request is marked as compressed, but grpc-encoding names no compression";
+    const message = "The request message is marked as compressed, but grpc-encoding names no compression";
     throw new ConnectError(message, Code.Internal);
   }
   const length = readUint32(start, 1);
@@ -70,8 +72,8 @@ export function messageLength(start: Uint8Array, maxBytes: number, endFlag = 0):
 }
 
 /** Rejects a request that ended within a message. */
-export function messageCutOff(): ConnectError {
-  return new ConnectError("The message of the request is cut off", Code.InvalidArgument);
+export function messageTruncated(): ConnectError {
+  return new ConnectError("The request message is truncated", Code.InvalidArgument);
 }
 
 /** A Connect body: only the message. */
@@ -81,9 +83,9 @@ export class PlainBody implements MessageBody {
   #bytes = 0;
 
   /** @param promised The request's `content-length`, if it has one. */
-  constructor(maxBytes: number, promised: string | undefined) {
+  constructor(maxBytes: number, declared: string | undefined) {
     this.#maxBytes = maxBytes;
-    if (promised !== undefined && Number(promised) > maxBytes) throw tooLarge(maxBytes, Number(promised));
+    if (declared !== undefined && Number(declared) > maxBytes) throw tooLarge(maxBytes, Number(declared));
   }
 
   add(chunk: Uint8Array): void {
@@ -93,7 +95,7 @@ export class PlainBody implements MessageBody {
   }
 
   finish(): Uint8Array {
-    return joined(this.#chunks, this.#bytes);
+    return joined(this.#chunks);
   }
 }
 
@@ -119,15 +121,8 @@ export function tooSlow(timeoutMs: number): TailraceError {
   );
 }
 
-/** Joins the chunks. A single chunk is returned without a copy. */
-export function joined(chunks: readonly Uint8Array[], bytes: number): Uint8Array {
+/** Like `joinBytes`, but returns a single chunk without a copy. */
+export function joined(chunks: readonly Uint8Array[]): Uint8Array {
   const [only] = chunks;
-  if (only !== undefined && chunks.length === 1) return only;
-  const all = new Uint8Array(bytes);
-  let at = 0;
-  for (const chunk of chunks) {
-    all.set(chunk, at);
-    at += chunk.length;
-  }
-  return all;
+  return only !== undefined && chunks.length === 1 ? only : joinBytes(chunks);
 }

@@ -1,5 +1,5 @@
 /**
- * The services that clients can call. Those between nodes are not among them.
+ * The services that clients can call. Services between nodes are not included.
  * @module
  */
 import type { DescService } from "@bufbuild/protobuf";

@@ -1,5 +1,5 @@
 /**
- * The handler of server reflection. Each caller that the node admits may use it: a tool needs it before any other call.
+ * The handler of server reflection. It needs no permission, because tools use it before any other call.
  * @module
  */
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
@@ -17,10 +17,10 @@ import type { SchemaFile } from "./schema-files.ts";
 type Schema = typeof import("./schema-files.ts");
 type Answer = NonNullable<MessageInitShape<typeof ServerReflectionResponseSchema>["messageResponse"]>;
 
-/** How long a node that stops waits for a client that doesn't read its answers. */
+/** How long a stopping node waits for a client that doesn't read its responses. */
 const lastAnswersMaxMs = 1_000;
 
-/** Answers each request in order. One that fails gets an error as its answer, and the call goes on. */
+/** Answers requests in order. A failed request gets an error response, and the call continues. */
 export async function* reflect(
   api: ApiContext,
   requests: AsyncIterable<ServerReflectionRequest>,
@@ -72,11 +72,11 @@ function answer(schema: Schema, { messageRequest: asked }: ServerReflectionReque
       if (!schema.filesBySymbol.has(asked.value)) return notFound("type", asked.value);
       return { case: "allExtensionNumbersResponse", value: { baseTypeName: asked.value } };
     case undefined:
-      return failure(Code.InvalidArgument, "The request asks for nothing: set a field such as list_services");
+      return failure(Code.InvalidArgument, "The request is empty: set a field such as list_services");
   }
 }
 
-/** A file, then all that it needs and the call has not sent yet. */
+/** A file, followed by those of its transitive imports that this call has not sent yet. */
 function withImports(file: SchemaFile, sent: Set<SchemaFile>): Answer {
   const files = new Set([file]);
   // The loop also visits the files that it adds.

@@ -5,35 +5,35 @@ import type { BodyMemory } from "./body-memory.ts";
 import { prefixBytes, tooSlow } from "./message-body.ts";
 
 /**
- * A body is one message, or a stream of messages, each with a prefix. With `none`, the reader itself reserves memory for what it
- * keeps, and limits the time.
+ * How a body is divided: one message, or a stream of length-prefixed messages. With `none`, the reader reserves its own
+ * memory and enforces its own timeout.
  */
 export type Framing = "one message" | "prefixed" | "none";
 
 export interface RequestBodyOptions {
   readonly memory: BodyMemory;
   readonly framing: Framing;
-  /** How long a message may take that has begun. Left out: any time. */
+  /** Time limit for a message, once it has begun. If absent, there is none. */
   readonly timeout?: { readonly clock: Clock; readonly timeoutMs: number };
   /** Converts a failure to the error that the reader gets. */
   readonly explain: (reason: unknown) => unknown;
 }
 
 /**
- * The body of a request, chunk by chunk. Unlike a stream's own iterator it ends with the call, even while it waits.
- * Leaving it early keeps the connection open, which the answer still needs.
+ * The body of a request, chunk by chunk. Unlike a stream's own iterator, it ends with the call, even while it waits for
+ * data. Returning early keeps the connection open for the response.
  */
 export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   readonly #exchange: Exchange;
   readonly #memory: BodyMemory;
   readonly #timeout: RequestBodyOptions["timeout"];
   readonly #explain: (reason: unknown) => unknown;
-  /** What the reader keeps. */
-  readonly #message: Incomplete;
+  /** The incomplete message that the reader holds. */
+  readonly #message: IncompleteMessage;
   readonly #chunks: Uint8Array[] = [];
   #stop: () => void = () => {};
   #timer: Timer | undefined;
-  /** Reserved memory: for the chunks that wait here, as far as there was room, and for what the reader keeps. */
+  /** Reserved memory: the reader's incomplete message, and those queued chunks for which there was spare memory. */
   #heldBytes = 0;
   #hasEnded = false;
   #failure: { readonly error: unknown } | undefined;
@@ -44,7 +44,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
     this.#exchange = exchange;
     this.#memory = options.memory;
     this.#timeout = options.timeout;
-    this.#message = new Incomplete(options.framing);
+    this.#message = new IncompleteMessage(options.framing);
     this.#explain = options.explain;
     this.#stop = call.onEnd((reason) => this.fail(reason));
     // Data that has already arrived is delivered within this call.
@@ -60,21 +60,21 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
     const chunk = this.#chunks.shift();
     if (chunk !== undefined) {
       try {
-        this.#passOn(chunk);
+        this.#deliver(chunk);
       } catch (error) {
         return Promise.reject(this.#explain(error));
       }
       return Promise.resolve({ done: false, value: chunk });
     }
     if (this.#failure !== undefined) {
-      this.#giveBack(this.#heldBytes);
+      this.#release(this.#heldBytes);
       return Promise.reject(this.#failure.error);
     }
     if (this.#hasEnded) {
-      this.#giveBack(this.#heldBytes);
+      this.#release(this.#heldBytes);
       return Promise.resolve({ done: true, value: undefined });
     }
-    // From now on, the reader takes what comes until the message is complete.
+    // The reader is waiting for the rest of a message, so the timeout starts.
     if (this.#message.bytes > 0) this.#limitTime();
     return new Promise((resolve, reject) => {
       this.#waiting = { resolve, reject };
@@ -83,7 +83,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
 
   return(): Promise<IteratorResult<Uint8Array>> {
     this.#chunks.length = 0;
-    this.#giveBack(this.#heldBytes);
+    this.#release(this.#heldBytes);
     this.#end();
     return Promise.resolve({ done: true, value: undefined });
   }
@@ -95,13 +95,13 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
     this.#failure = { error };
     this.#close();
     if (this.#waiting === undefined) return;
-    this.#giveBack(this.#heldBytes);
+    this.#release(this.#heldBytes);
     this.#waiting.reject(error);
     this.#waiting = undefined;
   }
 
-  #giveBack(bytes: number): void {
-    this.#memory.giveBack(bytes);
+  #release(bytes: number): void {
+    this.#memory.release(bytes);
     this.#heldBytes -= bytes;
   }
 
@@ -111,13 +111,14 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
       this.#exchange.claimed(length);
     } else if (this.#waiting === undefined) {
       this.#chunks.push(chunk);
-      // Without room, the chunk counts toward the window of its connection, which slows down that client alone.
-      if (!this.#memory.takeSpare(length)) return;
+      // Without spare memory, the chunk counts against its connection's flow-control window, which slows only that
+      // client.
+      if (!this.#memory.reserveSpare(length)) return;
       this.#heldBytes += length;
       this.#exchange.claimed(length);
     } else {
       try {
-        this.#passOn(chunk);
+        this.#deliver(chunk);
       } catch (error) {
         this.fail(error);
         return;
@@ -127,24 +128,26 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
     }
   }
 
-  /** The reader gets a chunk. @throws {TailraceError} There is no memory for what it keeps. */
-  #passOn(chunk: Uint8Array): void {
+  /**
+   * Accounts for a chunk that the reader gets. @throws {TailraceError} There is no memory for its incomplete message.
+   */
+  #deliver(chunk: Uint8Array): void {
     const { length } = chunk;
     const waitingBytes = this.#heldBytes - this.#message.bytes;
     this.#message.add(chunk);
     const heldBytes = Math.max(0, waitingBytes - length) + this.#message.bytes;
-    if (heldBytes > this.#heldBytes) this.#memory.take(heldBytes - this.#heldBytes);
-    else this.#memory.giveBack(this.#heldBytes - heldBytes);
+    if (heldBytes > this.#heldBytes) this.#memory.reserve(heldBytes - this.#heldBytes);
+    else this.#memory.release(this.#heldBytes - heldBytes);
     this.#heldBytes = heldBytes;
     this.#exchange.taken(length);
   }
 
-  /** Fails the body if the message that is incomplete now takes too long. */
+  /** Fails the body if the incomplete message doesn't arrive in time. */
   #limitTime(): void {
     if (this.#timeout === undefined) return;
     const { clock, timeoutMs } = this.#timeout;
     this.#message.sinceMs ??= clock.monotonicMs();
-    // A timer for each message would cost more.
+    // One timer is reused, because a timer per message would cost more.
     this.#timer ??= clock.after(timeoutMs, () => this.#checkTime(clock, timeoutMs));
   }
 
@@ -171,8 +174,8 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   }
 }
 
-/** The last message of a body, while a part of it is missing. */
-class Incomplete {
+/** Tracks the last message of a body while it is incomplete. */
+class IncompleteMessage {
   /** Received bytes, with the prefix. */
   bytes = 0;
   /** When the reader began to wait for the rest. */

@@ -51,34 +51,36 @@ interface Rpc {
   /** `Service/Method`, without the package. */
   readonly name: string;
   readonly isStream: boolean;
-  /** Whether clients send requests while they receive answers. */
+  /** Whether clients send requests while they receive responses. */
   readonly streamsRequests: boolean;
   readonly isAppend: boolean;
-  /** Whether it changes more than records. */
+  /** Whether it changes anything other than records. Such calls are audited. */
   readonly isChange: boolean;
-  /** Clients can't call it, only nodes. */
-  readonly isForNodes: boolean;
+  /** Only other nodes may call it. */
+  readonly isPeerOnly: boolean;
   /** Health or reflection. */
   readonly isStandard: boolean;
-  /** It needs no credential, because probes can't sign in. */
-  readonly isForEverybody: boolean;
+  /** Needs no credential, because health probes have none. */
+  readonly isPublic: boolean;
   readonly json: UniversalHandler;
   readonly protobuf: UniversalHandler;
   readonly hot: HotHandler | undefined;
   readonly hotStream: HotStreamHandler | undefined;
 }
 
-/** Answers RPCs. */
 export interface RpcServer {
   /** Paths of all RPCs. */
   readonly paths: readonly string[];
   /** Whether a request is an RPC, by its path or its content type. */
-  takes(exchange: Exchange): boolean;
+  accepts(exchange: Exchange): boolean;
   /** Serves one request. Unknown RPCs are answered with an error. */
   serve(exchange: Exchange): void;
 }
 
-/** `request_max_bytes` of health and reflection. Strangers must not be able to fill the memory for request bodies. */
+/**
+ * `request_max_bytes` of health and reflection. Unauthenticated clients must not be able to fill the memory for request
+ * bodies.
+ */
 const standardRequestMaxBytes = 16 << 10;
 
 export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
@@ -89,8 +91,8 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
     mapError: (error, context) => api.mapError(error, { ...context, requestMaxBytes: standardRequestMaxBytes }),
   };
   return {
-    paths: [...rpcs].flatMap(([path, { isForNodes }]) => (isForNodes ? [] : [path])),
-    takes(exchange) {
+    paths: [...rpcs].flatMap(([path, { isPeerOnly }]) => (isPeerOnly ? [] : [path])),
+    accepts(exchange) {
       // A CORS preflight.
       if (exchange.method === "OPTIONS") return false;
       const path = pathOf(exchange);
@@ -119,30 +121,31 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
         api.audit.ended(call, code);
         api.reports.ended(call, protocol, code, 0);
       };
-      if (rpcs.get(path)?.isForEverybody) api.clients.admitAnybody(exchange, serve, fail);
+      if (rpcs.get(path)?.isPublic) api.clients.admitAnonymous(exchange, serve, fail);
       else api.clients.admit(exchange, serve, fail);
     },
   };
 
   function serveAdmitted(exchange: Exchange, path: string, query: string): void {
     const rpc = rpcs.get(path);
-    if (rpc === undefined || (rpc.isForNodes && !exchange.isPassedOn)) {
+    if (rpc === undefined || (rpc.isPeerOnly && !exchange.isPassedOn)) {
       reject(exchange, kindOf(exchange, query).protocol, unknownRpc(path, api.nextCallId()));
       return;
     }
     const hot = hotProtocol(exchange);
     const call = beginCall(api, exchange, rpc);
-    // A header that differs for each call is encoded for each call. The busiest ones do without it, unless it leads somewhere.
+    // A header that differs per call defeats header compression. Hot RPCs therefore omit the request id, unless a span
+    // or log line has it.
     if (hot === undefined || rpc.hot === undefined || api.reports.isReported(call)) {
       exchange.extraHeaders = { ...exchange.extraHeaders, ...api.reports.headersOf(call) };
     }
     if (hot !== undefined && rpc.hot !== undefined) {
-      follow(api, call, rpc, hot, serveHot(api, exchange, hot, rpc.hot, call));
+      reportWhenDone(api, call, rpc, hot, serveHot(api, exchange, hot, rpc.hot, call));
       return;
     }
     const streamed = rpc.hotStream && hotStreamProtocol(exchange, rpc.hotStream);
     if (rpc.hotStream !== undefined && streamed !== undefined) {
-      follow(api, call, rpc, streamed, serveHotStream(api, exchange, streamed, rpc.hotStream, call));
+      reportWhenDone(api, call, rpc, streamed, serveHotStream(api, exchange, streamed, rpc.hotStream, call));
       return;
     }
     const kind = kindOf(exchange, query);
@@ -152,12 +155,12 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
     if (rpc.streamsRequests && !exchange.isHttp2 && kind.isEnveloped && !isHalfDuplex) {
       call.failure = needsHttp2(call);
       reject(exchange, kind.protocol, call.failure);
-      follow(api, call, rpc, kind.protocol, Promise.resolve(codeToString(call.failure.code)));
+      reportWhenDone(api, call, rpc, kind.protocol, Promise.resolve(codeToString(call.failure.code)));
       return;
     }
     const handler = kind.isJson ? rpc.json : rpc.protobuf;
     const served = serveByConnect(rpc.isStandard ? standardApi : api, exchange, kind, handler, call, isHalfDuplex);
-    follow(api, call, rpc, kind.protocol, served);
+    reportWhenDone(api, call, rpc, kind.protocol, served);
   }
 }
 
@@ -170,7 +173,7 @@ function kindOf(exchange: Exchange, query: string): RequestKind {
   return requestKind(exchange.method, exchange.header("content-type"), query);
 }
 
-/** An answer to GET can be cached only if the handler allows it. */
+/** A response to GET can be cached only if the handler allows it. */
 function extraHeaders(cors: Cors, exchange: Exchange): AnswerHeaders | undefined {
   const exposed = cors.headersFor(exchange.header("origin"));
   if (exchange.method !== "GET") return exposed;
@@ -191,8 +194,8 @@ function beginCall(api: ApiContext, exchange: Exchange, { name, isAppend }: Rpc)
   return call;
 }
 
-/** Counts a call when it ends, and has the audit record it. */
-function follow(
+/** Reports a call to the metrics, the log and the audit when it ends. */
+function reportWhenDone(
   api: ApiContext,
   call: Call,
   { name, isStream, isChange }: Rpc,
@@ -234,9 +237,9 @@ function methods(api: ApiContext): Map<string, Rpc> {
       streamsRequests: handler.method.methodKind === "bidi_streaming",
       isAppend: appends.includes(path),
       isChange: changes.has(name),
-      isForNodes: handler.service.typeName === LeaseService.typeName,
+      isPeerOnly: handler.service.typeName === LeaseService.typeName,
       isStandard: standard.includes(handler),
-      isForEverybody: handler.service.typeName === Health.typeName,
+      isPublic: handler.service.typeName === Health.typeName,
       json: handler,
       protobuf: other,
       hot: hot.get(path),
@@ -267,7 +270,7 @@ function standardHandlers(api: ApiContext): UniversalHandler[] {
   return router.handlers;
 }
 
-/** Connect's serialization takes a decoder among these options, although the router's type doesn't name it. */
+/** Connect's serialization accepts `textDecoder`, although the router's option type doesn't declare it. */
 function jsonOptions(services: readonly DescService[]) {
   return { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(services) };
 }
@@ -284,9 +287,9 @@ function unknownRpc(path: string, requestId: string): ConnectError {
   });
 }
 
-/** Connect's handlers answer with status 505 alone, which its clients can't explain. */
+/** Connect's handlers would send a bare status 505, which its clients can't turn into a useful error. */
 function needsHttp2({ id, fate }: Call): ConnectError {
-  return withDetail(Code.Unimplemented, "Streaming requests needs HTTP/2", {
+  return withDetail(Code.Unimplemented, "Request streaming needs HTTP/2", {
     requestId: id,
     fate: fate === undefined ? Fate.UNSPECIFIED : Fate.NOTHING_WRITTEN,
     todo: "Use HTTP/2 up to the node. A proxy must forward it too: in nginx, use grpc_pass instead of proxy_pass",
@@ -295,7 +298,7 @@ function needsHttp2({ id, fate }: Call): ConnectError {
 
 const encoder = new TextEncoder();
 
-/** Answers a request that has no call, in its protocol. */
+/** Sends an error in the request's protocol, without calling a handler. */
 function reject(exchange: Exchange, protocol: Protocol, error: ConnectError): void {
   const status = () => Object.fromEntries(setGrpcStatus(new Headers(), error));
   const contentType = exchange.header("content-type") ?? "";
@@ -320,7 +323,7 @@ function reject(exchange: Exchange, protocol: Protocol, error: ConnectError): vo
         last[0] = endStreamFlag;
         void exchange.send(200, { "content-type": contentType }, [last]);
       } else {
-        // The protocol has this status for unknown methods.
+        // The Connect protocol requires 404 for unknown methods.
         const status = error.code === Code.Unimplemented ? 404 : codeToHttpStatus(error.code);
         void exchange.send(status, { "content-type": "application/json" }, [errorToJsonBytes(error, undefined)]);
       }

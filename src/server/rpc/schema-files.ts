@@ -1,5 +1,5 @@
 /**
- * The .proto files of the public services, as reflection sends them. Loaded with the first such call.
+ * The .proto files of the public services, as reflection sends them. Loaded by the first reflection call.
  * @module
  */
 import { clone, type DescEnum, type DescFile, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -21,7 +21,7 @@ const bySymbol = new Map<string, SchemaFile>();
 
 /** By paths such as `tailrace/v1/log.proto`. */
 export const filesByName: ReadonlyMap<string, SchemaFile> = byName;
-/** By the full names of all that they declare, such as `tailrace.v1.LogService.Append`. */
+/** By the full name of each declared symbol, such as `tailrace.v1.LogService.Append`. */
 export const filesBySymbol: ReadonlyMap<string, SchemaFile> = bySymbol;
 
 for (const { file } of [...apiServices, ...standardServices]) add(file);

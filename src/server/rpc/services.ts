@@ -83,66 +83,66 @@ export const callKey = createContextKey<Call | undefined>(undefined, { descripti
 export function addServices(router: ConnectRouter, api: ApiContext, encoding: Encoding): void {
   switch (encoding) {
     case "json":
-      addAppends(router, api);
+      addJsonAppends(router, api);
       break;
     case "protobuf":
-      addAppendsOfBytes(router, api);
+      addProtobufAppends(router, api);
       break;
   }
   router.rpc(LogService.method.read, (request, context) => readOnce(api, request, context, encoding));
   router.rpc(LogService.method.tail, (request, context) => tailFrames(api, request, context, encoding));
-  router.rpc(LogService.method.fence, (request, context) => mapped(api, context, (call) => fence(api, request, call)));
+  router.rpc(LogService.method.fence, unary(api, fence));
   router.service(StreamService, {
-    createStream: (request, context) => mapped(api, context, (call) => createStream(api, request, call)),
-    updateStream: (request, context) => mapped(api, context, (call) => updateStream(api, request, call)),
-    getStream: (request, context) => mapped(api, context, (call) => getStream(api, request, call)),
-    listStreams: (request, context) => mapped(api, context, (call) => listStreams(api, request, call)),
+    createStream: unary(api, createStream),
+    updateStream: unary(api, updateStream),
+    getStream: unary(api, getStream),
+    listStreams: unary(api, listStreams),
     watch: (request, context) => watch(api, request, callOf(context)),
-    deleteStream: (request, context) => mapped(api, context, (call) => deleteStream(api, request, call)),
-    trimStream: (request, context) => mapped(api, context, (call) => trimStream(api, request, call)),
-    readLog: (request, context) => mapped(api, context, (call) => readLog(api, request, call)),
+    deleteStream: unary(api, deleteStream),
+    trimStream: unary(api, trimStream),
+    readLog: unary(api, readLog),
   });
   router.service(ConsumerService, {
-    commitCursor: (request, context) => mapped(api, context, (call) => commitCursor(api, request, call)),
-    setCursor: (request, context) => mapped(api, context, (call) => setCursor(api, request, call)),
-    getCursor: (request, context) => mapped(api, context, (call) => getCursor(api, request, call)),
-    listCursors: (request, context) => mapped(api, context, (call) => listCursors(api, request, call)),
-    deleteCursor: (request, context) => mapped(api, context, (call) => deleteCursor(api, request, call)),
-    receiveRecords: (request, context) => mapped(api, context, (call) => receiveRecords(api, request, call)),
-    acknowledgeRecords: (request, context) => mapped(api, context, (call) => acknowledgeRecords(api, request, call)),
-    releaseRecords: (request, context) => mapped(api, context, (call) => releaseRecords(api, request, call)),
-    extendLease: (request, context) => mapped(api, context, (call) => extendLease(api, request, call)),
-    setGroup: (request, context) => mapped(api, context, (call) => setGroup(api, request, call)),
-    getGroup: (request, context) => mapped(api, context, (call) => getGroup(api, request, call)),
-    listGroups: (request, context) => mapped(api, context, (call) => listGroups(api, request, call)),
-    deleteGroup: (request, context) => mapped(api, context, (call) => deleteGroup(api, request, call)),
+    commitCursor: unary(api, commitCursor),
+    setCursor: unary(api, setCursor),
+    getCursor: unary(api, getCursor),
+    listCursors: unary(api, listCursors),
+    deleteCursor: unary(api, deleteCursor),
+    receiveRecords: unary(api, receiveRecords),
+    acknowledgeRecords: unary(api, acknowledgeRecords),
+    releaseRecords: unary(api, releaseRecords),
+    extendLease: unary(api, extendLease),
+    setGroup: unary(api, setGroup),
+    getGroup: unary(api, getGroup),
+    listGroups: unary(api, listGroups),
+    deleteGroup: unary(api, deleteGroup),
   });
   router.service(LeaseService, {
-    leaseRecords: (request, context) => mapped(api, context, (call) => leaseRecords(api, request, call)),
+    leaseRecords: unary(api, leaseRecords),
   });
   router.service(ClusterService, {
-    getServers: (request, context) => mapped(api, context, (call) => getServers(api, request, call)),
+    getServers: unary(api, getServers),
     watchServers: (request, context) => watchServers(api, request, callOf(context)),
-    addVoter: (request, context) => mapped(api, context, (call) => addVoter(api, request, call)),
-    removeVoter: (request, context) => mapped(api, context, (call) => removeVoter(api, request, call)),
-    recoverStreams: (request, context) => mapped(api, context, (call) => recoverStreams(api, request, call)),
-    transferLeadership: (request, context) => mapped(api, context, (call) => transferLeadership(api, request, call)),
+    addVoter: unary(api, addVoter),
+    removeVoter: unary(api, removeVoter),
+    recoverStreams: unary(api, recoverStreams),
+    transferLeadership: unary(api, transferLeadership),
   });
   router.service(DebugService, {
-    getActivity: (request, context) => mapped(api, context, (call) => getActivity(api, request, call)),
-    getDiagnostics: (request, context) => mapped(api, context, (call) => getDiagnostics(api, request, call)),
-    getLogLevel: (request, context) => mapped(api, context, (call) => getLogLevel(api, request, call)),
-    setLogLevel: (request, context) => mapped(api, context, (call) => setLogLevel(api, request, call)),
-    getRecentLog: (request, context) => mapped(api, context, (call) => getRecentLog(api, request, call)),
-    profile: (request, context) => mapped(api, context, (call) => profile(api, request, call)),
+    getActivity: unary(api, getActivity),
+    getDiagnostics: unary(api, getDiagnostics),
+    getLogLevel: unary(api, getLogLevel),
+    setLogLevel: unary(api, setLogLevel),
+    getRecentLog: unary(api, getRecentLog),
+    profile: unary(api, profile),
   });
   router.service(AccessService, {
-    getPolicy: (_, context) => mapped(api, context, (call) => getPolicy(api, call)),
-    setPolicy: (request, context) => mapped(api, context, (call) => setPolicy(api, request, call)),
-    checkAccess: (request, context) => mapped(api, context, (call) => checkAccess(api, request, call)),
-    createToken: (request, context) => mapped(api, context, (call) => createToken(api, request, call)),
-    listTokens: (_, context) => mapped(api, context, (call) => listTokens(api, call)),
-    revokeToken: (request, context) => mapped(api, context, (call) => revokeToken(api, request, call)),
+    getPolicy: unary(api, (_api, _request, call) => getPolicy(api, call)),
+    setPolicy: unary(api, setPolicy),
+    checkAccess: unary(api, checkAccess),
+    createToken: unary(api, createToken),
+    listTokens: unary(api, (_api, _request, call) => listTokens(api, call)),
+    revokeToken: unary(api, revokeToken),
   });
 }
 
@@ -160,21 +160,20 @@ export function addStandardServices(router: ConnectRouter, api: ApiContext, read
   }
 }
 
-/** Appends in JSON: only their records are encoded by the server. */
-function addAppends(router: ConnectRouter, api: ApiContext): void {
-  const { append: unary, appendStream: stream } = LogService.method;
-  router.rpc(unary, async (request, context) => {
+/** Appends in JSON. Only these need their records encoded by the server. */
+function addJsonAppends(router: ConnectRouter, api: ApiContext): void {
+  router.rpc(LogService.method.append, async (request, context) => {
     const command = () => appendCommand(request, encoded(request.records));
     return fromBinary(AppendResponseSchema, await append(api, command, callOf(context)));
   });
-  router.rpc(stream, (requests, context) => {
+  router.rpc(LogService.method.appendStream, (requests, context) => {
     const commands = mapEach(requests, (request) => appendCommand(request, encoded(request.records)));
     return appendResponses(api, commands, context);
   });
 }
 
-/** Appends in protobuf: their records stay as they were serialized by the client. */
-function addAppendsOfBytes(router: ConnectRouter, api: ApiContext): void {
+/** Appends in protobuf. Their records are stored as the client serialized them. */
+function addProtobufAppends(router: ConnectRouter, api: ApiContext): void {
   const command = (request: Message) => {
     const isAppend = isMessage(request, AppendRequestSchema) || isMessage(request, AppendStreamRequestSchema);
     const known = present(isAppend ? request : undefined, "the request is an append");
@@ -230,14 +229,19 @@ async function* tailFrames(
   }
 }
 
-/** Runs `work`, and converts its errors for the client. */
-async function mapped<T>(api: ApiContext, context: HandlerContext, work: (call: Call) => Promise<T>): Promise<T> {
-  const call = callOf(context);
-  try {
-    return await work(call);
-  } catch (error) {
-    throw api.mapError(error, call.context);
-  }
+/** Adapts a handler to connect's router, and converts its errors for the client. */
+function unary<I, O>(
+  api: ApiContext,
+  handler: (api: ApiContext, request: I, call: Call) => Promise<O>,
+): (request: I, context: HandlerContext) => Promise<O> {
+  return async (request, context) => {
+    const call = callOf(context);
+    try {
+      return await handler(api, request, call);
+    } catch (error) {
+      throw api.mapError(error, call.context);
+    }
+  };
 }
 
 function callOf(context: HandlerContext): Call {

@@ -17,7 +17,7 @@ export interface Timeout {
   readonly error?: TailraceError;
 }
 
-/** No deadline is rejected for being too far away: if no timer can hold it, it has no effect. */
+/** No deadline is rejected as too long. One that exceeds the range of timers is ignored. */
 const longest = Number.MAX_SAFE_INTEGER;
 
 export function grpcTimeout(header: string): Timeout {

@@ -10,7 +10,7 @@ import { type MessageBody, tooSlow } from "./message-body.ts";
 
 /**
  * Resolves with the message that `body` has assembled, once the whole request has arrived.
- * @throws {TailraceError | ConnectError} It is invalid or too slow, or the call ended.
+ * @throws {TailraceError | ConnectError} The body is invalid or too slow, or the call ended.
  */
 export function wholeBody(api: ApiContext, exchange: Exchange, call: Call, body: MessageBody): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
@@ -22,7 +22,7 @@ export function wholeBody(api: ApiContext, exchange: Exchange, call: Call, body:
       isOver = true;
       timer?.cancel();
       stop();
-      api.bodyMemory.giveBack(heldBytes);
+      api.bodyMemory.release(heldBytes);
     };
     const fail = (error: unknown) => {
       settle();
@@ -32,7 +32,7 @@ export function wholeBody(api: ApiContext, exchange: Exchange, call: Call, body:
       data(chunk) {
         if (isOver) return;
         try {
-          api.bodyMemory.take(chunk.length);
+          api.bodyMemory.reserve(chunk.length);
           heldBytes += chunk.length;
           body.add(chunk);
         } catch (error) {

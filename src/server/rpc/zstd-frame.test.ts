@@ -21,7 +21,7 @@ describe("zstdFrameBytes()", () => {
       }
     });
 
-  test("other bytes are no frame", () => {
+  test("other bytes are not a frame", () => {
     assert.equal(zstdFrameBytes(Buffer.from("hello, this is no frame")), undefined);
   });
 });

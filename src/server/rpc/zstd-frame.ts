@@ -12,7 +12,7 @@ const checksumBytes = 4;
 const blockHeaderBytes = 3;
 const repeatedByteBlock = 1;
 
-/** The length of the first frame in `bytes`. Undefined if it is truncated, or no zstd frame. */
+/** The length of the first frame in `bytes`. Undefined if it is truncated, or not a zstd frame. */
 export function zstdFrameBytes(bytes: Uint8Array): number | undefined {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   if (bytes.length < 2 * magicBytes) return undefined;

@@ -1,5 +1,5 @@
 /**
- * All RPCs of the api port, found by their descriptors.
+ * All RPCs of the API port, found by their descriptors.
  * @module
  */
 import * as fs from "node:fs";
@@ -21,7 +21,7 @@ export const allRpcs: ReadonlyMap<string, DescMethod> = new Map(
     .map((method) => [`/${method.parent.typeName}/${method.name}`, method]),
 );
 
-/** The least request that names `stream` where the RPC expects it. */
+/** The smallest request that names `stream` where the RPC expects it. */
 export function requestOn(rpc: string, stream: string): JsonObject {
   const requirement = rpcRequirements.get(rpc);
   if (requirement?.of !== "request") return {};

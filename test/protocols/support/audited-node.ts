@@ -1,5 +1,5 @@
 /**
- * A whole node that knows its callers, and what its audit has recorded.
+ * A complete node that authenticates its callers, with access to its audit entries.
  * @module
  */
 import * as path from "node:path";

@@ -1,6 +1,6 @@
 /**
- * One caller a protocol and client library, all of one shape, so that a case is data and is tried on each. Requests and
- * answers are proto3 JSON, whatever goes over the wire.
+ * One caller per protocol and client library, all with the same interface, so that each case can run on all of them.
+ * Requests and responses are proto3 JSON, whatever the wire format.
  * @module
  */
 import assert from "node:assert/strict";
@@ -24,9 +24,8 @@ import { StreamService } from "../../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { grpcJsCaller } from "./grpc-js-caller.ts";
 import { jsonOverHttp1, jsonOverHttp2 } from "./json-callers.ts";
 
-/** What a call came to. */
 export interface Outcome {
-  /** Answers, in order; one for a unary call. */
+  /** Responses, in order; one for a unary call. */
   readonly answers: JsonObject[];
   readonly error?: { readonly code: string; readonly message: string; readonly detail: ErrorDetail | undefined };
 }
@@ -59,9 +58,9 @@ export function methodOf(rpc: string): DescMethod {
 }
 
 /**
- * Callers of all protocols. The first and those with protobuf over Connect go the server's short way.
- * @param readMaxBytes The largest message that they take.
- * @param tls For `https:`: whom they trust, and the versions of TLS that they speak.
+ * Callers of all protocols. The first one, and those with protobuf over Connect, use the server's hot path.
+ * @param readMaxBytes The largest message that they accept.
+ * @param tls For `https:`: the trusted authorities and the TLS versions.
  */
 export function allCallers(baseUrl: string, readMaxBytes: number = 32 << 20, tls: SecureContextOptions = {}): Caller[] {
   const common = { baseUrl, readMaxBytes, acceptCompression: [] };
@@ -90,7 +89,7 @@ export function allCallers(baseUrl: string, readMaxBytes: number = 32 << 20, tls
   ];
 }
 
-/** What `allCallers` will give, in its order, for tests that are made before there is a node. */
+/** Describes the callers of `allCallers`, in order, for tests that are declared before a node exists. */
 export function callerKinds(): Pick<Caller, "name" | "canStreamRequests">[] {
   return allCallers("http://127.0.0.1:9").map((caller) => {
     caller.close();

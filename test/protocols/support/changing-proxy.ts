@@ -1,12 +1,12 @@
 /**
- * A reverse proxy that forwards requests to a node, and changes the answers: cuts them, or puts others in their place.
+ * A reverse proxy that forwards requests to a node, and truncates or replaces the responses.
  * @module
  */
 import * as http from "node:http";
 import * as http2 from "node:http2";
 import type { AddressInfo } from "node:net";
 
-/** An answer, without the headers of one connection. */
+/** A response, without hop-by-hop headers. */
 export interface Answer {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
@@ -19,7 +19,7 @@ export interface ChangingProxy {
   readonly http1Url: string;
   /** Speaks HTTP/2 without TLS. */
   readonly http2Url: string;
-  /** Changes the next answer, and no more. The change may call this for the one after it. */
+  /** Changes only the next response. `change` may call this again for the one after it. */
   changeNext(change: (answer: Answer) => Answer): void;
   close(): Promise<void>;
 }

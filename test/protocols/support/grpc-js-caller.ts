@@ -36,7 +36,7 @@ export function grpcJsCaller(url: string, readMaxBytes: number, tls: SecureConte
     async call(rpc, requests, options) {
       const { input, output } = methodOf(rpc);
       const method = definedMethod(rpc);
-      // JSON and what the library takes are two forms, so both ways go through bytes once more.
+      // The library's objects differ from proto3 JSON, so messages are converted through bytes in both directions.
       const given = (Array.isArray(requests) ? requests : [requests]).map((request) =>
         method.requestDeserialize(Buffer.from(toBinary(input, fromJson(input, request)))),
       );

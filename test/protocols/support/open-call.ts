@@ -19,7 +19,7 @@ export class OpenCall {
     this.ended = this.#read(caller, method);
   }
 
-  /** Resolves after the first answer. */
+  /** Resolves after the first response. */
   static async start(caller: RpcCaller, method: DescMethod, request: JsonObject): Promise<OpenCall> {
     const call = new OpenCall(caller, method, request);
     const answered = new Promise<void>((resolve) => {

@@ -1,5 +1,5 @@
 /**
- * Calls by hand over HTTP/2, for what no library would send.
+ * Raw HTTP/2 calls, for requests that no library would send.
  * @module
  */
 import http2 from "node:http2";
@@ -10,7 +10,6 @@ import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { trailerParse } from "@connectrpc/connect/protocol-grpc-web";
 import { type ErrorDetail, ErrorDetailSchema } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 
-/** What came back. */
 export interface RawAnswer {
   readonly status: number;
   readonly headers: http2.IncomingHttpHeaders;
@@ -23,7 +22,7 @@ export interface RawRequest {
   readonly headers?: http2.OutgoingHttpHeaders;
   readonly method?: string;
   readonly body?: Uint8Array;
-  /** Send the body only then. Left out: at once. */
+  /** Delays the body until this resolves. */
   readonly bodyAfter?: Promise<void>;
   /** Keep the request open after the body. */
   readonly isOpen?: boolean;
@@ -66,7 +65,7 @@ export function rawRequest(url: string, request: RawRequest, session = http2.con
   });
 }
 
-/** A unary call with a message of bytes; the answer's message, or why there is none. */
+/** A unary call with a serialized message. Returns the response message or the error. */
 export async function rawCall(
   url: string,
   rpc: string,
@@ -92,7 +91,7 @@ export function envelope(message: Uint8Array, flags = 0): Uint8Array {
   return new Uint8Array(Buffer.concat([prefix, message]));
 }
 
-/** The detail of an answer's error, in any protocol. */
+/** The detail of a response's error, in any protocol. */
 export function detailIn({ headers, trailers, body }: RawAnswer): ErrorDetail | undefined {
   const frames = String(headers["content-type"]).startsWith("application/grpc-web") ? body : Buffer.alloc(0);
   const inBody = frames.length > 5 ? trailerParse(frames.subarray(5)) : new Headers();

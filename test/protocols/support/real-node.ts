@@ -1,5 +1,5 @@
 /**
- * A whole node on the real disk, for what needs no faults.
+ * A complete node on the real disk, for tests that inject no faults.
  * @module
  */
 import * as fs from "node:fs";

@@ -5,7 +5,7 @@ import type { Credential } from "./secured-node.ts";
 export class Secrets {
   readonly #texts: string[] = [];
 
-  /** Returns a text that is in no other place. */
+  /** Returns a unique text. */
   next(): string {
     const text = `geheim${this.#texts.length.toString(36)}x`;
     this.#texts.push(text);

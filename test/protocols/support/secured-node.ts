@@ -26,7 +26,6 @@ import { streamsOf } from "../../support/streams.ts";
 import { asObject, type Outcome } from "./callers.ts";
 import { startTestNode, type TestNode, type TestNodeOptions } from "./test-node.ts";
 
-/** What a caller shows. */
 export interface Credential {
   readonly tls: SecureContextOptions;
   readonly headers: Readonly<Record<string, string>>;
@@ -40,7 +39,7 @@ interface SigningKeys {
   readonly rsa: SigningKey;
 }
 
-/** Certificates and keys whose callers a node knows. */
+/** The certificates and keys that a secured node trusts. */
 export class Credentials {
   readonly authority: TestAuthority;
   readonly server: CertificateFiles;
@@ -66,7 +65,7 @@ export class Credentials {
     return new Credentials(authority, await authority.server(), keySet, keys);
   }
 
-  /** Trusts the node, and shows nothing. */
+  /** Trusts the node, and presents no credential. */
   get none(): Credential {
     return { tls: { ca: this.authority.pem }, headers: {} };
   }
@@ -83,7 +82,7 @@ export class Credentials {
     return new JwtVerifier({ keySet: { file: this.keySet }, ...accepted }, { clock, lookup: lookupToConnect });
   }
 
-  /** @param claims Instead of those that make it valid. */
+  /** @param claims Override the valid defaults. */
   async token(sub: string, claims: JWTPayload = {}, key = this.signingKey): Promise<Credential> {
     const exp = Math.floor(Date.now() / 1000) + 3600;
     const token = await signToken(key, { iss: issuer, aud: audience, sub, exp, ...claims });
@@ -108,7 +107,7 @@ export interface SecuredNode extends TestNode {
   readonly openCalls: OpenCalls;
 }
 
-/** Starts a node that knows the callers of `credentials`. `clock`: when these expire. */
+/** Starts a node that trusts `credentials`. Its `clock` decides when they expire. */
 export async function startSecuredNode(
   known: Credentials,
   policy: Policy,
@@ -142,7 +141,7 @@ export async function storePolicy(dataFolder: string, policy: Policy, names: rea
 export const rpcProtocols = ["gRPC", "gRPC-Web", "Connect", "Connect JSON"] as const;
 export type RpcProtocol = (typeof rpcProtocols)[number];
 
-/** Longest call. */
+/** Time limit of a call. */
 const callMaxMs = 10_000;
 
 /** Calls any RPC in one protocol, with one credential, on one connection. */
@@ -159,7 +158,7 @@ export class RpcCaller {
     this.#transport = transportOf(protocol, options);
   }
 
-  /** Sends one request. Returns the answer, or the first of several. */
+  /** Sends one request. Returns the response, or the first of several. */
   async call(method: DescMethod, request: JsonObject): Promise<Outcome> {
     const answers: JsonObject[] = [];
     try {
@@ -173,7 +172,7 @@ export class RpcCaller {
     }
   }
 
-  /** Yields all answers. @throws {ConnectError} */
+  /** Yields all responses. @throws {ConnectError} */
   async *answers(
     method: DescMethod,
     requests: Iterable<JsonObject> | AsyncIterable<JsonObject>,
@@ -229,7 +228,7 @@ export interface RestRequest {
   readonly method: string;
   readonly path: string;
   readonly body?: string;
-  /** Of the body; `text/plain` by default. */
+  /** The content type of the body; `text/plain` by default. */
   readonly type?: string;
 }
 

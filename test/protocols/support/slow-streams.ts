@@ -6,11 +6,11 @@ import { startTestNode, type TestNode } from "./test-node.ts";
 
 /** Delays and errors of appends before they reach the real stream, and delays of its reads. */
 export interface Gate {
-  /** Called at each append; what it rejects with is what the append fails with. */
+  /** Called before each append. If it rejects, the append fails with that error. */
   beforeAppend: (number: number) => Promise<void>;
-  /** Called at each read that was answered, before the answer is given. */
+  /** Called after each read, before its result is returned. */
   afterRead: () => Promise<void>;
-  /** Appends that were passed on by the server, in order: their numbers. */
+  /** The numbers of the appends that the server passed to the stream, in order. */
   readonly passedOn: number[];
 }
 
@@ -61,7 +61,7 @@ export function gated(streams: Streams): { streams: Streams; gate: Gate } {
   };
 }
 
-/** A node whose appends go through a gate, and a caller a protocol, until the tests of the file are done. */
+/** A node whose appends go through a gate, and one caller per protocol. Both last until the file's tests are done. */
 export function gatedNode(): { readonly node: TestNode; readonly gate: Gate; readonly callers: readonly Caller[] } {
   const started: { node?: TestNode; gate?: Gate; callers: Caller[] } = { callers: [] };
   before(async () => {

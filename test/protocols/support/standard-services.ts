@@ -15,7 +15,7 @@ import {
 import { Health, HealthCheckResponse_ServingStatus } from "../../../src/wire/gen/health/v1/health_pb.ts";
 import { explain } from "./secured-node.ts";
 
-/** What reflection lists, sorted. */
+/** The services that reflection lists, sorted. */
 export const publicServices = [
   "grpc.health.v1.Health",
   "grpc.reflection.v1.ServerReflection",
@@ -46,7 +46,7 @@ export type Question = NonNullable<MessageInitShape<typeof ServerReflectionReque
 export const listServices: Question = { case: "listServices", value: "" };
 
 export interface StandardClientOptions {
-  /** Left out: gRPC. */
+  /** gRPC by default. */
   readonly protocol?: (typeof protocols)[number] | undefined;
   readonly tls?: SecureContextOptions;
   readonly headers?: Readonly<Record<string, string>>;
@@ -108,7 +108,7 @@ export class StandardClient {
     return listed?.case === "listServicesResponse" ? listed.value.service.map(({ name }) => name).sort() : [];
   }
 
-  /** Lists the services, and leaves the call open. Returns the kinds of answers so far, then the code of the call. */
+  /** Lists the services, and leaves the call open. Returns the kinds of responses so far, then the code of the call. */
   keepReflecting(): string[] {
     async function* requests() {
       yield* requestsOf([listServices]);

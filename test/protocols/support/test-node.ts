@@ -1,5 +1,5 @@
 /**
- * An api port over streams in memory: what the protocols are tried on. Appends can be held back or refused.
+ * An API port over in-memory streams, for protocol tests. Appends can be delayed or rejected.
  * @module
  */
 import { pino } from "pino";
@@ -26,7 +26,7 @@ export interface TestNode {
   readonly port: number;
   readonly folder: MemoryFolder;
   readonly streams: Streams;
-  /** Where the node stands; a test may change it. */
+  /** A test may change the state. */
   state: NodeState;
   /** Lines of the log, parsed. */
   readonly logged: { msg: string; callId?: string; err?: { message: string } }[];
@@ -39,11 +39,11 @@ export interface TestNodeOptions {
   readonly limits?: Partial<Limits>;
   readonly settings?: Partial<ApiSettings>;
   readonly createOnAppend?: boolean;
-  /** The port; absent: a free one. */
+  /** By default, a free port. */
   readonly port?: number;
-  /** Puts something between the api and the streams. */
+  /** Wraps the streams that the API uses. */
   readonly wrap?: (streams: Streams) => Streams;
-  /** The cluster that it says it is one of; absent: it is alone. */
+  /** The cluster that the node reports. By default, it is a standalone node. */
   readonly cluster?: ClusterView;
   readonly tls?: TlsPaths;
   readonly tokens?: JwtVerifier;
@@ -60,8 +60,8 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
   const registry = new Registry();
   const logged: TestNode["logged"] = [];
   const logger = pino({ level: "info" }, { write: (line: string) => void logged.push(JSON.parse(line)) });
-  const lone = { id: "n1", clusterId: "00", apiUrl: "http://n1:8400", version: "0.0.0-test", streams: inner };
-  const cluster = options.cluster ?? new StandaloneCluster({ ...lone, health: () => ({ kind: "serving" }) });
+  const standalone = { id: "n1", clusterId: "00", apiUrl: "http://n1:8400", version: "0.0.0-test", streams: inner };
+  const cluster = options.cluster ?? new StandaloneCluster({ ...standalone, health: () => ({ kind: "serving" }) });
   const node: { state: NodeState } = { state: { kind: "serving", streams, cluster } };
   const { tls, tokens, permissions, openCalls } = options;
   const files = tls && (await TlsFiles.open(tls, { clock: systemClock, onUnusable: (error) => logger.error(error) }));

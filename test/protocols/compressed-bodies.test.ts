@@ -1,6 +1,4 @@
-/**
- * Request bodies as clients compress them, on each runtime: what is stored is what was compressed.
- */
+/** Compressed request bodies, on each runtime: the node stores the original bytes. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -21,16 +19,16 @@ after(() => {
   fs.rmSync(folder, { recursive: true, force: true });
 });
 
-/** Quickly: what it weighs does not matter. */
+/** At a fast level, because the size doesn't matter. */
 const brotli = (bytes: Uint8Array) =>
   zlib.brotliCompressSync(bytes, { params: { [zlib.constants.BROTLI_PARAM_QUALITY]: 1 } });
 
-/** Large enough for several chunks, and not the same all over. */
+/** Large enough for several chunks, and not uniform. */
 const text = Buffer.from(Array.from({ length: 30_000 }, (_, line) => `line ${line * 7919}\n`).join(""));
 /** `printf hello | zstd`, since this runtime may have no zstd: the frame header, one raw block, no checksum. */
 const zstdHello = Buffer.from("28b52ffd200529000068656c6c6f", "hex");
 const hello = Buffer.from("hello");
-/** 64 MiB that take 64 kB. */
+/** 64 MiB, compressed to 64 kB. */
 const bomb = zlib.gzipSync(Buffer.alloc(64 << 20));
 const brotliBomb = brotli(Buffer.alloc(64 << 20));
 
@@ -62,28 +60,28 @@ const gzipped = zlib.gzipSync(text);
 const changed = Buffer.from(gzipped);
 changed[gzipped.length >> 1] = (changed[gzipped.length >> 1] ?? 0) ^ 0x55;
 const broken: { readonly name: string; readonly encoding: string; readonly body: Uint8Array }[] = [
-  { name: "not packed at all", encoding: "gzip", body: hello },
+  { name: "an uncompressed body", encoding: "gzip", body: hello },
   { name: "nothing", encoding: "gzip", body: Buffer.alloc(0) },
-  { name: "gzip that is cut", encoding: "gzip", body: gzipped.subarray(0, -1) },
+  { name: "gzip that is truncated", encoding: "gzip", body: gzipped.subarray(0, -1) },
   { name: "gzip with a changed byte", encoding: "gzip", body: changed },
-  { name: "gzip with other bytes behind it", encoding: "gzip", body: Buffer.concat([gzipped, hello]) },
-  { name: "deflate that is cut", encoding: "deflate", body: zlib.deflateSync(text).subarray(0, -5) },
-  { name: "raw deflate that is cut", encoding: "deflate", body: zlib.deflateRawSync(text).subarray(0, -1) },
+  { name: "gzip with trailing bytes", encoding: "gzip", body: Buffer.concat([gzipped, hello]) },
+  { name: "deflate that is truncated", encoding: "deflate", body: zlib.deflateSync(text).subarray(0, -5) },
+  { name: "raw deflate that is truncated", encoding: "deflate", body: zlib.deflateRawSync(text).subarray(0, -1) },
   {
-    name: "two of deflate",
+    name: "two concatenated deflate bodies",
     encoding: "deflate",
     body: Buffer.concat([zlib.deflateSync(hello), zlib.deflateSync(hello)]),
   },
-  { name: "br that is cut", encoding: "br", body: brotli(text).subarray(0, -1) },
-  { name: "br of which half came", encoding: "br", body: brotli(text).subarray(0, 1000) },
+  { name: "br that is truncated", encoding: "br", body: brotli(text).subarray(0, -1) },
+  { name: "half of a br body", encoding: "br", body: brotli(text).subarray(0, 1000) },
   { name: "one of two encodings", encoding: "gzip, gzip", body: gzipped },
-  { name: "more encodings than anybody uses", encoding: "gzip, gzip, gzip, gzip, gzip, gzip", body: gzipped },
+  { name: "too many encodings", encoding: "gzip, gzip, gzip, gzip, gzip, gzip", body: gzipped },
 ];
 
-/** Node 20 has not. */
+/** Node 20 has no zstd. */
 const nodeHasZstd = execFileSync("node", ["-p", "'zstdCompress' in zlib"]).toString().trim() === "true";
 
-interface Refusal {
+interface ErrorBody {
   readonly code: string;
   readonly message: string;
   readonly detail: { readonly reason: string; readonly fate: string; readonly limit?: { readonly name: string } };
@@ -118,7 +116,7 @@ for (const { runtime, program } of runtimePrograms)
       return Buffer.from(await answer.arrayBuffer());
     };
 
-    test("REST: stores what was packed", async () => {
+    test("REST: stores the decompressed body", async () => {
       for (const { encoding, body, value } of hasZstd ? [...packed, ...zstd] : packed) {
         const answer = await post("rest", encoding, body);
         assert.equal(answer.status, 200, `${encoding}: ${await answer.text()}`);
@@ -128,10 +126,10 @@ for (const { runtime, program } of runtimePrograms)
 
     test("REST: broken bodies are a 400 and store nothing", async () => {
       await post("broken", "identity", hello);
-      const cut = { name: "zstd that is cut", encoding: "zstd", body: zstdHello.subarray(0, -1) };
+      const cut = { name: "zstd that is truncated", encoding: "zstd", body: zstdHello.subarray(0, -1) };
       for (const { name, encoding, body } of hasZstd ? [...broken, cut] : broken) {
         const answer = await post("broken", encoding, body);
-        const { code, message, detail } = (await answer.json()) as Refusal;
+        const { code, message, detail } = (await answer.json()) as ErrorBody;
         assert.deepEqual(
           [answer.status, code, detail.fate],
           [400, "invalid_argument", "FATE_NOTHING_WRITTEN"],
@@ -141,7 +139,7 @@ for (const { runtime, program } of runtimePrograms)
       assert.equal(await nextOffset("broken"), "1");
     });
 
-    test("REST: what unpacks to too much is stopped at the limit", async () => {
+    test("REST: decompression stops at the limit", async () => {
       const twice = { encoding: "gzip, gzip", body: zlib.gzipSync(bomb) };
       for (const { encoding, body } of [
         { encoding: "gzip", body: bomb },
@@ -149,7 +147,7 @@ for (const { runtime, program } of runtimePrograms)
         twice,
       ]) {
         const answer = await post("bombs", encoding, body);
-        const { detail } = (await answer.json()) as Refusal;
+        const { detail } = (await answer.json()) as ErrorBody;
         assert.deepEqual(
           [answer.status, detail.limit?.name, detail.fate],
           [413, "request_max_bytes", "FATE_NOTHING_WRITTEN"],
@@ -159,10 +157,10 @@ for (const { runtime, program } of runtimePrograms)
       assert.equal(await nextOffset("bombs"), "0");
     });
 
-    test("REST: an encoding that can't be unpacked is a 415 with those that can", async () => {
+    test("REST: an unsupported encoding gets a 415 that lists the supported ones", async () => {
       for (const encoding of ["compress", "gzip, snappy", ...(hasZstd ? [] : ["zstd"])]) {
         const answer = await post("unknown", encoding, hello);
-        const { detail } = (await answer.json()) as Refusal;
+        const { detail } = (await answer.json()) as ErrorBody;
         const accepted = `gzip, deflate, br${hasZstd ? ", zstd" : ""}`;
         assert.deepEqual(
           [answer.status, answer.headers.get("accept-encoding"), detail.fate],
@@ -173,7 +171,7 @@ for (const { runtime, program } of runtimePrograms)
       assert.equal(await nextOffset("unknown"), "0");
     });
 
-    test("REST: settings may be packed too", async () => {
+    test("REST: settings may be compressed too", async () => {
       await post("settings", "identity", hello);
       const patch = (body: Uint8Array) =>
         fetch(`${node.url}/v1/streams/settings/settings`, {
@@ -192,7 +190,7 @@ for (const { runtime, program } of runtimePrograms)
       toBinary(AppendRequestSchema, create(AppendRequestSchema, { stream, records: [{ value }] }));
     const said = (answer: RawAnswer) => JSON.stringify(answer.trailers) + answer.body.toString("latin1");
 
-    test("Connect: a unary body is packed as any body of HTTP", async () => {
+    test("Connect: a unary body may have any HTTP content encoding", async () => {
       const json = Buffer.from(JSON.stringify({ stream: "connect", records: [{ value: hello.toString("base64") }] }));
       const asked: [string, string, Uint8Array][] = [
         ["application/proto", "GZIP", zlib.gzipSync(request("connect", text))],
@@ -212,7 +210,7 @@ for (const { runtime, program } of runtimePrograms)
       assert.match(String(unknown.headers["accept-encoding"]), /^gzip, deflate, br/);
     });
 
-    test("gRPC and gRPC-Web: messages are packed as grpc-encoding says", async () => {
+    test("gRPC and gRPC-Web: messages are compressed as grpc-encoding says", async () => {
       for (const type of ["application/grpc", "application/grpc-web+proto"]) {
         const send = (encoding: string, message: Uint8Array) => {
           const headers = { "content-type": type, te: "trailers", "grpc-encoding": encoding };

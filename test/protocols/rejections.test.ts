@@ -1,6 +1,4 @@
-/**
- * Every refusal by each protocol and library: the same code, and a detail that can be decoded.
- */
+/** Every rejection has the same code and a decodable detail with each protocol and library. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { type JsonObject, toJson } from "@bufbuild/protobuf";
@@ -37,7 +35,7 @@ interface Case {
   readonly rpc: string;
   readonly request: JsonObject | JsonObject[];
   readonly code: string;
-  /** All of the detail but its words and the call's id. */
+  /** The detail without its text and request id. */
   readonly detail: JsonObject;
 }
 
@@ -50,13 +48,13 @@ const appends: Omit<Case, "rpc">[] = [
     detail: invalid("stream"),
   },
   {
-    name: "a name with a strange letter",
+    name: "a name with an invalid character",
     request: { stream: "a b%\n🌊", records },
     code: "invalid_argument",
     detail: invalid("stream"),
   },
   {
-    name: "a stream of the system's",
+    name: "a system stream",
     request: { stream: "_meta", records },
     code: "invalid_argument",
     detail: invalid("stream"),
@@ -123,7 +121,7 @@ const appends: Omit<Case, "rpc">[] = [
     detail: invalid("producer.sequence"),
   },
   {
-    name: "a producer that is not known, and does not begin at 0",
+    name: "an unknown producer that does not begin at 0",
     request: { stream: "s", records, producer: { id: producerId, epoch: 2, sequence: "3" } },
     code: "failed_precondition",
     detail: {
@@ -138,7 +136,7 @@ const appends: Omit<Case, "rpc">[] = [
     detail: { reason: "REASON_OFFSET_TAKEN", stream: "there", nextOffset: "2" },
   },
   {
-    name: "a fence token that is not in force",
+    name: "a fence token that is not current",
     request: { stream: "there", records, fence: "YQ==" },
     code: "failed_precondition",
     detail: { reason: "REASON_FENCED", stream: "there", fence: "" },
@@ -163,7 +161,7 @@ const appends: Omit<Case, "rpc">[] = [
     detail: { reason: "REASON_STREAM_REPLACED", stream: "there", streamId: "2" },
   },
   {
-    name: "an id of a stream that is not there",
+    name: "an id of a missing stream",
     request: { stream: "gone", records, streamId: "77" },
     code: "not_found",
     detail: { reason: "REASON_STREAM_NOT_FOUND", stream: "gone" },
@@ -172,7 +170,7 @@ const appends: Omit<Case, "rpc">[] = [
 
 const others: Case[] = [
   {
-    name: "a stream that is not there",
+    name: "a missing stream",
     rpc: "LogService/Read",
     request: { stream: "gone" },
     code: "not_found",
@@ -207,7 +205,7 @@ const others: Case[] = [
     detail: invalid("start.offset"),
   },
   {
-    name: "a start that says nothing",
+    name: "an empty start",
     rpc: "LogService/Read",
     request: { stream: "there", start: {} },
     code: "invalid_argument",
@@ -249,7 +247,7 @@ const others: Case[] = [
     detail: invalid("form"),
   },
   {
-    name: "at least an offset that is not there in time",
+    name: "an at_least_offset that is not reached in time",
     rpc: "LogService/Read",
     request: { stream: "there", atLeastOffset: "100", waitMs: 10 },
     code: "unavailable",
@@ -278,7 +276,7 @@ const others: Case[] = [
     detail: { ...limit("tail_max_streams", 2, 3), field: "streams" },
   },
   {
-    name: "a stream that is not there",
+    name: "a missing stream",
     rpc: "LogService/Tail",
     request: { streams: [{ stream: "there" }, { stream: "gone" }] },
     code: "not_found",
@@ -375,21 +373,21 @@ const others: Case[] = [
     detail: { reason: "REASON_STREAM_REPLACED", stream: "there", streamId: "2" },
   },
   {
-    name: "a stream that is not there",
+    name: "a missing stream",
     rpc: "StreamService/UpdateStream",
     request: { name: "gone", settings: { retentionAgeS: "60" } },
     code: "not_found",
     detail: { reason: "REASON_STREAM_NOT_FOUND", stream: "gone" },
   },
   {
-    name: "a stream of the system's",
+    name: "a system stream",
     rpc: "StreamService/UpdateStream",
     request: { name: "_meta", settings: { retentionAgeS: "60" } },
     code: "invalid_argument",
     detail: invalid("name"),
   },
   {
-    name: "a stream that is not there",
+    name: "a missing stream",
     rpc: "StreamService/GetStream",
     request: { name: "gone" },
     code: "not_found",
@@ -403,7 +401,7 @@ const others: Case[] = [
     detail: invalid("page_size"),
   },
   {
-    name: "a stream that is not there",
+    name: "a missing stream",
     rpc: "StreamService/DeleteStream",
     request: { name: "gone" },
     code: "not_found",
@@ -431,7 +429,7 @@ const others: Case[] = [
     detail: { reason: "REASON_STREAM_REPLACED", stream: "there", streamId: "2" },
   },
   {
-    name: "a stream of the system's",
+    name: "a system stream",
     rpc: "StreamService/TrimStream",
     request: { name: "_meta", logStart: "1" },
     code: "invalid_argument",
@@ -483,7 +481,7 @@ after(async () => {
 for (const [number, { name: callerName, canStreamRequests }] of callerKinds().entries())
   describe(callerName, () => {
     for (const { name, rpc, request, code, detail } of canStreamRequests ? [...cases, ...streamed] : cases)
-      test(`${rpc} refuses ${name}`, { timeout: 20_000 }, async () => {
+      test(`${rpc} rejects ${name}`, { timeout: 20_000 }, async () => {
         const { error } = (await callers[number]?.call(rpc, request)) ?? {};
         assert.ok(error?.detail !== undefined, error?.message ?? "no error");
         const { todo, requestId, ...rest } = plain(error.detail);
@@ -493,7 +491,7 @@ for (const [number, { name: callerName, canStreamRequests }] of callerKinds().en
         assert.ok(typeof requestId === "string" && requestId !== "");
       });
 
-    test("a request that is too large is refused by the limit's name", { timeout: 20_000 }, async () => {
+    test("an oversized request is rejected with the name of the limit", { timeout: 20_000 }, async () => {
       const request = { stream: "s", batch: zeros(9000) };
       const { error } = (await callers[number]?.call("LogService/Append", request)) ?? {};
       const { limit: passed, reason, fate } = plain(error?.detail);

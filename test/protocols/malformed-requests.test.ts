@@ -1,6 +1,4 @@
-/**
- * What no well-meaning client sends: each is answered in words, and the next call on the node works.
- */
+/** Malformed requests: each gets a clear error, and the node serves the next call. */
 import assert from "node:assert/strict";
 import http2 from "node:http2";
 import net from "node:net";
@@ -38,9 +36,9 @@ afterEach(async () => {
 const append = "/tailrace.v1.LogService/Append";
 const tailPath = "/tailrace.v1.LogService/Tail";
 const appendStream = "/tailrace.v1.LogService/AppendStream";
-/** The end of a message that claims to be so long. */
+/** The prefix of a message with this declared length. */
 const claims = (length: number, flags = 0) => Uint8Array.of(flags, length >>> 24, length >>> 16, length >>> 8, length);
-/** Of exactly so many bytes, with a field that is not known, and too many records to be taken. */
+/** A request of exactly this size, with an unknown field and too many records. */
 const ofSize = (bytes: number) => {
   const filled = new Uint8Array(bytes);
   filled.set([0xfa, 0x01, 0x80 | ((bytes - 5) & 0x7f), 0x80 | (((bytes - 5) >> 7) & 0x7f), (bytes - 5) >> 14]);
@@ -63,7 +61,7 @@ const connectJson = { "content-type": "application/connect+json" };
 const invalid = /(grpc-status[": ]+3\b|"code":"invalid_argument").*(details-bin|"details")/s;
 const timedOut = /(grpc-status[": ]+4\b|"code":"deadline_exceeded").*(details-bin|"details")/s;
 const exhausted = /(grpc-status[": ]+8\b|"code":"resource_exhausted").*(details-bin|"details")/s;
-/** As gRPC's rules on compression ask for. */
+/** As gRPC's compression specification requires. */
 const internal = /(grpc-status[": ]+13\b).*(details-bin|"details")/s;
 const unimplemented = /(grpc-status[": ]+12\b|"code":"unimplemented")/s;
 
@@ -155,7 +153,7 @@ const cases: Case[] = [
     answer: unimplemented,
   },
   {
-    name: "gRPC: marked as compressed, with no word on how",
+    name: "gRPC: marked as compressed, without an encoding",
     request: { path: append, headers: grpc, body: envelope(good, 1) },
     answer: internal,
   },
@@ -165,12 +163,12 @@ const cases: Case[] = [
     answer: internal,
   },
   {
-    name: "gRPC-Web: marked as compressed, with no word on how",
+    name: "gRPC-Web: marked as compressed, without an encoding",
     request: { path: append, headers: web, body: envelope(good, 1) },
     answer: internal,
   },
   {
-    name: "gRPC: a tail's request marked as compressed, with no word on how",
+    name: "gRPC: a tail's request marked as compressed, without an encoding",
     request: { path: tailPath, headers: grpc, body: envelope(good, 1) },
     answer: internal,
   },
@@ -200,35 +198,35 @@ const cases: Case[] = [
     answer: exhausted,
   },
   {
-    name: "Connect: a length that is too much",
+    name: "Connect: a length that is too large",
     request: { path: append, headers: { ...proto, "content-length": String(2 ** 40) }, body: garbage, isOpen: true },
     answer: exhausted,
     status: 429,
   },
   {
-    name: "gRPC: one byte too much",
+    name: "gRPC: one byte too many",
     request: { path: append, headers: grpc, body: envelope(ofSize(requestMaxBytes + 1)) },
     answer: exhausted,
   },
   {
-    name: "Connect: one byte too much",
+    name: "Connect: one byte too many",
     request: { path: append, headers: proto, body: ofSize(requestMaxBytes + 1) },
     answer: exhausted,
     status: 429,
   },
   {
-    name: "gRPC: exactly as much as may be",
+    name: "gRPC: exactly at the limit",
     request: { path: append, headers: grpc, body: envelope(ofSize(requestMaxBytes)) },
     answer: invalid,
   },
   {
-    name: "Connect: exactly as much as may be",
+    name: "Connect: exactly at the limit",
     request: { path: append, headers: proto, body: ofSize(requestMaxBytes) },
     answer: invalid,
     status: 400,
   },
   {
-    name: "gRPC with gzip: too much once unpacked",
+    name: "gRPC with gzip: too large once decompressed",
     request: {
       path: append,
       headers: { ...grpc, "grpc-encoding": "gzip" },
@@ -237,7 +235,7 @@ const cases: Case[] = [
     answer: exhausted,
   },
   {
-    name: "Connect with gzip: too much once unpacked",
+    name: "Connect with gzip: too large once decompressed",
     request: {
       path: append,
       headers: { ...proto, "content-encoding": "gzip" },
@@ -252,29 +250,29 @@ const cases: Case[] = [
     answer: invalid,
   },
   {
-    name: "gRPC: a body that does not come",
+    name: "gRPC: a body that never arrives",
     request: { path: append, headers: grpc, body: claims(100), isOpen: true },
     answer: timedOut,
   },
   {
-    name: "gRPC-Web: a body that does not come",
+    name: "gRPC-Web: a body that never arrives",
     request: { path: append, headers: web, body: claims(100), isOpen: true },
     answer: timedOut,
   },
   {
-    name: "Connect: a body that does not come",
+    name: "Connect: a body that never arrives",
     request: { path: append, headers: proto, isOpen: true },
     answer: timedOut,
     status: 504,
   },
   {
-    name: "JSON: a body that does not come",
+    name: "JSON: a body that never arrives",
     request: { path: append, headers: json, body: Buffer.from("{"), isOpen: true },
     answer: timedOut,
     status: 504,
   },
   {
-    name: "a tail's request that does not come",
+    name: "a tail's request that never arrives",
     request: { path: tailPath, headers: grpc, body: claims(100), isOpen: true },
     answer: timedOut,
   },
@@ -302,7 +300,7 @@ const cases: Case[] = [
     status: 415,
   },
   {
-    name: "GET on what has side effects",
+    name: "GET on an RPC with side effects",
     request: { path: `${append}?connect=v1&encoding=json&message={}`, method: "GET" },
     answer: /use POST.*"allow":"POST"/s,
     status: 405,
@@ -398,18 +396,18 @@ describe("over HTTP/2", () => {
       }
     });
 
-  test("headers that are too large cost that request only", { timeout: 20_000 }, async () => {
+  test("oversized headers fail only their own request", { timeout: 20_000 }, async () => {
     const session = http2.connect(node.url);
     session.on("error", () => {});
     const many = Object.fromEntries(Array.from({ length: 30 }, (_, at) => [`x-${at}`, "v".repeat(3 << 10)]));
-    const refused = new Promise<unknown>((resolve) => {
+    const rejected = new Promise<unknown>((resolve) => {
       const stream = session.request({ ":method": "GET", ":path": "/healthz", ...many });
       stream.on("response", (headers) => resolve(headers[":status"]));
       stream.on("error", resolve);
       stream.on("close", () => resolve("closed"));
       stream.end();
     });
-    assert.notEqual(await refused, 200);
+    assert.notEqual(await rejected, 200);
     session.destroy();
     const token = { authorization: `Bearer ${"t".repeat(20 << 10)}`, ...grpc };
     const got = await rawRequest(node.url, { path: append, headers: token, body: envelope(good) });
@@ -417,7 +415,7 @@ describe("over HTTP/2", () => {
   });
 });
 
-/** Writes to a connection of its own and gives what comes back until it is closed, or a while has passed. */
+/** Writes to a new connection, and returns what arrives until it closes or a timeout passes. */
 function rawBytes(parts: (string | number)[], whileMs = 2000): Promise<string> {
   return new Promise((resolve) => {
     const socket = net.connect(node.port, "127.0.0.1");
@@ -440,7 +438,7 @@ function rawBytes(parts: (string | number)[], whileMs = 2000): Promise<string> {
   });
 }
 
-describe("over HTTP/1.1 and less", () => {
+describe("over HTTP/1.1 and below", () => {
   const post = (headers: string, path = append) => `POST ${path} HTTP/1.1\r\nhost: x\r\n${headers}\r\n\r\n`;
   const rows: { name: string; parts: (string | number)[]; answer: RegExp }[] = [
     {
@@ -470,7 +468,7 @@ describe("over HTTP/1.1 and less", () => {
       answer: /^HTTP\/1.1 200 OK\r\n.*ok\n/s,
     },
     {
-      name: "an expectation that is not known",
+      name: "an unknown expectation",
       parts: ["GET /healthz HTTP/1.1\r\nhost: x\r\nconnection: close\r\nexpect: gold\r\n\r\n"],
       answer: /^HTTP\/1.1 200 OK\r\n.*ok\n/s,
     },
@@ -480,12 +478,12 @@ describe("over HTTP/1.1 and less", () => {
       answer: /^HTTP\/1.1 405 .*"This port is not a proxy"/s,
     },
     {
-      name: "a length that is too much",
+      name: "a length that is too large",
       parts: [post("content-type: application/proto\r\ncontent-length: 99999999999")],
       answer: /^HTTP\/1.1 429 .*request_max_bytes/s,
     },
     {
-      name: "a body without length that is too much",
+      name: "a body without length that is too large",
       parts: [
         post("content-type: application/proto\r\ntransfer-encoding: chunked"),
         `11170\r\n${"x".repeat(70000)}\r\n`,
@@ -493,27 +491,27 @@ describe("over HTTP/1.1 and less", () => {
       answer: /^HTTP\/1.1 429 .*request_max_bytes/s,
     },
     {
-      name: "a body that does not come",
+      name: "a body that never arrives",
       parts: [post("content-type: application/proto\r\ncontent-length: 9"), "x"],
       answer: /^HTTP\/1.1 504 .*body_timeout_ms/s,
     },
     {
-      name: "JSON that does not come",
+      name: "JSON that never arrives",
       parts: [post("content-type: application/json\r\ncontent-length: 9"), "{"],
       answer: /^HTTP\/1.1 504 .*body_timeout_ms/s,
     },
     {
       name: "a stream of requests",
       parts: [post("content-type: application/connect+json\r\ncontent-length: 0", appendStream)],
-      answer: /^HTTP\/1.1 200 .*"code":"unimplemented","message":"Streaming requests needs HTTP\/2"/s,
+      answer: /^HTTP\/1.1 200 .*"code":"unimplemented","message":"Request streaming needs HTTP\/2"/s,
     },
     {
-      name: "a REST body that is too much",
+      name: "a REST body that is too large",
       parts: [post("content-type: text/plain\r\ncontent-length: 99999999", "/v1/streams/s/records")],
       answer: /^HTTP\/1.1 413 .*request_max_bytes/s,
     },
     {
-      name: "a REST body that does not come",
+      name: "a REST body that never arrives",
       parts: [post("content-type: text/plain\r\ncontent-length: 9", "/v1/streams/s/records"), "x"],
       answer: /^HTTP\/1.1 408 .*body_timeout_ms/s,
     },
@@ -523,7 +521,7 @@ describe("over HTTP/1.1 and less", () => {
       answer: /^HTTP\/1.1 400 .*"Invalid path: /s,
     },
     {
-      name: "a host that is none",
+      name: "an invalid host",
       parts: ["GET /healthz HTTP/1.1\r\nhost: a b\r\nconnection: close\r\n\r\n"],
       answer: /^HTTP\/1.1 400 .*"Invalid host: /s,
     },
@@ -531,7 +529,7 @@ describe("over HTTP/1.1 and less", () => {
   for (const { name, parts, answer } of rows)
     test(name, { timeout: 20_000 }, async () => assert.match(await rawBytes(parts), answer));
 
-  test("an answer to a request that was cut short leaves the connection of no use", { timeout: 20_000 }, async () => {
+  test("a response to an incomplete request closes the connection", { timeout: 20_000 }, async () => {
     const request = post("content-type: application/proto\r\ncontent-length: 99999999");
     assert.match(await rawBytes([request]), /\r\nconnection: close\r\n/i);
   });
@@ -541,13 +539,13 @@ describe("over HTTP/1.1 and less", () => {
     await passed(500);
     const metrics = await node.registry.metrics();
     for (const socket of sockets) socket.destroy();
-    const [, refused] = /^tailrace_connections_refused_total (\d+)$/m.exec(metrics) ?? [];
-    assert.ok(Number(refused) >= 20, `${refused} were refused`);
+    const [, rejected] = /^tailrace_connections_refused_total (\d+)$/m.exec(metrics) ?? [];
+    assert.ok(Number(rejected) >= 20, `${rejected} were rejected`);
     await passed(300);
   });
 });
 
-describe("requests that come in slowly, many at once", () => {
+describe("many slow requests at once", () => {
   const part = Buffer.concat([claims(60_000), new Uint8Array(40_000)]);
   const ways = [
     { name: "gRPC", headers: grpc, body: part },
@@ -563,13 +561,13 @@ describe("requests that come in slowly, many at once", () => {
     { name: "AppendStream over Connect", path: appendStream, headers: connectJson, body: part },
   ];
   for (const { name, path = append, headers, body } of ways)
-    test(`${name}: no more than the limit is held, and all is given back`, { timeout: 20_000 }, async () => {
+    test(`${name}: memory stays within the limit, and is released`, { timeout: 20_000 }, async () => {
       const own = await startTestNode({ settings: { requestBodiesMaxBytes: 100_000, bodyTimeoutMs: 1500 } });
       const ask = () => rawRequest(own.url, { path, headers, body, isOpen: true });
       const answers = await Promise.all([ask(), ask(), ask(), ask()]);
-      const told = answers.map((answer) => answer.body.toString("latin1") + JSON.stringify(answer.trailers));
-      const refused = told.filter((one) => one.includes("request_bodies_max_bytes"));
-      assert.deepEqual([refused.length, told.filter((one) => one.includes("body_timeout_ms")).length], [2, 2]);
+      const texts = answers.map((answer) => answer.body.toString("latin1") + JSON.stringify(answer.trailers));
+      const rejected = texts.filter((one) => one.includes("request_bodies_max_bytes"));
+      assert.deepEqual([rejected.length, texts.filter((one) => one.includes("body_timeout_ms")).length], [2, 2]);
       assert.equal((await rawCall(own.url, "LogService/Append", "application/grpc", good)).error, undefined);
       const large = await ask();
       assert.match(large.body.toString("latin1") + JSON.stringify(large.trailers), /body_timeout_ms/);

@@ -1,6 +1,6 @@
 /**
- * A node that has not heard that a stream is deleted, and of another one that has its name by now: who names the stream, and
- * not its id, is answered for whatever has the name.
+ * A lagging node that has missed the deletion and recreation of a stream. A request by name, without an id, is served
+ * by the stream that has the name now.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -13,7 +13,7 @@ import { payloadOf } from "../support/streams.ts";
 import { allCallers, type Caller, callerKinds } from "./support/callers.ts";
 import { startTestNode, type TestNode } from "./support/test-node.ts";
 
-/** The streams that the node knows by some names, until it reads the catalogue. */
+/** The node's stale view of some names, until it reads the catalogue. */
 const known = new Map<string, Stream>();
 let node: TestNode;
 let callers: Caller[] = [];
@@ -49,7 +49,7 @@ function lagging(streams: Streams): Streams {
   };
 }
 
-/** A stream that the node knows, though it is deleted; and the one that has its name now, if any. */
+/** A deleted stream that the node still knows, and its successor, if any. */
 async function goneStream(
   name: string,
   isCreatedAgain: boolean,
@@ -94,7 +94,7 @@ for (const [number, { name: caller, canStreamRequests }] of callerKinds().entrie
     };
 
     for (const [at, { rpc, what, request, idIn, creates }] of calls.entries()) {
-      test(`${what} is for the stream that has the name now`, async () => {
+      test(`${what} goes to the stream that has the name now`, async () => {
         const name = `again/${number}/${at}`;
         const { now } = await goneStream(name, true);
         const { answers, error } = await call(rpc, request(name));
@@ -112,7 +112,7 @@ for (const [number, { name: caller, canStreamRequests }] of callerKinds().entrie
       });
 
       if (what === "a description") continue;
-      test(`${what} that names the old stream's id is for no other`, async () => {
+      test(`${what} that names the old stream's id never goes to the new stream`, async () => {
         const name = `named/${number}/${at}`;
         const { old, now } = await goneStream(name, true);
         const { error } = await call(rpc, { ...request(name), streamId: old });
@@ -134,7 +134,7 @@ for (const [number, { name: caller, canStreamRequests }] of callerKinds().entrie
     });
 
     if (!canStreamRequests) return;
-    test("a stream of appends is taken when it comes again", async () => {
+    test("an AppendStream call succeeds when it is retried", async () => {
       const name = `streamed/${number}`;
       const { now } = await goneStream(name, true);
       const requests = [{ stream: name, records: [{ value }] }, { records: [{ value }] }];
@@ -152,7 +152,7 @@ for (const [number, { name: caller, canStreamRequests }] of callerKinds().entrie
       );
     });
 
-    test("a stream of appends that names the old stream's id is for no other", async () => {
+    test("an AppendStream call that names the old stream's id never goes to the new stream", async () => {
       const name = `streamed/named/${number}`;
       const { old } = await goneStream(name, true);
       const { error } = await call("LogService/AppendStream", [{ stream: name, streamId: old, records: [{ value }] }]);
@@ -160,7 +160,7 @@ for (const [number, { name: caller, canStreamRequests }] of callerKinds().entrie
     });
   });
 
-test("a stream of appends to a deleted stream creates none without the right to", async () => {
+test("an AppendStream call doesn't recreate a deleted stream without permission", async () => {
   const permissions = new Permissions();
   permissions.use({ roles: new Map(), rules: [{ subject: "anonymous", allow: ["append"], streams: ["*"] }] });
   const strict = await startTestNode({ wrap: lagging, permissions });

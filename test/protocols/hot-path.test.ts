@@ -1,6 +1,6 @@
 /**
- * Busy calls are served without Connect's handlers, which Connect's conformance suite checks. Both answer alike: a request whose
- * encoding header names gzip goes to Connect's handlers, even if its messages are not compressed.
+ * The busiest RPCs bypass Connect's handlers, which Connect's conformance suite checks. These tests compare both paths.
+ * A request whose encoding header names gzip goes to Connect's handlers, even if its messages are not compressed.
  */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
@@ -23,7 +23,7 @@ before(async () => {
 });
 after(() => node.close());
 
-/** Of field 4 of an AppendRequest. */
+/** The tag of field 4 of an AppendRequest. */
 const codecTag = 0x20;
 const records = [{ value: new Uint8Array(5) }];
 const append = (fields: MessageInitShape<typeof AppendRequestSchema>) =>
@@ -36,7 +36,7 @@ const tail = (...streams: MessageInitShape<typeof TailStartSchema>[]) =>
   toBinary(TailRequestSchema, create(TailRequestSchema, { streams }));
 const first = { stream: "s", start: { at: { case: "offset", value: 0n } }, endOffset: 1n } as const;
 
-/** Messages that any of the calls may get, and how they come. */
+/** Request bodies that any of the calls may get. */
 const anyRequests = {
   "no message": [],
   "half a prefix": [Uint8Array.of(0, 0)],
@@ -94,7 +94,7 @@ const calls = {
 
 const timeouts = { "with a deadline": "5S", "with a deadline that is no time": "soon", "with no time left": "0n" };
 
-/** What a program sees. Of a malformed request both say in their own words what is wrong. */
+/** The response as a program sees it. The two paths word their errors for malformed requests differently. */
 async function answerTo(method: string, headers: Record<string, string>, parts: readonly Uint8Array[]) {
   const path = `/tailrace.v1.LogService/${method}`;
   const body = Buffer.concat(parts);

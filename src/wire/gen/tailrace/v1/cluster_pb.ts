@@ -293,8 +293,8 @@ export type Server = Message<"tailrace.v1.Server"> & {
   healthReason: string;
 
   /**
-   * Its lag behind the called node, in the stream in which it is the furthest behind. Absent: it is up to date, or follows
-   * no stream that the called node leads.
+   * Its lag behind the called node, in the stream in which it is the furthest behind. Absent: it is up to date, or
+   * follows no stream that the called node leads.
    *
    * @generated from field: tailrace.v1.Lag lag = 17;
    */
@@ -1144,7 +1144,7 @@ export const ClusterService: GenService<{
   },
   /**
    * Removes a node from the voters. Its streams then move to other nodes; stop it when it holds none. It does not
-   * become a voter again automatically, even if it was none before the call. Returns when the change is committed.
+   * become a voter again automatically, even if it had no vote before. Returns when the change is committed.
    *
    * @generated from rpc tailrace.v1.ClusterService.RemoveVoter
    */
@@ -1154,8 +1154,8 @@ export const ClusterService: GenService<{
     output: typeof RemoveVoterResponseSchema;
   },
   /**
-   * Moves leadership to other nodes. The new leader of a stream becomes its preferred leader, to which leadership returns
-   * after a restart. When a node joins or leaves, leaders are spread evenly again.
+   * Moves leadership to other nodes. The new leader of a stream becomes its preferred leader, to which leadership
+   * returns after a restart. When a node joins or leaves, leaders are spread evenly again.
    *
    * @generated from rpc tailrace.v1.ClusterService.TransferLeadership
    */

@@ -899,8 +899,8 @@ export type SetGroupRequest = Message<"tailrace.v1.SetGroupRequest"> & {
   leaseMs?: number | undefined;
 
   /**
-   * Name of the stream that gets records after `deliveries_max` deliveries. The caller must have the right to append to it. Empty, the
-   * default: none.
+   * Name of the stream that gets records after `deliveries_max` deliveries. The caller must have the right to append to
+   * it. Empty, the default: none.
    *
    * @generated from field: optional string dead_letter_stream = 5;
    */

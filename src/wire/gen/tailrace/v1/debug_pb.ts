@@ -597,7 +597,8 @@ export type SetLogLevelRequest = Message<"tailrace.v1.SetLogLevelRequest"> & {
   level: string;
 
   /**
-   * After this many seconds, at most 604,800 (7 days), the node returns to the last level that had no time limit. 0: no time limit.
+   * After this many seconds, at most 604,800 (7 days), the node returns to the last level that had no time limit. 0: no
+   * time limit.
    *
    * @generated from field: uint32 duration_s = 3;
    */

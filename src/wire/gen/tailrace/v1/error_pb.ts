@@ -326,8 +326,8 @@ export const Reason = {
   PAST_END: 6,
 
   /**
-   * RESOURCE_EXHAUSTED: `limit` has its name and value. DEADLINE_EXCEEDED if the request took longer than `body_timeout_ms` to
-   * arrive.
+   * RESOURCE_EXHAUSTED: `limit` has its name and value. DEADLINE_EXCEEDED if the request took longer than
+   * `body_timeout_ms` to arrive.
    *
    * @generated from enum value: REASON_LIMIT = 7;
    */
@@ -383,8 +383,8 @@ export const Reason = {
   NOT_LEADER: 14,
 
   /**
-   * UNAVAILABLE: the stream has no leader now, or this node lacks the requested data, or is starting or stopping. Try again
-   * after `retry_after_ms`.
+   * UNAVAILABLE: the stream has no leader now, or this node lacks the requested data, or is starting or stopping. Try
+   * again after `retry_after_ms`.
    *
    * @generated from enum value: REASON_NOT_READY = 15;
    */

@@ -557,8 +557,8 @@ export type TailRequest = Message<"tailrace.v1.TailRequest"> & {
   form: Form;
 
   /**
-   * Soft limit of one frame, bytes; 0 means 1 MiB; at most 4 MiB. A batch that does not fit into a message of 4 MiB is sent in
-   * parts, as in ReadRequest.
+   * Soft limit of one frame, bytes; 0 means 1 MiB; at most 4 MiB. A batch that does not fit into a message of 4 MiB is
+   * sent in parts, as in ReadRequest.
    *
    * @generated from field: uint32 max_bytes = 3;
    */

@@ -17,8 +17,8 @@ export const file_tailrace_v1_stream: GenFile = /*@__PURE__*/
   fileDesc("Chh0YWlscmFjZS92MS9zdHJlYW0ucHJvdG8SC3RhaWxyYWNlLnYxIv4CCg5TdHJlYW1TZXR0aW5ncxIeChFzZWdtZW50X21heF9ieXRlcxgBIAEoBEgAiAEBEh4KEXNlZ21lbnRfbWF4X2FnZV9zGAIgASgESAGIAQESHAoPcmV0ZW50aW9uX2J5dGVzGAMgASgESAKIAQESHAoPcmV0ZW50aW9uX2FnZV9zGAQgASgESAOIAQESHQoQcmVjb3JkX21heF9ieXRlcxgFIAEoBEgEiAEBEhwKD2JhdGNoX21heF9ieXRlcxgGIAEoBEgFiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgHIAEoBEgGiAEBQhQKEl9zZWdtZW50X21heF9ieXRlc0IUChJfc2VnbWVudF9tYXhfYWdlX3NCEgoQX3JldGVudGlvbl9ieXRlc0ISChBfcmV0ZW50aW9uX2FnZV9zQhMKEV9yZWNvcmRfbWF4X2J5dGVzQhIKEF9iYXRjaF9tYXhfYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvciKiAwoGU3RyZWFtEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSKwoHY3JlYXRlZBgDIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLQoIc2V0dGluZ3MYBCABKAsyGy50YWlscmFjZS52MS5TdHJlYW1TZXR0aW5ncxIRCglsb2dfc3RhcnQYBSABKAQSFgoOaGlnaF93YXRlcm1hcmsYBiABKAQSNQoRZmlyc3RfYXBwZW5kX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEjQKEGxhc3RfYXBwZW5kX3RpbWUYCCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKDHN0b3JlZF9ieXRlcxgJIAEoBBIOCgZkaWdlc3QYCiABKAwSEgoKbmV4dF9pbmRleBgLIAEoBBInCgVzdGF0ZRgMIAEoDjIYLnRhaWxyYWNlLnYxLlN0cmVhbVN0YXRlEhgKEHNldHRpbmdzX3ZlcnNpb24YDSABKAQSDQoFZmVuY2UYDiABKAwiUgoTQ3JlYXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEi0KCHNldHRpbmdzGAIgASgLMhsudGFpbHJhY2UudjEuU3RyZWFtU2V0dGluZ3MiTAoUQ3JlYXRlU3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtEg8KB2NyZWF0ZWQYAiABKAgivgEKE1VwZGF0ZVN0cmVhbVJlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARItCghzZXR0aW5ncxgDIAEoCzIbLnRhaWxyYWNlLnYxLlN0cmVhbVNldHRpbmdzEiYKGWV4cGVjdGVkX3NldHRpbmdzX3ZlcnNpb24YBCABKARIAYgBAUIMCgpfc3RyZWFtX2lkQhwKGl9leHBlY3RlZF9zZXR0aW5nc192ZXJzaW9uIjsKFFVwZGF0ZVN0cmVhbVJlc3BvbnNlEiMKBnN0cmVhbRgBIAEoCzITLnRhaWxyYWNlLnYxLlN0cmVhbSIgChBHZXRTdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkiOAoRR2V0U3RyZWFtUmVzcG9uc2USIwoGc3RyZWFtGAEgASgLMhMudGFpbHJhY2UudjEuU3RyZWFtIksKEkxpc3RTdHJlYW1zUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEQoJcGFnZV9zaXplGAIgASgNEhIKCnBhZ2VfdG9rZW4YAyABKAkiVAoTTGlzdFN0cmVhbXNSZXNwb25zZRIkCgdzdHJlYW1zGAEgAygLMhMudGFpbHJhY2UudjEuU3RyZWFtEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI0CgxXYXRjaFJlcXVlc3QSDgoGcHJlZml4GAEgASgJEhQKDGhlYXJ0YmVhdF9tcxgCIAEoDSJOCg1XYXRjaFJlc3BvbnNlEioKB2NoYW5nZXMYASADKAsyGS50YWlscmFjZS52MS5TdHJlYW1DaGFuZ2USEQoJY2F1Z2h0X3VwGAIgASgIIjkKDFN0cmVhbUNoYW5nZRIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgEEg8KB2RlbGV0ZWQYAyABKAgiSQoTRGVsZXRlU3RyZWFtUmVxdWVzdBIMCgRuYW1lGAEgASgJEhYKCXN0cmVhbV9pZBgCIAEoBEgAiAEBQgwKCl9zdHJlYW1faWQiKQoURGVsZXRlU3RyZWFtUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEIloKEVRyaW1TdHJlYW1SZXF1ZXN0EgwKBG5hbWUYASABKAkSFgoJc3RyZWFtX2lkGAIgASgESACIAQESEQoJbG9nX3N0YXJ0GAMgASgEQgwKCl9zdHJlYW1faWQiOgoSVHJpbVN0cmVhbVJlc3BvbnNlEhEKCXN0cmVhbV9pZBgBIAEoBBIRCglsb2dfc3RhcnQYAiABKAQibAoOUmVhZExvZ1JlcXVlc3QSDAoEbmFtZRgBIAEoCRIWCglzdHJlYW1faWQYAiABKARIAIgBARITCgtzdGFydF9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKARCDAoKX3N0cmVhbV9pZCJsCg9SZWFkTG9nUmVzcG9uc2USEQoJc3RyZWFtX2lkGAEgASgEEg8KB2JhdGNoZXMYAiABKAwSEgoKYmFzZV9pbmRleBgDIAEoBBIRCgllbmRfaW5kZXgYBCABKAQSDgoGZGlnZXN0GAUgASgMKoABCgtTdHJlYW1TdGF0ZRIcChhTVFJFQU1fU1RBVEVfVU5TUEVDSUZJRUQQABIaChZTVFJFQU1fU1RBVEVfUkVBRF9PTkxZEAESGQoVU1RSRUFNX1NUQVRFX0RFTEVUSU5HEAISHAoYU1RSRUFNX1NUQVRFX1VOQVZBSUxBQkxFEAMykgUKDVN0cmVhbVNlcnZpY2USUwoMQ3JlYXRlU3RyZWFtEiAudGFpbHJhY2UudjEuQ3JlYXRlU3RyZWFtUmVxdWVzdBohLnRhaWxyYWNlLnYxLkNyZWF0ZVN0cmVhbVJlc3BvbnNlElMKDFVwZGF0ZVN0cmVhbRIgLnRhaWxyYWNlLnYxLlVwZGF0ZVN0cmVhbVJlcXVlc3QaIS50YWlscmFjZS52MS5VcGRhdGVTdHJlYW1SZXNwb25zZRJPCglHZXRTdHJlYW0SHS50YWlscmFjZS52MS5HZXRTdHJlYW1SZXF1ZXN0Gh4udGFpbHJhY2UudjEuR2V0U3RyZWFtUmVzcG9uc2UiA5ACARJVCgtMaXN0U3RyZWFtcxIfLnRhaWxyYWNlLnYxLkxpc3RTdHJlYW1zUmVxdWVzdBogLnRhaWxyYWNlLnYxLkxpc3RTdHJlYW1zUmVzcG9uc2UiA5ACARJACgVXYXRjaBIZLnRhaWxyYWNlLnYxLldhdGNoUmVxdWVzdBoaLnRhaWxyYWNlLnYxLldhdGNoUmVzcG9uc2UwARJTCgxEZWxldGVTdHJlYW0SIC50YWlscmFjZS52MS5EZWxldGVTdHJlYW1SZXF1ZXN0GiEudGFpbHJhY2UudjEuRGVsZXRlU3RyZWFtUmVzcG9uc2USTQoKVHJpbVN0cmVhbRIeLnRhaWxyYWNlLnYxLlRyaW1TdHJlYW1SZXF1ZXN0Gh8udGFpbHJhY2UudjEuVHJpbVN0cmVhbVJlc3BvbnNlEkkKB1JlYWRMb2cSGy50YWlscmFjZS52MS5SZWFkTG9nUmVxdWVzdBocLnRhaWxyYWNlLnYxLlJlYWRMb2dSZXNwb25zZSIDkAIBQjgKD2NvbS50YWlscmFjZS52MUILU3RyZWFtUHJvdG9QAVoWdGFpbHJhY2UvdjE7dGFpbHJhY2V2MWIGcHJvdG8z", [file_google_protobuf_timestamp]);
 
 /**
- * Settings of a stream. At creation, an absent field gets the node's default, which is then stored with the stream. In a
- * change, an absent field keeps its value. Field numbers 8 to 15 are reserved for placement and allowed codecs.
+ * Settings of a stream. At creation, an absent field gets the node's default, which is then stored with the stream. In
+ * a change, an absent field keeps its value. Field numbers 8 to 15 are reserved for placement and allowed codecs.
  *
  * @generated from message tailrace.v1.StreamSettings
  */
@@ -31,8 +31,8 @@ export type StreamSettings = Message<"tailrace.v1.StreamSettings"> & {
   segmentMaxBytes?: bigint | undefined;
 
   /**
-   * Age at which an append begins a new segment, in seconds: 60 to 31,622,400; 7 days by default. A smaller `retention_age_s`
-   * counts instead (at least 60), so that slow streams are not kept much longer.
+   * Age at which an append begins a new segment, in seconds: 60 to 31,622,400; 7 days by default. A smaller
+   * `retention_age_s` counts instead (at least 60), so that slow streams are not kept much longer.
    *
    * @generated from field: optional uint64 segment_max_age_s = 2;
    */
@@ -54,7 +54,8 @@ export type StreamSettings = Message<"tailrace.v1.StreamSettings"> & {
   retentionAgeS?: bigint | undefined;
 
   /**
-   * Largest record: key, value, headers and time, encoded; at most the node's limit of that name. 0, the default: that limit.
+   * Largest record: key, value, headers and time, encoded; at most the node's limit of that name. 0, the default: that
+   * limit.
    *
    * @generated from field: optional uint64 record_max_bytes = 5;
    */
@@ -455,8 +456,8 @@ export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
  */
 export type WatchResponse = Message<"tailrace.v1.WatchResponse"> & {
   /**
-   * Changes, to be applied in this order. Streams that existed before the call come as creations, and so do streams that a new
-   * policy lets the caller read.
+   * Changes, to be applied in this order. Streams that existed before the call come as creations, and so do streams
+   * that a new policy lets the caller read.
    *
    * @generated from field: repeated tailrace.v1.StreamChange changes = 1;
    */
@@ -583,8 +584,8 @@ export type TrimStreamRequest = Message<"tailrace.v1.TrimStreamRequest"> & {
   streamId?: bigint | undefined;
 
   /**
-   * The new log start. Below the current one, nothing changes. At the high watermark, the stream is emptied. Above it, the
-   * call fails with OUT_OF_RANGE and reason PAST_END.
+   * The new log start. Below the current one, nothing changes. At the high watermark, the stream is emptied. Above it,
+   * the call fails with OUT_OF_RANGE and reason PAST_END.
    *
    * @generated from field: uint64 log_start = 3;
    */
@@ -612,7 +613,8 @@ export type TrimStreamResponse = Message<"tailrace.v1.TrimStreamResponse"> & {
   streamId: bigint;
 
   /**
-   * The current log start: the requested one, or a higher one. Callers without the right to `read` the stream get the requested one.
+   * The current log start: the requested one, or a higher one. Callers without the right to `read` the stream get the
+   * requested one.
    *
    * @generated from field: uint64 log_start = 2;
    */
@@ -773,7 +775,8 @@ export const StreamStateSchema: GenEnum<StreamState> = /*@__PURE__*/
  */
 export const StreamService: GenService<{
   /**
-   * Creates a stream. If it exists with the same settings, returns it. If it exists with others, fails with ALREADY_EXISTS.
+   * Creates a stream. If it exists with the same settings, returns it. If it exists with others, fails with
+   * ALREADY_EXISTS.
    *
    * @generated from rpc tailrace.v1.StreamService.CreateStream
    */
@@ -783,7 +786,8 @@ export const StreamService: GenService<{
     output: typeof CreateStreamResponseSchema;
   },
   /**
-   * Changes the given settings of a stream, and no others. When it returns, they are durable and apply to every later append.
+   * Changes the given settings of a stream, and no others. When it returns, they are durable and apply to every later
+   * append.
    *
    * @generated from rpc tailrace.v1.StreamService.UpdateStream
    */

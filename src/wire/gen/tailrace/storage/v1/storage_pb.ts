@@ -564,7 +564,8 @@ export type SoleVoter = Message<"tailrace.storage.v1.SoleVoter"> & {
   endIndex: bigint;
 
   /**
-   * 1 for the first such decision about the stream, then one more each time. A decision with another number changes nothing.
+   * 1 for the first such decision about the stream, then one more each time. A decision with another number changes
+   * nothing.
    *
    * @generated from field: uint64 number = 3;
    */

@@ -8,7 +8,7 @@ import { hash, randomBytes, timingSafeEqual } from "node:crypto";
 import { crc32 } from "node:zlib";
 import { TokenError } from "./token-error.ts";
 
-/** A JWT never begins like this: its first part is a JSON object in base64url. */
+/** A JWT never starts like this: its first part is a JSON object in base64url. */
 const prefix = "tailrace_";
 const idBytes = 8;
 const secretBytes = 20;
@@ -37,12 +37,15 @@ export function isAccessToken(token: string): boolean {
   return token.startsWith(prefix);
 }
 
-/** The id in a token that was pasted where an id belongs, also without its beginning or end. Other text is returned as it is. */
+/**
+ * Extracts the id from a token, even a partial one, that was pasted where an id belongs. Other text is returned
+ * unchanged.
+ */
 export function accessTokenId(text: string): string {
   return /^(?:[a-z]*_)?([0-9a-f]{16})(?:_|$)/.exec(text)?.[1] ?? text;
 }
 
-/** @throws {TokenError} It is incomplete or mistyped. */
+/** @throws {TokenError} if the token is incomplete or mistyped. */
 export function parseAccessToken(token: string): AccessToken {
   const [, checked = "", id = "", secret = "", checksum] = form.exec(token) ?? [];
   if (checksum === undefined || checksum !== checksumOf(checked)) {
@@ -51,10 +54,10 @@ export function parseAccessToken(token: string): AccessToken {
   return { id, secret };
 }
 
-/** Whether a token has the secret of a hash. Takes the same time for all secrets. */
+/** Whether a token's secret matches a hash. The comparison takes constant time. */
 export function hasSecret({ secret }: AccessToken, secretHash: Uint8Array): boolean {
-  const shown = hashOf(secret);
-  return shown.length === secretHash.length && timingSafeEqual(shown, secretHash);
+  const presented = hashOf(secret);
+  return presented.length === secretHash.length && timingSafeEqual(presented, secretHash);
 }
 
 function hashOf(secret: string): Uint8Array {

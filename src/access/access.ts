@@ -1,8 +1,8 @@
 /**
- * Decides what a subject may do, by the policy. An access token may do what the policy allows to it or to its creator, within the
- * limits that it was created with. casbin evaluates the rules; this module tells it by which names they may call the
- * subject, and remembers its decisions. Everything is synchronous, and each policy has its own memory, so that no decision
- * outlives the policy that made it.
+ * Authorizes subjects by the policy. An access token may do what the policy allows to it or to its creator, within the
+ * limits that it was created with.
+ * casbin evaluates the rules. This module passes it all names under which rules can match the subject, and caches its
+ * decisions. Everything is synchronous, and each policy has its own cache, so no decision outlives its policy.
  * @module
  */
 import { type Assertion, Enforcer, newModelFromString } from "casbin";
@@ -15,13 +15,13 @@ import { coversSubject, type Policy, rolePrefix } from "./policy.ts";
 import { RecentDecisions } from "./recent-decisions.ts";
 import type { Subject, SubjectLimits } from "./subject.ts";
 
-/** The access of all subjects. An operation on the cluster has no `stream`, all others have one. */
+/** Access decisions. An operation on the cluster has no `stream`; all others have one. */
 export interface Access {
   /** Whether the subject may do this now. */
   decide(subject: Subject, operation: Operation, stream?: string): boolean;
-  /** The same decision, and what made it. Slower. */
+  /** The same decision with its reason. Slower. */
   explain(subject: Subject, operation: Operation, stream?: string): Explanation;
-  /** The entry of the policy that blocks the subject, whatever it asks for. Undefined if none does. */
+  /** The entry of the policy that blocks the subject from everything. Undefined if there is none. */
   blockOf(subject: Subject): string | undefined;
   /** Whether the policy blocks a certificate. `serialNumber`: as `serialNumberOf()` returns it. */
   blocksCertificate(serialNumber: string): boolean;
@@ -42,7 +42,7 @@ export function createAccess(policy: Policy): Access {
   let blocked = new BlockedCallers(policy.blocked);
   const mayDo = (subject: Subject, operation: Operation, stream?: string): boolean =>
     subject.isAdministrator || decisions.allows(subject, operation, stream);
-  const explainAlone = (subject: Subject, operation: Operation, stream?: string): Explanation => {
+  const explainOwn = (subject: Subject, operation: Operation, stream?: string): Explanation => {
     if (!subject.isAdministrator) return decisions.explain(subject, operation, stream);
     return { allowed: true, why: `${quoted(subject.name)} is an administrator, who may do everything` };
   };
@@ -60,12 +60,12 @@ export function createAccess(policy: Policy): Access {
         return { allowed: false, why: `The policy blocks ${quoted(entry)}, whatever its rules allow` };
       }
       if (!isWithin(subject.limits, operation, stream)) {
-        const why = `The token ${quoted(subject.name)} was not created to ${asked(operation, stream)}`;
+        const why = `The token ${quoted(subject.name)} was not created to ${actionText(operation, stream)}`;
         return { allowed: false, why };
       }
-      const own = explainAlone(subject, operation, stream);
+      const own = explainOwn(subject, operation, stream);
       if (own.allowed || subject.creator === undefined) return own;
-      const creators = explainAlone(subject.creator, operation, stream);
+      const creators = explainOwn(subject.creator, operation, stream);
       return { ...creators, why: `${creators.why}. ${quoted(subject.creator.name)} created ${quoted(subject.name)}` };
     },
     blockOf: (subject) => blocked.entryFor(subject),
@@ -78,8 +78,8 @@ export function createAccess(policy: Policy): Access {
 }
 
 /**
- * casbin's model. `r.subjects` is a list of all names by which rules may call the caller. No text of a user becomes part of an
- * expression: all of it is passed as values.
+ * casbin's model. `r.subjects` lists all names under which rules can match the caller. User input is passed only as
+ * values, and never becomes part of an expression.
  */
 export const model = `
 [request_definition]
@@ -95,11 +95,11 @@ e = some(where (p.eft == allow))
 m = isOneOf(p.subject, r.subjects) && p.operation == r.operation && covers(p.stream, r.stream)
 `;
 
-/** What casbin calls a policy: subject, operation, stream pattern, and the index of the rule. */
+/** A policy line in casbin's terms: subject, operation, stream pattern, and the index of the rule. */
 type Grant = [subject: string, operation: Operation, stream: string, rule: string];
 
 class PolicyEnforcer extends Enforcer {
-  /** The grants that the next decision looks at. */
+  /** The grants that the next decision evaluates. */
   readonly grants: Assertion;
 
   constructor() {
@@ -120,7 +120,10 @@ class Decisions {
   readonly #rules: Policy["rules"];
   /** By the subject of their rule. */
   readonly #grants = new Map<string, Grant[]>();
-  /** For each subject pattern of the policy, the names by which rules call those whom it covers. */
+  /**
+   * For each subject pattern of the policy, the rule subjects that apply to its matches: the pattern itself, and its
+   * roles.
+   */
   readonly #names = new Map<string, Set<string>>();
   readonly #wildcards: readonly string[];
 
@@ -145,12 +148,12 @@ class Decisions {
     const key = `${this.#keyOf(subject)}${operation} ${stream}`;
     const known = this.#recent.get(key);
     if (known !== undefined) return known;
-    const [allowed] = this.#ask(subject, operation, stream);
+    const [allowed] = this.#evaluate(subject, operation, stream);
     this.#recent.add(key, allowed);
     return allowed;
   }
 
-  /** Identifies the subject among decisions. JSON ends where it ends, so that no name can pass for another. */
+  /** The subject's cache key. JSON is self-delimiting, so no crafted name can collide with another. */
   #keyOf(subject: Subject): string {
     const known = this.#keys.get(subject);
     if (known !== undefined) return known;
@@ -161,23 +164,23 @@ class Decisions {
   }
 
   explain(subject: Subject, operation: Operation, stream = ""): Explanation {
-    const [allowed, grant] = this.#ask(subject, operation, stream);
+    const [allowed, grant] = this.#evaluate(subject, operation, stream);
     if (allowed) {
       const rule = Number(grant[3]);
       const { subject: named = "" } = this.#rules[rule] ?? {};
-      return { allowed, why: `rules[${rule}] allows ${quoted(named)} to ${asked(operation, grant[2])}`, rule };
+      return { allowed, why: `rules[${rule}] allows ${quoted(named)} to ${actionText(operation, grant[2])}`, rule };
     }
     const names = this.#namesOf(subject);
     const rules = this.#rules.flatMap(({ subject: named }, at) => (names.includes(named) ? [`rules[${at}]`] : []));
     const others = rules.length === 0 ? "No rule covers it" : `It is covered by ${rules.slice(0, 10).join(", ")}`;
     return {
       allowed,
-      why: `No rule allows ${quoted(subject.name)} to ${asked(operation, stream)}. ${others}`,
+      why: `No rule allows ${quoted(subject.name)} to ${actionText(operation, stream)}. ${others}`,
     };
   }
 
-  /** Evaluates the grants for the subject's names in the order of their rules. Others can't allow it, and each costs over 1 µs. */
-  #ask(subject: Subject, operation: Operation, stream: string): [allowed: boolean, grant: readonly string[]] {
+  /** Evaluates only the grants for the subject's names, in rule order. Others can't match, and each costs over 1 µs. */
+  #evaluate(subject: Subject, operation: Operation, stream: string): [allowed: boolean, grant: readonly string[]] {
     const names = this.#namesOf(subject);
     this.#enforcer.grants.policy = names
       .flatMap((name) => this.#grants.get(name) ?? [])
@@ -186,7 +189,7 @@ class Decisions {
     return this.#enforcer.enforceExSync(names, operation, stream);
   }
 
-  /** The names by which rules call a subject: patterns that cover its name, and its roles. */
+  /** The names under which rules match a subject: patterns that cover its name, and its roles. */
   #namesOf({ name, roles }: Subject): readonly string[] {
     const patterns = [name, ...this.#wildcards].filter((pattern) => coversSubject(pattern, name));
     const names = patterns.flatMap((pattern) => [...(this.#names.get(pattern) ?? [])]);
@@ -200,7 +203,7 @@ class Decisions {
   }
 }
 
-/** Whether an access token was created for this. Always true without limits. */
+/** Whether a request is within the limits of an access token. Always true without limits. */
 export function isWithin(limits: SubjectLimits | undefined, operation: Operation, stream: string | undefined): boolean {
   if (limits === undefined) return true;
   if (!limits.operations.includes(operation)) return false;
@@ -208,11 +211,14 @@ export function isWithin(limits: SubjectLimits | undefined, operation: Operation
 }
 
 function assertStream(operation: Operation, stream: string | undefined): void {
-  assert(isClusterOperation(operation) === (stream === undefined), `${operation} has a stream exactly if it is on one`);
+  assert(
+    isClusterOperation(operation) === (stream === undefined),
+    `${operation} has a stream if and only if it is a stream operation`,
+  );
 }
 
 /** Such as `read "orders/eu"`. */
-function asked(operation: Operation, stream = ""): string {
+function actionText(operation: Operation, stream = ""): string {
   return isClusterOperation(operation) ? `${operation} the cluster` : `${operation} ${quoted(stream)}`;
 }
 

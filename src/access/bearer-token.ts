@@ -5,8 +5,10 @@ const credentials = /^bearer +([\w\-.~+/]+=*)$/i;
 
 /**
  * The bearer token of a request; undefined if it has no `authorization` header.
- * @param headers Every value of `authorization`. `headers` of Node's `IncomingMessage` has only the first one, `headersDistinct` has all.
- * @throws {TokenError} "malformed": several headers, several credentials in one, another scheme than Bearer, or no token.
+ * @param headers Every value of `authorization`. Node's `IncomingMessage.headers` has only the first: use
+ * `headersDistinct`.
+ * @throws {TokenError} "malformed": several headers, several credentials in one, a scheme other than Bearer, or no
+ * token.
  */
 export function bearerToken(headers: readonly string[]): string | undefined {
   const [header] = headers;

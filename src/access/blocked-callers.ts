@@ -9,7 +9,7 @@ import type { Subject } from "./subject.ts";
 export class BlockedCallers {
   readonly #entries: ReadonlySet<string>;
   readonly #patterns: readonly string[];
-  /** Entries by subject, because a subject makes many requests. */
+  /** Caches the result for each subject, because a subject makes many requests. */
   readonly #known = new WeakMap<Subject, string | false>();
 
   /** @param entries As `parsePolicy()` returns them. */
@@ -35,7 +35,7 @@ export class BlockedCallers {
     if (serialNumber !== undefined && this.hasCertificate(serialNumber)) return serialPrefix + serialNumber;
     const patterns = this.#entries.has(name) ? [name, ...this.#patterns] : this.#patterns;
     const entry = patterns.find((pattern) => coversSubject(pattern, name));
-    // A thief may have created access tokens with a stolen credential.
+    // Blocking a stolen credential also blocks the access tokens that were created with it.
     return entry ?? (creator && this.#find(creator));
   }
 }

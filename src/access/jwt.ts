@@ -1,8 +1,8 @@
 /**
- * Checks bearer tokens that are JWTs from an issuer outside of the cluster.
- * - The key comes from the configured set, and the algorithm from the allow-list and that key. A token's header can only choose among them:
- *   keys and addresses in it (`jwk`, `jku`, `x5u`) are never read.
- * - Checking a signature takes 0.1 to 5 ms, so verified tokens are remembered until they expire or the keys change.
+ * Verifies JWTs from an issuer outside the cluster.
+ * - The key comes from the configured set, and the algorithm from the allow-list and that key. A token's header can
+ *   only choose among them: keys and addresses in it (`jwk`, `jku`, `x5u`) are never read.
+ * - Verifying a signature takes 0.1 to 5 ms, so verified tokens are cached until they expire or the keys change.
  * @module
  */
 import { hash } from "node:crypto";
@@ -23,17 +23,15 @@ import type { Subject } from "./subject.ts";
 import { TokenError } from "./token-error.ts";
 import { type JwtAlgorithm, jwtAlgorithms, type VerificationKeys } from "./verification-keys.ts";
 
-/** Longest token. Node's servers take headers of 16 KiB in all. */
+/** Node's servers accept 16 KiB of headers in total. */
 export const tokenMaxLength = 16 << 10;
-/** Most verified tokens that are remembered; the one that was not used for the longest time makes room. */
-const rememberedMax = 4_096;
-/** Longest `sub`. */
+/** Size of the LRU cache of verified tokens. */
+const cacheMax = 4_096;
 const subjectMaxLength = 1_024;
-/** Most roles of a token. */
 const rolesMax = 256;
-/** Longest clock tolerance: a token lives longer by it. */
+/** The tolerance extends the lifetime of every token. */
 const clockToleranceMaxMs = 600_000;
-/** Most keys that are tried for a token whose header names none, or one that several keys have. */
+/** Limit for the keys that are tried when a token has no key id, or one that several keys share. */
 const triedKeysMax = 4;
 
 export interface JwtSettings {
@@ -44,11 +42,11 @@ export interface JwtSettings {
   /** Accepted values of the claim `aud`; a token needs one of them. */
   readonly audiences: readonly string[];
   /**
-   * Claim with the subject's roles: a list, or a text with spaces between them. Dots reach into objects unless a claim has the whole name:
-   * `realm_access.roles`. Left out: tokens name no roles.
+   * Claim with the subject's roles: a list, or a space-separated string. Dots select nested fields, as in
+   * `realm_access.roles`, unless a claim has the whole name. If absent, tokens carry no roles.
    */
   readonly rolesClaim?: string;
-  /** Accepted signature algorithms; left out: all of `jwtAlgorithms`. */
+  /** Accepted signature algorithms. Defaults to all of `jwtAlgorithms`. */
   readonly algorithms?: readonly JwtAlgorithm[];
   /** How far the issuer's clock may be off (one minute). At most ten minutes. */
   readonly clockToleranceMs?: number;
@@ -56,7 +54,7 @@ export interface JwtSettings {
 
 export interface JwtDependencies {
   readonly clock: Clock;
-  /** Finds the address of the key server: `lookupToConnect`, which keeps no thread from writing files. */
+  /** Resolves the key server's name. Use `lookupToConnect`, which doesn't block the threads that write files. */
   readonly lookup: LookupFunction;
 }
 
@@ -76,14 +74,14 @@ export class JwtVerifier {
   readonly #rolesClaim: string | undefined;
   readonly #clock: Clock;
   readonly #keySet: KeySet;
-  /** Verified tokens by their hash, so that no token stays in memory. The least recently used is first. */
-  readonly #remembered = new Map<string, VerifiedToken>();
-  /** The keys that `#remembered` was verified with. */
-  #rememberedFor: VerificationKeys | undefined;
+  /** Verified tokens, keyed by their hash so that no token stays in memory. The least recently used is first. */
+  readonly #cache = new Map<string, VerifiedToken>();
+  /** The keys that the cached tokens were verified with. */
+  #cachedFor: VerificationKeys | undefined;
 
   /**
-   * Begins to read the key set. Call `close` in the end.
-   * @throws {RangeError} A setting is wrong. A key set that can't be read is no reason: see `keySetStatus`.
+   * Starts reading the key set. The caller must call `close`.
+   * @throws {RangeError} if a setting is invalid. An unreadable key set doesn't throw: see `keySetStatus`.
    */
   constructor(settings: JwtSettings, { clock, lookup }: JwtDependencies) {
     checkSettings(settings);
@@ -102,12 +100,12 @@ export class JwtVerifier {
     this.#keySet = new KeySet(source, algorithms, clock);
   }
 
-  /** For logs and metrics: a stranger must not see it. */
+  /** For logs and metrics. It must not be shown to unauthenticated callers. */
   get keySetStatus(): KeySetStatus {
     return this.#keySet.status;
   }
 
-  /** The status after the read of the key set that is on its way, such as the first one. */
+  /** The status after the current read of the key set, such as the first one. */
   nextKeySetStatus(): Promise<KeySetStatus> {
     return this.#keySet.nextStatus();
   }
@@ -119,16 +117,16 @@ export class JwtVerifier {
     }
     const keys = await this.#keySet.current();
     const digest = hash("sha256", token, "base64url");
-    const remembered = this.#recall(digest, keys);
-    if (remembered !== undefined) return remembered;
+    const cached = this.#fromCache(digest, keys);
+    if (cached !== undefined) return cached;
     const header = this.#readHeader(token);
     try {
-      return this.#remember(digest, keys, await this.#check(token, header, keys));
+      return this.#addToCache(digest, keys, await this.#check(token, header, keys));
     } catch (error) {
-      if (!isAboutKey(error)) throw error;
+      if (!isKeyError(error)) throw error;
       const newer = await this.#keySet.newerThan(keys);
-      if (newer !== undefined) return this.#remember(digest, newer, await this.#check(token, header, newer));
-      // The issuer may have a new key, which can't be read now.
+      if (newer !== undefined) return this.#addToCache(digest, newer, await this.#check(token, header, newer));
+      // The issuer may have a new key, but the key set can't be read now.
       if (error.reason === "unknown_key" && this.#keySet.status.failure !== undefined) throw unavailable();
       throw error;
     }
@@ -139,32 +137,33 @@ export class JwtVerifier {
     this.#keySet.close();
   }
 
-  #recall(digest: string, keys: VerificationKeys): VerifiedToken | undefined {
-    if (this.#rememberedFor !== keys) {
-      this.#remembered.clear();
-      this.#rememberedFor = keys;
+  #fromCache(digest: string, keys: VerificationKeys): VerifiedToken | undefined {
+    if (this.#cachedFor !== keys) {
+      this.#cache.clear();
+      this.#cachedFor = keys;
     }
-    const verified = this.#remembered.get(digest);
+    const verified = this.#cache.get(digest);
     if (verified === undefined) return undefined;
-    this.#remembered.delete(digest);
+    this.#cache.delete(digest);
     if (verified.expiresAtMicros <= this.#clock.nowMicros()) return undefined;
-    this.#remembered.set(digest, verified);
+    this.#cache.set(digest, verified);
     return verified;
   }
 
-  #remember(digest: string, keys: VerificationKeys, verified: VerifiedToken): VerifiedToken {
-    if (this.#rememberedFor !== keys) return verified;
-    this.#remembered.set(digest, verified);
-    if (this.#remembered.size > rememberedMax) {
-      const [oldest = ""] = this.#remembered.keys();
-      this.#remembered.delete(oldest);
+  #addToCache(digest: string, keys: VerificationKeys, verified: VerifiedToken): VerifiedToken {
+    if (this.#cachedFor !== keys) return verified;
+    this.#cache.set(digest, verified);
+    if (this.#cache.size > cacheMax) {
+      const [oldest = ""] = this.#cache.keys();
+      this.#cache.delete(oldest);
     }
     return verified;
   }
 
-  /** The only two fields that count: they choose among the keys and algorithms that the node accepts. */
+  /** Reads the only two fields that are used. They choose among the keys and algorithms that the node accepts. */
   #readHeader(token: string): TokenHeader {
-    if (!/^[\w-]+\.[\w-]+\.[\w-]*$/.test(token)) throw malformed("is no signed JWT: three parts with dots between");
+    if (!/^[\w-]+\.[\w-]+\.[\w-]*$/.test(token))
+      throw malformed("is not a signed JWT, which has three parts separated by dots");
     let header: ReturnType<typeof decodeProtectedHeader>;
     try {
       header = decodeProtectedHeader(token);
@@ -175,7 +174,7 @@ export class JwtVerifier {
     if (alg === undefined || !this.#algorithms.includes(alg)) {
       throw malformed("is not signed with an algorithm that this node accepts");
     }
-    if (kid !== undefined && typeof kid !== "string") throw malformed('has a key id ("kid") that is no text');
+    if (kid !== undefined && typeof kid !== "string") throw malformed('has a key id ("kid") that is not a string');
     return { algorithm: alg, keyId: kid };
   }
 
@@ -213,7 +212,7 @@ export class JwtVerifier {
   #toVerified(payload: JWTPayload): VerifiedToken {
     const { iss, sub, exp = 0 } = payload;
     if (!isName(sub) || sub.length > subjectMaxLength) {
-      throw malformed(`has a claim "sub" that is no text of 1 to ${subjectMaxLength} printable characters`);
+      throw malformed(`has a claim "sub" that is not a string of 1 to ${subjectMaxLength} printable characters`);
     }
     const roles = this.#rolesClaim === undefined ? [] : readRoles(payload, this.#rolesClaim);
     // `jwtVerify` compares whole seconds.
@@ -223,7 +222,7 @@ export class JwtVerifier {
   }
 }
 
-/** Issuers may write any number. */
+/** Clamped, because issuers may write any number. */
 function toMicros(seconds: number): number {
   return Math.min(Math.floor(seconds * 1e6), Number.MAX_SAFE_INTEGER);
 }
@@ -234,7 +233,7 @@ interface TokenHeader {
 }
 
 /** Whether the issuer may have signed with a key that is newer than the set. */
-function isAboutKey(error: unknown): error is TokenError {
+function isKeyError(error: unknown): error is TokenError {
   return error instanceof TokenError && (error.reason === "unknown_key" || error.reason === "bad_signature");
 }
 
@@ -242,7 +241,7 @@ function checkSettings({ issuers, audiences, algorithms, clockToleranceMs = 0 }:
   if (issuers.length === 0 || !issuers.every(isName)) throw new RangeError("Name at least one issuer of tokens");
   if (audiences.length === 0 || !audiences.every(isName)) throw new RangeError("Name at least one audience of tokens");
   for (const issuer of issuers) {
-    // Otherwise it could issue a token whose subject has the name of another issuer's.
+    // Otherwise this issuer could forge the subject names of the other one.
     const longer = issuers.find((other) => other.startsWith(`${issuer}:`));
     if (longer !== undefined) {
       throw new RangeError(`The issuer "${longer}" begins with the issuer "${issuer}" and a colon: accept only one`);
@@ -262,7 +261,7 @@ function readRoles(payload: JWTPayload, claim: string): readonly string[] {
   if (value === undefined || value === null) return [];
   const roles = typeof value === "string" ? value.split(" ").filter((role) => role !== "") : value;
   if (!Array.isArray(roles) || !roles.every(isName)) {
-    throw malformed(`has a claim "${claim}" that is neither a text nor a list of texts`);
+    throw malformed(`has a claim "${claim}" that is neither a string nor a list of strings`);
   }
   if (roles.length > rolesMax)
     throw malformed(`has more roles in its claim "${claim}" than the limit roles_max of ${rolesMax}`);
@@ -279,12 +278,12 @@ function readClaim(payload: JWTPayload, claim: string): unknown {
   return value;
 }
 
-/** Names go into logs, headers and policies: no control characters, no half of a character. */
+/** Names go into logs, headers and policies, so control characters and unpaired surrogates are rejected. */
 function isName(value: unknown): value is string {
   return typeof value === "string" && /^[^\p{Cc}\p{Cs}\p{Zl}\p{Zp}]+$/u.test(value);
 }
 
-/** @param error What `jwtVerify` threw. It holds the payload, so it is no `cause`. */
+/** @param error The error of `jwtVerify`. It contains the token's payload, so it is not attached as a `cause`. */
 function toTokenError(error: unknown): unknown {
   if (error instanceof errors.JWTExpired) {
     return new TokenError("expired", "the token has expired", "Get a new one from the issuer");
@@ -301,13 +300,13 @@ function claimError({ claim, reason }: errors.JWTClaimValidationFailed): TokenEr
       return new TokenError(
         "not_yet_valid",
         'the token is not valid yet (claim "nbf")',
-        "Wait; if it is new, set the clocks of the issuer and the node",
+        "Wait. If the token was just issued, check the clocks of the issuer and the node",
       );
     case "aud":
       return new TokenError(
         "wrong_audience",
         'the token is for another audience (claim "aud")',
-        "Ask the issuer for one for this cluster",
+        "Ask the issuer for a token for this cluster",
       );
     case "iss":
       return new TokenError(

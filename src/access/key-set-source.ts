@@ -10,23 +10,23 @@ import { joinBytes } from "../base/bytes.ts";
 import { isLoopback } from "../base/loopback.ts";
 import { decodeText } from "../base/text-file.ts";
 
-/** Largest key set. */
 export const keySetMaxBytes = 256 << 10;
-/** Most redirects that one fetch follows. */
 const redirectsMax = 3;
 /** A file is read this often. Kubernetes replaces a mounted file through a symlink, which a watcher misses. */
 const fileIntervalMs = 5_000;
 /** A URL is fetched this often: the issuer may have withdrawn a key. */
 const urlIntervalMs = 300_000;
-/** Withdrawn keys must not stay in use because somebody blocks the way to the URL. Files are the operator's own. */
+/**
+ * An attacker who blocks access to the URL must not keep withdrawn keys in use. Files need no such limit: the operator
+ * controls them.
+ */
 export const urlKeysMaxMs = 3_600_000;
 
 export interface KeySetSource {
   /** The file or the URL, for messages to the operator. */
   readonly name: string;
-  /** How often to read it. */
   readonly intervalMs: number;
-  /** How long the known keys stay in force after the last successful read. */
+  /** How long the known keys stay valid after the last successful read. */
   readonly knownKeysMaxMs: number;
   /** @throws {Error} The message completes "The key set could not be read:". */
   read(signal: AbortSignal): Promise<string>;
@@ -56,7 +56,8 @@ export function urlSource(url: URL, lookup: LookupFunction): KeySetSource {
 }
 
 /**
- * The URL of a key set. Plain HTTP is for this machine only: whoever can change the answer on its way can sign tokens.
+ * Parses the URL of a key set. Plain HTTP is allowed only on loopback, because anyone who can alter the response can
+ * sign tokens.
  * @throws {RangeError}
  */
 export function parseKeySetUrl(text: string): URL {
@@ -65,7 +66,7 @@ export function parseKeySetUrl(text: string): URL {
   }
   const url = new URL(text);
   if (url.username !== "" || url.password !== "") {
-    throw new RangeError("The URL of the key set has a user name or a password. Key sets are public: use it without.");
+    throw new RangeError("The URL of the key set has a user name or a password. Key sets are public: remove them.");
   }
   if (url.protocol !== "https:" && !(url.protocol === "http:" && isLoopback(url.hostname))) {
     throw new RangeError("The URL of the key set is neither https nor http on this machine. Use https, or a file.");
@@ -87,7 +88,7 @@ async function readText(path: string): Promise<string> {
   }
 }
 
-/** Follows redirects on the same server only: another host is not the one that the operator trusts. */
+/** Follows redirects only within the origin, because the operator trusts no other host. */
 async function fetchText(url: URL, lookup: LookupFunction, signal: AbortSignal): Promise<string> {
   let target = url;
   for (let redirects = 0; redirects <= redirectsMax; redirects++) {
@@ -101,16 +102,16 @@ async function fetchText(url: URL, lookup: LookupFunction, signal: AbortSignal):
     response.destroy();
     const location = statusCode >= 300 && statusCode < 400 ? headers.location : undefined;
     if (location === undefined) throw new Error(`the server answered with status ${statusCode}, not 200`);
-    if (!URL.canParse(location, target.href)) throw new Error("the server redirects to what is no URL");
+    if (!URL.canParse(location, target.href)) throw new Error("the server redirects to an invalid URL");
     target = new URL(location, target);
     if (target.origin !== url.origin) {
-      throw new Error(`the server redirects to ${target.origin}. If you trust that one, set its URL`);
+      throw new Error(`the server redirects to ${target.origin}. If you trust that server, configure its URL`);
     }
   }
   throw new Error(`the server redirects more than ${redirectsMax} times`);
 }
 
-/** Not by `fetch`: on Bun and Deno that sends plain HTTP to the proxy that the environment names, even to loopback. */
+/** Avoids `fetch`: on Bun and Deno it sends plain HTTP through the environment's proxy, even to loopback. */
 function get(url: URL, lookup: LookupFunction, signal: AbortSignal): Promise<http.IncomingMessage> {
   const client = url.protocol === "https:" ? https : http;
   const headers = { accept: "application/jwk-set+json, application/json" };
@@ -119,7 +120,7 @@ function get(url: URL, lookup: LookupFunction, signal: AbortSignal): Promise<htt
   });
 }
 
-/** Text that comes in pieces. */
+/** Collects chunks of text up to `keySetMaxBytes`. */
 class BoundedText {
   readonly #chunks: Uint8Array[] = [];
   #bytes = 0;

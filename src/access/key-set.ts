@@ -3,24 +3,24 @@ import type { KeySetSource } from "./key-set-source.ts";
 import { TokenError } from "./token-error.ts";
 import { type JwtAlgorithm, parseKeySet, type VerificationKeys } from "./verification-keys.ts";
 
-/** Tokens that the keys don't fit cause at most one read of the set in so long. */
+/** Tokens with unknown keys trigger at most one read of the set in this interval. */
 export const tokenReadIntervalMs = 5_000;
-/** A failed read is repeated after so long. */
+/** Delay before a failed read is retried. */
 export const retryIntervalMs = 5_000;
-/** Longest fetch, redirects and body included. */
+/** Timeout for a fetch, including redirects and the body. */
 export const readTimeoutMs = 5_000;
-/** Most tokens that wait for a read of the set. */
+/** Limit for the tokens that wait for a read of the set. */
 const waitingMax = 1_000;
 
-/** What an operator can learn about a key set. */
+/** The state of a key set, for the operator. */
 export interface KeySetStatus {
   /** Its file or URL. */
   readonly source: string;
-  /** Keys that can check tokens. */
+  /** Number of usable keys. */
   readonly keys: number;
-  /** Keys of the set that check no token, each with the reason. */
+  /** Unusable keys of the set, each with the reason. */
   readonly ignored: readonly string[];
-  /** Some of those are private keys. */
+  /** Whether some of those are private keys. */
   readonly hasPrivateKeys: boolean;
   /** Why the last read failed; undefined if it did not. */
   readonly failure: string | undefined;
@@ -31,10 +31,10 @@ export interface KeySetStatus {
 }
 
 /**
- * The keys that tokens are checked with, kept as its source has them.
- * - The source is read at intervals, so that withdrawn keys go, too.
- * - A token with an unknown key causes a read at once, but only one in `tokenReadIntervalMs`: anybody can invent key ids.
- * - When reads fail, the known keys stay in force until the `knownKeysMaxMs` of the source.
+ * The keys that verify tokens, kept in sync with their source.
+ * - The source is read periodically, so that withdrawn keys are dropped.
+ * - A token with an unknown key triggers a read at once. That is rate-limited, because anyone can invent key ids.
+ * - When reads fail, the known keys stay valid for the source's `knownKeysMaxMs`.
  */
 export class KeySet {
   readonly #source: KeySetSource;
@@ -45,7 +45,7 @@ export class KeySet {
   #readAtMs = 0;
   #failure: string | undefined;
   #failures = 0;
-  /** A read that is on its way. Never rejects. */
+  /** The read in progress. Never rejects. */
   #reading: Promise<void> | undefined;
   #abort = new AbortController();
   #nextRead: Timer | undefined;
@@ -72,7 +72,7 @@ export class KeySet {
     };
   }
 
-  /** The status after the read that is on its way. */
+  /** The status after the read in progress. */
   async nextStatus(): Promise<KeySetStatus> {
     await this.#reading;
     return this.status;
@@ -84,7 +84,7 @@ export class KeySet {
   }
 
   /**
-   * The keys in force: the same object for as long as the set doesn't change.
+   * The current keys. The object stays the same as long as the set doesn't change.
    * @throws {TokenError} "key_set_unavailable"
    */
   async current(): Promise<VerificationKeys> {
@@ -95,11 +95,11 @@ export class KeySet {
   }
 
   /**
-   * Keys that replaced `old`, for a token that `old` doesn't fit; undefined if there are none.
-   * @throws {TokenError} "key_set_unavailable": too many tokens wait.
+   * Looks for newer keys, for a token that `old` can't verify. Returns undefined if there are none.
+   * @throws {TokenError} "key_set_unavailable" if too many tokens are waiting.
    */
   async newerThan(old: VerificationKeys): Promise<VerificationKeys | undefined> {
-    // A read that began before the token came may miss its key.
+    // A read that started before the token arrived may miss its key.
     await this.#wait();
     if (this.#keys === old) {
       const nowMs = this.#clock.monotonicMs();
@@ -143,22 +143,22 @@ export class KeySet {
     });
   }
 
-  /** Resolves with why it failed, or with undefined. */
+  /** Resolves with the reason for a failure, or with undefined. */
   async #read(): Promise<string | undefined> {
     const abort = new AbortController();
     this.#abort = abort;
     const beginMs = this.#clock.monotonicMs();
-    const late = new Error(`there was no whole answer within ${readTimeoutMs} ms`);
+    const late = new Error(`there was no complete response within ${readTimeoutMs} ms`);
     const timeout = this.#clock.after(readTimeoutMs, () => abort.abort(late));
     try {
       const text = await this.#source.read(abort.signal);
-      // Keys that stay the same object keep what was verified with them.
+      // Keeping the same object keeps the cache of verified tokens valid.
       if (text !== this.#text) this.#keys = await parseKeySet(text, this.#algorithms);
       this.#text = text;
       this.#readAtMs = beginMs;
       return undefined;
     } catch (error) {
-      // A read that was ended says only that it was.
+      // The error of an aborted read doesn't say why it was aborted.
       return messageOf(abort.signal.aborted ? abort.signal.reason : error);
     } finally {
       timeout.cancel();
@@ -166,12 +166,12 @@ export class KeySet {
   }
 }
 
-/** The token may be good: the same one may be accepted later. */
+/** The token itself may be valid, and may be accepted later. */
 export function unavailable(): TokenError {
   return new TokenError(
     "key_set_unavailable",
     "the node has no current key set to check the token with",
-    "Try again later; if it lasts, tell the node's operator",
+    "Try again later; if the error persists, tell the node's operator",
   );
 }
 

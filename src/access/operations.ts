@@ -1,5 +1,6 @@
 /**
- * The operations that a policy allows, and which of them each RPC, REST route and page needs. docs/access.md has the same table.
+ * The operations that a policy allows, and which of them each RPC, REST route and page needs. docs/access.md has the
+ * same table.
  * @module
  */
 
@@ -12,7 +13,6 @@ export type StreamOperation = (typeof streamOperations)[number];
 export type ClusterOperation = (typeof clusterOperations)[number];
 export type Operation = StreamOperation | ClusterOperation;
 
-/** All operations. */
 export const operations: readonly Operation[] = [...streamOperations, ...clusterOperations];
 
 export function isClusterOperation(operation: Operation): operation is ClusterOperation {
@@ -20,20 +20,20 @@ export function isClusterOperation(operation: Operation): operation is ClusterOp
 }
 
 /**
- * What a caller must be allowed to do. `field` is the path of the field that names the stream; if it is repeated, the operation
- * is needed for each stream.
+ * The right that a caller needs. `field` is the path of the field that names the stream; if it is repeated, the
+ * operation is needed for each stream.
  */
 export type Requirement =
   | { readonly of: "cluster"; readonly operation: ClusterOperation }
   | { readonly of: "request"; readonly operation: StreamOperation; readonly field: string }
   /** The response leaves out streams for which the caller lacks the operation. */
   | { readonly of: "response"; readonly operation: StreamOperation; readonly field: string }
-  /** Every caller with a credential may do it, with what is its own. */
+  /** Every authenticated caller may do it, but only to its own resources. */
   | { readonly of: "caller" };
 
 /**
- * The requirement of each RPC, by its path. An append that creates its stream also needs `create`. In an AppendStream, an empty
- * `stream` means the stream of the request before.
+ * The requirement of each RPC, by its path. An append that creates its stream also needs `create`. In an AppendStream,
+ * an empty `stream` means the stream of the previous request.
  */
 export const rpcRequirements: ReadonlyMap<string, Requirement> = new Map<string, Requirement>([
   ["/tailrace.v1.LogService/Append", { of: "request", operation: "append", field: "stream" }],
@@ -96,7 +96,9 @@ export const restRpcs: ReadonlyMap<string, string> = new Map([
   ["rest/get_servers", "/tailrace.v1.ClusterService/GetServers"],
 ]);
 
-/** The operation that each page needs. `everybody`: probes can't sign in, and strangers get the status code alone. */
+/**
+ * The operation that each page needs. `everybody` is for probes, which can't authenticate and get only the status code.
+ */
 export const pageOperations: ReadonlyMap<string, ClusterOperation | "everybody"> = new Map([
   ["/", "observe"],
   ["/version", "observe"],

@@ -99,15 +99,15 @@ describe("parsePolicy() names the rule and the field of", () => {
     { policy: { rules: [{ ...rule, subject: "role:" }] }, message: "Invalid rules[0].subject: the name is empty" },
     {
       policy: { rules: [{ ...rule, subject: "cert:*.example.com" }] },
-      message: 'Invalid rules[0].subject: "*.example.com" has a * where none can be',
+      message: 'Invalid rules[0].subject: "*.example.com" has a * where none is allowed',
     },
     {
       policy: { rules: [{ ...rule, subject: "role:[*]" }] },
-      message: 'Invalid rules[0].subject: "[*]" has a * where none can be',
+      message: 'Invalid rules[0].subject: "[*]" has a * where none is allowed',
     },
     {
       policy: { rules: [{ ...rule, subject: "role:a*" }] },
-      message: 'Invalid rules[0].subject: "a*" has a * where none can be',
+      message: 'Invalid rules[0].subject: "a*" has a * where none is allowed',
     },
     {
       policy: { rules: [rule, { ...rule, allow: ["read", "write"] }] },
@@ -134,7 +134,7 @@ describe("parsePolicy() names the rule and the field of", () => {
     },
     {
       policy: { roles: { a: ["cert:b", "role:c"] }, rules: [] },
-      message: 'Invalid roles["a"][1]: "role:c" is a role, and roles have no roles',
+      message: 'Invalid roles["a"][1]: "role:c" is a role, and roles cannot be nested',
     },
     { policy: { roles: { "": [] }, rules: [] }, message: 'Invalid roles[""]: the name is empty' },
     {
@@ -161,11 +161,11 @@ describe("parsePolicy() names the rule and the field of", () => {
     },
     {
       policy: { blocked: ["cert:a", "serial:xyz"], rules: [] },
-      message: 'Invalid blocked[1]: "serial:xyz" has no serial number of a certificate',
+      message: 'Invalid blocked[1]: "serial:xyz" is not the serial number of a certificate',
     },
     {
       policy: { blocked: ["serial:"], rules: [] },
-      message: 'Invalid blocked[0]: "serial:" has no serial number of a certificate',
+      message: 'Invalid blocked[0]: "serial:" is not the serial number of a certificate',
     },
     {
       policy: { blocked: ["role:ops"], rules: [] },

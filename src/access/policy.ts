@@ -8,19 +8,19 @@ import { accessTokenId } from "./access-token.ts";
 import { clusterOperations, isClusterOperation, type Operation, operations, streamOperations } from "./operations.ts";
 import { serialNumberOf, serialPrefix } from "./serial-number.ts";
 
-/** Who may do what. All that no rule allows is denied. */
+/** Who may do what. Anything that no rule allows is denied. */
 export interface Policy {
   /** Members of each role, as subject patterns. Subjects whose credential names the role are members, too. */
   readonly roles: ReadonlyMap<string, readonly string[]>;
   readonly rules: readonly Rule[];
   /**
-   * Callers that are rejected whatever the rules say, administrators too: subject patterns, and certificates as
-   * `serial:NUMBER`. Left out if there are none.
+   * Callers that are rejected regardless of the rules, even administrators: subject patterns, and certificates as
+   * `serial:NUMBER`. Absent if there are none.
    */
   readonly blocked?: readonly string[];
 }
 
-/** Allows all subjects that `subject` covers each of the operations, on each stream that one of the patterns covers. */
+/** Allows the matching subjects to perform the operations on every stream that matches one of the patterns. */
 export interface Rule {
   /** A subject pattern, or `role:NAME`. */
   readonly subject: string;
@@ -30,7 +30,7 @@ export interface Rule {
   readonly streams: readonly string[];
 }
 
-/** In force until the first policy is set: it allows nothing. */
+/** Applies until the first policy is set. It allows nothing. */
 export const noPolicy: Policy = { roles: new Map(), rules: [] };
 
 /** Limits of a policy, by the names that errors quote. */
@@ -47,11 +47,11 @@ export const policyLimits = {
   policy_name_max_bytes: 1024,
 } as const;
 
-/** Beginnings of the names of all subjects with a credential. */
+/** Prefixes of the names of authenticated subjects. */
 const sources = ["cert:", "jwt:", "token:"];
-/** Beginning of a rule's subject if it is a role. */
+/** Prefix of a rule's subject that is a role. */
 export const rolePrefix = "role:";
-/** How subject patterns write the character `*`. */
+/** The escape for a literal `*` in subject patterns. */
 const literalStar = "[*]";
 const utf8 = new TextEncoder();
 
@@ -71,7 +71,7 @@ export function parsePolicy(text: string): Policy {
   return blocked.length === 0 ? parsed : { ...parsed, blocked };
 }
 
-/** Writes a policy so that `parsePolicy()` reads it, each role, rule and blocked caller on a line of its own. */
+/** Formats a policy as JSON for `parsePolicy()`, with one line for each role, rule and blocked caller. */
 export function formatPolicy({ blocked = [], roles, rules }: Policy): string {
   const blockedLines = blocked.map((entry) => JSON.stringify(entry));
   const blockedList = blocked.length === 0 ? "" : `  "blocked": [${indented(blockedLines)}],\n`;
@@ -84,18 +84,20 @@ export function formatPolicy({ blocked = [], roles, rules }: Policy): string {
 }
 
 /**
- * Whether a subject pattern covers the name of a subject. `*` covers every subject with a credential. At the end of a pattern it
- * stands for any text, and `[*]` for the character itself, as in the name of a wildcard certificate.
+ * Whether a subject pattern covers a subject's name. `*` alone covers every authenticated subject. At the end of a
+ * pattern it matches any text. `[*]` matches a literal `*`, as in the name of a wildcard certificate.
  */
 export function coversSubject(pattern: string, name: string): boolean {
-  // Only names from a credential begin with a source.
+  // Only the names of authenticated subjects have a prefix with a colon.
   if (pattern === "*") return name.includes(":");
   const isPrefix = pattern.endsWith("*");
   const text = (isPrefix ? pattern.slice(0, -1) : pattern).replaceAll(literalStar, "*");
   return isPrefix ? name.startsWith(text) : name === text;
 }
 
-/** The operations that a policy allows to a subject pattern, itself or by a role, on some stream or the cluster. */
+/**
+ * The operations that a policy allows to a subject pattern, directly or through a role, on any stream or the cluster.
+ */
 export function operationsOf(subject: string, { blocked = [], roles, rules }: Policy): readonly Operation[] {
   if (blocked.includes(subject)) return [];
   const names = [
@@ -106,7 +108,7 @@ export function operationsOf(subject: string, { blocked = [], roles, rules }: Po
   return operations.filter((operation) => own.some(({ allow }) => allow.includes(operation)));
 }
 
-/** The subject `token:ID` for an access token that was pasted instead, so that no policy shows its secret. */
+/** Replaces a pasted access token with its subject `token:ID`, so that no policy contains a secret. */
 export function namedSubject(text: string): string {
   const token = text.replace(/^token:/, "");
   const id = accessTokenId(token);
@@ -114,15 +116,15 @@ export function namedSubject(text: string): string {
 }
 
 /**
- * Reads a subject pattern, or a certificate as `serial:NUMBER`.
- * @returns The only form in which a policy has it.
+ * Parses a subject pattern, or a certificate as `serial:NUMBER`.
+ * @returns The canonical form, which policies store.
  */
 export function blockedCaller(text: string, field: string): string {
   if (text.startsWith(serialPrefix)) {
     const number = serialNumberOf(text.slice(serialPrefix.length));
     if (number === undefined) {
       const todo = "Write it in hexadecimal, as tailrace certs show prints it: serial:0A1B";
-      throw invalidField(field, `${shown(text)} has no serial number of a certificate`, todo);
+      throw invalidField(field, `${shown(text)} is not the serial number of a certificate`, todo);
     }
     checkLimit("policy_name_max_bytes", number.length, field);
     return serialPrefix + number;
@@ -135,7 +137,7 @@ export function blockedCaller(text: string, field: string): string {
   return subject;
 }
 
-/** Checks the name of a caller. Unlike a subject pattern it may have a `*` anywhere, which then is only a character. */
+/** Checks the name of a caller. Unlike in a subject pattern, `*` is an ordinary character here. */
 export function checkSubjectName(name: string, field: string): void {
   if (name === "anonymous" || sources.some((source) => name.startsWith(source) && name !== source)) return;
   throw invalidField(
@@ -190,7 +192,7 @@ function ruleIn(value: unknown, field: string): Rule {
     throw invalidField(
       `${field}.allow`,
       `${clusterOperations.join(" and ")} concern the whole cluster, the other operations only some streams`,
-      "Make two rules of it",
+      "Split it into two rules",
     );
   }
   if (isOfCluster && rule["streams"] !== undefined) {
@@ -199,12 +201,12 @@ function ruleIn(value: unknown, field: string): Rule {
   return {
     subject,
     allow,
-    streams: isOfCluster ? [] : filled(rule["streams"], `${field}.streams`, checkStreamPattern),
+    streams: isOfCluster ? [] : nonEmptyTexts(rule["streams"], `${field}.streams`, checkStreamPattern),
   };
 }
 
 function operationsIn(value: unknown, field: string): readonly Operation[] {
-  return filled(value, field, checkOperation).filter(isOperation);
+  return nonEmptyTexts(value, field, checkOperation).filter(isOperation);
 }
 
 function isOperation(name: string): name is Operation {
@@ -213,7 +215,7 @@ function isOperation(name: string): name is Operation {
 
 function checkMember(pattern: string, field: string): void {
   if (pattern.startsWith(rolePrefix)) {
-    throw invalidField(field, `${shown(pattern)} is a role, and roles have no roles`, "Name its members here, too");
+    throw invalidField(field, `${shown(pattern)} is a role, and roles cannot be nested`, "List its members instead");
   }
   checkSubjectPattern(pattern, field);
 }
@@ -231,17 +233,17 @@ function checkSubjectPattern(pattern: string, field: string): void {
 }
 
 /**
- * Checks the name of a role, or a subject's name without its source.
- * @param plain The part of it that may have no `*`.
+ * Checks the name of a role, or a subject's name without its prefix.
+ * @param plain The part of the name that must not contain `*`.
  */
 function checkName(name: string, field: string, plain = name): void {
   if (name === "") throw invalidField(field, "the name is empty", "Give the name of a subject or role");
   checkLimit("policy_name_max_bytes", utf8.encode(name).length, field);
   if (!plain.includes("*")) return;
   const todo =
-    "Subjects can be named by the beginning of their names with one * behind it, such as cert:billing-*, and [*] is the " +
-    "character itself, as in cert:[*].example.com. Roles can have neither";
-  throw invalidField(field, `${shown(name)} has a * where none can be`, todo);
+    "A subject can be a prefix followed by one *, such as cert:billing-*. Write [*] for a literal *, " +
+    "as in cert:[*].example.com. Roles can have neither";
+  throw invalidField(field, `${shown(name)} has a * where none is allowed`, todo);
 }
 
 /** The fields of an object. If `known` is given, there may be no others. */
@@ -256,7 +258,7 @@ function fieldsOf(value: unknown, field: string, known?: readonly string[]): Rea
   return value as Readonly<Record<string, unknown>>;
 }
 
-function filled(value: unknown, field: string, check: (text: string, field: string) => void): readonly string[] {
+function nonEmptyTexts(value: unknown, field: string, check: (text: string, field: string) => void): readonly string[] {
   const texts = textsOf(value, field, check);
   if (texts.length === 0) throw invalidField(field, "it is empty", "Name at least one, or remove the rule");
   return texts;
@@ -293,7 +295,7 @@ function checkLimit(name: keyof typeof policyLimits, actual: number, field: stri
   throw limitPassed(
     `Invalid ${field}`,
     { name, value, actual },
-    "Shorten the policy, for example by roles and patterns",
+    "Shorten the policy, for example with roles and patterns",
     {
       field,
     },

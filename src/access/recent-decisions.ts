@@ -1,11 +1,11 @@
 import { RecentValues } from "../base/recent-values.ts";
 
-/** Most decisions that are remembered. There is one for each subject, operation and stream in use. */
+/** Size of the cache. There is one decision for each subject, operation and stream in use. */
 export const decisionsMax = 20_000;
-/** Longest key of a remembered decision, in characters. Decisions with a longer one are made each time. */
+/** Decisions with a longer key, in characters, are not cached. */
 export const decisionKeyMaxLength = 1000;
 
-/** Remembers the decisions that were used last. */
+/** A cache of access decisions. */
 export class RecentDecisions extends RecentValues<boolean> {
   constructor() {
     super(decisionsMax);

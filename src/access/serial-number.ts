@@ -1,9 +1,9 @@
-/** Beginning of the name by which a policy calls one certificate. */
+/** Prefix with which a policy names a single certificate. */
 export const serialPrefix = "serial:";
 
 /**
- * A certificate's serial number in the form that is compared. Others write it with colons, in capitals or with leading zeros.
- * Undefined if the text isn't hexadecimal.
+ * Normalizes a certificate's serial number. Other tools write it with colons, in upper case or with leading zeros.
+ * Returns undefined if the text isn't hexadecimal.
  */
 export function serialNumberOf(text: string): string | undefined {
   const isNumber = /^[0-9a-f]+(:[0-9a-f]+)*$/i.test(text);

@@ -1,4 +1,4 @@
-/** Why a bearer token is rejected. Only `key_set_unavailable` is no fault of the token: the same one may be accepted later. */
+/** Why a bearer token is rejected. Only with `key_set_unavailable` may the token itself be valid. */
 export type TokenErrorReason =
   | "expired"
   | "revoked"
@@ -11,8 +11,8 @@ export type TokenErrorReason =
   | "key_set_unavailable";
 
 /**
- * A bearer token is rejected. The message says what is wrong, `todo` what to do. It holds no part of the token but names of claims, and no
- * setting of the node, so it can be logged and sent to a stranger.
+ * A rejected bearer token. The message and the hint contain no part of the token except claim names, and no value of a
+ * setting. So they are safe to log, and to send to an unauthenticated caller.
  */
 export class TokenError extends Error {
   override readonly name = "TokenError";

@@ -4,7 +4,7 @@ import { signingKey } from "../../test/support/key-server.ts";
 import { keySetMaxKeys, parseKeySet } from "./verification-keys.ts";
 
 describe("a key set", () => {
-  test("ignores keys that check no token, and says why", async () => {
+  test("ignores unusable keys, and says why", async () => {
     const { jwk } = await signingKey("first");
     const weak = { kty: "RSA", n: Buffer.alloc(128, 0xff).toString("base64url"), e: "AQAB" };
     const members = [
@@ -28,12 +28,12 @@ describe("a key set", () => {
       "key 2 of 10: it is not for signatures",
       "key 3 of 10: it is not for checking signatures",
       "key 4 of 10: it is a private key, so whoever reads the set can sign tokens. Replace it",
-      'key 5 of 10: its "kid" is no text',
-      "key 6 of 10: it is damaged",
+      'key 5 of 10: its "kid" is not a string',
+      "key 6 of 10: it is malformed",
       "key 7 of 10: no allowed algorithm fits its type",
       "key 8 of 10: no allowed algorithm fits its type",
       "key 9 of 10: it is an RSA key of less than 2048 bits",
-      "key 10 of 10: it is no object",
+      "key 10 of 10: it is not an object",
     ]);
   });
 

@@ -4,7 +4,7 @@
  */
 import { type CryptoKey, importJWK, type JWK } from "jose";
 
-/** A signature algorithm whose verifier cannot sign. HMAC is none: a token signed with the text of a public key would pass. */
+/** An asymmetric signature algorithm. HMAC is excluded: a token signed with the text of a public key would pass. */
 export type JwtAlgorithm = keyof typeof keyTypes;
 
 /** The type of key that each algorithm needs. */
@@ -24,7 +24,6 @@ const keyTypes = {
 
 export const jwtAlgorithms = Object.keys(keyTypes) as readonly JwtAlgorithm[];
 
-/** Most keys of a set. */
 export const keySetMaxKeys = 100;
 /** Shorter RSA keys can be broken (RFC 7518). */
 const rsaMinBits = 2048;
@@ -38,15 +37,15 @@ export interface VerificationKey {
 
 export interface VerificationKeys {
   readonly keys: readonly VerificationKey[];
-  /** Keys of the set that check no token, each with the reason. */
+  /** Unusable keys of the set, each with the reason. */
   readonly ignored: readonly string[];
-  /** Some of those are private keys. */
+  /** Whether some of those are private keys. */
   readonly hasPrivateKeys: boolean;
 }
 
 /**
- * Imports the keys of a set. Keys that cannot be used are ignored, as RFC 7517 asks: a set may have some for encryption.
- * @throws {Error} The text is no key set, or has more than `keySetMaxKeys` keys.
+ * Imports the keys of a set. Unusable keys are ignored, as RFC 7517 requires: a set may have some for encryption.
+ * @throws {Error} if the text is not a key set, or has more than `keySetMaxKeys` keys.
  */
 export async function parseKeySet(text: string, allowed: readonly JwtAlgorithm[]): Promise<VerificationKeys> {
   const members = membersOf(text);
@@ -71,7 +70,7 @@ function membersOf(text: string): readonly unknown[] {
     throw new Error("it is not JSON");
   }
   if (typeof set !== "object" || set === null || !("keys" in set) || !Array.isArray(set.keys)) {
-    throw new Error('it is no key set: a JSON object with a list "keys"');
+    throw new Error('it is not a key set: a JSON object with a list "keys"');
   }
   return set.keys;
 }
@@ -82,9 +81,9 @@ function isPrivate(member: unknown): boolean {
 
 /** The key, or why it is ignored. */
 async function importKey(member: unknown, allowed: readonly JwtAlgorithm[]): Promise<VerificationKey | string> {
-  if (typeof member !== "object" || member === null) return "it is no object";
+  if (typeof member !== "object" || member === null) return "it is not an object";
   const jwk: JWK = member;
-  if (jwk.kid !== undefined && typeof jwk.kid !== "string") return 'its "kid" is no text';
+  if (jwk.kid !== undefined && typeof jwk.kid !== "string") return 'its "kid" is not a string';
   if (isPrivate(jwk)) return "it is a private key, so whoever reads the set can sign tokens. Replace it";
   if (jwk.use !== undefined && jwk.use !== "sig") return "it is not for signatures";
   if (jwk.key_ops !== undefined && !(Array.isArray(jwk.key_ops) && jwk.key_ops.includes("verify"))) {
@@ -95,7 +94,7 @@ async function importKey(member: unknown, allowed: readonly JwtAlgorithm[]): Pro
   const byAlgorithm = new Map<string, CryptoKey>();
   for (const algorithm of algorithms) {
     const key = await importJWK({ ...jwk, alg: algorithm }, algorithm).catch(() => undefined);
-    if (key === undefined || key instanceof Uint8Array) return "it is damaged";
+    if (key === undefined || key instanceof Uint8Array) return "it is malformed";
     if (bitsOf(key) < rsaMinBits) return `it is an RSA key of less than ${rsaMinBits} bits`;
     byAlgorithm.set(algorithm, key);
   }
@@ -111,7 +110,7 @@ function fits(jwk: JWK, algorithm: JwtAlgorithm): boolean {
   );
 }
 
-/** Length of an RSA key; other types have one length each. */
+/** The length of an RSA key. Infinity for other types, whose length is fixed. */
 function bitsOf({ algorithm }: CryptoKey): number {
   return "modulusLength" in algorithm && typeof algorithm.modulusLength === "number"
     ? algorithm.modulusLength

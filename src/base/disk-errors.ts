@@ -8,8 +8,8 @@
 export class NoRoomError extends Error {
   override readonly name: string = "NoRoomError";
   /**
-   * The system's code, such as `ENOSPC` (volume full) or `EMFILE` (too many open files), or the node's own limit, such as
-   * `free_space_reserve`.
+   * The system's code, such as `ENOSPC` (volume full) or `EMFILE` (too many open files), or the node's own limit, such
+   * as `free_space_reserve`.
    */
   readonly code: string | undefined;
   constructor(message: string, code?: string) {

@@ -1,6 +1,6 @@
 /**
- * Lists that cost nothing while they are empty. An empty array takes about 64 bytes, and a node has a dozen lists for each of
- * thousands of idle streams.
+ * Lists that cost nothing while they are empty. An empty array takes about 64 bytes, and a node has a dozen lists for
+ * each of thousands of idle streams.
  * @module
  */
 

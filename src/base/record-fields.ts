@@ -1,7 +1,7 @@
 /**
- * Takes the key and the time of a record from fields of its JSON value: `--key-field` and `--time-field` of the command line,
- * `key_field` and `time_field` of REST. A value without a usable field is no error, because a log shipper would drop all lines of
- * the request. Its record has no key or no time, and is counted.
+ * Takes the key and the time of a record from fields of its JSON value: `--key-field` and `--time-field` of the command
+ * line, `key_field` and `time_field` of REST. A value without a usable field is no error, because a log shipper would
+ * drop all lines of the request. Its record has no key or no time, and is counted.
  * @module
  */
 import { joinBytes } from "./bytes.ts";

@@ -34,7 +34,10 @@ export function checkStreamPattern(pattern: string, field: string): void {
   }
 }
 
-/** Whether the pattern covers the stream. As in lists of streams, only patterns that begin with `_` cover system streams. */
+/**
+ * Whether the pattern covers the stream. As in lists of streams, only patterns that begin with `_` cover system
+ * streams.
+ */
 export function coversStream(pattern: string, name: string): boolean {
   if (!pattern.endsWith("*")) return name === pattern;
   return name.startsWith(pattern.slice(0, -1)) && (isSystemName(pattern) || !isSystemName(name));

@@ -15,7 +15,9 @@ export function varintEnd(bytes: Uint8Array, at: number, end: number): number {
   return -1;
 }
 
-/** The value of a varint in `bytes[at, end)`, as `varintEnd` found it; -1 if it is 2^32 or more, or over 5 bytes long. */
+/**
+ * The value of a varint in `bytes[at, end)`, as `varintEnd` found it; -1 if it is 2^32 or more, or over 5 bytes long.
+ */
 export function varint32(bytes: Uint8Array, at: number, end: number): number {
   if (end - at > 5) return -1;
   let value = 0;

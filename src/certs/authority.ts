@@ -1,7 +1,7 @@
 /**
- * A certificate authority: makes itself, and certificates for servers, peers and clients.
- * - Keys are ECDSA P-256. An authority that other tools made may have any key that WebCrypto knows.
- * - Time and serial numbers are arguments. Only new keys are random by themselves.
+ * Creates a certificate authority, and issues certificates for servers, peers and clients.
+ * - Keys are ECDSA P-256. An authority from another tool may have any key that WebCrypto supports.
+ * - Time and serial numbers are arguments. Key generation is the only source of randomness.
  * @module
  */
 import "reflect-metadata";
@@ -40,13 +40,13 @@ export interface Authority {
 
 export interface Terms {
   readonly nowMs: number;
-  /** From now on. A certificate never outlives its authority. */
+  /** Counted from `nowMs`. A certificate never outlives its authority. */
   readonly lifetimeMs: number;
   /** 16 random bytes. */
   readonly serialNumber: Uint8Array;
 }
 
-/** A name or an address that a server is reached at. */
+/** A DNS name or IP address of a server. */
 export interface Host {
   readonly type: "dns" | "ip";
   readonly value: string;
@@ -57,18 +57,20 @@ export type CertificateRequest =
   | { readonly kind: "peer"; readonly nodeId: string; readonly hosts: readonly Host[] }
   | { readonly kind: "client"; readonly name: string; readonly roles: readonly string[] };
 
-/** Clocks of other machines may lag by so much. */
+/** Certificates are backdated by this much, because the clocks of other machines may lag. */
 const clockLagMaxMs = 3_600_000;
 
 const keyAlgorithm = { name: "ECDSA", namedCurve: "P-256" };
 const hash = "SHA-256";
 
-/** Extensions that a renewed certificate keeps: who it is for, and what for. */
+/**
+ * Extensions that a renewed certificate keeps: key usage, alternative names, basic constraints and extended key usage.
+ */
 const keptExtensions = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.37"];
 
 export async function createAuthority(terms: Terms): Promise<PemPair> {
   const keys = await generateKeys();
-  // Two authorities may be trusted at once: their names tell them apart.
+  // Two authorities may be trusted at once, so each needs a distinct name.
   const name = commonName(`tailrace authority ${hexOf(terms.serialNumber.subarray(0, 4))}`);
   const certificate = await X509CertificateGenerator.createSelfSigned({
     name,
@@ -87,9 +89,9 @@ export async function createAuthority(terms: Terms): Promise<PemPair> {
 }
 
 /**
- * Finds the certificate of an authority's key.
- * @param certificates All of the authority's file: it may hold others that are trusted, too.
- * @throws {CertificateError} The key can't be read, or has no certificate that may sign.
+ * Finds the certificate that matches an authority's key.
+ * @param certificates All certificates in the authority's file, which may also hold other trusted ones.
+ * @throws {CertificateError} if the key can't be read, or matches no certificate of an authority.
  */
 export async function openAuthority(certificates: readonly X509Certificate[], keyPem: string): Promise<Authority> {
   const authorities = certificates.filter(isAuthority);
@@ -101,10 +103,7 @@ export async function openAuthority(certificates: readonly X509Certificate[], ke
     const key = await keyOf(certificate, der);
     if (key !== undefined) return { certificate, key };
   }
-  throw new CertificateError(
-    "Its key belongs to none of its certificates",
-    "Restore the two files that were made together",
-  );
+  throw new CertificateError("Its key belongs to none of its certificates", "Restore the matching ca.crt and ca.key");
 }
 
 /** @throws {CertificateError} The authority has expired. */
@@ -223,12 +222,12 @@ function privateKeyIn(pem: string): Uint8Array<ArrayBuffer> {
   const block = pemBlocks(pem).find(({ label }) => label.endsWith("PRIVATE KEY"));
   if (block !== undefined && block.label !== "PRIVATE KEY") {
     throw new CertificateError(
-      `Its key is encrypted or of an old form ("${block.label}")`,
+      `Its key is encrypted or in a legacy format ("${block.label}")`,
       'Convert it with "openssl pkcs8 -topk8 -nocrypt -in OLD.key -out ca.key"',
     );
   }
   if (block?.bytes === undefined) {
-    throw new CertificateError("Its key file has no whole private key in PEM format", "Restore the file");
+    throw new CertificateError("Its key file has no complete private key in PEM format", "Restore the file");
   }
   return block.bytes;
 }
@@ -242,7 +241,7 @@ async function keyOf(certificate: X509Certificate, der: Uint8Array<ArrayBuffer>)
     const signature = await crypto.subtle.sign(algorithm, key, certificate.rawData);
     return (await crypto.subtle.verify(algorithm, publicKey, signature, certificate.rawData)) ? key : undefined;
   } catch {
-    // A key of another kind than the certificate's.
+    // The key's algorithm differs from the certificate's.
     return undefined;
   }
 }

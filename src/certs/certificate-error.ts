@@ -1,4 +1,4 @@
-/** A certificate or key can't be used as asked. Says what to do. */
+/** A certificate or key is unusable. `todo` is the hint for the user. */
 export class CertificateError extends Error {
   override readonly name = "CertificateError";
   readonly todo: string;

@@ -1,5 +1,5 @@
 /**
- * What a certificate says, whichever tool made it.
+ * Reads the content of certificates from any tool.
  * @module
  */
 import "reflect-metadata";
@@ -14,12 +14,12 @@ import { isAuthority } from "./authority.ts";
 import { nodeIdsIn, rolesIn } from "./identity.ts";
 import { pemBlocks } from "./pem.ts";
 
-/** What a file with certificates holds. */
+/** The content of a certificate file. */
 export interface CertificateFile {
   readonly certificates: readonly X509Certificate[];
-  /** It holds a private key, alone or beside them. */
+  /** Whether the file contains a private key. */
   readonly hasKey: boolean;
-  /** How many certificates are damaged. */
+  /** Number of certificates that can't be parsed. */
   readonly damaged: number;
 }
 
@@ -34,7 +34,7 @@ export interface CertificateFacts {
   readonly names: readonly string[];
   /** IP addresses. */
   readonly addresses: readonly string[];
-  /** URIs, among them those of the node and of the roles, and mail addresses. */
+  /** URIs, including those of the node and the roles, and email addresses. */
   readonly otherNames: readonly string[];
   readonly nodeId: string | undefined;
   readonly roles: readonly string[];
@@ -43,9 +43,9 @@ export interface CertificateFacts {
   readonly isClient: boolean;
 }
 
-/** Reads PEM, a chain too, or DER. */
+/** Reads one or more certificates in PEM, or one in DER. */
 export function readCertificates(bytes: Uint8Array): CertificateFile {
-  // PEM is text; DER begins with the tag of a sequence, which is the digit 0 in text.
+  // DER starts with the tag of a sequence. PEM text is unlikely to start with that byte, the digit 0.
   if (bytes[0] === 0x30) {
     const certificate = parse(Uint8Array.from(bytes));
     return { certificates: certificate === undefined ? [] : [certificate], hasKey: false, damaged: 0 };
@@ -68,7 +68,7 @@ export function factsOf(certificate: X509Certificate): CertificateFacts {
     alternatives.filter(({ type }) => types.includes(type)).map(({ value }) => value);
   const uris = valuesOf("url");
   const usages = certificate.getExtension(ExtendedKeyUsageExtension)?.usages;
-  // Without the extension, a certificate is good for everything.
+  // Without the extension, a certificate is valid for any use.
   const isFor = (usage: ExtendedKeyUsage) => usages === undefined || usages.includes(usage);
   const signs = isAuthority(certificate);
   return {

@@ -1,24 +1,22 @@
 /**
- * What a certificate says about its holder, as URIs in its subject alternative names: the id of a node, which makes it a
- * peer, and roles. This module loads no X.509 library, so that servers can use it.
+ * A certificate identifies its holder by URIs in its subject alternative names: a node id, which makes it a peer, and
+ * roles. This module loads no X.509 library, so that servers can use it cheaply.
  * @module
  */
 
-/** Its holder may do everything, whatever the policy says. */
+/** The holder of this role may do everything, without any rule in the policy. */
 export const administratorRole = "admin";
 
-/** In place of a node id: the certificate is that of every node of the cluster, also of those that are still to come. */
+/** A wildcard node id: the certificate is valid for every node of the cluster, including future ones. */
 export const anyNode = "*";
 
 const nodePrefix = "tailrace://node/";
 const rolePrefix = "tailrace://role/";
 
-/** The URI that makes a certificate the one of a node. */
 export function nodeUri(nodeId: string): string {
   return nodePrefix + nodeId;
 }
 
-/** The URI that gives a certificate a role. */
 export function roleUri(role: string): string {
   return rolePrefix + role;
 }
@@ -28,22 +26,21 @@ export function nodeIdsIn(uris: readonly string[]): readonly string[] {
   return namesAfter(nodePrefix, uris).filter((name) => name === anyNode || isRoleName(name));
 }
 
-/** Whether the holder of a certificate with this id may speak for a node. */
+/** Whether a certificate with the id `certified` is valid for a node. */
 export function speaksFor(certified: string, node: string): boolean {
   return certified === anyNode || certified === node;
 }
 
-/** Roles that the URIs give. */
 export function rolesIn(uris: readonly string[]): readonly string[] {
   return namesAfter(rolePrefix, uris).filter(isRoleName);
 }
 
-/** Whether a role may be called so: 1 to 63 of `[a-zA-Z0-9._-]`, as it stands in a URI. */
+/** Whether a name is valid for a role. It needs no escaping in a URI. */
 export function isRoleName(name: string): boolean {
   return /^[a-zA-Z0-9._-]{1,63}$/.test(name);
 }
 
-/** Other authorities may write anything there, such as a path below a name. */
+/** The results are not validated: other authorities may write anything there, such as a longer path. */
 function namesAfter(prefix: string, uris: readonly string[]): readonly string[] {
   return uris.filter((uri) => uri.startsWith(prefix)).map((uri) => uri.slice(prefix.length));
 }

@@ -1,16 +1,15 @@
 /**
- * PEM, as all tools write it: text around the blocks, CRLF, and lines of any length.
+ * Reads and writes PEM. The reader accepts text around the blocks, CRLF, and lines of any length.
  * @module
  */
 
 export interface PemBlock {
   /** Such as `CERTIFICATE`. */
   readonly label: string;
-  /** Undefined if the block is cut off, or is not base64 alone. */
+  /** Undefined if the block is truncated, or is not pure base64. */
   readonly bytes: Uint8Array<ArrayBuffer> | undefined;
 }
 
-/** The blocks of a text, in their order. */
 export function pemBlocks(text: string): readonly PemBlock[] {
   const lines = [...text.matchAll(/-----(BEGIN|END) ([A-Z0-9 ]+)-----/g)];
   return lines.flatMap((line, at) => {

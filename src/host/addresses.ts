@@ -1,18 +1,12 @@
-/**
- * Addresses of this machine.
- * @module
- */
 import * as os from "node:os";
 
-/** An address of this machine. */
 export interface MachineAddress {
   readonly address: string;
   readonly family: "IPv4" | "IPv6";
-  /** Only for this machine (loopback), or only for its link. */
+  /** Whether it is a loopback or link-local address. */
   readonly isInternal: boolean;
 }
 
-/** The addresses of this machine. */
 export function machineAddresses(): readonly MachineAddress[] {
   return Object.values(os.networkInterfaces())
     .flatMap((addresses) => addresses ?? [])

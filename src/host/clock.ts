@@ -1,20 +1,19 @@
-/** Knows time. The only way for the rest to learn it or to be woken by it. */
+/** The only source of time and timers for the rest of the code. */
 export interface Clock {
-  /** Wall time, microseconds since 1970, whole. May jump. */
+  /** Wall time, in whole microseconds since 1970. It may jump. */
   nowMicros(): number;
-  /** Time that never goes back, milliseconds from some moment on. */
+  /** Milliseconds since an arbitrary origin. It never goes back. */
   monotonicMs(): number;
-  /** Calls `wake` once after `delayMs`, at the earliest. Holds no process open. */
+  /** Calls `wake` once, no earlier than after `delayMs`. The timer doesn't keep the process alive. */
   after(delayMs: number, wake: () => void): Timer;
 }
 
-/** A call to come. */
 export interface Timer {
-  /** Takes it back; does nothing if it has happened. */
+  /** Does nothing if the timer has fired. */
   cancel(): void;
 }
 
-/** The machine's clock; its wall time has milliseconds. */
+/** The machine's clock. Its wall time has millisecond precision. */
 export const systemClock: Clock = {
   nowMicros: () => Date.now() * 1000,
   monotonicMs: () => performance.now(),
@@ -25,7 +24,7 @@ export const systemClock: Clock = {
   },
 };
 
-/** Keeps the process alive, which the timers of `systemClock` don't, until the returned function is called. */
+/** Keeps the process alive until the returned function is called. The timers of `systemClock` don't. */
 export function holdProcess(): () => void {
   const timer = setInterval(() => {}, 2 ** 30);
   return () => clearInterval(timer);

@@ -1,5 +1,6 @@
 /**
- * Samples the call stack of this process. Bun, Node and Deno all have the profiler of `node:inspector`; its session opens no port.
+ * Samples the call stack of this process. Bun, Node and Deno all have the profiler of `node:inspector`; its session
+ * opens no port.
  * @module
  */
 import { type Profiler, Session } from "node:inspector";
@@ -8,7 +9,10 @@ const sampleIntervalMicros = 1000;
 /** In Bun's profiles, a longer gap between two samples counts as idle. */
 const gapMaxMicros = 5 * sampleIntervalMicros;
 
-/** Profiles until `ended` resolves. Returns the JSON of a `.cpuprofile` file. The process has one profiler: don't overlap calls. */
+/**
+ * Profiles until `ended` resolves. Returns the JSON of a `.cpuprofile` file. The process has one profiler: don't
+ * overlap calls.
+ */
 export async function profileCpu(ended: () => Promise<void>): Promise<string> {
   const session = new Session();
   const post = (method: string, parameters: object = {}) =>
@@ -32,8 +36,8 @@ export async function profileCpu(ended: () => Promise<void>): Promise<string> {
 }
 
 /**
- * Bun samples only while JavaScript runs. Viewers add the time up to the next sample to the function of the last one, which would
- * make whatever runs before a wait look slow. This adds the `(idle)` samples that V8 has.
+ * Adds the `(idle)` samples that V8 has. Bun samples only while JavaScript runs, and viewers attribute the time between
+ * two samples to the earlier one. So whatever runs before a wait would look slow.
  */
 function withIdleTime(profile: Profiler.Profile, durationMicros: number): Profiler.Profile {
   const [root, ...others] = profile.nodes;

@@ -1,16 +1,16 @@
 import * as fs from "node:fs";
 
-/** A file system that a node runs on, at a price. */
+/** A file system on which a node works, but with a drawback. */
 export interface CostlyFileSystem {
   readonly name: string;
-  /** What it costs, as a sentence's end. */
+  /** The drawback, phrased as the end of a sentence. */
   readonly cost: string;
 }
 
 const network = "each sync goes over the network, and the lock of the data folder may not hold";
-const copyOnWrite = "each sync of the journal writes it to another place, so that syncs are slower";
+const copyOnWrite = "it is copy-on-write, which makes syncs of the journal slower";
 
-/** Linux's numbers of file systems (statfs(2)). */
+/** By their magic numbers on Linux (statfs(2)). */
 const costly = new Map<number, CostlyFileSystem>([
   [0x6969, { name: "NFS", cost: network }],
   [0xff534d42, { name: "CIFS", cost: network }],
@@ -18,15 +18,15 @@ const costly = new Map<number, CostlyFileSystem>([
   [0x517b, { name: "SMB", cost: network }],
   [0x00c36400, { name: "Ceph", cost: network }],
   [0x01021997, { name: "9P", cost: "each sync goes to another system" }],
-  [0x65735546, { name: "FUSE", cost: "what a sync means is decided by a program that may not keep what it promises" }],
+  [0x65735546, { name: "FUSE", cost: "a program in user space implements syncs, and may not make them durable" }],
   [0x9123683e, { name: "Btrfs", cost: copyOnWrite }],
   [0x2fc12fc1, { name: "ZFS", cost: copyOnWrite }],
   [0xca451a4e, { name: "bcachefs", cost: copyOnWrite }],
 ]);
 
-/** The file system of a path, if it is one that costs more than it seems. Known on Linux only. */
+/** The file system of a path, if it has a drawback. Linux only. */
 export function costlyFileSystem(path: string): CostlyFileSystem | undefined {
   if (process.platform !== "linux") return undefined;
-  // Runtimes give it as a signed number, or not.
+  // Some runtimes return the type as a signed number.
   return costly.get(fs.statfsSync(path).type >>> 0);
 }

@@ -1,10 +1,10 @@
 /**
- * The lock of a data folder: two nodes that wrote one journal would each be the other's damage.
- * - Linux: `flock` on the file `lock` in the folder, taken by the program of that name on our descriptor, since no
- *   runtime has the call. The lock is the open file's: it stays with our descriptor when the program has ended, and
- *   goes with our process, however that ends.
- * - Elsewhere (macOS has no such program): a file with process id and start time (pid-lock.ts).
- * - Two nodes in one process exclude each other too, by a set of the folders held.
+ * Locks a data folder, because two nodes that write one journal would corrupt it.
+ * - On Linux: `flock` on the file `lock`. No runtime exposes that system call, so the program `flock` takes the lock on
+ *   our descriptor. The lock belongs to the open file: it outlives that program, and is released when our process ends
+ *   in any way.
+ * - Elsewhere (macOS has no such program): a file with the process id and start time (`pid-lock.ts`).
+ * - Within one process: a set of the locked folders.
  * @module
  */
 import { spawn } from "node:child_process";
@@ -16,8 +16,7 @@ import { openDescriptor } from "./node-file.ts";
 import { isPidLocked, takePidLock } from "./pid-lock.ts";
 import { codeOf, diskFailure } from "./system-errors.ts";
 
-/** Name of the lock's file in its folder. */
-export const lockFileName = "lock";
+const lockFileName = "lock";
 
 const heldHere = new Set<string>();
 
@@ -48,9 +47,9 @@ export async function lockFolder(path: string): Promise<FolderLock | undefined> 
 }
 
 /**
- * Keeps nodes out of a folder while it is read, and leaves nothing there: others may read it meanwhile. `undefined`: a node
- * has it open. Where no node ever had it open there is nothing to take, and elsewhere than on Linux a node that starts
- * meanwhile is not kept out.
+ * Takes a shared lock, which keeps nodes out while the folder is read, and creates no file. Returns undefined if a node
+ * has the folder open. A node that starts meanwhile is kept out only on Linux, and only if the lock file already
+ * exists.
  */
 export async function lockFolderToRead(path: string): Promise<FolderLock | undefined> {
   const folder = await fs.promises.realpath(path).catch((error) => {
@@ -65,7 +64,7 @@ export async function lockFolderToRead(path: string): Promise<FolderLock | undef
   });
   if (fd === undefined) return { release: async () => {} };
   try {
-    if (await flockTaken(lockPath, fd, "-s")) return { release: async () => fs.closeSync(fd) };
+    if (await tryFlock(lockPath, fd, "-s")) return { release: async () => fs.closeSync(fd) };
   } catch (error) {
     fs.closeSync(fd);
     throw error;
@@ -74,7 +73,7 @@ export async function lockFolderToRead(path: string): Promise<FolderLock | undef
   return undefined;
 }
 
-/** Locks one file against other processes that lock it. `undefined`: one of them has it. */
+/** Takes an advisory lock on one file. Returns undefined if another process holds it. */
 export function lockFile(path: string): Promise<FolderLock | undefined> {
   return process.platform === "linux" ? takeFlock(path) : takePidLock(`${path}.tailrace-lock`);
 }
@@ -84,7 +83,7 @@ async function takeFlock(path: string): Promise<FolderLock | undefined> {
     throw diskFailure("Cannot open the lock", path, error);
   });
   try {
-    if (await flockTaken(path, fd, "-x")) return { release: async () => fs.closeSync(fd) };
+    if (await tryFlock(path, fd, "-x")) return { release: async () => fs.closeSync(fd) };
   } catch (error) {
     fs.closeSync(fd);
     throw error;
@@ -93,13 +92,13 @@ async function takeFlock(path: string): Promise<FolderLock | undefined> {
   return undefined;
 }
 
-/** Exit status of `flock -n` when somebody else has the lock. */
+/** Exit status of `flock -n` when the lock is held. */
 const flockHeld = 1;
 
-/** @param how `-x`: alone; `-s`: with others that take it so. */
-function flockTaken(path: string, fd: number, how: "-x" | "-s"): Promise<boolean> {
+/** @param mode `-x`: exclusive; `-s`: shared. */
+function tryFlock(path: string, fd: number, mode: "-x" | "-s"): Promise<boolean> {
   return new Promise((resolve, reject) => {
-    const child = spawn("flock", ["-n", how, "3"], { stdio: ["ignore", "ignore", "ignore", fd] });
+    const child = spawn("flock", ["-n", mode, "3"], { stdio: ["ignore", "ignore", "ignore", fd] });
     child.once("error", (error) => {
       const code = codeOf(error);
       if (code === "ENOENT") reject(new DiskError(`Cannot lock ${path}: the program flock is missing`, noFlock));

@@ -1,17 +1,17 @@
 /**
  * Keeps the heap dense while many long-lived objects are created.
  *
- * Bun's collector never moves objects, and lets garbage grow as large as the live heap. Objects that are created between
- * requests then end up in all blocks of that garbage, and none of the blocks can be returned to the system. V8 compacts its
- * heap, and needs no help.
+ * Bun's collector never moves objects, and lets garbage grow as large as the live heap. Objects that are created
+ * between requests then end up in all blocks of that garbage, and none of the blocks can be returned to the system. V8
+ * compacts its heap, and needs no help.
  * @module
  */
 
 declare const Bun: { gc(isSynchronous: boolean): void } | undefined;
 
 /**
- * Returns a function to call for each long-lived thing that is created. After so many of them it asks for a collection in the
- * background, so that the next ones fill the gaps.
+ * Returns a function to call for each long-lived object that is created. Every `count` calls it requests a background
+ * collection, so that later objects fill the gaps.
  */
 export function collectAfterEach(count: number): () => void {
   let left = count;

@@ -1,6 +1,6 @@
 /**
- * Counts the objects on the heap of this process by type. The snapshot that is counted has every record and key in memory, so it
- * never leaves this module, and is not written to a file.
+ * Counts the objects on the heap of this process by type. The heap snapshot contains every record and key in memory, so
+ * it never leaves this module, and is not written to a file.
  * @module
  */
 import { getHeapSnapshot } from "node:v8";
@@ -17,7 +17,10 @@ export interface HeapType {
 
 /** Further types are summed up. */
 const typesMax = 200;
-/** Free memory that a summary needs, in sizes of the heap: the runtime's graph, its text, and the parsed text. */
+/**
+ * Free memory that a summary needs, as a multiple of the heap size: for the runtime's graph, its text, and the parsed
+ * text.
+ */
 const memoryFactor = 8;
 const className = /^[A-Za-z_$][\w$]{0,63}$/;
 
@@ -45,7 +48,10 @@ export async function summarizeHeap(): Promise<HeapType[]> {
   return rest.length === 0 ? types : [...types, { name: "(other)", count: sum("count"), bytes: sum("bytes") }];
 }
 
-/** Parses the header, the nodes and the strings of a snapshot in V8's format. The edges, which are most of it, are skipped. */
+/**
+ * Parses the header, the nodes and the strings of a snapshot in V8's format. The edges, which are most of it, are
+ * skipped.
+ */
 function countTypes(snapshot: Buffer): HeapType[] {
   const after = (key: string) => {
     const at = snapshot.indexOf(`"${key}":`);
@@ -62,7 +68,8 @@ function countTypes(snapshot: Buffer): HeapType[] {
   const types = new Map<string, HeapType>();
   for (let at = 0; at < nodes.length; at += fields.length) {
     const kind = meta.node_types[0][nodes[at + typeAt] ?? 0];
-    // The name of an object is its class. That of a string, a symbol or a regular expression is its content.
+    // An object's name is its class. The name of a string, symbol or regular expression is its content, and must stay
+    // private.
     const ownName = kind === "object" ? (strings[nodes[at + nameAt] ?? 0] ?? "") : "";
     const name = className.test(ownName) ? ownName : `(${kind})`;
     const type = types.get(name) ?? { name, count: 0, bytes: 0 };

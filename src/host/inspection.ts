@@ -1,5 +1,5 @@
 /**
- * All that DebugService learns from the process of a node.
+ * DebugService's access to the node's process.
  * @module
  */
 import { limitPassed } from "../base/errors.ts";

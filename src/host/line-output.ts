@@ -1,8 +1,10 @@
 /**
- * Writes lines to standard output or standard error without waiting for their reader.
- * - A line that can't be written is dropped and counted: the reader has gone, or the disk is full. Later lines are tried again.
- * - While the reader is busy, lines wait in memory, up to `waitingMaxBytes`. The process writes what it can of them at its end.
- * - The runtimes' own streams either wait for the reader, or throw, or keep everything in memory.
+ * Writes lines to standard output or standard error without blocking. The runtimes' own streams block, throw, or buffer
+ * without limit.
+ * - A line that can't be written, because the reader is gone or the disk is full, is dropped and counted. Later lines
+ *   are still attempted.
+ * - While the reader is busy, lines are buffered up to `waitingMaxBytes`. On exit, the process flushes as many as it
+ *   can.
  * @module
  */
 import * as fs from "node:fs";
@@ -10,28 +12,25 @@ import * as net from "node:net";
 import * as tty from "node:tty";
 import { codeOf } from "./system-errors.ts";
 
-/** Lines that wait for a busy reader take at most so many bytes. */
 const waitingMaxBytes = 4 << 20;
-/** How soon a busy reader is tried again. */
+/** Delay before retrying a busy reader. */
 const retryMs = 10;
-/** How long a busy reader can hold up the end of the process. */
+/** How long a busy reader can delay the exit of the process. */
 const lastWaitMaxMs = 500;
 
-/** See the module's description. */
 export class LineOutput {
   readonly #fd: number;
   readonly #waiting: Buffer[] = [];
   #waitingBytes = 0;
-  /** The first line that waits was written in part. */
+  /** The first buffered line was partly written. */
   #isMidLine = false;
-  /** A line that was written in part was dropped: the next one has to begin with a newline. */
+  /** A partly written line was dropped, so the next one must start with a newline. */
   #needsNewline = false;
   #timer: NodeJS.Timeout | undefined;
   #lost = 0;
 
-  /** @param descriptor Standard output or standard error. */
   constructor(descriptor: 1 | 2) {
-    this.#fd = withoutWaiting(descriptor);
+    this.#fd = nonBlocking(descriptor);
     process.once("exit", () => this.#writeLast());
   }
 
@@ -52,7 +51,7 @@ export class LineOutput {
     if (this.#timer === undefined) this.#writeWaiting();
   }
 
-  /** Writes what the reader takes now, and comes back for the rest. */
+  /** Writes as much as the reader accepts now, and retries the rest later. */
   #writeWaiting(): void {
     this.#timer = undefined;
     if (this.#writeSome()) return;
@@ -98,27 +97,28 @@ function isBusy(error: unknown): boolean {
   return code === "EAGAIN" || code === "EINTR";
 }
 
-/** A descriptor of the same file, pipe, socket or terminal whose writes fail with EAGAIN where they would wait. */
-function withoutWaiting(descriptor: 1 | 2): number {
+/** Returns a non-blocking descriptor for the same file, pipe, socket or terminal. */
+function nonBlocking(descriptor: 1 | 2): number {
   if (tty.isatty(descriptor)) return reopened(descriptor);
   const stat = fs.fstatSync(descriptor);
   if (!stat.isFIFO() && !stat.isSocket()) return descriptor;
-  // No runtime has fcntl. Bun and Node set O_NONBLOCK when they make their stream of the descriptor, Deno with this socket.
+  // No runtime has fcntl. Bun and Node set O_NONBLOCK when they create the descriptor's stream, Deno when it creates
+  // this socket.
   const stream = descriptor === 1 ? process.stdout : process.stderr;
   keptStreams.push("Deno" in globalThis ? new net.Socket({ fd: descriptor, readable: false, writable: true }) : stream);
   return descriptor;
 }
 
-/** They would close their descriptor when they are collected. */
+/** Keeps the streams from being garbage-collected, which would close their descriptors. */
 const keptStreams: unknown[] = [];
 
-/** A terminal is opened again, since the shell that started the process writes by the same open file. */
+/** Reopens a terminal. The inherited open file is shared with the shell, which must not get O_NONBLOCK. */
 function reopened(descriptor: 1 | 2): number {
   const { O_WRONLY, O_NONBLOCK, O_NOCTTY } = fs.constants;
   try {
     return fs.openSync(`/proc/self/fd/${descriptor}`, O_WRONLY | O_NONBLOCK | O_NOCTTY);
   } catch {
-    // macOS, or the terminal of another user: one that is held by Ctrl-S holds the process.
+    // On macOS, or on another user's terminal. Then Ctrl-S in the terminal blocks the process.
     return descriptor;
   }
 }

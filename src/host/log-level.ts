@@ -31,8 +31,8 @@ export class LogLevel {
   }
 
   /**
-   * @param options.cause For the log, such as `SIGHUP`.
-   * @param options.durationS Then the last level that had no time limit returns.
+   * @param options.cause For the log line, such as `SIGHUP`.
+   * @param options.durationS After this time, the last level without a time limit is restored.
    */
   set(level: string, { cause, durationS }: { cause: string; durationS?: number | undefined }): void {
     const previous = this.#logger.level;
@@ -41,14 +41,16 @@ export class LogLevel {
     this.#limit = undefined;
     if (durationS !== undefined) {
       this.#limit = { untilMicros: this.#clock.nowMicros() + durationS * 1e6, returnsTo };
-      this.#timer = this.#clock.after(durationS * 1000, () => this.set(returnsTo, { cause: "the time is over" }));
+      this.#timer = this.#clock.after(durationS * 1000, () =>
+        this.set(returnsTo, { cause: "the time limit has expired" }),
+      );
     }
     const forTime = durationS === undefined ? "" : ` for ${durationS} s`;
-    const tell = () => this.#logger.warn({ logLevel: level }, `The log level is ${level}${forTime}: ${cause}`);
-    // The line explains why the log goes quiet, so it is written at whichever level lets it through.
-    const isToldBefore = this.#logger.isLevelEnabled("warn");
-    if (isToldBefore) tell();
+    const report = () => this.#logger.warn({ logLevel: level }, `The log level is ${level}${forTime}: ${cause}`);
+    // The line explains why the log goes quiet, so it is written under the old or the new level, whichever enables it.
+    const isEnabledBefore = this.#logger.isLevelEnabled("warn");
+    if (isEnabledBefore) report();
     this.#logger.level = level;
-    if (!isToldBefore) tell();
+    if (!isEnabledBefore) report();
   }
 }

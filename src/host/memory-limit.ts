@@ -1,13 +1,16 @@
 /**
- * How much memory this process may use. The files of its control group are read here, because the runtimes differ in which versions
- * and which ancestors `process.constrainedMemory` knows.
+ * The memory limit of this process. It reads the cgroup files itself, because the runtimes' `process.constrainedMemory`
+ * differ in which cgroup versions and ancestors they consider.
  * @module
  */
 import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 
-/** The lowest limit of the process's control group and of its ancestors, or else the machine's memory. Limits may change at any time. */
+/**
+ * The lowest limit of the process's control group and of its ancestors, or else the machine's memory. Limits may change
+ * at any time.
+ */
 export function memoryLimitBytes(): number {
   let limit = os.totalmem();
   for (const [, controllers = "", group = ""] of read("/proc/self/cgroup").matchAll(/^\d+:([^:]*):(\/.*)$/gm)) {

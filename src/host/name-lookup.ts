@@ -1,8 +1,9 @@
 /**
- * Finds the addresses of host names without the runtime's own look-up, which on Bun runs on the threads that write and sync files: with a
- * name server that doesn't answer, appends would wait for it.
- * - As the C library does, it reads /etc/hosts first, and then asks the name servers, with the search domains of /etc/resolv.conf.
- * - Names that are not found there may come from elsewhere (mDNS, the host's own name): the runtime is asked for those, one at a time.
+ * Resolves host names without the runtime's own lookup. On Bun that runs on the threads that write and sync files, so
+ * an unresponsive name server would stall appends.
+ * - Like the C library, it reads /etc/hosts first, then queries the name servers with the search domains of
+ *   /etc/resolv.conf.
+ * - Other names may still resolve in another way (mDNS, the machine's own name). They go to the runtime, one at a time.
  * @module
  */
 import * as dns from "node:dns/promises";
@@ -15,16 +16,16 @@ export interface NameSources {
   readonly hosts: string;
   /** Contents of /etc/resolv.conf. */
   readonly resolvConf: string;
-  /** All addresses that name servers have for a full name. @throws {NameNotFoundError} */
+  /** Queries the name servers for a fully qualified name. @throws {NameNotFoundError} */
   query(name: string): Promise<readonly string[]>;
-  /** All addresses that the runtime finds. @throws {Error} None, or it is busy with another name. */
+  /** Uses the runtime's lookup. Throws or returns nothing if that fails, or is busy with another name. */
   ask(host: string): Promise<readonly string[]>;
 }
 
-/** A host name has no address, as far as that is known. */
+/** A host name could not be resolved. */
 export class NameNotFoundError extends Error {
   override readonly name = "NameNotFoundError";
-  /** As the C library says it: there is no such name, or no name server answered. */
+  /** As in the C library: the name doesn't exist, or no name server responded. */
   readonly code: "ENOTFOUND" | "EAI_AGAIN";
 
   constructor(host: string, code: "ENOTFOUND" | "EAI_AGAIN") {
@@ -33,20 +34,20 @@ export class NameNotFoundError extends Error {
   }
 }
 
-/** A name server that gives no answer within so long is asked once more, or the next one is. */
+/** After this time the query is retried, or goes to the next name server. */
 const queryTimeoutMs = 1_000;
 const queryTries = 2;
-/** After so long a name counts as not found, however many servers there are. */
+/** Total timeout for a name, however many servers there are. */
 const queryMaxMs = 5_000;
 
-/** All addresses of a host name, of both families; an address itself. @throws {NameNotFoundError} */
+/** All IPv4 and IPv6 addresses of a host. An IP address resolves to itself. @throws {NameNotFoundError} */
 export async function resolveHost(host: string): Promise<readonly string[]> {
   if (net.isIP(withoutZone(host)) !== 0) return [host];
   const [hosts, resolvConf] = await Promise.all([readText("/etc/hosts"), readText("/etc/resolv.conf")]);
   return await findAddresses(host, { hosts, resolvConf, query, ask: askRuntime });
 }
 
-/** The same for sockets that connect to a name. */
+/** `resolveHost` as the `lookup` option of a socket. */
 export const lookupToConnect: net.LookupFunction = (host, { all, family }, callback) => {
   resolveHost(host).then(
     (addresses) => {
@@ -75,7 +76,7 @@ export async function findAddresses(host: string, sources: NameSources): Promise
       if (!(error instanceof NameNotFoundError)) throw error;
       if (error.code === "ENOTFOUND") continue;
       failure = new NameNotFoundError(host, error.code);
-      // The servers would not answer for the next one either.
+      // The servers would not respond for the next candidate either.
       break;
     }
   }
@@ -107,7 +108,7 @@ function fullNames(name: string, resolvConf: string): string[] {
 }
 
 async function query(name: string): Promise<readonly string[]> {
-  // A new one reads which name servers there are now.
+  // A new resolver picks up changes of the name servers.
   const resolver = new dns.Resolver({ timeout: queryTimeoutMs, tries: queryTries });
   const timer = setTimeout(() => resolver.cancel(), queryMaxMs);
   try {
@@ -128,7 +129,7 @@ function isNoName(error: unknown): boolean {
 
 let isRuntimeBusy = false;
 
-/** One that is not answered holds a thread for many seconds, so there is only one at a time. */
+/** An unanswered lookup blocks a thread for many seconds, so only one runs at a time. */
 async function askRuntime(host: string): Promise<readonly string[]> {
   if (isRuntimeBusy) return [];
   isRuntimeBusy = true;
@@ -151,7 +152,7 @@ async function readText(path: string): Promise<string> {
   return await fs.readFile(path, "utf8").catch(() => "");
 }
 
-/** An address of IPv6 may name its interface: `fe80::1%eth0`. */
+/** An IPv6 address may name its interface: `fe80::1%eth0`. */
 function withoutZone(address: string): string {
   return address.replace(/%.*/, "");
 }

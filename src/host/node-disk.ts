@@ -5,7 +5,7 @@ import { lockFolder } from "./folder-lock.ts";
 import { NodeFile, openDescriptor, type SyncListener } from "./node-file.ts";
 import { codeOf, diskFailure, syncFailure } from "./system-errors.ts";
 
-/** The machine's file system, by `node:fs`: the same system calls on Bun, Deno and Node. */
+/** The machine's file system through `node:fs`, which makes the same system calls on Bun, Deno and Node. */
 export function nodeDisk(synced?: SyncListener): Disk {
   const open: Disk["open"] = (path, options) => openFile(path, options, synced);
   return { open, list, makeFolder, rename, remove, syncFolder, space, lock: lockFolder };
@@ -42,7 +42,7 @@ async function makeFolder(path: string, { isPrivate }: FolderOptions = { isPriva
   }
 }
 
-/** As `mkdir` with `recursive`, which on Node calls a read-only volume ENOENT. */
+/** Like `mkdir` with `recursive`, which on Node misreports a read-only volume as ENOENT. */
 async function makeFolders(path: string, mode: number): Promise<void> {
   try {
     await makeOneFolder(path, mode);

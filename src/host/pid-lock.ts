@@ -1,8 +1,8 @@
 /**
- * A lock for systems without `flock`: a file that names its holder by process id and start time, so that one left by
- * a killed process is known as such, even where its id has been given to another.
- * It is for development: it cannot see holders in other containers or on other machines, and of three processes that
- * start in the same instant over a killed one's file two might get it.
+ * A lock for systems without `flock`: a file with the holder's process id and start time. The start time exposes the
+ * stale file of a killed process, even if its id was reused.
+ * It is meant for development. It cannot see holders in other containers or on other machines. And if three processes
+ * race for a stale file, two of them might get the lock.
  * @module
  */
 import { execFile } from "node:child_process";
@@ -10,21 +10,21 @@ import * as fs from "node:fs";
 import type { FolderLock } from "./disk.ts";
 import { codeOf, diskFailure } from "./system-errors.ts";
 
-/** Takes the lock that the file at `path` stands for. `undefined`: somebody else has it. */
+/** Takes the lock file at `path`. Returns undefined if another process holds it. */
 export async function takePidLock(path: string): Promise<FolderLock | undefined> {
   try {
     const mine = `${process.pid} ${await startTimeMs(process.pid)}\n`;
     if (await claim(path, mine)) return { release: () => fs.promises.unlink(path) };
     const holder = await fs.promises.readFile(path, "utf8");
     if (await isAlive(holder)) return undefined;
-    if (!(await moveAside(path, holder))) return undefined;
+    if (!(await removeStale(path, holder))) return undefined;
     return (await claim(path, mine)) ? { release: () => fs.promises.unlink(path) } : undefined;
   } catch (error) {
     throw diskFailure("Cannot lock", path, error);
   }
 }
 
-/** Whether a process that is alive has the lock. Changes nothing. */
+/** Whether a live process holds the lock. Changes nothing. */
 export async function isPidLocked(path: string): Promise<boolean> {
   try {
     return await isAlive(await fs.promises.readFile(path, "utf8"));
@@ -34,7 +34,9 @@ export async function isPidLocked(path: string): Promise<boolean> {
   }
 }
 
-/** Makes the file with its whole text in one step, unless it is there: by a link, as `wx` alone leaves an empty one. */
+/**
+ * Creates the file atomically unless it exists. It uses a hard link, because `wx` would briefly expose an empty file.
+ */
 async function claim(path: string, text: string): Promise<boolean> {
   const draft = `${path}.${process.pid}`;
   await fs.promises.writeFile(draft, text);
@@ -49,7 +51,7 @@ async function claim(path: string, text: string): Promise<boolean> {
   }
 }
 
-/** `ps` reckons start times from the machine's uptime on some systems: two answers may differ by a second. */
+/** On some systems `ps` computes start times from the uptime, so two results may differ by a second. */
 const startToleranceMs = 2_000;
 
 async function isAlive(holder: string): Promise<boolean> {
@@ -58,27 +60,27 @@ async function isAlive(holder: string): Promise<boolean> {
   return Math.abs(running - Number(started)) <= startToleranceMs;
 }
 
-/** Takes a dead holder's file away; false, and all as before, if it is another's by now. */
-async function moveAside(path: string, expected: string): Promise<boolean> {
-  const aside = `${path}.left.${process.pid}`;
+/** Removes a dead holder's file. If another process has replaced it meanwhile, restores it and returns false. */
+async function removeStale(path: string, expected: string): Promise<boolean> {
+  const moved = `${path}.left.${process.pid}`;
   try {
-    await fs.promises.rename(path, aside);
+    await fs.promises.rename(path, moved);
   } catch (error) {
     if (codeOf(error) === "ENOENT") return true;
     throw error;
   }
-  const same = (await fs.promises.readFile(aside, "utf8")) === expected;
-  if (!same) await fs.promises.link(aside, path);
-  await fs.promises.unlink(aside);
+  const same = (await fs.promises.readFile(moved, "utf8")) === expected;
+  if (!same) await fs.promises.link(moved, path);
+  await fs.promises.unlink(moved);
   return same;
 }
 
-/** When a process began, milliseconds since 1970; NaN if there is none. */
+/** A process's start time, in milliseconds since 1970. NaN if the process doesn't exist. */
 function startTimeMs(pid: number): Promise<number> {
   const env = { ...process.env, LC_ALL: "C", TZ: "UTC" };
   return new Promise((resolve, reject) => {
     execFile("ps", ["-o", "lstart=", "-p", String(pid)], { env }, (error, stdout) => {
-      // `ps` exits 1 for a process that is not there; an error without a status is that it could not be run.
+      // `ps` exits with 1 if the process doesn't exist. An error without a status means that `ps` could not be run.
       if (error && typeof error.code !== "number") reject(error);
       else resolve(Date.parse(`${stdout.trim()} UTC`));
     });

@@ -1,5 +1,6 @@
 /**
- * What the runtime and the system report about this process. The environment and the arguments are left out: they may have secrets.
+ * Facts about this process from the runtime and the system, except the environment and the arguments, which may
+ * contain secrets.
  * @module
  */
 import * as fs from "node:fs";

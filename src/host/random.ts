@@ -1,8 +1,7 @@
 import { randomBytes } from "node:crypto";
 
-/** A source of random bytes; a test or the simulator gives a seeded one. */
+/** A source of random bytes. Tests and simulators use a seeded one. */
 export interface Random {
-  /** `count` fresh bytes. */
   bytes(count: number): Uint8Array;
 }
 

@@ -5,8 +5,8 @@ import { NodeFile, openDescriptor } from "./node-file.ts";
 import { codeOf, diskFailure } from "./system-errors.ts";
 
 /**
- * The machine's file system for who must not change it: it makes no file, and what it opens the system lets nobody write,
- * so that a volume that is mounted read-only will do.
+ * Read-only access to the machine's file system. It creates no file and opens none for writing, so it works on a
+ * read-only volume.
  */
 export function readOnlyDisk(): DiskReads {
   return { open, list: nodeDisk().list };

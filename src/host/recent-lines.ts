@@ -1,11 +1,10 @@
-/** The lines that are kept take at most so many bytes. */
 const recentMaxBytes = 1 << 20;
-/** A longer line is left out, so that it doesn't displace the others. */
+/** A longer line is dropped, so that it doesn't displace the others. */
 const lineMaxBytes = 64 << 10;
 
 /** The newest lines of a log. */
 export class RecentLines {
-  /** By their number: the oldest is `#first`. */
+  /** Keyed by consecutive numbers, from `#first` on. */
   readonly #lines = new Map<number, string>();
   #first = 0;
   #bytes = 0;
@@ -23,7 +22,7 @@ export class RecentLines {
     }
   }
 
-  /** The lines, the oldest first, and how many others there were. */
+  /** The retained lines, the oldest first, and the number of dropped ones. */
   read(): { lines: string[]; omitted: number } {
     return { lines: [...this.#lines.values()], omitted: this.#added - this.#lines.size };
   }

@@ -1,6 +1,6 @@
 /**
- * What the runtimes throw when a system call fails, told apart by the code alone: on Deno an error of `node:fs` has
- * neither `errno` nor `syscall`, and for the rarer failures no `code` either, only the number in its words.
+ * Classifies failed system calls by their code alone. On Deno, an error of `node:fs` has neither `errno` nor `syscall`.
+ * Rarer failures have no `code` either, only a number in the message.
  * @module
  */
 import * as fs from "node:fs";
@@ -11,7 +11,7 @@ import { DiskError, NoRoomError } from "../base/disk-errors.ts";
 
 const noRoom = new Set(["ENOSPC", "EDQUOT", "EFBIG", "EMFILE", "ENFILE"]);
 
-/** The system's name for what went wrong, such as `ENOENT`. */
+/** The system's error code, such as `ENOENT`. */
 export function codeOf(error: unknown): string | undefined {
   if (!(error instanceof Error)) return undefined;
   if ("code" in error && typeof error.code === "string") return error.code;
@@ -19,7 +19,7 @@ export function codeOf(error: unknown): string | undefined {
   return Object.entries(constants.errno).find(([, value]) => value === number)?.[0];
 }
 
-/** The error for a failed call, except for a sync. `what` is like "Cannot open". */
+/** The error for any failed call but a sync. @param what Such as "Cannot open". */
 export function diskFailure(what: string, path: string, error: unknown): NoRoomError | DiskError {
   const code = codeOf(error);
   if (code === "ENOSPC" && hasNoInodes(path))
@@ -28,14 +28,16 @@ export function diskFailure(what: string, path: string, error: unknown): NoRoomE
   return new DiskError(sentence(what, path, error), code);
 }
 
-/** The error for a failed sync. It is permanent, even for lack of space, because it is unknown which pages were lost. */
+/**
+ * The error for a failed sync. It is permanent, even for lack of space, because it is unknown which pages were lost.
+ */
 export function syncFailure(path: string, error: unknown): DiskError {
   return new DiskError(sentence("Cannot sync", path, error), codeOf(error));
 }
 
 /**
- * Whether the volume of a path has space, and no inode for a new file. The folder may not be there either, so those above it
- * are asked. Some file systems have no fixed number of inodes.
+ * Whether the volume of a path has free space but no free inode. If the folder doesn't exist, its ancestors are
+ * checked. Some file systems have no fixed number of inodes, and report 0.
  */
 function hasNoInodes(path: string): boolean {
   const folder = dirname(path);
@@ -49,8 +51,8 @@ function hasNoInodes(path: string): boolean {
 
 function sentence(what: string, path: string, error: unknown): string {
   const code = codeOf(error);
-  const told = error instanceof Error ? error.message : String(error);
+  const message = error instanceof Error ? error.message : String(error);
   // "ENOSPC: no space left on device, write '/x'" on Bun and Node, "No space left on device (os error 28)" on Deno.
-  const why = told.replace(/^[A-Z0-9]+: /, "").replace(/, [a-z]+( '.*)?$| \(os error \d+\)$/s, "");
+  const why = message.replace(/^[A-Z0-9]+: /, "").replace(/, [a-z]+( '.*)?$| \(os error \d+\)$/s, "");
   return code === undefined ? `${what} ${path}: ${why}` : `${what} ${path}: ${why} (${code})`;
 }

@@ -63,7 +63,7 @@ async function tlsTakes(keys: TlsKeys): Promise<void> {
   server.close();
 }
 
-describe("reads what people have", () => {
+describe("reads common kinds of files", () => {
   const forms: { name: string; write: (pem: string) => string | Uint8Array }[] = [
     { name: "a byte-order mark", write: (pem) => `\ufeff${pem}` },
     { name: "CRLF", write: (pem) => pem.replaceAll("\n", "\r\n") },
@@ -79,7 +79,7 @@ describe("reads what people have", () => {
       await tlsTakes(keys);
     });
 
-  test("a key of the older form, with its parameters before it", async () => {
+  test("a key in the legacy format, preceded by its parameters", async () => {
     const parameters = "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
     const key = file("sec1.key", parameters + inPem(keyPem, { type: "sec1" }));
     await tlsTakes(await readKeys({ cert: server.cert, key }));
@@ -97,7 +97,7 @@ describe("reads what people have", () => {
     await tlsTakes(keys);
   });
 
-  test("a certificate that is its own authority, and doesn't say what it is for", async () => {
+  test("a self-signed certificate without extended key usage", async () => {
     const own = await makeSelfSigned();
     const [cert, key] = [file("self.crt", own.certificate), file("self.key", own.key)];
     assert.equal((await readKeys({ cert, key, ca: cert }, "peer")).ca, own.certificate);
@@ -138,7 +138,7 @@ describe("says which file it can't use, and what to do", () => {
     {
       name: "the certificate of a server, for an authority",
       files: () => ({ ca: server.cert }),
-      says: /^\S+server\.crt has no certificate of an authority, .* \| .*ca\.crt/,
+      says: /^\S+server\.crt has a leaf certificate, but no certificate of an authority \| .*ca\.crt/,
     },
     {
       name: "an intermediate authority alone",
@@ -150,12 +150,12 @@ describe("says which file it can't use, and what to do", () => {
       files: () => ({
         key: file("another.key", pkcs8(generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey)),
       }),
-      says: /^The key in \S+another\.key does not belong to the certificate in \S+server\.crt \| .*made together/,
+      says: /^The key in \S+another\.key does not belong to the certificate in \S+server\.crt \| .*matching pair/,
     },
     {
       name: "a key of another kind",
       files: () => ({ key: file("rsa.key", pkcs8(generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey)) }),
-      says: /^The key in \S+rsa\.key does not belong to the certificate in \S+server\.crt \| .*made together/,
+      says: /^The key in \S+rsa\.key does not belong to the certificate in \S+server\.crt \| .*matching pair/,
     },
     {
       name: "an intermediate certificate before that of the server",
@@ -200,19 +200,19 @@ describe("says which file it can't use, and what to do", () => {
     {
       name: "a certificate that is cut off",
       files: () => ({ cert: file("cut.crt", certPem.slice(0, 300)) }),
-      says: /^Certificate 1 in \S+cut\.crt is damaged \| Copy the file again/,
+      says: /^Certificate 1 in \S+cut\.crt is corrupt \| Copy the file again/,
     },
     {
       name: "a chain that is cut off",
       files: () => ({ cert: file("cut-chain.crt", certPem + authority.pem.slice(0, 300)) }),
-      says: /^Certificate 2 in \S+cut-chain\.crt is damaged \| Copy the file again/,
+      says: /^Certificate 2 in \S+cut-chain\.crt is corrupt \| Copy the file again/,
     },
     {
       name: "a damaged certificate in a chain",
       files: () => ({
         cert: file("damaged.crt", certPem + authority.pem.replace(/\n.{20}/, "\nAAAAAAAAAAAAAAAAAAAA")),
       }),
-      says: /^Certificate 2 in \S+damaged\.crt is damaged \| Copy the file again/,
+      says: /^Certificate 2 in \S+damaged\.crt is corrupt \| Copy the file again/,
     },
     {
       name: "the files of certificate and key in each other's place",
@@ -231,7 +231,7 @@ describe("says which file it can't use, and what to do", () => {
 });
 
 describe("files that change", () => {
-  /** A folder with the first pair, and what was reported about its files. */
+  /** A folder with the first pair, and the errors reported for its files. */
   async function open(name: string) {
     const clock = new ManualClock(Date.now() * 1_000);
     const reported: string[] = [];
@@ -276,7 +276,7 @@ describe("files that change", () => {
     files.close();
   });
 
-  test("files that are gone for a while are reported once", async () => {
+  test("temporarily missing files are reported once", async () => {
     const { files, reported, paths, readAgain } = await open("gone");
     fs.renameSync(paths.cert, `${paths.cert}.old`);
     await readAgain();
@@ -325,7 +325,7 @@ describe("files that change", () => {
     files.close();
   });
 
-  test("what is checked at the start is also checked of each new pair", async () => {
+  test("the check at the start also applies to each new pair", async () => {
     const { files, reported, next, readAgain, replacePair } = await open("checked");
     const check = (cert: string) => (cert === certPem ? undefined : { why: "It is that of another node", todo: "" });
     files.checkEach(check);

@@ -19,7 +19,7 @@ export interface TlsKeys {
   readonly ca?: string;
 }
 
-/** The role of a certificate's holder. A peer is a server and a client. */
+/** The role of a certificate's holder. A peer is both a server and a client. */
 export type CertificateUse = "server" | "client" | "peer";
 
 /** When a certificate is valid, in milliseconds since 1970. */
@@ -28,11 +28,11 @@ export interface Validity {
   readonly endMs: number;
 }
 
-/** Whether others may know a private key. */
+/** Ways in which a private key may have leaked. */
 export interface ExposedKeys {
-  /** Every user of the machine can read the file with the key, and its mode can be changed. */
+  /** The key file is world-readable, and its mode could be changed. */
   readonly isReadable: boolean;
-  /** The file with the authorities has a private key. */
+  /** The authorities' file contains a private key. */
   readonly isInCa: boolean;
 }
 
@@ -54,7 +54,7 @@ const readIntervalMs = 5_000;
 
 export interface TlsFilesOptions {
   readonly clock: Clock;
-  /** `server` if left out. */
+  /** Defaults to `server`. */
   readonly use?: CertificateUse;
   /** Called when the files have changed, but can't be used: once for each reason. */
   readonly onUnusable: (error: TlsFileError) => void;
@@ -99,12 +99,14 @@ export class TlsFiles {
     return validityOf(this.#keys.cert);
   }
 
-  /** Of each authority that may have issued the certificates of others. */
+  /** The validity of each trusted authority. */
   get authorities(): readonly Validity[] {
     return authoritiesOf(this.#keys);
   }
 
-  /** Has `check` judge the certificate in use, and later each new one. @throws {TlsFileError} The one in use fails. */
+  /**
+   * Applies `check` to the current certificate, and to each later one. @throws {TlsFileError} if the current one fails.
+   */
   checkEach(check: CertificateCheck): void {
     this.#check = check;
     this.#checkCertificate(this.#keys);
@@ -154,7 +156,7 @@ export class TlsFiles {
     if (problem !== undefined) throw new TlsFileError(problem.why, problem.todo);
   }
 
-  /** Files that are valid now are not replaced by ones that aren't. @throws {TlsFileError} */
+  /** Rejects replacing currently valid certificates with invalid ones. @throws {TlsFileError} */
   #checkValidity(keys: TlsKeys): void {
     const nowMs = this.#options.clock.nowMicros() / 1_000;
     const isValid = ({ beginMs, endMs }: Validity) => beginMs <= nowMs && nowMs < endMs;
@@ -182,7 +184,7 @@ export async function readKeys(paths: TlsPaths, use: CertificateUse = "server"):
       `The key in ${paths.key} does not belong to the certificate in ${paths.cert}`,
       hasOnlyAuthorities(cert)
         ? authorityHint
-        : "Name the two files that were made together, such as server.crt and server.key. If the file has several certificates, " +
+        : "Use a matching pair of files, such as server.crt and server.key. If the file has several certificates, " +
             "the one for this key must be the first",
     );
   }
@@ -204,9 +206,9 @@ async function exposedKeysIn({ key, ca }: TlsPaths): Promise<ExposedKeys> {
   };
 }
 
-/** Secrets of Kubernetes and Docker are mounted so. Nobody can change their mode there, and only the container sees them. */
+/** Kubernetes and Docker mount secrets read-only. Their mode can't be changed, and only the container sees them. */
 async function isReadOnlyVolume(path: string): Promise<boolean> {
-  // Deno's `access` doesn't notice.
+  // Deno's `access` doesn't detect a read-only volume.
   const failure = await open(path, "r+").then(
     (file) => file.close(),
     (error) => error,
@@ -223,32 +225,32 @@ function checkUsable(keys: TlsKeys, { cert }: TlsPaths): void {
       `The certificate in ${cert} can't be used: ${reasonOf(error)}`,
       hasOnlyAuthorities(keys.cert)
         ? authorityHint
-        : 'Make one with a key of a usual size, such as by "tailrace certs issue"',
+        : 'Create one with a standard key size, for example with "tailrace certs issue"',
     );
   }
 }
 
 const authorityHint =
-  "That is the certificate of an authority. Name one that it has issued, and the key of that one, such as server.crt and server.key";
+  "That is the certificate of an authority. Use a certificate that it issued, with its key, such as server.crt and server.key";
 
 function hasOnlyAuthorities(pem: string): boolean {
   return blocksIn(pem).every((block) => new X509Certificate(block).ca);
 }
 
-/** Object identifiers of what a certificate may be used for (RFC 5280, section 4.2.1.12). */
+/** Object identifiers of extended key usages (RFC 5280, section 4.2.1.12). */
 const usages = { extension: "85,29,37", any: "85,29,37,0", server: "43,6,1,5,5,7,3,1", client: "43,6,1,5,5,7,3,2" };
 
-/** Others would reject each connection. @throws {TlsFileError} */
+/** With the wrong key usage, the other side would reject every connection. @throws {TlsFileError} */
 function checkUse(cert: string, use: CertificateUse, path: string): void {
-  // Without the extension, a certificate is good for everything.
+  // Without the extension, a certificate is valid for any use.
   const allowed = extensionItems(new X509Certificate(cert).raw, usages.extension)?.map(({ content }) => content.join());
   if (allowed === undefined || allowed.includes(usages.any)) return;
   const needed = use === "peer" ? (["server", "client"] as const) : [use];
   const missing = needed.find((one) => !allowed.includes(usages[one]));
   if (missing === undefined) return;
   throw new TlsFileError(
-    `The certificate in ${path} is not for a ${missing}: its extended key usage leaves that out`,
-    `Name a certificate for a ${use}, such as one of "tailrace certs issue ${use}"`,
+    `The certificate in ${path} is not for a ${missing}: its extended key usage does not allow that`,
+    `Use a ${use} certificate, such as one from "tailrace certs issue ${use}"`,
   );
 }
 
@@ -256,7 +258,7 @@ function checkUse(cert: string, use: CertificateUse, path: string): void {
 export async function readAuthorities(path: string): Promise<string> {
   const text = certificatesIn(await readText(path), path);
   const certificates = blocksIn(text).map((block) => new X509Certificate(block));
-  // A certificate that was made without an authority is its own one.
+  // A self-signed certificate is its own authority.
   if (certificates.some((certificate) => certificate.checkIssued(certificate))) return text;
   if (certificates.some(({ ca }) => ca)) {
     throw new TlsFileError(
@@ -265,8 +267,8 @@ export async function readAuthorities(path: string): Promise<string> {
     );
   }
   throw new TlsFileError(
-    `${path} has no certificate of an authority, but one that an authority has issued`,
-    'Name the file of that authority, such as the ca.crt of "tailrace certs init"',
+    `${path} has a leaf certificate, but no certificate of an authority`,
+    'Use the file of its issuer, such as the ca.crt from "tailrace certs init"',
   );
 }
 
@@ -298,16 +300,16 @@ async function readText(path: string): Promise<string> {
 }
 
 /**
- * The certificates of a file in PEM, without the text around them: Deno can't read it.
- * @throws {TlsFileError} There is none, or one is invalid.
+ * The PEM certificates in a file, without the surrounding text, which Deno can't parse.
+ * @throws {TlsFileError} if there is none, or one is invalid.
  */
 function certificatesIn(text: string, path: string): string {
-  // A block without its end is one that was cut off.
+  // Also matches a truncated block, so that it is reported.
   const blocks =
     text.match(/-----BEGIN (?:TRUSTED )?CERTIFICATE-----[^-]*(?:-----END (?:TRUSTED )?CERTIFICATE-----)?/g) ?? [];
   if (blocks.length === 0) {
     if (text.includes("PRIVATE KEY-----")) {
-      throw new TlsFileError(`${path} has a private key, but no certificate`, "Name the file with the certificate");
+      throw new TlsFileError(`${path} has a private key, but no certificate`, "Use the file with the certificate");
     }
     throw new TlsFileError(
       `${path} has no certificate in PEM format`,
@@ -318,13 +320,13 @@ function certificatesIn(text: string, path: string): string {
     try {
       new X509Certificate(block);
     } catch {
-      throw new TlsFileError(`Certificate ${i + 1} in ${path} is damaged`, "Copy the file again");
+      throw new TlsFileError(`Certificate ${i + 1} in ${path} is corrupt`, "Copy the file again");
     }
   }
   return blocks.map((block) => `${block}\n`).join("");
 }
 
-/** The private key of a file in PEM, without what else the file has. @throws {TlsFileError} */
+/** The PEM private key in a file, without the file's other content. @throws {TlsFileError} */
 function privateKeyIn(text: string, path: string): string {
   const [block = ""] = /-----BEGIN ([A-Z ]*PRIVATE KEY)-----[\s\S]*?-----END \1-----/.exec(text) ?? [];
   try {
@@ -336,7 +338,7 @@ function privateKeyIn(text: string, path: string): string {
       isEncrypted ? `The key in ${path} is encrypted` : `${path} has no private key in PEM format`,
       isEncrypted
         ? 'Remove the passphrase with "openssl pkey", and let only the user of this process read the file'
-        : "Name the file with the private key of the certificate",
+        : "Use the file with the private key of the certificate",
     );
   }
 }

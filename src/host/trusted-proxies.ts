@@ -1,14 +1,13 @@
 /**
- * Proxies between clients and a node. They may connect without TLS, and are believed when they tell a client's address.
+ * Trusted proxies between clients and a node. They may connect without TLS, and may report a client's address.
  * @module
  */
 import * as net from "node:net";
 import { RecentValues } from "../base/recent-values.ts";
 
-/** What a list of trusted proxies looks like. */
 export const trustedProxiesHint = "Give IP addresses and CIDR ranges, such as 10.0.0.5,192.168.0.0/16,fd00::/8";
 
-/** Most addresses whose decision is remembered: a check takes up to 6 µs on Node and Deno. */
+/** Size of the cache of decisions. A check takes up to 6 µs on Node and Deno. */
 const decisionsMax = 10_000;
 
 export class TrustedProxies {
@@ -41,18 +40,17 @@ export class TrustedProxies {
   }
 
   /**
-   * The address of the client of a request. Each proxy appends the address that it was called from, so the last one that
-   * is not a trusted proxy is the client's, and any before it may be made up. If a proxy tells no address, it is the
-   * client itself.
-   * @param remoteAddress Where the connection comes from.
+   * Returns the client's address. Each proxy appends the address of its caller, so the client is the last entry that is
+   * not a trusted proxy. Earlier entries may be forged. A proxy that reports no address counts as the client.
+   * @param remoteAddress The other end of the connection.
    * @param forwardedFor The header `X-Forwarded-For`; several are joined with commas.
    */
   clientOf(remoteAddress: string, forwardedFor = ""): string {
     let client = remoteAddress;
     if (!this.has(client)) return client;
-    const told = forwardedFor.split(",").filter((entry) => entry.trim() !== "");
+    const entries = forwardedFor.split(",").filter((entry) => entry.trim() !== "");
     while (this.has(client)) {
-      const address = addressIn(told.pop() ?? "");
+      const address = addressIn(entries.pop() ?? "");
       if (address === undefined) break;
       client = address;
     }
@@ -68,11 +66,11 @@ function addressIn(entry: string): string | undefined {
   return familyOf(address) === undefined ? undefined : address;
 }
 
-/** The address without a zone, and as IPv4 if it is one that was mapped to IPv6. */
+/** Strips the zone, and converts an IPv4-mapped address to IPv4. */
 function plainAddress(address: string): string {
   const [plain = ""] = address.split("%", 1);
   if (!/:ffff:/i.test(plain) || !URL.canParse(`http://[${plain}]`)) return plain;
-  // A URL has the shortest form, whose last 32 bits are hexadecimal.
+  // The URL parser normalizes the address, with the last 32 bits in hexadecimal.
   const [, high, low] = /^\[::ffff:([\da-f]+):([\da-f]+)\]$/.exec(new URL(`http://[${plain}]`).hostname) ?? [];
   if (high === undefined || low === undefined) return plain;
   return [high, low]

@@ -1,6 +1,6 @@
 /**
- * Exports spans by OTLP/HTTP. After a failed export the collector counts as down: spans are dropped, the node records no new ones, and
- * an empty export probes the collector until it answers.
+ * Exports spans by OTLP/HTTP. After a failed export the collector counts as down: spans are dropped, the node records
+ * no new ones, and an empty export probes the collector until it answers.
  * @module
  */
 import { type ExportResult, ExportResultCode } from "@opentelemetry/core";
@@ -47,7 +47,7 @@ export class Collector implements SpanExporter {
     this.#exporter.export(spans, ({ code, error }) => {
       if (code === ExportResultCode.SUCCESS) this.#succeeded();
       else this.#failed(error);
-      // The SDK would report a failure to the global handler, which belongs to the program.
+      // The SDK would report a failure to the global error handler, which belongs to the embedding program.
       done({ code: ExportResultCode.SUCCESS });
     });
   }

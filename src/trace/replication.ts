@@ -1,6 +1,6 @@
 /**
- * Continues the trace of an append on the followers. The log and the Raft core know nothing of it: the leader remembers the positions of
- * traced batches, and adds their context to the messages that carry them.
+ * Continues the trace of an append on the followers, without involving the log or the Raft core. The leader remembers
+ * the positions of traced batches, and adds their context to the messages that carry them.
  * @module
  */
 import { type SpanContext, SpanKind } from "@opentelemetry/api";
@@ -16,9 +16,9 @@ import { parseTraceparent } from "../base/traceparent.ts";
 import type { Clock } from "../host/clock.ts";
 import { positionAttributes, type RecordedSpan, type Recorder, remoteParent } from "./span.ts";
 
-/** Traced batches that a node remembers as a leader, as a follower, and for each session. */
+/** Limit for the traced batches that a node remembers as a leader, as a follower, and for each session. */
 const batchesMax = 1_024;
-/** A follower that fetches a batch later is catching up, which is no part of the append. */
+/** A follower that fetches a batch later than this is catching up, which is not part of the append. */
 const fetchMaxMs = 60_000;
 
 interface Appended {
@@ -38,7 +38,7 @@ export class Replication implements ReplicationTraces {
     this.#clock = clock;
   }
 
-  /** This node leads, and has given a traced batch its position. */
+  /** Called on the leader when a traced batch has its position. */
   appended(group: number, position: TracedPosition, span: SpanContext): void {
     this.#appended.add(group, position.index, { position, span, atMs: this.#clock.monotonicMs() });
   }
@@ -104,7 +104,9 @@ export class Replication implements ReplicationTraces {
   }
 }
 
-/** Values by group and index, at most `batchesMax`. Lookups allocate nothing, because every replicated batch makes one. */
+/**
+ * Values by group and index, at most `batchesMax`. Lookups allocate nothing, because every replicated batch makes one.
+ */
 class RecentBatches<Value> {
   readonly #groups = new Map<number, Map<number, Value>>();
   #count = 0;
@@ -113,7 +115,9 @@ class RecentBatches<Value> {
     return this.#groups.get(group);
   }
 
-  /** Returns the value that had to go: an earlier one of this batch, or else the oldest of the group that was idle longest. */
+  /**
+   * Returns the evicted value: an earlier one for this batch, or else the oldest of the group that was idle longest.
+   */
   add(group: number, index: number, value: Value): Value | undefined {
     const dropped = this.take(group, index) ?? (this.#count < batchesMax ? undefined : this.#takeOldest());
     const values = this.#groups.get(group) ?? new Map<number, Value>();

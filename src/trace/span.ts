@@ -1,5 +1,6 @@
 /**
- * Spans of the OpenTelemetry SDK, with parents that are passed by hand: an implicit context would cost every call something.
+ * Spans of the OpenTelemetry SDK. Parents are passed explicitly, because an implicit context would slow down every
+ * call.
  * @module
  */
 import * as otel from "@opentelemetry/api";
@@ -8,7 +9,7 @@ import type { Attributes, Span, TracedPosition } from "../base/trace.ts";
 import type { Traceparent } from "../base/traceparent.ts";
 import type { Clock } from "../host/clock.ts";
 
-/** Most appends of all AppendStream calls and split bodies that are traced in a second. One sampled call may carry millions. */
+/** Rate limit for traced appends within AppendStream calls and split bodies. One sampled call may carry millions. */
 const streamedAppendsMaxPerS = 100;
 /** The wall clock has whole milliseconds. A larger difference means that it was set, or has drifted. */
 const clockDriftMaxMs = 2;
@@ -36,13 +37,15 @@ export class Recorder {
     this.#tracer = tracer;
   }
 
-  /** Begins a span whose parent is elsewhere, or a trace. Undefined while nothing is recorded. */
+  /** Starts a span with a remote parent, or a new trace. Undefined while recording is off or paused. */
   begin(name: string, kind: otel.SpanKind, parent: otel.SpanContext | undefined): RecordedSpan | undefined {
     if (this.#tracer === undefined || this.options.isPaused()) return undefined;
     return new RecordedSpan({ recorder: this, tracer: this.#tracer }, name, kind, parent);
   }
 
-  /** Wall time with fractions. The SDK begins spans at whole milliseconds, and most of ours are shorter than one. */
+  /**
+   * Wall time with sub-millisecond precision. The SDK starts spans at whole milliseconds, and most of ours are shorter.
+   */
   nowMs(): number {
     const { clock } = this.options;
     const monotonicMs = clock.monotonicMs();
@@ -137,7 +140,7 @@ export class RecordedSpan implements Span {
     this.#nextStep("log.write")?.set(positionAttributes(position));
   }
 
-  /** Ends the present step, and begins the next one if it has a name. */
+  /** Ends the current step, and starts the next one if it has a name. */
   #nextStep(name: string | undefined): RecordedSpan | undefined {
     this.#step?.end();
     this.#step = name === undefined ? undefined : this.#child(name);

@@ -1,6 +1,6 @@
 /**
- * The tracer of a node: decides which calls are traced, and sends their spans to a collector. docs/tracing.md has the rules.
- * It registers nothing globally, so a program that embeds a node keeps its own OpenTelemetry setup.
+ * The tracer of a node: decides which calls are traced, and sends their spans to a collector. docs/tracing.md has the
+ * rules. It registers nothing globally, so a program that embeds a node keeps its own OpenTelemetry setup.
  * @module
  */
 import { type SpanContext, SpanKind } from "@opentelemetry/api";
@@ -17,13 +17,13 @@ import { Collector } from "./collector.ts";
 import { Replication } from "./replication.ts";
 import { Recorder, remoteParent } from "./span.ts";
 
-/** Spans that wait for their export. Further ones are dropped. */
+/** Limit for spans that wait for export. Further ones are dropped. */
 const queueMaxSpans = 8_192;
 const exportMaxSpans = 512;
 const exportDelayMs = 1_000;
 /** Longest wait for the collector when the node stops. */
 const closeMaxMs = 2_000;
-/** Names in attributes come from callers. */
+/** Attributes contain names that callers choose. */
 const attributeMaxChars = 256;
 
 export interface NodeTracerOptions extends TracingOptions {
@@ -37,7 +37,7 @@ export class NodeTracer implements Tracer {
   readonly replication: Replication;
   readonly #clock: Clock;
   readonly #sampleRatio: number;
-  /** Undefined if the flags of callers don't count. */
+  /** Undefined if the sampled flag of callers is ignored. */
   readonly #callerBudget: TokenBucket | undefined;
   readonly #collector: Collector;
   readonly #recorder: Recorder;
@@ -57,7 +57,7 @@ export class NodeTracer implements Tracer {
     this.replication = new Replication(this.#recorder, clock);
   }
 
-  /** Begins to record. Spans name their node, whose id is known once the data folder is open. */
+  /** Starts recording. Spans include the node's id, which is known only once the data folder is open. */
   start(nodeId: string): void {
     const own = { "service.name": "tailrace", "service.version": version, "service.instance.id": nodeId };
     const fromEnvironment = detectResources({ detectors: [envDetector] });
@@ -69,7 +69,7 @@ export class NodeTracer implements Tracer {
     });
     this.#provider = new TracerProvider({
       resource: defaultResource().merge(resourceFromAttributes(own)).merge(fromEnvironment),
-      // `call` has decided before the SDK allocates anything.
+      // `call` makes the sampling decision, before the SDK allocates anything.
       sampler: new AlwaysOnSampler(),
       spanLimits: { attributeValueLengthLimit: attributeMaxChars },
       spanProcessors: [processor],
@@ -85,7 +85,7 @@ export class NodeTracer implements Tracer {
     return this.#recorder.begin(name, SpanKind.SERVER, context);
   }
 
-  /** Exports the spans that wait, for at most `maxMs`. Never rejects. */
+  /** Exports the queued spans, for at most `maxMs`. Never rejects. */
   async close(maxMs: number): Promise<void> {
     await new Promise<void>((resolve) => {
       const timer = this.#clock.after(Math.min(maxMs, closeMaxMs), resolve);
@@ -93,19 +93,19 @@ export class NodeTracer implements Tracer {
         timer.cancel();
         resolve();
       };
-      // The collector has logged a failure.
+      // `Collector` has already logged any failure.
       (this.#provider?.shutdown() ?? Promise.resolve()).then(done, done);
     });
     this.#collector.stop();
   }
 
-  /** @param isAsked The caller's sampled flag. Undefined if the caller sent none. */
-  #samples(isAsked: boolean | undefined): boolean {
-    if (isAsked !== undefined && this.#callerBudget !== undefined) {
-      if (!isAsked) return false;
+  /** @param isRequested The caller's sampled flag. Undefined if the caller sent none. */
+  #samples(isRequested: boolean | undefined): boolean {
+    if (isRequested !== undefined && this.#callerBudget !== undefined) {
+      if (!isRequested) return false;
       if (this.#callerBudget.take(1, this.#clock.monotonicMs()) === 0) return true;
     }
-    // Not by the trace id, as the SDK's sampler does it: the caller chooses that.
+    // Random, unlike the SDK's sampler, which uses the trace id: the caller can choose that.
     return Math.random() < this.#sampleRatio;
   }
 }

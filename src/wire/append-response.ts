@@ -21,12 +21,11 @@ const appendTimeTag = 0x2a;
 const digestTag = 0x32;
 const duplicateTag = 0x38;
 
-/** Tags and lengths, five varints of at most 8 bytes, one of at most 5, and the digest take less. */
+/** Upper bound for the tags and lengths, five varints of at most 8 bytes, one of at most 5, and the digest. */
 const bytesAtMost = 96;
 
 /**
- * A serialized AppendResponse. The busiest answer of all, so it is written by hand: protobuf-es takes twenty times as
- * long.
+ * Serializes an AppendResponse by hand. It is the most frequent response, and protobuf-es takes twenty times as long.
  */
 export function encodeAppendResponse(receipt: AppendReceipt): Uint8Array {
   const bytes = new Uint8Array(bytesAtMost);
@@ -52,7 +51,7 @@ export function encodeAppendStreamResponse(appended: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** What an append did. */
+/** The offsets that an append got. */
 export interface AppendedRange {
   readonly startOffset?: number | undefined;
   readonly nextOffset?: number | undefined;
@@ -67,7 +66,7 @@ export function appendedRange(response: Uint8Array): AppendedRange {
   let duplicate = false;
   for (let at = 0; at < response.length; ) {
     const tag = response[at++];
-    // All its fields begin with one byte, then a number: the value, or the length of the value.
+    // Each field starts with a one-byte tag and a varint: the value, or its length.
     let number = 0;
     let byte = 0x80;
     for (let scale = 1; byte >= 0x80 && at < response.length; scale *= 128) {

@@ -7,12 +7,14 @@ import { fromPosition } from "./position.ts";
 import { fromMicros } from "./timestamp.ts";
 
 /**
- * How a batch carries its records. `records` as messages, which JSON needs; `recordBytes` the same for protobuf, with
- * the stored bytes put in as they are; `payload` and `stored` as the API's forms of these names.
+ * How a batch carries its records:
+ * - `records`: as decoded messages, which JSON needs.
+ * - `recordBytes`: the same field for protobuf, but with the stored bytes copied in undecoded.
+ * - `payload`, `stored`: the API's forms of these names.
  */
 export type BatchForm = "records" | "recordBytes" | "payload" | "stored";
 
-/** A stored batch as the API gives it: `take` of its records after the first `skip`. */
+/** Converts a stored batch to the API's message, with `take` of its records after the first `skip`. */
 export function toBatchMessage(batch: StoredBatch, skip: number, take: number, form: BatchForm): Batch {
   const { payload, recordCount, baseOffset, kind, digest } = batch;
   const isCut = form === "records" || form === "recordBytes";
@@ -40,14 +42,14 @@ export function toBatchMessage(batch: StoredBatch, skip: number, take: number, f
   }
   message.payload = payload;
   message.skip = skip;
-  // 0 says all the rest, which is nearly always so.
+  // 0 means all the rest, which is the usual case.
   message.take = skip + take === recordCount ? 0 : take;
   return message;
 }
 
 /**
- * Records as a field that protobuf-es writes as it is given: tag, then data. So the data is all bytes after the first
- * tag, further records with their tags included.
+ * Wraps serialized records as one unknown field, which protobuf-es writes verbatim: the tag, then the data. So the data
+ * is everything after the first tag, including the later records with their tags.
  */
 function recordsField(records: Uint8Array): { no: number; wireType: WireType; data: Uint8Array } {
   return { no: recordsTag >>> 3, wireType: WireType.LengthDelimited, data: records.subarray(1) };

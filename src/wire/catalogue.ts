@@ -1,6 +1,6 @@
 /**
- * What `_meta` holds: changes of the catalogue, one a batch, and the whole of it in checkpoints; with numbers where
- * `tailrace.storage.v1` has 64-bit integers.
+ * The content of `_meta`: one change of the catalogue in each batch, and the whole catalogue in checkpoints. These
+ * types mirror `tailrace.storage.v1`, with numbers instead of 64-bit integers.
  * @module
  */
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
@@ -28,7 +28,7 @@ export interface StoredCreation {
   readonly name: string;
   /** Offset of the first record. */
   readonly startOffset: number;
-  /** Payload of batch 0, a checkpoint, its first 40 bytes included. */
+  /** Payload of batch 0, a checkpoint, including its first 40 bytes. */
   readonly checkpoint: Uint8Array;
 }
 
@@ -39,24 +39,25 @@ export interface StoredStream {
   /** Append time of that batch. */
   readonly createdMicros: number;
   readonly creation: StoredCreation;
-  /** Nodes that hold it, the one that is to lead first; none: the node is alone. */
+  /** Nodes that hold the stream, the preferred leader first. Empty on a standalone node. */
   readonly nodes: readonly string[];
-  /** Its end has begun. */
+  /** Whether its deletion has started. */
   readonly isDeleting: boolean;
-  /** The last replica that was told to continue without the others. */
+  /** The most recent decision that one replica continues without the others. */
   readonly soleVoter?: SoleVoter;
 }
 
 /**
- * A replica that is to become the only voter of its stream, as a majority of the others is lost for good. When it leads, the next
- * decision names no replica: otherwise a node that is restored from an older snapshot would follow this one again.
+ * A replica that must become the only voter of its stream, because a majority is permanently lost. Once it leads,
+ * another decision with no replica follows. Otherwise a node restored from an older snapshot would apply this one
+ * again.
  */
 export interface SoleVoter {
-  /** `NODE/DISK/LIFE`. Empty: no replica is to continue alone. */
+  /** `NODE/DISK/GENERATION`. Empty if there is nothing to do. */
   readonly replica: string;
-  /** End of its log when that was decided: once it is longer, the replica is the only voter. */
+  /** End of its log at the time of the decision. Once the log is longer, the replica is the only voter. */
   readonly endIndex: number;
-  /** Number of the decision, from 1 on. One that does not follow the last one changes nothing. */
+  /** Counts the decisions from 1. A decision with any number but the next has no effect. */
   readonly number: number;
 }
 
@@ -73,7 +74,7 @@ export interface StoredCatalogue {
   readonly tokens?: StoredTokens | undefined;
 }
 
-/** Access tokens by their ids. Never changed: a change makes another map. */
+/** Access tokens by id. Immutable: a change creates a new map. */
 export type StoredTokens = ReadonlyMap<string, StoredToken>;
 
 /** An access token, without its secret. */
@@ -81,26 +82,26 @@ export interface StoredToken {
   readonly id: string;
   /** SHA-256 of the secret. */
   readonly secretHash: Uint8Array;
-  /** The most that it allows. */
+  /** The token allows at most these operations. */
   readonly operations: readonly string[];
   /** Patterns of stream names. */
   readonly streams: readonly string[];
   readonly creator: TokenCreator;
   readonly createdMicros: number;
-  /** It is rejected from this time on. */
+  /** The token is rejected from this time on. */
   readonly expiresMicros: number;
 }
 
-/** Creator of a token, as the credential named it. */
+/** The creator of a token, as identified by its credential. */
 export interface TokenCreator {
   readonly name: string;
   readonly roles: readonly string[];
   readonly isAdministrator: boolean;
-  /** That of the certificate. Absent for other credentials. */
+  /** Serial number of the certificate. Absent for other credentials. */
   readonly serialNumber?: string;
 }
 
-/** The access policy as JSON, which `_meta` only keeps. */
+/** The access policy as JSON. `_meta` stores it without parsing it. */
 export interface StoredPolicy {
   /** 1 for the first policy, then one more each time. */
   readonly version: number;
@@ -108,21 +109,20 @@ export interface StoredPolicy {
 }
 
 /**
- * What the catalogue can have since the first release, by the names in `Catalogue.needs`. A node tells the others which of them it
- * can read. Before the first change of such a kind, the leader checks that all nodes can.
+ * Features of the catalogue that were added after the first release, named as in `Catalogue.needs`. Each node reports
+ * which of them it can read. Before the first use of a feature, the leader checks that all nodes can.
  */
 export const catalogueNeeds = ["policy", "tokens"] as const;
 export type CatalogueNeed = (typeof catalogueNeeds)[number];
 
-/** Nodes that are to be voters of the cluster, and such as are not, whatever their number. */
+/** The nodes that an operator added as voters or removed, regardless of the wanted number of voters. */
 export interface ChosenVoters {
   readonly added: readonly string[];
   readonly removed: readonly string[];
-  /** Disks that are lost for good, each as `NODE/DISK`: a node that has one may not take part any more. */
+  /** Permanently lost disks, each as `NODE/DISK`. A node with such a disk can't rejoin the cluster. */
   readonly lostDisks: readonly string[];
 }
 
-/** Nobody said anything. */
 export const noneChosen: ChosenVoters = { added: [], removed: [], lostDisks: [] };
 
 /** One change of the catalogue. */
@@ -137,11 +137,11 @@ export type MetaChange =
   | { readonly kind: "tokenCreated"; readonly token: StoredToken }
   | { readonly kind: "tokenRevoked"; readonly id: string };
 
-/** Where a stream is held: by these nodes, the one that is to lead first. */
+/** The nodes that hold a stream, the preferred leader first. */
 export interface Placement {
   readonly id: number;
   readonly nodes: readonly string[];
-  /** Left out: what was decided before stays. */
+  /** If absent, the previous decision remains. */
   readonly soleVoter?: SoleVoter;
 }
 
@@ -152,7 +152,7 @@ export function encodeMetaChange(change: MetaChange): Uint8Array {
   return toBinary(RecordsSchema, create(RecordsSchema, { records: [{ value }] }));
 }
 
-/** The change in a batch of `_meta`; `undefined`: of a kind that this version does not know. */
+/** Decodes a batch of `_meta`. Returns undefined for a kind of change that this version does not know. */
 export function decodeMetaChange(payload: Uint8Array): MetaChange | undefined {
   const { records } = fromBinary(RecordsSchema, payload);
   const [only] = records;
@@ -234,7 +234,7 @@ export function encodeCatalogue({ clusterId, streams, chosen, policy, tokens }: 
   });
 }
 
-/** The catalogue of a checkpoint. Undefined if it has something that only a newer version can read. */
+/** The catalogue of a checkpoint. Undefined if it needs a newer version. */
 export function decodeCatalogue(catalogue: Catalogue): StoredCatalogue | undefined {
   const { clusterId, streams, chosen, policy, tokens, needs } = catalogue;
   if (!needs.every((need) => (catalogueNeeds as readonly string[]).includes(need))) return undefined;
@@ -263,7 +263,7 @@ function toCreated({ name, startOffset, checkpoint }: StoredCreation, nodes: rea
 
 function fromCreated({ name, startOffset, checkpoint }: StreamCreated): StoredCreation {
   const offset = toPosition(startOffset, "stream_created.start_offset");
-  // A view would keep all bytes that were read with it.
+  // A copy, because a view would retain the whole read buffer.
   return { name, startOffset: offset, checkpoint: new Uint8Array(checkpoint) };
 }
 

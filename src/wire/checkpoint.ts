@@ -23,14 +23,15 @@ import {
 import { fromPosition, toPosition } from "./position.ts";
 import { settingsMessage, settingsOf } from "./settings.ts";
 
-/** A checkpoint's payload begins with so many bytes that are `log/`'s: term and digest of the batch before. */
+/** A checkpoint's payload starts with a prefix that `log/` writes: the term and digest of the previous batch. */
 export const checkpointPrefixBytes = 40;
 
 /** A copy of a group's log on one disk. */
 export interface StoredReplica {
   readonly diskId: Uint8Array;
+  /** The replica's generation. */
   readonly life: number;
-  /** The node that has the disk; absent where a node is alone. */
+  /** The node that has the disk. Absent on a standalone node. */
   readonly nodeId?: string;
 }
 
@@ -54,18 +55,18 @@ export interface StoredProducer {
   readonly digest: Uint8Array;
 }
 
-/** All that a log up to a checkpoint determines. */
+/** The state that results from all batches before a checkpoint. */
 export interface CheckpointState {
   readonly name: string;
   readonly voters: readonly StoredReplica[];
   readonly settings: VersionedSettings;
-  /** First offset that readers are given. */
+  /** The first readable offset. */
   readonly logStart: number;
   readonly termStarts: readonly TermStart[];
   readonly producers: readonly StoredProducer[];
-  /** The fence token in force; empty: none. */
+  /** The current fence token. Empty if there is none. */
   readonly fence: Uint8Array;
-  /** Of `_meta` only. Undefined there if only a newer version can read it. */
+  /** Only for `_meta`. Undefined there if it needs a newer version. */
   readonly catalogue?: StoredCatalogue;
 }
 
@@ -109,7 +110,9 @@ function producerOf({ id, epoch, recordCount, digest, ...positions }: Producer):
 
 const noFence = new Uint8Array(0);
 
-/** Reads what follows a checkpoint's first 40 bytes. Throws on bytes that are no Checkpoint. */
+/**
+ * Decodes a checkpoint's payload after its first 40 bytes. Like the other decoders here, it throws on invalid bytes.
+ */
 export function decodeCheckpoint(bytes: Uint8Array): CheckpointState {
   const message: Checkpoint = fromBinary(CheckpointSchema, bytes);
   const { settings } = message;
@@ -130,47 +133,42 @@ export function decodeCheckpoint(bytes: Uint8Array): CheckpointState {
   };
 }
 
-/** The payload of a leader change. */
 export function encodeLeaderChange(leader: StoredReplica): Uint8Array {
   return toBinary(LeaderChangeSchema, create(LeaderChangeSchema, { leader: toReplica(leader) }));
 }
 
-/** A set of voters: a voters batch's payload, and a group's note. */
+/** The payload of a voters batch. A group's note uses the same encoding. */
 export function encodeVoters(voters: readonly StoredReplica[]): Uint8Array {
   return toBinary(VotersSchema, create(VotersSchema, { voters: voters.map(toReplica) }));
 }
 
-/** Reads a set of voters. Throws on bytes that are none. */
 export function decodeVoters(payload: Uint8Array): StoredReplica[] {
   return fromBinary(VotersSchema, payload).voters.map(fromReplica);
 }
 
-/** Where readers and files begin after a trim. */
+/** The start of a log after a trim. */
 export interface StoredTrim {
-  /** First offset that readers are given. */
+  /** The first readable offset. */
   readonly logStart: number;
-  /** Index of the checkpoint that files begin with. */
+  /** Index of the checkpoint at which the log's files start. */
   readonly baseIndex: number;
 }
 
-/** The payload of a trim. */
 export function encodeTrim({ logStart, baseIndex }: StoredTrim): Uint8Array {
   const message = create(TrimSchema, { logStart: fromPosition(logStart), baseIndex: fromPosition(baseIndex) });
   return toBinary(TrimSchema, message);
 }
 
-/** Reads the payload of a trim. Throws on bytes that are none. */
 export function decodeTrim(payload: Uint8Array): StoredTrim {
   const { logStart, baseIndex } = fromBinary(TrimSchema, payload);
   return { logStart: toPosition(logStart, "log_start"), baseIndex: toPosition(baseIndex, "base_index") };
 }
 
-/** The payload of a fence: the token in force from there on; empty: none. */
+/** @param token The new fence token. Empty for none. */
 export function encodeFence(token: Uint8Array): Uint8Array {
   return toBinary(FenceSchema, create(FenceSchema, { token }));
 }
 
-/** Reads the payload of a fence. Throws on bytes that are none. */
 export function decodeFence(payload: Uint8Array): Uint8Array {
   return fromBinary(FenceSchema, payload).token;
 }
@@ -186,14 +184,17 @@ function fromReplica({ diskId, life, nodeId }: Replica): StoredReplica {
   const key = `${diskId.join()} ${life} ${nodeId}`;
   let replica = knownReplicas.get(key);
   if (replica === undefined) {
-    // A view would keep all bytes that were read with it.
+    // A copy, because a view would retain the whole read buffer.
     replica = { diskId: new Uint8Array(diskId), life, ...(nodeId === "" ? {} : { nodeId }) };
     knownReplicas.set(key, replica);
   }
   return replica;
 }
 
-/** The state in batch 0 of a stream. It is a copy: a view would give each entry of the catalogue a buffer object of 200 bytes. */
+/**
+ * The state in batch 0 of a stream. It is a copy: a view would give each entry of the catalogue a buffer object of 200
+ * bytes.
+ */
 export function createdStateBytes({ checkpoint }: { readonly checkpoint: Uint8Array }): Uint8Array {
   return checkpoint.slice(checkpointPrefixBytes);
 }

@@ -22,8 +22,8 @@ const schemas: Partial<Record<BatchKind, DescMessage>> = {
 };
 
 /**
- * The message in a control batch's payload, as protobuf's JSON: bytes in base64, 64-bit numbers as text, and nothing that
- * is zero. `undefined`: the kind has none. Throws on bytes that are none.
+ * Decodes a control batch's payload to protobuf JSON: bytes in base64, 64-bit numbers as strings, zero values omitted.
+ * Returns undefined for a kind without a payload. Throws on invalid bytes.
  */
 export function controlPayloadJson(kind: BatchKind, payload: Uint8Array): JsonValue | undefined {
   const schema = schemas[kind];
@@ -32,7 +32,7 @@ export function controlPayloadJson(kind: BatchKind, payload: Uint8Array): JsonVa
   return toJson(schema, fromBinary(schema, message));
 }
 
-/** The same of the changes in a batch of records of `_meta`. */
+/** Decodes the changes in a record batch of `_meta` to protobuf JSON. */
 export function metaChangesJson(payload: Uint8Array): JsonValue[] {
   const { records } = fromBinary(RecordsSchema, payload);
   return records.map(({ value }) => toJson(MetaChangeSchema, fromBinary(MetaChangeSchema, value)));

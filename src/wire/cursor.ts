@@ -2,7 +2,7 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { CursorSchema } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 
-/** A cursor as a record of `_consumers` has it. The record's key has the id of the stream and the name. */
+/** A cursor as stored in a record of `_consumers`. The record's key holds the stream's id and the cursor's name. */
 export interface StoredCursor {
   /** Name of the stream. */
   readonly stream: string;

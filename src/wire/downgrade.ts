@@ -1,6 +1,6 @@
 /**
- * Whether the previous release can use a catalogue. docs/upgrades.md lists the same features, and test/cluster/upgrade-back.test.ts
- * tries each with that release.
+ * Whether the previous release can use a catalogue. docs/upgrades.md lists the same features, and
+ * test/cluster/upgrade-back.test.ts tries each with that release.
  * @module
  */
 import type { CatalogueNeed, ChosenVoters, StoredPolicy, StoredTokens } from "./catalogue.ts";
@@ -27,7 +27,7 @@ export function downgradeOf({ policy, tokens, chosenVoters }: NewerContents): Do
   const blockedBy: DowngradeBlocker[] = [];
   if (policy !== undefined) blockedBy.push("policy");
   if (tokens.all !== undefined) blockedBy.push("tokens");
-  // The previous release starts with such a catalogue, but ignores the field: it would let the lost disks take part again.
+  // The previous release starts with such a catalogue, but ignores the field, so it would let the lost disks rejoin.
   if (chosenVoters.lostDisks.length > 0) blockedBy.push("recover");
   return { version: previousRelease, blockedBy };
 }

@@ -15,8 +15,8 @@ export function fromExposures(exposures: readonly Exposure[]): ExposureValue[] {
   return exposures.map((exposure) => values[exposure]);
 }
 
-/** Leaves out those that this version doesn't know. */
-export function toExposures(told: readonly ExposureValue[]): readonly Exposure[] {
+/** Drops exposures that this version doesn't know. */
+export function toExposures(reported: readonly ExposureValue[]): readonly Exposure[] {
   const known = Object.entries(values) as [Exposure, ExposureValue][];
-  return known.flatMap(([exposure, value]) => (told.includes(value) ? [exposure] : []));
+  return known.flatMap(([exposure, value]) => (reported.includes(value) ? [exposure] : []));
 }

@@ -2,23 +2,22 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { GroupSchema } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 
-/** A group as a record of `_consumers` has it. The record's key has the id of the stream and the name. */
+/** A group as stored in a record of `_consumers`. The record's key holds the stream's id and the group's name. */
 export interface StoredGroup {
   /** Name of the stream. */
   readonly stream: string;
   /** How long records are leased by default. */
   readonly leaseMs: number;
-  /** Gets records after their last delivery. Empty: none. */
+  /** Receives records after their last delivery. Empty for none. */
   readonly deadLetterStream: string;
-  /** Most deliveries of a record. */
   readonly deliveriesMax: number;
   /** Records from this offset on were never leased. */
   readonly nextOffset: number;
-  /** Leases have growing ids. */
+  /** Lease ids increase. */
   readonly lastLeaseId: number;
   /** How many records were deleted before they were acknowledged. */
   readonly deleted: number;
-  /** When this was written, by a clock that only one run of a node has. */
+  /** When this was written. Each run of a node has its own clock. */
   readonly written: ClockTime;
   /** The records below `nextOffset` that are not acknowledged, by offset. */
   readonly open: readonly OpenRecord[];
@@ -29,16 +28,16 @@ export interface ClockTime {
   readonly ms: number;
 }
 
-/** A record that is leased, or was, or waits for an earlier one with its key. */
+/** An unacknowledged record: it is leased, was leased, or waits for an earlier one with the same key. */
 export interface OpenRecord {
   readonly offset: number;
-  /** Hash of its key. 0: it has none. */
+  /** Hash of its key, or 0 if it has none. */
   readonly key: bigint;
   /** Its size, serialized. */
   readonly bytes: number;
   /** How often it was leased. */
   readonly deliveries: number;
-  /** Its last lease. Of no meaning before the first delivery. */
+  /** Its last lease. Meaningless before the first delivery. */
   readonly leaseId: number;
   /** When it may be leased again, by the clock of `written`. */
   readonly dueMs: number;

@@ -5,7 +5,7 @@
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { RecordsSchema } from "./gen/tailrace/v1/record_pb.ts";
 
-/** The value of a key from this record on. Undefined: the key has none. */
+/** A key's new value. Undefined deletes the key. */
 export interface KeyedRecord {
   readonly key: string;
   readonly value: Uint8Array | undefined;

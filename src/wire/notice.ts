@@ -2,7 +2,7 @@ import { create } from "@bufbuild/protobuf";
 import type { Notice } from "../base/notice.ts";
 import { type Notice as NoticeMessage, NoticeSchema } from "./gen/tailrace/v1/cluster_pb.ts";
 
-/** Most notices of another node that are kept, and the longest text in one. */
+/** Limits for the notices that another node reports. */
 const noticesMax = 20;
 const textMaxLength = 1_000;
 
@@ -12,8 +12,8 @@ export function fromNotices(notices: readonly Notice[]): NoticeMessage[] {
   );
 }
 
-export function toNotices(told: readonly NoticeMessage[]): readonly Notice[] {
-  return told.slice(0, noticesMax).map(({ kind, isProblem, what, todo }) => ({
+export function toNotices(reported: readonly NoticeMessage[]): readonly Notice[] {
+  return reported.slice(0, noticesMax).map(({ kind, isProblem, what, todo }) => ({
     kind: kind.slice(0, textMaxLength),
     severity: isProblem ? "problem" : "warning",
     what: what.slice(0, textMaxLength),

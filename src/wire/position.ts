@@ -1,16 +1,13 @@
 /**
- * Where bigint becomes number. Offsets, indexes and ids are numbers below 2^53 inside, uint64 on the wire.
+ * Converts offsets, indexes and ids between numbers below 2^53, which the code uses, and uint64 on the wire.
  * @module
  */
 import { invalidField } from "../base/errors.ts";
 
-/** Positions are below this: 2^53. JSON parsers round larger ones, so they are refused and never guessed. */
+/** JSON parsers round larger numbers, so positions from this value on are rejected. */
 export const positionLimit = 2 ** 53;
 
-/**
- * A position that came over the wire.
- * @throws {TailraceError} `invalid_field` at or above 2^53, naming `field`.
- */
+/** @throws {TailraceError} `invalid_field` at or above 2^53, naming `field`. */
 export function toPosition(value: bigint, field: string): number {
   if (value < 0n || value >= BigInt(positionLimit)) {
     throw invalidField(field, `${value} is not below 2^53`, "Positions are whole numbers from 0 to 2^53 - 1");
@@ -18,7 +15,6 @@ export function toPosition(value: bigint, field: string): number {
   return Number(value);
 }
 
-/** A position as it goes over the wire. */
 export function fromPosition(value: number): bigint {
   return BigInt(value);
 }

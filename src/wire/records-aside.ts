@@ -1,6 +1,6 @@
 /**
- * LogService as a server of protobuf sees it: AppendRequest and AppendStreamRequest without their field 1. So protobuf-es
- * leaves the records undecoded among the unknown fields, and their bytes can be stored as they came.
+ * Descriptors of AppendRequest and AppendStreamRequest without their field 1, for the server. With them, protobuf-es
+ * keeps the records undecoded among the unknown fields, so their bytes can be stored unchanged.
  * @module
  */
 import { createFileRegistry, type DescMessage, type FileRegistry, type Message } from "@bufbuild/protobuf";
@@ -19,14 +19,14 @@ const recordsField = recordsTag >>> 3;
 
 const messages = withoutRecords();
 
-/** Append and AppendStream with requests that come without `records`; answers are the same. */
+/** Append and AppendStream with those request types. The responses are unchanged. */
 export const appendMethod = { ...LogService.method.append, input: messageOf(AppendRequestSchema) };
 export const appendStreamMethod = { ...LogService.method.appendStream, input: messageOf(AppendStreamRequestSchema) };
 
 /**
- * The records of a request of these methods: a serialized Records, not checked. A view where they touch, as they do in
- * what any protobuf library writes.
- * @throws {TailraceError} `invalid_field`: field 1 is of another type.
+ * Returns the records of such a request as a serialized Records, not validated. It is a view if the records are
+ * contiguous, as every protobuf library writes them.
+ * @throws {TailraceError} `invalid_field` if field 1 has another wire type.
  */
 export function recordsAside(request: Message): Uint8Array {
   const fields = (request.$unknown ?? []).filter(({ no }) => no === recordsField);
@@ -34,17 +34,17 @@ export function recordsAside(request: Message): Uint8Array {
   if (first === undefined) return new Uint8Array(0);
   let bytes = 0;
   for (const { wireType, data } of fields) {
-    if (wireType !== WireType.LengthDelimited) throw malformedRequest("its field records is not one of messages");
+    if (wireType !== WireType.LengthDelimited) throw malformedRequest("its field records does not contain messages");
     bytes += 1 + data.length;
   }
-  const touching = new Uint8Array(first.data.buffer, first.data.byteOffset - 1, 1);
-  let end = touching.byteOffset;
-  const doTouch = fields.every(({ data }) => {
-    const follows = data.buffer === touching.buffer && data.byteOffset === end + 1;
+  const head = new Uint8Array(first.data.buffer, first.data.byteOffset - 1, 1);
+  let end = head.byteOffset;
+  const isContiguous = fields.every(({ data }) => {
+    const follows = data.buffer === head.buffer && data.byteOffset === end + 1;
     end = data.byteOffset + data.length;
     return follows;
   });
-  if (doTouch) return new Uint8Array(touching.buffer, touching.byteOffset, bytes);
+  if (isContiguous) return new Uint8Array(head.buffer, head.byteOffset, bytes);
   const joined = new Uint8Array(bytes);
   let at = 0;
   for (const { data } of fields) {

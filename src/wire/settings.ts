@@ -1,5 +1,5 @@
 /**
- * Settings of a stream as its log keeps them: in checkpoints, and as the payload of settings batches.
+ * The settings of a stream as its log stores them: in checkpoints, and as the payload of settings batches.
  * @module
  */
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -7,7 +7,7 @@ import type { VersionedSettings } from "../base/stream-settings.ts";
 import { type Settings, SettingsSchema } from "./gen/tailrace/storage/v1/storage_pb.ts";
 import { fromPosition, toPosition } from "./position.ts";
 
-/** Settings as a message; a field that is 0 takes no byte, so older versions wrote the same. */
+/** A field that is 0 takes no bytes, so the encoding matches that of older versions without the field. */
 export function settingsMessage(settings: VersionedSettings): Settings {
   return create(SettingsSchema, {
     version: fromPosition(settings.version),
@@ -21,7 +21,6 @@ export function settingsMessage(settings: VersionedSettings): Settings {
   });
 }
 
-/** Settings of a message. */
 export function settingsOf(message: Settings): VersionedSettings {
   return {
     version: toPosition(message.version, "settings.version"),
@@ -40,7 +39,7 @@ export function encodeSettings(settings: VersionedSettings): Uint8Array {
   return toBinary(SettingsSchema, settingsMessage(settings));
 }
 
-/** Reads the payload of a settings batch. Throws on bytes that are none. */
+/** Throws on invalid bytes. */
 export function decodeSettings(payload: Uint8Array): VersionedSettings {
   return settingsOf(fromBinary(SettingsSchema, payload));
 }

@@ -1,25 +1,27 @@
 /**
- * Cuts the records out of a serialized AppendRequest or AppendStreamRequest, so that the stored payload is the bytes
- * that the client sent: field 1 of both is `records`, as it is of the stored `tailrace.v1.Records`. The batches of a
- * serialized ReadResponse are its field 1, too, and are cut out in the same way.
+ * Extracts the records from a serialized AppendRequest or AppendStreamRequest, so that the stored payload is exactly
+ * what the client sent. Field 1 of both is `records`, as in the stored `tailrace.v1.Records`. The batches of a
+ * serialized ReadResponse are its field 1, too, and are extracted in the same way.
  * @module
  */
+import { joinBytes } from "../base/bytes.ts";
 import { invalidField } from "../base/errors.ts";
 import { recordsTag } from "../base/records.ts";
 import { varint32, varintEnd } from "../base/varint.ts";
 
-/** A request in two. */
 export interface SplitRequest {
-  /** All fields 1, tags and lengths included: a serialized Records, not checked. Empty: there are none. */
+  /**
+   * All occurrences of field 1, with tags and lengths: a serialized Records, not validated. Empty if there are none.
+   */
   readonly records: Uint8Array;
-  /** All other fields, as they came. */
+  /** All other fields, unchanged. */
   readonly rest: Uint8Array;
 }
 
 /**
- * Splits a request at its top level; what is inside of the records is not looked at. Copies only if records stand
- * apart, or between other fields.
- * @throws {TailraceError} `invalid_field`: the bytes are no protobuf message.
+ * Splits a request at its top level, without parsing the records. Copies only if the records, or the other fields, are
+ * not contiguous.
+ * @throws {TailraceError} `invalid_field` if the bytes are not a protobuf message.
  */
 export function splitRecords(request: Uint8Array): SplitRequest {
   const end = request.length;
@@ -41,7 +43,7 @@ export function splitRecords(request: Uint8Array): SplitRequest {
 function skipField(bytes: Uint8Array, at: number, end: number): number {
   const tagEnd = varintEnd(bytes, at, end);
   const tag = tagEnd < 0 ? -1 : varint32(bytes, at, tagEnd);
-  // Other fields are skipped here and decoded by protobuf-es, which knows what is wrong with them.
+  // Other fields are only skipped here. protobuf-es decodes and validates them.
   const next = tag < 0 ? -1 : skipValue(bytes, tagEnd, end, tag & 7);
   if (next < 0 || next > end) throw malformedRequest(`byte ${at} begins a field that is cut off or malformed`);
   return next;
@@ -67,17 +69,10 @@ function skipValue(bytes: Uint8Array, at: number, end: number, wireType: number)
 
 /** The error for a request whose bytes are not the expected message. */
 export function malformedRequest(why: string): Error {
-  return invalidField("request", why, "Send the message that the method takes, as your protobuf library writes it");
+  return invalidField("request", why, "Send the message that the method takes, as serialized by a protobuf library");
 }
 
 function join(parts: Uint8Array[]): Uint8Array {
   const [only] = parts;
-  if (only !== undefined && parts.length === 1) return only;
-  const joined = new Uint8Array(parts.reduce((bytes, part) => bytes + part.length, 0));
-  let at = 0;
-  for (const part of parts) {
-    joined.set(part, at);
-    at += part.length;
-  }
-  return joined;
+  return only !== undefined && parts.length === 1 ? only : joinBytes(parts);
 }

@@ -1,5 +1,6 @@
 /**
- * Writes fields of protobuf in place, for the answers that are serialized by hand. Each function returns the position after the field.
+ * Writes protobuf fields in place, for responses that are serialized by hand. Each function returns the position after
+ * the field.
  * @module
  */
 import { varintBytes, writeVarint } from "../base/varint.ts";
@@ -7,13 +8,13 @@ import { varintBytes, writeVarint } from "../base/varint.ts";
 const secondsTag = 0x08;
 const nanosTag = 0x10;
 
-/** A tag of one byte, and a number: the value, or the length of the value. */
+/** Writes a one-byte tag and a varint: the value, or its length. */
 export function writeField(tag: number, value: number, into: Uint8Array, at: number): number {
   into[at] = tag;
   return writeVarint(value, into, at + 1);
 }
 
-/** A Timestamp. @param micros Not before 1970, as append times are. */
+/** Writes a Timestamp. @param micros Not negative, which holds for append times. */
 export function writeTime(tag: number, micros: number, into: Uint8Array, at: number): number {
   const seconds = Math.floor(micros / 1e6);
   const nanos = (micros - seconds * 1e6) * 1000;

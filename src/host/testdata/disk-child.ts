@@ -1,6 +1,6 @@
 /**
- * A process that uses the real disk as its arguments say and tells the outcome as one line of JSON: for what needs a
- * process of its own, since limits are a process's and its locks end with it.
+ * Runs one disk operation, and prints the outcome as a line of JSON. For tests that need a separate process, because
+ * resource limits and locks belong to a process.
  */
 import { nodeDisk } from "../node-disk.ts";
 
@@ -33,5 +33,5 @@ async function run(): Promise<string> {
 
 const outcome = await run().catch((error) => `${error.name} ${error.code}`);
 console.log(JSON.stringify(outcome));
-// Stays until told, since the lock is the process's.
+// Holds the lock until the parent writes to standard input.
 if (outcome === "taken") process.stdin.on("data", () => process.exit(0));

@@ -1,6 +1,6 @@
 /**
- * The network between nodes, over Connect: sessions that this node opened as a follower (`follower-session.ts`), sessions that
- * other nodes opened (`peer-service.ts`), and calls.
+ * The network between nodes, over Connect: sessions that this node opened as a follower (`follower-session.ts`),
+ * sessions that other nodes opened (`peer-service.ts`), and calls.
  * @module
  */
 

@@ -16,7 +16,9 @@ const answerMaxBytes = 17 << 20;
 interface Open {
   readonly transport: Transport;
   readonly connection: { close(): void };
-  /** The node that the server's certificate names, or `anyNode`. Undefined without TLS, and before the first request. */
+  /**
+   * The node that the server's certificate names, or `anyNode`. Undefined without TLS, and before the first request.
+   */
   certified: NodeId | undefined;
 }
 

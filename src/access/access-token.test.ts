@@ -24,7 +24,7 @@ describe("an access token", () => {
     }
   });
 
-  test("is called by its id alone, also if a part of it was pasted", () => {
+  test("is identified by its id alone, even if only part of it was pasted", () => {
     const { id, text } = createAccessToken();
     for (const pasted of [
       text,

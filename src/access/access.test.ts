@@ -76,7 +76,7 @@ describe("a policy", () => {
     assert.equal(access.decide(stolen, "administer"), true);
   });
 
-  test("names a certificate for several hosts by [*], and no other with it", () => {
+  test("matches a wildcard certificate with [*], and no other certificate", () => {
     const [exact, beginning] = ["cert:[*].example.com", "cert:a[*]*"];
     const all = allowing({ subject: "*", allow: ["read"], streams: ["a"] });
     all.change({
@@ -114,7 +114,7 @@ describe("a policy", () => {
     assert.equal(access.decide(token, "read", "invoices"), false);
     assert.equal(access.decide(token, "delete", "orders/eu/1"), false);
     assert.equal(access.decide(token, "observe"), false);
-    // The same name without limits: a decision that was remembered for it must not count.
+    // The same name without limits: its cached decision must not apply.
     assert.equal(access.decide(named("token:1"), "read", "orders/us/1"), true);
     assert.equal(access.decide(token, "read", "orders/us/1"), false);
     assert.equal(access.decide({ ...token, isAdministrator: true }, "append", "orders/eu/1"), false);
@@ -141,7 +141,7 @@ describe("a policy", () => {
     assert.equal(access.decide({ ...token, creator: { ...creator, isAdministrator: true } }, "append", "news"), true);
   });
 
-  test("counts from the moment of its change", () => {
+  test("takes effect as soon as it changes", () => {
     const reads = policyOf({ subject: "cert:a", allow: ["read"], streams: ["*"] });
     const access = createAccess(reads);
     const decisions = [reads, policyOf(), reads].map((policy) => {
@@ -155,7 +155,7 @@ describe("a policy", () => {
     ]);
   });
 
-  test("takes names as text, whatever is in them", () => {
+  test("treats names as plain text, whatever they contain", () => {
     const odd = [
       'a"b',
       "a'b",
@@ -190,7 +190,7 @@ describe("a policy", () => {
   });
 });
 
-test("a decision about a stream without one, or about the cluster with one, is a bug of the caller", () => {
+test("a stream operation without a stream, or a cluster operation with one, fails an assertion", () => {
   const administrator = { ...named("cert:root"), isAdministrator: true };
   assert.throws(() => allowing().decide(administrator, "read"), { name: "AssertionError" });
   assert.throws(() => allowing().decide(administrator, "observe", "a"), { name: "AssertionError" });
@@ -268,7 +268,7 @@ test("the model in docs/access.md is the one in use", () => {
   assert.equal(shown.trim(), model.trim());
 });
 
-/** The rules as docs/access.md states them, without casbin, indexes or memory. */
+/** The rules as docs/access.md states them, without casbin, indexes or caches. */
 function reference(policy: Policy, subject: Subject, operation: Operation, stream: string | undefined): boolean {
   const { limits } = subject;
   if (limits !== undefined) {
@@ -300,7 +300,7 @@ function isNameOf(pattern: string, name: string): boolean {
   return pattern === "*" ? name !== "anonymous" : matches(pattern, name);
 }
 
-/** Tries every beginning of `text` for the `*`. */
+/** Tries every prefix of `text` for the `*`. */
 function matches(pattern: string, text: string): boolean {
   const beginnings = Array.from({ length: text.length + 1 }, (_, length) => `${text.slice(0, length)}*`);
   return pattern === text || beginnings.includes(pattern);

@@ -12,7 +12,7 @@ import { jwtAlgorithms } from "./verification-keys.ts";
 
 const nowS = 1_800_000_000;
 const issuer = "https://issuer.example/a";
-/** Every value is marked: no message may have one. */
+/** Every value carries this marker, which no error message may contain. */
 const claims = { iss: issuer, aud: "marked-audience", sub: "marked-subject", exp: nowS + 900 };
 const others = { iss: "marked-issuer", aud: "marked-other" };
 
@@ -147,7 +147,7 @@ describe("a JWT", () => {
     });
   });
 
-  test("that is any text is rejected", async () => {
+  test("that is arbitrary text is rejected", async () => {
     await withVerifier(async (verifier) => {
       const part = fc.oneof(
         fc.base64String(),
@@ -201,7 +201,7 @@ describe("the roles of a JWT", () => {
 /** C099: the token chooses how it is checked. */
 describe("a forged JWT (C099)", () => {
   const payload = encodePart(claims);
-  /** A token whose HMAC key is a text that everybody knows. */
+  /** A token whose HMAC key is public text. */
   const hmac = (secret: string, header: object) => {
     const signed = `${encodePart(header)}.${payload}`;
     return `${signed}.${createHmac("sha256", secret).update(signed).digest("base64url")}`;
@@ -295,7 +295,7 @@ describe("a forged JWT (C099)", () => {
 });
 
 describe("a verified JWT", () => {
-  test("is remembered, but not beyond its expiry", async () => {
+  test("is cached, but not beyond its expiry", async () => {
     await withVerifier(async (verifier, clock) => {
       const token = await signToken(keyFor("ES256"), { ...claims, exp: nowS + 10 });
       const first = await verifier.verify(token);

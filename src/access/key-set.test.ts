@@ -67,9 +67,9 @@ function inventToken(number: number): string {
   return `${Buffer.from(JSON.stringify(header)).toString("base64url")}.e30.AAAA`;
 }
 
-/** C101: rotated keys are refused for a long time, or unknown ones cause a storm of fetches. */
+/** C101: rotated keys are rejected for a long time, or unknown ones cause a storm of fetches. */
 describe("the key set of a URL (C101)", () => {
-  test("is fetched for a token with a new key at once", async () => {
+  test("is fetched at once for a token with a new key", async () => {
     const verifier = verifierOf();
     assert.equal(await outcomeOf(verifier, await signToken(first, claims)), "accepted");
     server.publish(first.jwk, second.jwk);
@@ -105,7 +105,7 @@ describe("the key set of a URL (C101)", () => {
     assert.equal(server.requests, 3);
   });
 
-  test("keeps verified tokens when a fetch brings the same keys", async () => {
+  test("keeps verified tokens when a fetch returns the same keys", async () => {
     const verifier = verifierOf();
     const token = await signToken(first, claims);
     const verified = await verifier.verify(token);
@@ -129,7 +129,7 @@ describe("the key set of a URL (C101)", () => {
     assert.equal(await outcomeOf(verifier, await signToken(first, claims)), "accepted");
   });
 
-  test("loses withdrawn keys, and the tokens that were verified with them", async () => {
+  test("drops withdrawn keys, and the tokens that were verified with them", async () => {
     const verifier = verifierOf();
     const token = await signToken(first, claims);
     assert.equal(await outcomeOf(verifier, token), "accepted");
@@ -138,7 +138,7 @@ describe("the key set of a URL (C101)", () => {
     await until(async () => (await outcomeOf(verifier, token)) === "unknown_key");
   });
 
-  test("stays in force while it can't be fetched, but not for ever", async () => {
+  test("stays valid while it can't be fetched, but only for a limited time", async () => {
     const verifier = verifierOf();
     const token = await signToken(first, claims);
     assert.equal(await outcomeOf(verifier, token), "accepted");
@@ -156,7 +156,7 @@ describe("the key set of a URL (C101)", () => {
     clock.take(1);
     assert.equal(await outcomeOf(verifier, token), "key_set_unavailable");
     server.publish(first.jwk);
-    // The next read is long due.
+    // The next read is overdue.
     await clock.pass(0);
     await until(async () => (await outcomeOf(verifier, token)) === "accepted");
   });
@@ -181,7 +181,7 @@ describe("a fetch of a key set", () => {
     { title: "half an answer", begin: '{"keys":[' },
   ];
   for (const { title, begin } of hanging) {
-    test(`ends after some time with ${title}`, async () => {
+    test(`times out with ${title}`, async () => {
       let isClosed = false;
       server.answer = (_, response) => {
         response.on("close", () => {
@@ -197,7 +197,7 @@ describe("a fetch of a key set", () => {
     });
   }
 
-  test("ends when too much comes", async () => {
+  test("fails if the response is too large", async () => {
     let isClosed = false;
     server.answer = (_, response) => {
       const more = () => {
@@ -213,7 +213,7 @@ describe("a fetch of a key set", () => {
     await until(() => isClosed);
   });
 
-  test("of this machine asks no proxy", async () => {
+  test("on loopback bypasses the proxy", async () => {
     const proxy = await KeyServer.start();
     const before = process.env["HTTP_PROXY"];
     process.env["HTTP_PROXY"] = proxy.url;
@@ -250,7 +250,7 @@ describe("a fetch of a key set", () => {
     }
   });
 
-  test("follows few redirects", async () => {
+  test("follows a limited number of redirects", async () => {
     server.answer = (_, response) => void response.writeHead(302, { location: "/keys" }).end();
     assert.match(await failureOf(verifierOf()), /more than 3 times/);
     assert.equal(server.requests, 4);
@@ -313,7 +313,7 @@ describe("the key set of a file", () => {
     await until(async () => (await outcomeOf(verifier, await signToken(second, claims))) === "accepted");
   });
 
-  test("stays in force while the file is half written or gone", async () => {
+  test("stays valid while the file is half written or missing", async () => {
     fs.writeFileSync(file, keySetText(first.jwk));
     const verifier = verifierOf({ file });
     const token = await signToken(first, claims);

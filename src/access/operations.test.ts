@@ -16,7 +16,7 @@ const methods = modules
   .flatMap((service) => service.methods)
   .map((method) => ({ path: `/${method.parent.typeName}/${method.name}`, method }));
 
-describe("every way to the data has a requirement", () => {
+describe("every route to the data has a requirement", () => {
   test("all RPCs, and no others", () => {
     assert.ok(methods.length > 0);
     assert.deepEqual([...rpcRequirements.keys()].sort(), methods.map(({ path }) => path).sort());
@@ -48,7 +48,7 @@ describe("every way to the data has a requirement", () => {
     assert.deepEqual([...pageOperations.keys()].sort(), [...pagePaths].sort());
   });
 
-  test("the table in docs/access.md says the same", () => {
+  test("the table in docs/access.md matches", () => {
     const page = fs.readFileSync(new URL("../../docs/access.md", import.meta.url), "utf8");
     const rows = [...page.matchAll(/^\| `(\w+\/\w+)` \|[^|]*\| (?:`(\w+)`|none) \| (.*) \|$/gm)];
     const wanted = [...rpcRequirements].map(([path, requirement]) => {

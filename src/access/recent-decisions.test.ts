@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { decisionKeyMaxLength, decisionsMax, RecentDecisions } from "./recent-decisions.ts";
 
 describe("RecentDecisions", () => {
-  test("keeps the latest half, what was used since, and never more than decisionsMax", () => {
+  test("keeps the most recently used half, and never more than decisionsMax", () => {
     const decisions = new RecentDecisions();
     let mostKept = 0;
     for (let at = 0; at < 3 * decisionsMax; at++) {

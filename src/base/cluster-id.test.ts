@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { clusterTimeMicros, newClusterId } from "./cluster-id.ts";
 
-describe("a cluster's name", () => {
+describe("a cluster id", () => {
   const nowMicros = Date.UTC(2026, 0, 2, 3, 4, 5, 678) * 1000;
 
   test("is a UUID of version 7, whatever the random bytes are", () => {
@@ -14,7 +14,7 @@ describe("a cluster's name", () => {
     }
   });
 
-  test("tells when it was made, and two made at once are different", () => {
+  test("contains its creation time, and differs from another one created at the same time", () => {
     const one = newClusterId(nowMicros + 999, new Uint8Array(16).fill(1));
     assert.equal(clusterTimeMicros(one), nowMicros);
     assert.notEqual(one, newClusterId(nowMicros, new Uint8Array(16).fill(2)));

@@ -6,7 +6,7 @@ interface Case {
   readonly name: string;
   readonly clients: TlsUse;
   readonly knowsCallers?: boolean;
-  /** Left out: there is no policy. */
+  /** Absent if there is no policy. */
   readonly anonymousMay?: readonly string[];
   readonly peers?: TlsUse;
   readonly accepted?: Partial<Openness["accepted"]>;

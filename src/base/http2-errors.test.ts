@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { notConnected, type TlsProblem, tlsProblem } from "./http2-errors.ts";
 
-/** Codes as Bun, Deno and Node give them. */
+/** The error codes of Bun, Deno and Node. */
 const problems: Readonly<Record<string, TlsProblem | undefined>> = {
   CERT_HAS_EXPIRED: "expired",
   CERT_NOT_YET_VALID: "not valid yet",

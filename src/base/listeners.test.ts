@@ -24,7 +24,7 @@ test("listeners are called in order until they are removed, however many there a
   assert.equal(call(), "");
 });
 
-test("a listener that another one removes or adds during a call is not called by it", () => {
+test("a listener that is added or removed during an event is not called for that event", () => {
   const listeners = new Listeners();
   const called: string[] = [];
   listeners.add(() => {

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { RecentValues } from "./recent-values.ts";
 
 describe("RecentValues", () => {
-  test("forgets what was not used for longest", () => {
+  test("evicts the least recently used values", () => {
     const values = new RecentValues<number>(100);
     for (let at = 0; at < 1000; at++) {
       values.set(String(at), at);
@@ -13,7 +13,7 @@ describe("RecentValues", () => {
     assert.deepEqual([values.get("1"), values.get("960")], [undefined, 960]);
   });
 
-  test("keeps values that are in use, and forgets them later", () => {
+  test("keeps values while they are in use, and evicts them later", () => {
     const inUse = new Set([1, 2, 3]);
     const values = new RecentValues<number>(10, (value) => inUse.has(value));
     const fill = () => {

@@ -11,7 +11,7 @@ function recordOf(value: string | Uint8Array, path: string) {
   return { key: key && Buffer.from(key).toString(), time: time && [Number(time.seconds), time.nanos] };
 }
 
-test("a key is the content of a string, or a number or boolean as it is written", () => {
+test("a key is the content of a string, or the text of a number or boolean", () => {
   const cases: [string, string | undefined][] = [
     ['{"a":{"b":9007199254740993}}', "9007199254740993"],
     ['\ufeff { "a" : { "b" : -1.50e3 } }\r', "-1.50e3"],
@@ -34,7 +34,7 @@ test("a key is the content of a string, or a number or boolean as it is written"
   for (const [value, key] of cases) assert.equal(recordOf(value, "a.b").key, key, value);
 });
 
-test("a time is RFC 3339, or a Unix time whose size tells its unit", () => {
+test("a time is RFC 3339, or a Unix time whose magnitude implies its unit", () => {
   const second = 1_767_225_600;
   const cases: [string, [number, number] | undefined][] = [
     ["1767225600", [second, 0]],
@@ -63,7 +63,7 @@ test("a time is RFC 3339, or a Unix time whose size tells its unit", () => {
   for (const [field, time] of cases) assert.deepEqual(recordOf(`{"t":${field}}`, "t").time, time, field);
 });
 
-test("finds what JSON.parse finds, among any other fields", () => {
+test("finds the same field as JSON.parse, among arbitrary other fields", () => {
   fc.assert(
     fc.property(fc.jsonValue(), fc.string({ unit: "binary" }), fc.nat(2), (other, key, indent) => {
       const value = JSON.stringify({ before: other, a: { inner: other, b: key }, after: other }, null, indent);
@@ -72,7 +72,7 @@ test("finds what JSON.parse finds, among any other fields", () => {
   );
 });
 
-test("a value that is cut off anywhere has no fields", () => {
+test("a value that is truncated anywhere has no fields", () => {
   const value = '{"a":{"b":1},"c":["\\"}",{"d":2}]}';
   for (let end = 0; end < value.length; end++) assert.equal(recordOf(value.slice(0, end), "a.b").key, undefined);
 });

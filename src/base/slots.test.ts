@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Slots } from "./slots.ts";
 
-test("so many at once, the others in the order they came", async () => {
+test("admits a limited number at once, and the others in order of arrival", async () => {
   const slots = new Slots(2);
   const got: number[] = [];
   const all = [1, 2, 3, 4, 5].map((who) => slots.acquire().then(() => got.push(who)));

@@ -3,21 +3,21 @@ import { describe, test } from "node:test";
 import { TokenBucket } from "./token-bucket.ts";
 
 describe("TokenBucket", () => {
-  test("has a second's worth, then refills steadily", () => {
+  test("starts with one second's worth, then refills steadily", () => {
     const bucket = new TokenBucket(4, 0);
     const take = (nowMs: number) => bucket.take(1, nowMs);
     assert.deepEqual([0, 0, 0, 0, 0, 100, 250, 250].map(take), [0, 0, 0, 0, 250, 150, 0, 250]);
     assert.deepEqual([9000, 9000, 9000, 9000, 9000].map(take), [0, 0, 0, 0, 250]);
   });
 
-  test("gives a large count at once, and delays the next one", () => {
+  test("grants a large count at once, and delays the next request", () => {
     const bucket = new TokenBucket(1000, 0);
     assert.equal(bucket.take(5000, 0), 0);
     assert.equal(bucket.take(1, 0), 4001);
     assert.equal(bucket.take(5000, 4001), 0);
   });
 
-  test("without a limit gives everything", () => {
+  test("grants everything if there is no limit", () => {
     const bucket = new TokenBucket(0, 0);
     assert.deepEqual([bucket.take(1e12, 0), bucket.take(1e12, 0)], [0, 0]);
   });

@@ -6,7 +6,7 @@ import { withoutTokenSecrets } from "./token-secrets.ts";
 const id = "4f1d0a83c2b95e67";
 const secret = "0123456789abcdef".repeat(3);
 
-describe("text that is shown", () => {
+describe("redacted text", () => {
   const cases: readonly [name: string, text: string, shown: string][] = [
     ["an access token", `no stream "tailrace_${id}_${secret}"`, `no stream "tailrace_${id}_…"`],
     ["the beginning of one", `"tailrace_${id}_${secret.slice(0, 14)}"`, `"tailrace_${id}_…"`],
@@ -22,7 +22,7 @@ describe("text that is shown", () => {
     assert.equal(withoutTokenSecrets(text), text);
   });
 
-  test("is that of every error", () => {
+  test("is used in every error", () => {
     const words = `tailrace_${id}_${secret}`;
     const { message, why, todo } = new TailraceError("limit", { what: words, why: words, todo: words });
     assert.doesNotMatch(message + why + todo, /0123/);

@@ -30,7 +30,7 @@ function factsIn(pair: PemPair) {
 
 const client = { kind: "client", name: "ana", roles: ["writer"] } as const;
 
-test("a certificate ends with its authority at the latest", async () => {
+test("a certificate expires no later than its authority", async () => {
   const pair = await createAuthority(terms(30));
   const authority = await openAuthority(certificatesIn(pair), pair.key);
   const endOf = async (days: number) =>
@@ -53,7 +53,7 @@ test("an expired authority issues and renews nothing", async () => {
   }
 });
 
-test("the key finds its certificate among several authorities", async () => {
+test("the key is matched with its certificate among several authorities", async () => {
   const one = await createAuthority(terms(30, { serial: Array(16).fill(1) }));
   const other = await createAuthority(terms(30, { serial: Array(16).fill(2) }));
   const authority = await openAuthority(certificatesIn(one, other), other.key);
@@ -61,7 +61,7 @@ test("the key finds its certificate among several authorities", async () => {
   await assert.rejects(openAuthority(certificatesIn(one), other.key), /belongs to none of its certificates/);
 });
 
-test("a certificate that may not sign is no authority", async () => {
+test("a certificate that may not sign is not an authority", async () => {
   const pair = await createAuthority(terms(30));
   const issued = await issueCertificate(await openAuthority(certificatesIn(pair), pair.key), client, terms(10));
   await assert.rejects(openAuthority(certificatesIn(issued), issued.key), /no certificate of an authority/);

@@ -9,7 +9,7 @@ test("the URIs of a certificate name its node and its roles", () => {
   assert.deepEqual(rolesIn(uris), ["admin", "writer"]);
 });
 
-test("a certificate of all nodes speaks for each, others for one", () => {
+test("a wildcard certificate is valid for every node, others only for one", () => {
   assert.deepEqual(nodeIdsIn([nodeUri(anyNode)]), ["*"]);
   assert.deepEqual([speaksFor(anyNode, "n1"), speaksFor("n1", "n1"), speaksFor("n1", "n2")], [true, true, false]);
   assert.deepEqual(rolesIn([roleUri("*")]), []);

@@ -5,7 +5,7 @@ import { pemBlocks, toPem } from "./pem.ts";
 const bytes = Uint8Array.from({ length: 100 }, (_, at) => at);
 const block = toPem("CERTIFICATE", bytes.buffer);
 
-test("what is written is read back", () => {
+test("a block survives a round trip", () => {
   assert.deepEqual(pemBlocks(block), [{ label: "CERTIFICATE", bytes }]);
   assert.ok(block.split("\n").every((line) => line.length <= 64));
 });
@@ -19,7 +19,7 @@ test("text between blocks, CRLF and long lines are fine", () => {
   ]);
 });
 
-test("a block that is cut off, damaged or encrypted has no bytes", () => {
+test("a truncated, corrupt or encrypted block has no bytes", () => {
   const cut = block.slice(0, 80);
   assert.deepEqual(pemBlocks(cut), [{ label: "CERTIFICATE", bytes: undefined }]);
   assert.deepEqual(pemBlocks(cut + block), [

@@ -35,7 +35,7 @@ function otherProcess(): string {
 }
 
 describe("lockFolder()", () => {
-  test("excludes another in this process, under whatever name", async () => {
+  test("excludes another lock in this process, under any path", async () => {
     const lock = present(await lockFolder(folder), "free");
     fs.symlinkSync(folder, path.join(root, "link"));
     assert.equal(await lockFolder(folder), undefined);
@@ -44,7 +44,7 @@ describe("lockFolder()", () => {
     await present(await lockFolder(folder), "free again").release();
   });
 
-  test("of several at once one has it", async () => {
+  test("succeeds for exactly one of several concurrent attempts", async () => {
     const locks = await Promise.all([1, 2, 3, 4].map(() => lockFolder(folder)));
     assert.equal(locks.filter((lock) => lock !== undefined).length, 1);
   });
@@ -56,7 +56,7 @@ describe("lockFolder()", () => {
     assert.equal(otherProcess(), '"taken"\n');
   });
 
-  test("ends with its process, also a killed one", { timeout: 20_000 }, async () => {
+  test("is released when its process ends, even by a kill", { timeout: 20_000 }, async () => {
     const child = await holder();
     assert.equal(await lockFolder(folder), undefined);
     child.kill("SIGKILL");
@@ -66,7 +66,7 @@ describe("lockFolder()", () => {
 });
 
 describe("lockFolderToRead()", () => {
-  test("leaves nothing where nobody ever had a lock", async () => {
+  test("creates no file in a folder that was never locked", async () => {
     await present(await lockFolderToRead(folder), "free").release();
     assert.deepEqual(fs.readdirSync(folder), []);
   });
@@ -79,7 +79,7 @@ describe("lockFolderToRead()", () => {
     assert.equal(otherProcess(), '"taken"\n');
   });
 
-  test("is refused while a node has the folder, in this process or another", { timeout: 20_000 }, async () => {
+  test("fails while a node has the folder, in this process or another", { timeout: 20_000 }, async () => {
     const lock = present(await lockFolder(folder), "free");
     assert.equal(await lockFolderToRead(folder), undefined);
     await lock.release();
@@ -94,7 +94,7 @@ describe("lockFolderToRead()", () => {
 describe("takePidLock()", () => {
   const lockPath = () => path.join(folder, "lock");
 
-  test("tells who only reads whether its holder lives", async () => {
+  test("lets a reader check whether its holder is alive", async () => {
     const file = path.join(folder, "lock");
     assert.equal(await isPidLocked(file), false);
     const lock = present(await takePidLock(file), "free");
@@ -112,9 +112,9 @@ describe("takePidLock()", () => {
   });
 
   const left = [
-    { name: "a process that is no more", text: "4194305 1700000000000\n" },
-    { name: "a process whose id another has now", text: `${process.pid} 1700000000000\n` },
-    { name: "nobody that can be told", text: "" },
+    { name: "a process that has exited", text: "4194305 1700000000000\n" },
+    { name: "a process whose id was reused", text: `${process.pid} 1700000000000\n` },
+    { name: "an unknown holder", text: "" },
   ];
   for (const { name, text } of left) {
     test(`is taken over from ${name}`, async () => {

@@ -11,7 +11,7 @@ function logAt(level: string) {
   return { messages, logger, clock, logLevel: new LogLevel(logger, clock) };
 }
 
-test("a new level reaches the children that exist already, and theirs", () => {
+test("a new level applies to existing child loggers, and to their children", () => {
   const { messages, logger, logLevel } = logAt("info");
   const child = logger.child({ part: "a" });
   const loggers = [logger, child, child.child({ part: "b" }, { msgPrefix: "" })];
@@ -28,7 +28,7 @@ test("a new level reaches the children that exist already, and theirs", () => {
   ]);
 });
 
-test("after two levels with a time limit, the last one without a limit returns", async () => {
+test("after two temporary levels, the last permanent one is restored", async () => {
   const { clock, logLevel } = logAt("silent");
   logLevel.set("debug", { cause: "test", durationS: 10 });
   logLevel.set("trace", { cause: "test", durationS: 20 });
@@ -38,7 +38,7 @@ test("after two levels with a time limit, the last one without a limit returns",
   assert.deepEqual(logLevel.state, { level: "silent" });
 });
 
-test("a level without a time limit ends an earlier limit", async () => {
+test("a permanent level cancels an earlier time limit", async () => {
   const { clock, logLevel } = logAt("info");
   logLevel.set("debug", { cause: "test", durationS: 10 });
   logLevel.set("warn", { cause: "test" });

@@ -23,7 +23,7 @@ interface Case {
 
 const search = "nameserver 10.0.0.1\nsearch ns.svc.cluster.local. internal\noptions ndots:2 timeout:1\n";
 
-describe("a host name is found", () => {
+describe("a host name is resolved", () => {
   const cases: readonly Case[] = [
     { name: "in /etc/hosts, all its addresses", host: "localhost", found: ["127.0.0.1", "::1"] },
     { name: "in /etc/hosts by another spelling", host: "node-7.EXAMPLE.", found: ["10.0.0.7"] },
@@ -47,14 +47,14 @@ describe("a host name is found", () => {
       ...{ names: { a: ["10.0.0.4"] }, found: ["10.0.0.4"], asked: ["a"] },
     },
     {
-      name: "by the runtime, if nobody else has it",
+      name: "by the runtime, as the last resort",
       host: "printer.local",
       runtime: ["10.0.0.5"],
       found: ["10.0.0.5"],
     },
   ];
   const missing: readonly Case[] = [
-    { name: "not, if nobody has it", host: "broken", found: "ENOTFOUND", asked: ["broken"] },
+    { name: "not, if no source has it", host: "broken", found: "ENOTFOUND", asked: ["broken"] },
     {
       ...{ name: "not, if no name server answers; the next names are not tried", host: "node-0", resolvConf: search },
       ...{ names: { "node-0.ns.svc.cluster.local": [] }, found: "EAI_AGAIN", asked: ["node-0.ns.svc.cluster.local"] },
@@ -77,13 +77,13 @@ describe("a host name is found", () => {
     });
   }
 
-  test("on this machine: an address is itself, and localhost is there", async () => {
+  test("an address resolves to itself, and localhost always resolves", async () => {
     for (const address of ["10.1.2.3", "fd00::1", "fe80::1%eth0"])
       assert.deepEqual(await resolveHost(address), [address]);
     assert.ok((await resolveHost("localhost")).includes("127.0.0.1"));
   });
 
-  test("for a socket, in the form that it wants", async () => {
+  test("in the form that a socket requests", async () => {
     const ask = (options: { all?: boolean; family?: number }) =>
       new Promise((resolve) => lookupToConnect("localhost", options, (...answer) => resolve(answer)));
     assert.deepEqual(await ask({ family: 4 }), [null, "127.0.0.1", 4]);

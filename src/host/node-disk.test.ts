@@ -25,7 +25,7 @@ async function openFile(file: string): Promise<DiskFile> {
   return present(await disk.open(file, { create: true }), `${file} is there`);
 }
 
-/** Bytes that tell their place. */
+/** Bytes whose values identify their position. */
 function pattern(length: number, seed = 0): Uint8Array {
   return Uint8Array.from({ length }, (_, at) => (at * 7 + (at >> 8) + seed) & 0xff);
 }
@@ -46,7 +46,7 @@ describe("write() and read()", () => {
     { name: "one byte", lengths: [1] },
     { name: "parts with empty ones between", lengths: [0, 3, 0, 5, 0] },
     { name: "the most that is written on this thread", lengths: [100, syncWriteMaxBytes - 100] },
-    { name: "one byte more, so aside", lengths: [100, syncWriteMaxBytes - 99] },
+    { name: "one byte more, so on another thread", lengths: [100, syncWriteMaxBytes - 99] },
     { name: "more small parts than the system takes at once", lengths: Array(2500).fill(7) },
     { name: "more large parts than the system takes at once", lengths: Array(2500).fill(300) },
     { name: "8 MiB in one part", lengths: [8 << 20] },
@@ -69,7 +69,7 @@ describe("write() and read()", () => {
     });
   }
 
-  test("what is written over is replaced, the rest stays", async () => {
+  test("an overwrite replaces only its own range", async () => {
     const file = await openFile(path.join(folder, "over"));
     await file.write([pattern(1000)], 0);
     await file.write([new Uint8Array(10)], 500);
@@ -85,7 +85,7 @@ describe("write() and read()", () => {
     await file.close();
   });
 
-  test("close() waits for what is on its way, and nothing comes after it", async () => {
+  test("close() waits for operations in progress, and allows no later ones", async () => {
     const place = path.join(folder, "closing");
     const file = await openFile(place);
     const writing = file.write([pattern(4 << 20)], 0);
@@ -98,7 +98,7 @@ describe("write() and read()", () => {
     await assert.rejects(file.close(), /closed twice/);
   });
 
-  test("descriptors are given back", { timeout: 20_000 }, async () => {
+  test("descriptors are released", { timeout: 20_000 }, async () => {
     const place = path.join(folder, "many");
     const round = async () => {
       const file = await openFile(place);
@@ -121,7 +121,7 @@ function openDescriptors(): number {
 }
 
 describe("folders", () => {
-  test("are made with those above, listed, renamed and removed", async () => {
+  test("are created with their parents, listed, renamed and removed", async () => {
     const root = path.join(folder, "folders");
     await disk.makeFolder(path.join(root, "a/b"));
     await disk.makeFolder(path.join(root, "a/b"));
@@ -138,13 +138,13 @@ describe("folders", () => {
     assert.deepEqual(await disk.list(root), ["a"]);
   });
 
-  test("space() tells of the volume", async () => {
+  test("space() describes the volume", async () => {
     const { freeBytes, totalBytes } = await disk.space(folder);
     assert.ok(freeBytes > 0 && freeBytes <= totalBytes);
   });
 });
 
-describe("failures say what, where and the system's name for it", () => {
+describe("failures name the operation, the path and the system's error code", () => {
   const missing = "/missing-folder/file";
   const cases = [
     {
@@ -191,8 +191,8 @@ describe("failures say what, where and the system's name for it", () => {
   }
 
   const hasUlimit = unless(can("sh", "-c", "ulimit -f 100"), "the shell has no ulimit -f");
-  test("a limit of file size", { ...hasUlimit, timeout: 20_000 }, () => {
-    // Bun and Node ignore the signal that comes with the error; Deno has to be told to by the one that starts it.
+  test("a file size limit", { ...hasUlimit, timeout: 20_000 }, () => {
+    // Bun and Node ignore the signal that accompanies the error. For Deno, the parent process must ignore it.
     const ignore = "Deno" in globalThis ? "trap '' XFSZ && " : "";
     const script = `${ignore}ulimit -f 100 && exec "$0" "$@"`;
     for (const bytes of [40_000, 60_000, 200_000]) {
@@ -204,7 +204,7 @@ describe("failures say what, where and the system's name for it", () => {
 
   const strace = unless(can("strace", "-o", "/dev/null", "true"), "strace is missing or may not attach");
   for (const error of ["EIO", "ENOSPC"]) {
-    test(`a sync that fails with ${error} is final`, { ...strace, timeout: 30_000 }, () => {
+    test(`a sync that fails with ${error} is fatal`, { ...strace, timeout: 30_000 }, () => {
       const place = path.join(folder, `sync-${error}`);
       fs.writeFileSync(place, "");
       const inject = ["-e", "trace=fdatasync", "-e", `inject=fdatasync:error=${error}`];
@@ -225,7 +225,7 @@ describe("a small volume", () => {
   });
 
   for (const bytes of [syncWriteMaxBytes, 600_000]) {
-    test(`fills up in writes of ${bytes} bytes, and takes more when there is room again`, mounts, async () => {
+    test(`fills up in writes of ${bytes} bytes, and accepts more when there is room again`, mounts, async () => {
       const place = path.join(volume, `fill-${bytes}`);
       const file = await openFile(place);
       let size = 0;
@@ -242,7 +242,7 @@ describe("a small volume", () => {
     });
   }
 
-  test("read-only, says so", mounts, async () => {
+  test("reports that it is read-only", mounts, async () => {
     execFileSync("mount", ["-o", "remount,ro", volume]);
     const error = { name: "DiskError", code: "EROFS" };
     await assert.rejects(disk.open(path.join(volume, "new"), { create: true }), error);
@@ -252,6 +252,6 @@ describe("a small volume", () => {
   });
 });
 
-test("want of room and final failures are told apart by class", () => {
+test("lack of room and fatal failures have different classes", () => {
   assert.ok(!(new NoRoomError("") instanceof DiskError));
 });

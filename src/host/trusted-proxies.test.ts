@@ -26,7 +26,7 @@ describe("trusted proxies", () => {
     });
   }
 
-  test("of all IPv6 addresses include none of IPv4", () => {
+  test("that cover all IPv6 addresses include no IPv4 address", () => {
     const all = new TrustedProxies(["::/0"]);
     assert.deepEqual([all.has("2001:db8::1"), all.has("192.0.2.1"), all.has("::ffff:192.0.2.1")], [true, false, false]);
   });
@@ -54,25 +54,25 @@ describe("trusted proxies", () => {
 describe("the client's address", () => {
   const proxies = new TrustedProxies(["10.0.0.0/8", "fd00::/8"]);
   const rows = [
-    { name: "is the one that the proxy tells", told: "203.0.113.9", client: "203.0.113.9" },
-    { name: "is the last one that is no proxy", told: "1.1.1.1, 203.0.113.9, 10.0.0.2", client: "203.0.113.9" },
-    { name: "is not one that the client made up", told: "10.0.0.3,1.1.1.1,203.0.113.9", client: "203.0.113.9" },
-    { name: "is the first proxy if there are only proxies", told: "10.0.0.4, 10.0.0.3", client: "10.0.0.4" },
-    { name: "is the proxy's own without the header", told: undefined, client: "10.0.0.1" },
-    { name: "may have a port", told: "203.0.113.9:4711", client: "203.0.113.9" },
-    { name: "may be IPv6", told: "2001:db8::9", client: "2001:db8::9" },
-    { name: "may be IPv6 in brackets", told: "[2001:db8::9]", client: "2001:db8::9" },
-    { name: "may be IPv6 with a port", told: "[2001:db8::9]:4711, [fd00::1]:80", client: "2001:db8::9" },
-    { name: "may be IPv4 mapped to IPv6", told: "::ffff:203.0.113.9, ::ffff:a00:5", client: "203.0.113.9" },
-    { name: "is the last known one before garbage", told: "203.0.113.9, unknown, 10.0.0.5", client: "10.0.0.5" },
-    { name: "is the proxy's own if all is garbage", told: "203.0.113.9 \u0000<script>", client: "10.0.0.1" },
-    { name: "may stand among empty entries", told: ", 203.0.113.9, ,", client: "203.0.113.9" },
+    { name: "is the one that the proxy reports", reported: "203.0.113.9", client: "203.0.113.9" },
+    { name: "is the last one that is not a proxy", reported: "1.1.1.1, 203.0.113.9, 10.0.0.2", client: "203.0.113.9" },
+    { name: "is not one that the client made up", reported: "10.0.0.3,1.1.1.1,203.0.113.9", client: "203.0.113.9" },
+    { name: "is the first proxy if there are only proxies", reported: "10.0.0.4, 10.0.0.3", client: "10.0.0.4" },
+    { name: "is the proxy's own without the header", reported: undefined, client: "10.0.0.1" },
+    { name: "may have a port", reported: "203.0.113.9:4711", client: "203.0.113.9" },
+    { name: "may be IPv6", reported: "2001:db8::9", client: "2001:db8::9" },
+    { name: "may be IPv6 in brackets", reported: "[2001:db8::9]", client: "2001:db8::9" },
+    { name: "may be IPv6 with a port", reported: "[2001:db8::9]:4711, [fd00::1]:80", client: "2001:db8::9" },
+    { name: "may be IPv4 mapped to IPv6", reported: "::ffff:203.0.113.9, ::ffff:a00:5", client: "203.0.113.9" },
+    { name: "is the last known one before garbage", reported: "203.0.113.9, unknown, 10.0.0.5", client: "10.0.0.5" },
+    { name: "is the proxy's own if all is garbage", reported: "203.0.113.9 \u0000<script>", client: "10.0.0.1" },
+    { name: "may stand among empty entries", reported: ", 203.0.113.9, ,", client: "203.0.113.9" },
   ];
-  for (const { name, told, client } of rows) {
-    test(name, () => assert.equal(proxies.clientOf("10.0.0.1", told), client));
+  for (const { name, reported, client } of rows) {
+    test(name, () => assert.equal(proxies.clientOf("10.0.0.1", reported), client));
   }
 
-  test("is where the connection comes from if that is no trusted proxy", () => {
+  test("is the connection's address if that is not a trusted proxy", () => {
     assert.equal(proxies.clientOf("203.0.113.1", "1.1.1.1"), "203.0.113.1");
     assert.equal(proxies.clientOf("", "1.1.1.1"), "");
   });

@@ -9,7 +9,7 @@ import { fromMicros } from "./timestamp.ts";
 
 const position = fc.oneof(fc.maxSafeNat(), fc.nat(300));
 
-test("Answers to appends are written as protobuf-es writes them", () => {
+test("append responses are serialized exactly as by protobuf-es", () => {
   fc.assert(
     fc.property(
       fc.record({

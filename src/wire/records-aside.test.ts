@@ -8,7 +8,7 @@ import { RecordsSchema } from "./gen/tailrace/v1/record_pb.ts";
 import { appendMethod, recordsAside } from "./records-aside.ts";
 import { splitRecords } from "./split-records.ts";
 
-/** A serialized AppendRequest as the parts that it is put together from, in any order. */
+/** The serialized fields of an AppendRequest, to be concatenated in any order. */
 const records = fc
   .array(fc.record({ value: fc.uint8Array({ maxLength: 200 }) }), { minLength: 1, maxLength: 3 })
   .map((some) => ({ isRecords: true, bytes: toBinary(RecordsSchema, create(RecordsSchema, { records: some })) }));
@@ -24,7 +24,7 @@ const parts = fc.array(fc.oneof(records, rest), { maxLength: 6 });
 const join = (some: { bytes: Uint8Array }[]) => Buffer.concat(some.map(({ bytes }) => bytes));
 
 describe("the records of a request", () => {
-  test("are its own bytes, wherever they stand, and the rest is the rest", () => {
+  test("are its original bytes in any field order, and the other fields are decoded", () => {
     fc.assert(
       fc.property(parts, (all) => {
         const split = splitRecords(new Uint8Array(join(all)));
@@ -43,7 +43,7 @@ describe("the records of a request", () => {
     );
   });
 
-  test("are views where they touch", () => {
+  test("are a view if they are contiguous", () => {
     const bytes = Uint8Array.of(0x12, 1, 0x73, 0x0a, 0, 0x0a, 2, 0x1a, 0);
     assert.equal(splitRecords(bytes).records.buffer, bytes.buffer);
     assert.equal(splitRecords(bytes).rest.buffer, bytes.buffer);
@@ -51,21 +51,21 @@ describe("the records of a request", () => {
   });
 
   const malformed = [
-    { name: "a tag that is cut off", bytes: [0x80] },
-    { name: "a length that is cut off", bytes: [0x0a, 0x80] },
-    { name: "a record that is cut off", bytes: [0x0a, 2, 0] },
-    { name: "a field that is cut off", bytes: [0x12, 2, 0] },
-    { name: "a number that is cut off", bytes: [0x40, 0x80] },
-    { name: "8 bytes that are cut off", bytes: [0x41, 0] },
-    { name: "4 bytes that are cut off", bytes: [0x45, 0] },
+    { name: "a truncated tag", bytes: [0x80] },
+    { name: "a truncated length", bytes: [0x0a, 0x80] },
+    { name: "a truncated record", bytes: [0x0a, 2, 0] },
+    { name: "a truncated field", bytes: [0x12, 2, 0] },
+    { name: "a truncated number", bytes: [0x40, 0x80] },
+    { name: "a truncated fixed64", bytes: [0x41, 0] },
+    { name: "a truncated fixed32", bytes: [0x45, 0] },
     { name: "a group", bytes: [0x0b, 0x0c] },
   ];
   for (const { name, bytes } of malformed)
-    test(`${name} is refused`, () => {
+    test(`${name} is rejected`, () => {
       assert.throws(() => splitRecords(Uint8Array.from(bytes)), TailraceError);
     });
 
-  test("of another type are refused, or left for protobuf-es to refuse", () => {
+  test("of another wire type are rejected, here or by protobuf-es", () => {
     const bytes = Uint8Array.of(0x08, 1);
     assert.throws(() => recordsAside(fromBinary(appendMethod.input, bytes)), TailraceError);
     const split = splitRecords(bytes);

@@ -1,12 +1,12 @@
 /**
- * Bytes that no correct program sends, for property tests of what reads them.
+ * Malformed input for property tests of parsers.
  * @module
  */
 import fc from "./properties.ts";
 
 const anyFault = fc.record({
   kind: fc.constantFrom("change", "flip", "remove", "repeat", "insert"),
-  /** Where it is, as a part of the whole length. */
+  /** Its position, as a fraction of the total length. */
   at: fc.double({ min: 0, max: 1, noNaN: true, maxExcluded: true }),
   bytes: fc.uint8Array({ minLength: 1, maxLength: 12 }),
 });
@@ -32,7 +32,7 @@ export function withFaults(correct: fc.Arbitrary<Uint8Array>): fc.Arbitrary<Uint
   });
 }
 
-/** Bytes of the arrays that `run` creates, whether it keeps them or not. */
+/** Total size of the arrays that `run` allocates, including those it discards. */
 export function allocatedBy(run: () => void): number {
   let allocated = 0;
   const original = globalThis.Uint8Array;

@@ -1,5 +1,5 @@
 /**
- * Certificates for tests, in files of a folder, and requests that trust them.
+ * Test certificates in files, and requests that trust them.
  * @module
  */
 import assert from "node:assert/strict";
@@ -59,7 +59,7 @@ export class TestAuthority {
     fs.writeFileSync(this.ca, pem);
   }
 
-  /** Makes an authority whose files are in `folder`, which is created. */
+  /** Creates an authority, and `folder` for its files. */
   static async create(folder: string): Promise<TestAuthority> {
     fs.mkdirSync(folder, { recursive: true });
     const { certificate, key } = await createAuthority(terms(365 * dayMs));
@@ -70,7 +70,7 @@ export class TestAuthority {
     );
   }
 
-  /** Makes an authority that another one has issued: `root` is the certificate of that one, in PEM. */
+  /** Creates an intermediate authority. `root` is its issuer's certificate, in PEM. */
   static async createIntermediate(folder: string): Promise<{ authority: TestAuthority; root: string }> {
     fs.mkdirSync(folder, { recursive: true });
     const keys = await crypto.subtle.generateKey(ecdsa, true, ["sign", "verify"]);
@@ -108,7 +108,7 @@ export class TestAuthority {
     return this.write(`client-${name}`, await this.make({ kind: "client", name, roles: [] }));
   }
 
-  /** Makes a client's certificate with names that tailrace itself doesn't write, such as no common name. */
+  /** Creates a client certificate with names that tailrace itself never writes, such as no common name. */
   async clientWith(subject: string, names: JsonGeneralNames): Promise<PemPair> {
     const keys = await crypto.subtle.generateKey(ecdsa, true, ["sign", "verify"]);
     const extensions = [new SubjectAlternativeNameExtension(names)];
@@ -124,7 +124,7 @@ export class TestAuthority {
   }
 }
 
-/** A pair that belongs together, but whose key is so small that Node and Deno reject it. */
+/** A matching pair whose key is so short that Node and Deno reject it. */
 export async function makeWeakPair(): Promise<PemPair> {
   const signingAlgorithm = { name: "RSASSA-PKCS1-v1_5", hash: "SHA-256" };
   const publicExponent = Uint8Array.of(1, 0, 1);
@@ -137,7 +137,7 @@ export async function makeWeakPair(): Promise<PemPair> {
 
 const ecdsa = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
 
-/** A certificate that no authority has issued, and that has no extensions. */
+/** A self-signed certificate without extensions. */
 export async function makeSelfSigned(): Promise<PemPair> {
   const keys = await crypto.subtle.generateKey(ecdsa, true, ["sign", "verify"]);
   const options = { name: "CN=localhost", keys, signingAlgorithm: ecdsa };
@@ -146,7 +146,7 @@ export async function makeSelfSigned(): Promise<PemPair> {
   return { certificate: toPem("CERTIFICATE", certificate.rawData), key: toPem("PRIVATE KEY", key) };
 }
 
-/** The certificate of an authority that another one has issued, in PEM. */
+/** The certificate of an intermediate authority, in PEM. */
 export async function makeIntermediate(): Promise<string> {
   const keys = await crypto.subtle.generateKey(ecdsa, true, ["sign", "verify"]);
   const certificate = await X509CertificateGenerator.create({
@@ -160,7 +160,7 @@ export async function makeIntermediate(): Promise<string> {
   return toPem("CERTIFICATE", certificate.rawData);
 }
 
-/** Makes a GET request on a connection of its own. @throws {Error} There is no answer. */
+/** Makes a GET request on a new connection. @throws {Error} if there is no response. */
 export function getSecurely(url: string, tls: https.AgentOptions): Promise<{ status: number; body: string }> {
   return new Promise((resolve, reject) => {
     const request = https.get(url, { ...tls, agent: false, timeout: 5_000 }, (answer) => {

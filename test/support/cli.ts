@@ -8,16 +8,16 @@ export interface CliResult {
   readonly stderr: string;
 }
 
-/** A command that runs. */
+/** A running command. */
 export interface CliRun {
   readonly ended: Promise<CliResult>;
   /** Bytes that it has written to standard output so far. */
   stdoutBytes(): number;
-  /** What it has written to standard output so far. */
+  /** Its standard output so far. */
   stdout(): string;
-  /** What it has written to standard error so far. */
+  /** Its standard error so far. */
   stderr(): string;
-  /** Gives it more input; resolves when it wants more. */
+  /** Writes to its standard input. Resolves when it accepts more. */
   write(bytes: Uint8Array): Promise<void>;
   closeInput(): void;
   kill(signal: NodeJS.Signals): void;
@@ -37,7 +37,7 @@ export function startCli(server: string, args: readonly string[], program: reado
     bytes += chunk.length;
   });
   child.stderr.on("data", (chunk: Buffer) => stderr.push(chunk));
-  // A command that ends early closes its input; how it ended is what counts.
+  // A command that exits early closes its input. Only its result matters.
   child.stdin.on("error", () => {});
   const ended = new Promise<CliResult>((resolve, reject) => {
     child.once("error", reject);

@@ -1,6 +1,6 @@
 /**
- * The commands in a page of documentation. A line that begins with "$ " is a command, what follows is its output. "…" stands for
- * anything within a line, and alone for any lines.
+ * Runs the commands in a page of documentation. A line that starts with "$ " is a command, and the following lines are
+ * its output. "…" matches any text within a line, or any lines if it stands alone.
  * @module
  */
 import assert from "node:assert/strict";
@@ -45,7 +45,7 @@ export function stepsIn(page: string, chapter: string): Step[] {
   return steps;
 }
 
-/** Runs a command as a person would, and gives the lines that it printed, errors too. */
+/** Runs a command as a user would, and returns the lines that it printed, including errors. */
 export function run(command: string, env: NodeJS.ProcessEnv, cwd: string): Promise<string[]> {
   return new Promise((resolve, reject) => {
     const shell = spawn("bash", ["-c", `exec 2>&1; ${command}`], { cwd, env });

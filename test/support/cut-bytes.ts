@@ -1,4 +1,4 @@
-/** `bytes` in copied pieces of these lengths, and one with the rest: what a socket may make of them. */
+/** Splits `bytes` into copies of these lengths and one with the rest, as a socket might deliver them. */
 export function cutBytes(bytes: Uint8Array, lengths: readonly number[]): Uint8Array[] {
   const pieces: Uint8Array[] = [];
   let at = 0;

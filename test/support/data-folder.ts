@@ -11,17 +11,17 @@ import { openDataFolder } from "../../src/log/data-folder.ts";
 import type { LogOptions } from "../../src/log/settings.ts";
 import type { DataFolder } from "../../src/log/types.ts";
 
-/** The journal that tests have: small files are made faster. */
+/** A small journal, whose files are faster to create. */
 export const smallLog: LogOptions = { journalFileBytes: 4 << 20, journalFiles: 4, arenaBytes: 4 << 20 };
 
-/** A new folder of the machine, which goes when the tests of the file are done. */
+/** A new folder that is removed when the tests of the file are done. */
 export function temporaryFolder(): string {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-test-"));
   after(() => fs.rmSync(folder, { recursive: true, force: true }));
   return folder;
 }
 
-/** Opens a data folder, on the real disk and by the real time unless others are given. */
+/** Opens a data folder, by default with the real disk and clock. */
 export function openFolder(
   data: string,
   disk: Disk = nodeDisk(),

@@ -6,18 +6,18 @@ import { cliCommand, ServerProcess } from "./node-process.ts";
 
 /** A running cluster. */
 export interface DevCluster extends ServerProcess {
-  /** Where its nodes serve, n1 first. */
+  /** The URLs of its nodes, n1 first. */
   readonly urls: readonly string[];
 }
 
 export interface DevClusterOptions {
   readonly nodes: number;
   readonly data?: string;
-  /** Of the first node; left out: free ones. */
+  /** The first node's port. If absent, free ports are used. */
   readonly port?: number;
 }
 
-/** Starts a cluster; resolves when all its nodes are ready, and rejects with what it said when it ends before that. */
+/** Starts a cluster. Resolves when all its nodes are ready, and rejects with its output if it exits first. */
 export async function startDev({ nodes, data, port = 0 }: DevClusterOptions): Promise<DevCluster> {
   const folder = data === undefined ? [] : ["--data", data];
   const dev = new ServerProcess([...cliCommand, "dev", "--nodes", `${nodes}`, "--port", `${port}`, ...folder], {

@@ -1,5 +1,5 @@
 /**
- * A reader of Server-Sent Events that doesn't reconnect, and what tests of REST have in common.
+ * A reader of Server-Sent Events that doesn't reconnect, and helpers for REST tests.
  * @module
  */
 import assert from "node:assert/strict";
@@ -16,7 +16,7 @@ export interface ServerEvent {
 export class EventReader {
   readonly events: ServerEvent[] = [];
   readonly response: Response;
-  /** Resolves when the answer is complete, or cut off. */
+  /** Resolves when the response is complete or aborted. */
   readonly ended: Promise<void>;
   /** The longest time without a byte. */
   longestSilenceMs = 0;
@@ -91,7 +91,7 @@ export class EventReader {
   }
 }
 
-/** A REST call that must succeed. Returns its JSON. @param path What follows `/v1/streams/`. */
+/** A REST call that must succeed. Returns its JSON. @param path The part after `/v1/streams/`. */
 export async function restCall(url: string, method: string, path: string, body?: string | Uint8Array<ArrayBuffer>) {
   const response = await fetch(`${url}/v1/streams/${path}`, { method, body: body ?? null });
   const text = await response.text();

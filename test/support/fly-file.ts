@@ -1,6 +1,6 @@
 /**
- * A reader for fly.toml: tables, arrays of tables, and values of one line. It rejects all other TOML, so that nothing is read
- * wrongly.
+ * A parser for fly.toml: tables, arrays of tables, and single-line values. It rejects all other TOML rather than
+ * misread it.
  * @module
  */
 import assert from "node:assert/strict";
@@ -26,7 +26,7 @@ export class FlyFile {
 
   text(path: string): string {
     const value = this.value(path);
-    assert.ok(typeof value === "string", `${path} is no text`);
+    assert.ok(typeof value === "string", `${path} is not a string`);
     return value;
   }
 
@@ -36,7 +36,7 @@ export class FlyFile {
     return value;
   }
 
-  /** A text such as `30s`, in seconds. */
+  /** A duration such as `30s`, in seconds. */
   seconds(path: string): number {
     const ms = parseDurationMs(this.text(path));
     assert.ok(ms !== undefined, `${path} is no time`);
@@ -53,7 +53,7 @@ export class FlyFile {
     });
   }
 
-  /** A table of texts. */
+  /** A table of strings. */
   texts(path: string): Record<string, string> {
     const table = this.value(path);
     assert.ok(table instanceof Map, `${path} is no table`);
@@ -61,7 +61,7 @@ export class FlyFile {
   }
 }
 
-/** The one of the repository. */
+/** The repository's fly.toml. */
 export function flyFile(): FlyFile {
   const text = fs.readFileSync(new URL("../../fly.toml", import.meta.url), "utf8");
   const root: Table = new Map();
@@ -101,7 +101,7 @@ function newTable(root: Table, path: readonly string[], inArray: boolean): Table
   return table;
 }
 
-/** Strings, whole numbers, booleans and arrays of one line are written in TOML as in JSON. */
+/** Strings, integers, booleans and single-line arrays have the same syntax in TOML and JSON. */
 function parseValue(text: string): Value {
   return JSON.parse(text);
 }

@@ -1,5 +1,5 @@
 /**
- * A reader by a stock gRPC client, with the .proto files as any user of another language has them.
+ * Reads with a stock gRPC client and the .proto files, as a user of another language would.
  * @module
  */
 import assert from "node:assert/strict";
@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import * as grpc from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
 
-/** A record as the stock client gives it. */
+/** A record as the stock client returns it. */
 export interface GrpcRecord {
   readonly value: Uint8Array;
   readonly headers: readonly { readonly name: string; readonly value: Uint8Array }[];
@@ -19,7 +19,7 @@ interface GrpcReadResponse {
   readonly highWatermark: string;
 }
 
-/** All records of a stream, by LogService.Read again and again. */
+/** Reads all records of a stream with repeated calls of LogService.Read. */
 export async function readByGrpc(url: string, stream: string): Promise<GrpcRecord[]> {
   const definition = loadSync("tailrace/v1/log.proto", {
     includeDirs: [fileURLToPath(new URL("../../proto", import.meta.url))],

@@ -1,5 +1,5 @@
 /**
- * A client of one `ServerConnection`, without a socket: writes frames of any kind, and shows what comes back as text.
+ * A client for one `ServerConnection`, without a socket. It writes arbitrary frames, and shows the replies as text.
  * @module
  */
 import type { Http2Options } from "../../src/http/http2/options.ts";
@@ -9,7 +9,7 @@ import { FrameLog, nameOf, preface, settings, textOf } from "./http2-frames.ts";
 /** A connection whose events are kept as text. */
 export class Http2Client implements ServerEvents {
   readonly connection: ServerConnection;
-  /** What the connection said since the last look. */
+  /** The connection's events since they were last taken. */
   #events: string[] = [];
   readonly #log: FrameLog;
   /** Called with each event of a call, to answer within it. */
@@ -43,7 +43,7 @@ export class Http2Client implements ServerEvents {
     return events;
   }
 
-  /** All that the connection has to write, as frames. */
+  /** The connection's pending output, as frames. */
   frames(): string[] {
     return this.#log.read();
   }

@@ -1,5 +1,5 @@
 /**
- * Frames of HTTP/2: writes those of any kind, and shows those that a connection writes as text.
+ * Builds arbitrary HTTP/2 frames, and shows a connection's frames as text.
  * @module
  */
 
@@ -27,7 +27,7 @@ export function frame(type: number, flags: number, streamId: number, payload: Ui
   return bytes;
 }
 
-/** A request's headers, or trailers, that need no more frames. */
+/** A request's headers or trailers, in a single frame. */
 export function headers(streamId: number, fields: HeaderFields = post, flags: number = 0): Uint8Array {
   return frame(FrameType.headers, Flag.endHeaders | flags, streamId, responseTrailers(fields));
 }
@@ -62,7 +62,7 @@ export function join(...parts: readonly Uint8Array[]): Uint8Array {
   return bytes;
 }
 
-/** Reads what a connection has to write. */
+/** Decodes a connection's pending output. */
 export class FrameLog {
   readonly #connection: { take(): Uint8Array[] };
   readonly #frames = new FrameReader(0xff_ffff);
@@ -72,7 +72,7 @@ export class FrameLog {
     this.#connection = connection;
   }
 
-  /** All that there is, a line for each frame. */
+  /** All pending output, one line for each frame. */
   read(): string[] {
     const found: string[] = [];
     for (let chunks = this.#connection.take(); chunks.length > 0; chunks = this.#connection.take()) {

@@ -1,5 +1,5 @@
 /**
- * A server of one `ClientConnection`, without a socket: writes frames of any kind, and shows what comes back as text.
+ * A server for one `ClientConnection`, without a socket. It writes arbitrary frames, and shows the replies as text.
  * @module
  */
 import { ClientConnection, type ClientEvents, type ClientOptions } from "../../src/http/http2/client-connection.ts";
@@ -56,7 +56,7 @@ export class Http2Server implements ClientEvents {
     return events;
   }
 
-  /** All that the connection has to write, as frames. */
+  /** The connection's pending output, as frames. */
   frames(): string[] {
     return this.#log.read();
   }

@@ -10,7 +10,7 @@ export interface SigningKey {
   readonly id: string;
   readonly algorithm: string;
   readonly privateKey: CryptoKey;
-  /** As a key set has it: without `alg`. */
+  /** The key as it appears in a key set, without `alg`. */
   readonly jwk: JWK;
 }
 
@@ -19,7 +19,7 @@ export async function signingKey(id: string, algorithm = "ES256"): Promise<Signi
   return { id, algorithm, privateKey, jwk: { ...(await exportJWK(publicKey)), kid: id } };
 }
 
-/** @param header Fields beside `alg` and `kid`, or instead of them. */
+/** @param header Fields that add to or override `alg` and `kid`. */
 export async function signToken(key: SigningKey, claims: JWTPayload, header: object = {}): Promise<string> {
   return await new SignJWT(claims)
     .setProtectedHeader({ alg: key.algorithm, kid: key.id, ...header })

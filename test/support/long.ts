@@ -6,7 +6,7 @@
 /** Whether this is `npm run test:long`. */
 export const isLong = process.env["TAILRACE_TEST_LONG"] === "1";
 
-/** The first of many seeds that hardly any run had before. A test prints the seeds that it uses. */
+/** The first of a range of seeds that earlier runs are unlikely to have used. A test prints the seeds that it uses. */
 export function freshSeed(): number {
   return Date.now() % 2 ** 31;
 }

@@ -1,6 +1,6 @@
 import type { Clock, Timer } from "../../src/host/clock.ts";
 
-/** A clock that goes on when a test says so. */
+/** A clock that only the test advances. */
 export class ManualClock implements Clock {
   #micros: number;
   #ms = 0;
@@ -27,7 +27,7 @@ export class ManualClock implements Clock {
     return { cancel: () => void this.#timers.delete(timer) };
   }
 
-  /** Lets time pass, and what waits for it happen in its order; what that does has some turns of the event loop. */
+  /** Advances the time and fires the due timers in order. Yields to the event loop, so that their work can run. */
   async pass(ms: number): Promise<void> {
     const endMs = this.#ms + ms;
     for (;;) {
@@ -42,7 +42,7 @@ export class ManualClock implements Clock {
     this.#moveTo(Math.max(endMs, this.#ms));
   }
 
-  /** Time passes while something is done. */
+  /** Advances the time while some work runs. */
   take(ms: number): void {
     this.#moveTo(this.#ms + ms);
   }

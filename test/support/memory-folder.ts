@@ -1,7 +1,7 @@
 /**
- * A data folder in memory: stands in for `log/` in tests of what is above it. Frames are written one at a time, each a
- * turn of the event loop after what it holds was gathered, and are kept for the test to look at; a frame can be held
- * back or refused for want of room, and the folder can be opened again with what was durable.
+ * An in-memory data folder that replaces `log/` in tests of higher layers. Frames are written one at a time, each one
+ * turn of the event loop after its content was queued, and are kept for the test to inspect. A test can hold a frame
+ * back, reject it for lack of room, and reopen the folder with only its durable content.
  */
 import { createHash } from "node:crypto";
 import { BatchKind, type ProducerStamp, type StoredBatch } from "../../src/base/batch.ts";
@@ -25,12 +25,12 @@ import type {
   Vote,
 } from "../../src/log/types.ts";
 
-/** What a frame says, as a test reads it: `made 3`, `vote 3 term 1`, `batch 3.2 records`. */
+/** The content of a frame, as text: `made 3`, `vote 3 term 1`, `batch 3.2 records`. */
 export type Frame = readonly string[];
 
 interface Gathered {
   readonly log: MemoryLog;
-  /** Absent: the group's making. */
+  /** Absent for the creation of the group. */
   readonly batch?: Proposal;
   readonly resolve: (appended: AppendedBatch | undefined) => void;
   readonly reject: (error: Error) => void;
@@ -57,11 +57,11 @@ export class MemoryFolder implements DataFolder {
   readonly noRoom = undefined;
   readonly failed = new Promise<Error>(() => {});
   readonly frames: Frame[] = [];
-  /** How many frames to refuse for want of room. */
+  /** How many frames to reject for lack of room. */
   refuse = 0;
-  /** When set, a checkpoint comes after so many batches, whatever the stream's settings. */
+  /** If set, a checkpoint follows after this many batches, regardless of the stream's settings. */
   rollAfterBatches: number | undefined;
-  /** Whether only what frees room is taken. */
+  /** Whether only writes that free space are accepted. */
   isFull = false;
   /** Whether frames wait for `release`. */
   hold = false;
@@ -126,14 +126,14 @@ export class MemoryFolder implements DataFolder {
 
   async close(): Promise<void> {}
 
-  /** The folder after the process was killed: what was durable is there. */
+  /** The folder after the process was killed, with only its durable content. */
   reopen(): MemoryFolder {
     const folder = new MemoryFolder(new Map(this.#stored));
     folder.rollAfterBatches = this.rollAfterBatches;
     return folder;
   }
 
-  /** Lets held frames go. */
+  /** Writes the held frames. */
   release(): void {
     this.hold = false;
     this.#wake?.();
@@ -204,9 +204,9 @@ export class MemoryFolder implements DataFolder {
 const kindNames = Object.fromEntries(Object.entries(BatchKind).map(([name, kind]) => [kind, name]));
 const headerBytes = 128;
 
-export class MemoryLog implements GroupLog {
+class MemoryLog implements GroupLog {
   readonly group: number;
-  /** Durable batches first, then those that were stamped. */
+  /** Durable batches first, then those that only have a position. */
   readonly batches: StoredBatch[];
   vote: Vote;
   floor: Floor = { term: 0, index: 0 };
@@ -214,7 +214,7 @@ export class MemoryLog implements GroupLog {
   note: Uint8Array = new Uint8Array(0);
   readonly corruption = undefined;
   #commitIndex = 0;
-  /** Batches below it are dropped, but stay in `batches`, in which each has its index. */
+  /** Batches below it are truncated, but stay in `batches`, which is indexed by position. */
   #baseIndex: number;
   #durableCount: number;
   #stampedVote: Vote | undefined;
@@ -260,7 +260,7 @@ export class MemoryLog implements GroupLog {
     }));
   }
 
-  /** Checkpoints that are kept: in memory all that is durable is in segments at once. */
+  /** The retained checkpoints. In memory, everything durable counts as being in segments. */
   #checkpoints(): StoredBatch[] {
     return this.#kept().filter(({ kind }) => kind === BatchKind.checkpoint);
   }

@@ -15,7 +15,9 @@ export class Metrics {
     return new Metrics(new Map([...lines].map(([, name = "", value]) => [name, Number(value)])));
   }
 
-  /** Those of a node at rest: what follows an append by itself, such as marks, has been done. */
+  /**
+   * The metrics of an idle node, once the background work after an append is done, such as recording flushed positions.
+   */
   static async settled(url: string): Promise<Metrics> {
     let before = await Metrics.of(url);
     for (;;) {

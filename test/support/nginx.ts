@@ -12,15 +12,15 @@ import { until } from "./until.ts";
 
 export const hasNginx = spawnSync("nginx", ["-v"]).error === undefined;
 
-/** Its address, and what ends it. */
+/** A running nginx. */
 export interface Nginx {
   readonly url: string;
   close(): Promise<void>;
 }
 
 /**
- * Passes everything on to the server at `upstream`.
- * @param clients The HTTP version that clients speak to it.
+ * Proxies everything to the server at `upstream`.
+ * @param clients The HTTP version that clients use.
  */
 export async function startNginx(upstream: string, clients: "HTTP/1.1" | "HTTP/2" = "HTTP/1.1"): Promise<Nginx> {
   const http2 = clients === "HTTP/2" ? " http2" : "";
@@ -29,7 +29,7 @@ export async function startNginx(upstream: string, clients: "HTTP/1.1" | "HTTP/2
   );
 }
 
-/** Passes the calls of HTTP/2 clients on to the server at `upstream`, by HTTP/2. */
+/** Proxies the calls of HTTP/2 clients to the server at `upstream`, over HTTP/2. */
 export async function startGrpcNginx(upstream: string): Promise<Nginx> {
   const { host } = new URL(upstream);
   return await runNginx((port) => `server { listen 127.0.0.1:${port} http2; location / { grpc_pass ${host}; } }`);

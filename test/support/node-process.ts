@@ -7,7 +7,7 @@ import { getSecurely } from "./certificates.ts";
 import { runtimeCommand } from "./runtime.ts";
 
 const startMaxMs = 60_000;
-/** The newest output is kept, up to so many characters. */
+/** Limit for the retained output, in characters. The newest is kept. */
 const outputMax = 1_000_000;
 
 /** `npm test` builds it from the sources, because it starts three times as fast. */
@@ -17,14 +17,14 @@ const executable = "Bun" in globalThis ? process.env["TAILRACE_TEST_EXECUTABLE"]
 export const cliCommand: [string, ...string[]] =
   executable === undefined ? runtimeCommand("../../src/cli/main", import.meta.url) : [executable];
 
-/** A test that fails leaves its processes running: they end with the tests. */
+/** A failed test leaves its processes running, so they are killed when the tests end. */
 const running = new Map<ChildProcess, "SIGKILL" | "SIGTERM">();
 process.once("exit", () => {
   for (const [child, signal] of running) child.kill(signal);
 });
 
 export interface ServerProcessOptions {
-  /** All of its environment. By default that of the test, without a limit that tests would exceed. */
+  /** Its complete environment. By default the test's own, with a limit turned off that tests would exceed. */
   readonly env?: NodeJS.ProcessEnv;
   /** Ends it if it still runs when the tests end. By default SIGKILL. */
   readonly lastSignal?: "SIGKILL" | "SIGTERM";
@@ -32,7 +32,10 @@ export interface ServerProcessOptions {
 
 /** One process, from its start to its end. */
 export class ServerProcess {
-  /** Resolves with the exit code, the signal's name, or why it could not start, when the process has ended and its output is complete. */
+  /**
+   * Resolves with the exit code, the signal's name, or why it could not start, when the process has ended and its
+   * output is complete.
+   */
   readonly ended: Promise<number | string>;
   readonly #child: ChildProcess;
   #output = "";
@@ -79,12 +82,12 @@ export class ServerProcess {
   /** Sends a signal and resolves as `ended` does. */
   end(signal: "SIGKILL" | "SIGTERM" | "SIGINT"): Promise<number | string> {
     this.#child.kill(signal);
-    // A paused process takes no other signal.
+    // A paused process handles no other signal.
     if (signal !== "SIGKILL") this.#child.kill("SIGCONT");
     return this.ended;
   }
 
-  /** Stops it as a machine does that is out of memory: its connections stay. */
+  /** Freezes the process like a machine that is out of memory: its connections stay open. */
   pause(): void {
     this.#child.kill("SIGSTOP");
   }
@@ -93,7 +96,7 @@ export class ServerProcess {
     this.#child.kill("SIGCONT");
   }
 
-  /** Resolves when `look` finds something. @throws {Error} if the process ends before that, or takes too long. */
+  /** Resolves when `look` returns a value. @throws {Error} if the process exits first, or on timeout. */
   async until<Found>(what: string, look: () => Found | undefined | Promise<Found | undefined>): Promise<Found> {
     const begin = performance.now();
     while (this.#ending === undefined && performance.now() - begin < startMaxMs) {
@@ -137,9 +140,9 @@ export interface NodeProcessOptions {
   readonly data: string;
   /** More arguments of `serve`. */
   readonly args?: readonly string[];
-  /** What to run instead of the sources: command and first arguments. */
+  /** The command and first arguments to run instead of the sources. */
   readonly program?: readonly string[];
-  /** A command and its arguments that the node is run by, such as strace. */
+  /** A wrapper command with its arguments, such as strace. */
   readonly wrapper?: readonly string[];
   /** For a node with TLS: the authority of its certificate, in PEM. */
   readonly ca?: string;
@@ -151,7 +154,7 @@ export async function startNode(options: NodeProcessOptions): Promise<NodeProces
   const serve = ["serve", "--data", data, "--listen", "127.0.0.1:0", ...args];
   const node = new ServerProcess([...wrapper, ...program, ...serve]);
   try {
-    // A URL with a path is that of a receiver of traces.
+    // A URL with a path belongs to a receiver of traces.
     const address = /https?:\/\/(?:\[[0-9a-f:]+\]|[\w.-]+):[1-9]\d*(?![\d/])/;
     const url = await node.until("it listened", () => address.exec(node.output())?.[0]);
     await node.ready(url, ca);

@@ -8,12 +8,12 @@ export interface ExpectedRefusal {
   readonly facts?: ErrorFacts;
 }
 
-/** Checks that a promise is refused, in words and with what to do. */
+/** Checks that a promise rejects with the expected error, which must have a message and a hint. */
 export async function assertRefused(work: Promise<unknown>, expected: ExpectedRefusal): Promise<void> {
   await assert.rejects(work, (error) => isRefusal(error, expected));
 }
 
-/** Checks that a call is refused, in words and with what to do. */
+/** Checks that a call throws the expected error, which must have a message and a hint. */
 export function assertRefuses(work: () => unknown, expected: ExpectedRefusal): void {
   assert.throws(work, (error) => isRefusal(error, expected));
 }

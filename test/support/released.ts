@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 export const releasedCommit = "675f75e";
 export const repository = fileURLToPath(new URL("../../", import.meta.url));
 
-/** Whether this clone has them: a shallow one does not. */
+/** Whether this clone has those sources. A shallow one does not. */
 export function hasReleased(): boolean {
   return spawnSync("git", ["cat-file", "-e", `${releasedCommit}^{tree}`], { cwd: repository }).status === 0;
 }

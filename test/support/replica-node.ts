@@ -1,5 +1,5 @@
 /**
- * A node with one replica on a real folder, of which nothing comes from others but what a test feeds.
+ * A node with one replica in a real folder. It receives only the messages that a test delivers.
  * @module
  */
 
@@ -38,7 +38,7 @@ export const records = (text: string) => ({
   ...{ kind: BatchKind.records, payload: new TextEncoder().encode(text), recordCount: 1 },
 });
 
-/** The state machine of a stream that nothing changes. */
+/** A state machine that ignores all batches. */
 export const idleMachine: GroupMachine = {
   ...{ needsRecords: false, settings: anyState.settings, logStart: 0 },
   ...{ restore() {}, restoreProducers() {}, addProduced() {}, forgetProducers() {} },
@@ -51,7 +51,7 @@ export async function oneBatch(log: GroupLog): Promise<void> {
   await log.append({ ...records("x"), begins: { term: 1, votedFor: replicaOf(second) } });
 }
 
-/** Methods of a log in place of its own. */
+/** Overrides for the methods of a log. */
 type Instead = (
   log: GroupLog,
 ) => Partial<
@@ -70,7 +70,7 @@ type Instead = (
   >
 >;
 
-/** A clock whose timers fire when a test says so. */
+/** A clock whose timers the test fires. */
 export class HandClock implements Clock {
   #waiting: (() => void)[] = [];
 
@@ -92,7 +92,7 @@ export class HandClock implements Clock {
   }
 }
 
-/** A network of which nothing comes but what a test feeds. */
+/** A network that delivers only what the test injects. */
 export class SilentNet implements PeerNet {
   baseIndex = 0;
   batches: Uint8Array = new Uint8Array(0);
@@ -158,12 +158,12 @@ export class ReplicaNode {
       isNamed = true,
       voters = undefined as readonly ReplicaId[] | undefined,
       before = async (_log: GroupLog) => {},
-      /** Called while it is not open yet. */
+      /** Called before the node is open. */
       added = (_replica: ReplicaGroup) => {},
-      /** Of its data folder. */
+      /** Path of its data folder. */
       path = temporaryFolder(),
       settings = lanSettings,
-      /** Left out: a fault ends the process. */
+      /** If absent, a fault ends the process. */
       broken = undefined as RaftDriverOptions["broken"],
     } = {},
   ): Promise<ReplicaNode> {
@@ -192,7 +192,7 @@ export class ReplicaNode {
     for (const call of calls) this.driver.called(nodeOf(call.from), [call]);
   }
 
-  /** It is asked to stand for election, and wins. */
+  /** Tells the replica to campaign, and lets it win. */
   async wins(): Promise<void> {
     const { term } = this.core;
     this.hears({ kind: "stepUp", group, term, from: second, to: this.self });
@@ -202,7 +202,7 @@ export class ReplicaNode {
     await until(() => this.core.role.kind === "leader");
   }
 
-  /** It hears who won a term, and asks that one. */
+  /** Announces the leader of a term, so that the replica fetches from it. */
   async followsSecond(term: number): Promise<void> {
     this.hears({ kind: "lead", group, term, from: second, to: this.self });
     const hello = present(this.net.opened.at(-1), "a session is opened");
@@ -210,7 +210,7 @@ export class ReplicaNode {
     await this.fetch();
   }
 
-  /** The next fetch that it says. */
+  /** The replica's next fetch. */
   async fetch(): Promise<Extract<FollowerMessage, { kind: "fetch" }>> {
     const isFetch = (one: FollowerMessage) => one.kind === "fetch";
     await until(() => this.net.said.some(isFetch));
@@ -220,7 +220,7 @@ export class ReplicaNode {
     return found;
   }
 
-  /** Number of the fetch that it said last. */
+  /** Id of its latest fetch. */
   lastFetch = 0;
 
   /** Delivers messages of the session with the followed node. */
@@ -238,7 +238,7 @@ export async function makeLog(folder: DataFolder, voters: readonly ReplicaId[]):
   return log;
 }
 
-/** Batches of a leader of `term` after batch 0: its first batch, then so many checkpoints, each followed by records. */
+/** The batches of a leader of `term` after batch 0: its first batch, then checkpoints, each followed by records. */
 export async function batchesOf({
   voters,
   term,
@@ -257,14 +257,14 @@ export async function batchesOf({
   return (await log.read({ from: { index: 1 }, belowIndex: log.end.index, maxBytes: 1 << 20 })).map(coreBatch);
 }
 
-/** Makes the first of these bytes in a file another. */
+/** Corrupts the first byte of `text` in a file. */
 export function spoil(file: string, text: string): void {
   const bytes = fs.readFileSync(file);
   bytes.write("x", bytes.indexOf(text));
   fs.writeFileSync(file, bytes);
 }
 
-/** The same thing, with other methods here and there. */
+/** The same object with some methods overridden. */
 function replaced<T extends object>(target: T, instead: Partial<NoInfer<T>>): T {
   return new Proxy(target, {
     get(_, name) {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 
-/** The values of all records of a stream, by GET and JSON, page after page. */
+/** The values of all records of a stream, read page by page with GET and JSON. */
 export async function readByRest(url: string, stream: string): Promise<Uint8Array[]> {
   const values: Uint8Array[] = [];
   for await (const page of pages(url, stream, "application/json")) {
@@ -18,7 +18,7 @@ export async function textByRest(url: string, stream: string): Promise<Buffer> {
   return Buffer.concat(all);
 }
 
-/** What is looked at of a ReadResponse as JSON. */
+/** The fields of a JSON ReadResponse that are used here. */
 interface ReadAnswer {
   readonly batches: readonly { readonly records: readonly { readonly value: string }[] }[];
 }

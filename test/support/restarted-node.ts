@@ -1,7 +1,4 @@
-/**
- * A node of its own process that is stopped or killed and started again on its folder, and what tests of its streams
- * have in common.
- */
+/** A node process that tests stop or kill and restart on the same folder, and helpers for tests of its streams. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -14,9 +11,9 @@ import type { StreamSettingsSchema } from "../../src/wire/gen/tailrace/v1/stream
 import { temporaryFolder } from "./data-folder.ts";
 import { type NodeProcess, startNode } from "./node-process.ts";
 
-/** Four fill a segment of the smallest size, and each goes to it directly. */
+/** Four such records fill a segment of the smallest size, and each bypasses the journal. */
 export const largeBytes = 300_000;
-export const smallSegments = { segmentMaxBytes: 1n << 20n };
+const smallSegments = { segmentMaxBytes: 1n << 20n };
 
 /** A node that can be started again on its folder. */
 export class RestartedNode {
@@ -50,7 +47,7 @@ export class RestartedNode {
     return this.#connection.client;
   }
 
-  /** What it wrote since its last start. */
+  /** Its output since its last start. */
   output(): string {
     return this.#node?.output() ?? "";
   }
@@ -59,7 +56,7 @@ export class RestartedNode {
     return this.#node?.url ?? "";
   }
 
-  /** Creates a stream with records of 300,000 bytes each of their own number. */
+  /** Creates a stream with records of 300,000 bytes, each filled with its own number. */
   async createLarge(name: string, records: number, more: MessageInitShape<typeof StreamSettingsSchema> = {}) {
     const settings = { ...smallSegments, ...more };
     const { stream } = await this.client.streams.createStream({ name, settings });

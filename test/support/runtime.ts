@@ -1,9 +1,9 @@
 import { fileURLToPath } from "node:url";
 
 /**
- * The command that runs a program of ours on the runtime that runs this test.
- * @param program Path without its ending, from the test's file on.
- * @param from The test's `import.meta.url`: when it was compiled to `.js`, so was the program.
+ * The command that runs one of our programs on the same runtime as this test.
+ * @param program Path without its extension, relative to the test's file.
+ * @param from The test's `import.meta.url`. If the test was compiled to `.js`, so was the program.
  */
 export function runtimeCommand(program: string, from: string): [string, ...string[]] {
   const ending = from.endsWith(".ts") ? ".ts" : ".js";

@@ -1,5 +1,5 @@
 /**
- * Programs of ours on each runtime, such as the command line: Bun and Deno run the sources, Node what is compiled from them.
+ * Runs our programs, such as the command line, on each runtime. Bun and Deno run the sources, and Node runs a bundle.
  * @module
  */
 import { execFileSync } from "node:child_process";
@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
-/** Node finds packages from where the compiled files are. */
+/** Node resolves packages relative to the compiled files. */
 const compiled = path.join(root, "node_modules", ".cache", `tailrace-runtimes-${process.pid}`);
 const bun = path.join(root, "node_modules", ".bin", "bun");
 const deno = path.join(root, "node_modules", "deno", "deno");
@@ -34,7 +34,7 @@ export function programsOf(source: string): readonly RuntimeProgram[] {
 const cli = "src/cli/main.ts";
 export const runtimePrograms = programsOf(cli);
 
-/** Bundles what Node runs, which takes a tenth of the time of compiling it. `removeCompiled` deletes it. */
+/** Bundles the program for Node, which is ten times as fast as compiling it. `removeCompiled` deletes it. */
 export function compileForNode(source = cli): void {
   const outdir = path.dirname(compiledPath(source));
   execFileSync(bun, ["build", path.join(root, source), "--target=node", "--packages=external", "--outdir", outdir]);

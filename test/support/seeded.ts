@@ -1,6 +1,6 @@
 /**
- * Random numbers that can be had again: each test that draws some prints its seed. It is the same in each `npm test`, so that no
- * push fails over what it did not change; `npm run test:long` takes a new one.
+ * Reproducible random numbers. Each test that uses them prints its seed. `npm test` always uses the same seed, so that
+ * no push fails for a reason that it did not cause; `npm run test:long` uses a new one.
  * @module
  */
 import { freshSeed, isLong } from "./long.ts";
@@ -10,7 +10,7 @@ export const seedOfRun = Number(process.env["TAILRACE_TEST_SEED"] ?? (isLong ? f
 
 /** A source that is determined by its seed. */
 export interface Seeded {
-  /** A whole number from `low` to `high`, both included. */
+  /** An integer from `low` to `high`, inclusive. */
   between(low: number, high: number): number;
   /** `length` bytes, out of a pool. */
   bytes(length: number): Uint8Array;
@@ -25,7 +25,7 @@ export function chooseSeed(test: string): number {
 /** @param poolBytes Largest number of bytes that will be asked for at once. */
 export function seeded(seed: number, poolBytes: number): Seeded {
   let state = seed >>> 0;
-  /** Splits the bits of a counter: short, and good enough for tests. */
+  /** Mixes the bits of a counter: short, and good enough for tests. */
   const next = () => {
     state = (state + 0x9e3779b9) >>> 0;
     let mixed = Math.imul(state ^ (state >>> 16), 0x21f0aaad);

@@ -1,6 +1,6 @@
 /**
- * Checks stored batches by the page of their format alone (docs/format.md): sums, order, density, and the chain of
- * digests, from batch 0 on. It shares no code with the log.
+ * Verifies stored batches against docs/format.md alone: checksums, order, consecutive positions, and the digest chain
+ * from batch 0 on. It shares no code with the log.
  * @module
  */
 import assert from "node:assert/strict";
@@ -28,7 +28,7 @@ export class StoredChain {
   #appendTimeMicros = 0n;
   #digest: Uint8Array = new Uint8Array(32);
 
-  /** Where to read on. */
+  /** Where to continue reading. */
   get nextOffset(): number {
     return this.#nextOffset;
   }
@@ -37,7 +37,9 @@ export class StoredChain {
     return this.#digest;
   }
 
-  /** Checks what follows; gives the batch if it is new and has records. Batches that were checked before are passed. */
+  /**
+   * Checks the next batch, and returns it if it is new and has records. Batches that were already checked are skipped.
+   */
   add(batch: Batch): CheckedBatch | undefined {
     const { header, payload } = batch;
     assert.equal(header.length, headerBytes);

@@ -1,10 +1,10 @@
-/** How long tests wait for something that will come: a machine half as fast as usual, with other work, still keeps it. */
+/** How long tests wait for an expected condition. It is enough for a busy machine at half the usual speed. */
 export const waitMaxMs = 90_000;
 
 /**
- * Resolves when it holds.
- * @param last What was seen last, for the error.
- * @throws {Error} It did not come to hold.
+ * Resolves when the condition holds.
+ * @param last Describes the last observed state, for the error.
+ * @throws {Error} on timeout.
  */
 export async function until(holds: () => boolean | Promise<boolean>, last = () => ""): Promise<void> {
   const beginMs = performance.now();

@@ -1,4 +1,6 @@
-/** Bytes of the heap that are in use after a garbage collection. Queued work holds objects until a turn of the event loop. */
+/**
+ * Heap bytes in use after a garbage collection. It first yields to the event loop, because queued work retains objects.
+ */
 export async function usedBytes(): Promise<number> {
   for (let round = 0; round < 4; round++) {
     Bun.gc(true);

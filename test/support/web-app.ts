@@ -1,5 +1,5 @@
 /**
- * A web application's folder, with the client library as `npm install` leaves it there.
+ * A web application's folder, with the client library as `npm install` would install it.
  * @module
  */
 import { execFileSync } from "node:child_process";
@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { temporaryFolder } from "./data-folder.ts";
 
-/** As docs/browser.md has it. */
+/** The command in docs/browser.md. */
 export const bundling = "npx bun build page.ts --target=browser --minify --outfile=page.js";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
@@ -17,7 +17,7 @@ const root = fileURLToPath(new URL("../../", import.meta.url));
 export function createWebApp(): string {
   const folder = temporaryFolder();
   const installed = path.join(folder, "node_modules", "tailrace");
-  // What `npm run build` does, apart from the types.
+  // The same as `npm run build`, without the types.
   for (const layer of ["base", "wire", "host", "http", "client"]) {
     fs.cpSync(path.join(root, "src", layer), path.join(installed, "src", layer), { recursive: true });
   }

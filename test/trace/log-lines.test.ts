@@ -1,4 +1,4 @@
-/** The lines that failed requests leave in the log have their ids. */
+/** The log lines of failed requests contain the requests' ids. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startAuditedNode } from "../protocols/support/audited-node.ts";
@@ -29,7 +29,7 @@ test("an internal error is logged with the ids of its request", slow, async () =
   );
 });
 
-test("a rejected call has its ids in the line of the audit and in its debug line", slow, async () => {
+test("a rejected call has its ids in its audit line and in its debug line", slow, async () => {
   const known = await Credentials.create(folder);
   const node = await startAuditedNode(folder, known, { blocked: ["cert:blocked"], roles: new Map(), rules: [] }, ["a"]);
   try {

@@ -1,4 +1,7 @@
-/** Traces and log lines of a standalone node in this process. Closing a node flushes its spans, so most tests need not wait. */
+/**
+ * Traces and log lines of a standalone node in this process. Closing a node flushes its spans, so most tests need not
+ * wait.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -264,7 +267,7 @@ traced("each call has a debug line from the moment that the level allows it", "o
   assert.deepEqual(node.receiver.requests, []);
 });
 
-test("invalid options of tracing stop the start", async () => {
+test("invalid tracing options prevent the start", async () => {
   const endpoint = "http://127.0.0.1:1";
   const invalid: [TracingOptions, RegExp][] = [
     [{ endpoint: "collector:4318" }, /tracing.endpoint is not an HTTP URL/],

@@ -1,4 +1,4 @@
-/** How answers reach clients over HTTP/1.0, HTTP/1.1 and HTTP/2, on each runtime. */
+/** How responses reach clients over HTTP/1.0, HTTP/1.1 and HTTP/2, on each runtime. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as http2 from "node:http2";
@@ -51,7 +51,7 @@ const requests: { name: string; method?: string; path: string; headers?: Record<
   { name: "an RPC that there isn't", ...post("application/grpc-web+json", envelope(query)), path: "/a.B/C" },
 ];
 
-/** An answer of 16 MB as JSON, more than the sockets between node and client take in. */
+/** A response of 16 MB as JSON, more than the socket buffers between node and client hold. */
 const limits = ["--read-max-bytes", "16MiB", "--answers-max-bytes", "48MiB", "--answer-stall-max-ms", "1500"];
 const big = "/v1/streams/big/records?max_bytes=16777216";
 
@@ -116,10 +116,10 @@ for (const { runtime, program } of runtimePrograms)
       assert.match(gunzipSync(packed.body).toString(), /^\{"batches":/);
     });
 
-    test("a client that takes nothing is cut off, and one that is slow is not", { timeout: 30_000 }, async () => {
+    test("a client that reads nothing is disconnected, and a slow one is not", { timeout: 30_000 }, async () => {
       await appendBig(node.url);
       const beginMs = performance.now();
-      // As many as leave no room for another one.
+      // Enough to leave no room for another response.
       const stalled = Array.from({ length: 2 }, () => takeSlowly(node.url, { pauseMs: 5000 }));
       const slow = await takeSlowly(node.url, { bytesPerS: 4_000_000 });
       assert.deepEqual([slow.isWhole, slow.takenBytes > 16_000_000], [true, true]);
@@ -134,7 +134,9 @@ for (const { runtime, program } of runtimePrograms)
       session.destroy();
     });
 
-    test("a client that sends all before it reads sees why it was rejected", { timeout: 30_000 }, async () => {
+    test("a client that sends its whole request before it reads sees why it was rejected", {
+      timeout: 30_000,
+    }, async () => {
       const body = Buffer.alloc(20_000_000, "x");
       const rejected = {
         method: "POST",
@@ -156,7 +158,7 @@ for (const { runtime, program } of runtimePrograms)
       }
     });
 
-    test("nginx tells its client that an answer was cut", { ...needsNginx, timeout: 30_000 }, async () => {
+    test("nginx tells its client that a response was truncated", { ...needsNginx, timeout: 30_000 }, async () => {
       const cutting = await cutAfter(node.url, 100_000);
       const nginx = await startNginx(cutting.url);
       const headers = { accept: "text/plain" };
@@ -190,7 +192,7 @@ for (const { runtime, program } of runtimePrograms)
       assert.ok(performance.now() - beginMs < 10_000, "it waits for no call");
     });
 
-    test("slow clients get whole answers from a node that stops", { timeout: 60_000 }, async () => {
+    test("slow clients get complete responses from a node that stops", { timeout: 60_000 }, async () => {
       const stopping = await startNode({ data: path.join(folder, `${runtime}-stopping`), program, args: limits });
       await appendBig(stopping.url);
       let begun = 0;
@@ -216,7 +218,7 @@ interface Pace {
   readonly onBegin?: () => void;
 }
 
-/** Reads the large answer as slowly as it is told. */
+/** Reads the large response at the given pace. */
 function takeSlowly(
   url: string,
   { pauseMs = 0, bytesPerS = Number.POSITIVE_INFINITY, onBegin = () => {} }: Pace,
@@ -239,14 +241,14 @@ function takeSlowly(
       if (dueMs > performance.now() + 20) pause(dueMs);
     });
     socket.on("error", () => {});
-    // The headers count too, and are shorter than what a cut answer lacks.
+    // The headers count too, but are shorter than the missing part of a truncated response.
     socket.on("close", () => resolve({ isWhole: takenBytes > statedBytes, takenBytes }));
     socket.write(`GET ${big} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n`);
     if (pauseMs > 0) pause(beginMs);
   });
 }
 
-/** The same over HTTP/2: the server sends as much as the client has taken. */
+/** The same over HTTP/2, where flow control paces the server. */
 async function takeSlowlyByHttp2(
   url: string,
   { bytesPerS = Number.POSITIVE_INFINITY, onBegin = () => {} }: Pace,
@@ -270,7 +272,7 @@ async function takeSlowlyByHttp2(
   return { isWhole: takenBytes === Number(headers["content-length"]), takenBytes };
 }
 
-/** Sends one request and gives up in the way that is said; resolves when the stream is closed. */
+/** Sends one request and aborts it in the given way. Resolves when the stream is closed. */
 function abandoned(session: http2.ClientHttp2Session, method: string, rpc: string, how: string): Promise<void> {
   return new Promise((resolve) => {
     const headers = { ":method": method, ":path": `/tailrace.v1.${rpc}`, "content-type": "application/grpc" };
@@ -283,7 +285,7 @@ function abandoned(session: http2.ClientHttp2Session, method: string, rpc: strin
   });
 }
 
-/** A server that passes connections on to `url`, and breaks them after so many bytes of the answer. */
+/** A proxy to `url` that breaks each connection after a given number of response bytes. */
 async function cutAfter(url: string, answerMaxBytes: number): Promise<{ url: string; server: net.Server }> {
   const server = net.createServer((client) => {
     const upstream = net.connect(Number(new URL(url).port), "127.0.0.1");

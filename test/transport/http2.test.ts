@@ -1,4 +1,4 @@
-/** Clients of HTTP/2 that cancel, flood or dawdle do no harm to others, nor to their own other calls. */
+/** HTTP/2 clients that cancel, flood or stall harm neither other clients nor their own other calls. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as net from "node:net";
@@ -50,7 +50,7 @@ function append(value: string): Uint8Array {
 
 for (const { runtime, program } of runtimePrograms)
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
-    test("100,000 cancelled calls are noticed neither by a tail nor by an append", { timeout: 240_000 }, async () => {
+    test("100,000 cancelled calls disturb neither a tail nor an append", { timeout: 240_000 }, async () => {
       const node = await startNode({ data: path.join(folder, runtime), program });
       const client = new Http2Socket(node.url);
       client.send(headers(1, call("Append")), body(1, append("first"), Flag.endStream));
@@ -139,7 +139,9 @@ describe("a client that breaks a limit", () => {
     });
 });
 
-test("a client that takes nothing of an answer is cut off, whatever it asked for", { timeout: 60_000 }, async () => {
+test("a client that reads nothing of a response is disconnected, whatever it requested", {
+  timeout: 60_000,
+}, async () => {
   const args = ["--answer-stall-max-ms", "1000"];
   const node = await startNode({ data: path.join(folder, "stalled"), args });
   const first = new Http2Socket(node.url);

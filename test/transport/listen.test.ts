@@ -18,7 +18,7 @@ const folder = temporaryFolder();
 compileForNode();
 after(removeCompiled);
 
-/** Whether the port takes connections there. */
+/** Whether the port accepts connections at that address. */
 function isOpen(host: string, port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = net.connect(port, host, () => resolve(true));
@@ -35,7 +35,10 @@ function serverAt(host: string): Promise<net.Server> {
   });
 }
 
-/** Runs a node where the host name `both` has an address of each family: in a mount namespace with a hosts file of its own. */
+/**
+ * Runs a node where the host name `both` has an address of each family: in a mount namespace with a hosts file of its
+ * own.
+ */
 const hostsFile = path.join(folder, "hosts");
 fs.writeFileSync(hostsFile, "127.0.0.1 localhost both\n::1 both\n");
 const withHosts = ["unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hostsFile];
@@ -46,7 +49,9 @@ const canResolveBoth =
 
 for (const { runtime, program } of runtimePrograms)
   describe(`on ${runtime}`, unless(runtime !== "deno" || hasDeno, "npm did not install Deno"), () => {
-    test("the greeting names the addresses of localhost, and no RPC needs the host", { timeout: 30_000 }, async () => {
+    test("the startup message names the addresses of localhost, and no RPC needs the host", {
+      timeout: 30_000,
+    }, async () => {
       const node = await startNode({ data: path.join(folder, runtime), program, args: ["--listen", "localhost:0"] });
       const port = Number(new URL(node.url).port);
       const [, named = ""] = /Ready at http:\/\/localhost:\d+ \(([^)]+)\)/.exec(node.output()) ?? [];
@@ -78,7 +83,7 @@ for (const { runtime, program } of runtimePrograms)
 
 const needsNamespace = { ...unless(canResolveBoth, "there is no IPv6, or no mount namespace"), timeout: 60_000 };
 
-test("a host name stands for all its addresses, and the greeting names them", needsNamespace, async () => {
+test("a host name stands for all its addresses, and the startup message names them", needsNamespace, async () => {
   for (const { runtime, program } of runtimePrograms) {
     if (runtime === "deno" && !hasDeno) continue;
     const [data, port] = [path.join(folder, `${runtime}-both`), (await freePorts("127.0.0.1", 1))[0] ?? 0];

@@ -56,7 +56,7 @@ describe("behind nginx", unless(hasNginx, "nginx is not installed"), () => {
       assert.ok(error.nothingWritten);
     });
 
-  test("an append that is too large for nginx fails at once, and those beside it are stored", {
+  test("an append that is too large for nginx fails at once, and concurrent ones are stored", {
     timeout: 10_000,
   }, async () => {
     const stream = connect(nginx.url, { resolver: async function* () {} }).stream("large");

@@ -28,7 +28,7 @@ interface Case {
   readonly who: string;
   readonly headers: Record<string, string>;
   readonly allowed: boolean;
-  /** Only one of the two kinds of request is meant. */
+  /** Restricts the case to one of the two kinds of request. */
   readonly only?: "GET" | "POST";
 }
 
@@ -64,9 +64,9 @@ const cases: Case[] = [
   ...[otherPage, "null", "http://localhost.evil.example", "http://127.0.0.1.evil.example", "http://10.0.0.5:5173"].map(
     (origin) => ({ who: `a page of ${origin}`, headers: { origin, "sec-fetch-site": "cross-site" }, allowed: false }),
   ),
-  { who: "a page of elsewhere, in an old browser", headers: { origin: otherPage }, allowed: false },
+  { who: "a page of another origin, in an old browser", headers: { origin: otherPage }, allowed: false },
   {
-    who: "a picture in a page of elsewhere",
+    who: "a picture in a page of another origin",
     headers: { "sec-fetch-site": "cross-site", "sec-fetch-mode": "no-cors" },
     allowed: false,
   },
@@ -77,7 +77,7 @@ const cases: Case[] = [
     only: "GET",
   },
   {
-    who: "a form of elsewhere",
+    who: "a form of another origin",
     headers: { "sec-fetch-site": "cross-site", "sec-fetch-mode": "navigate", "sec-fetch-dest": "document" },
     allowed: false,
     only: "POST",
@@ -114,7 +114,7 @@ const cases: Case[] = [
     allowed: true,
   },
   {
-    who: "a WebSocket of elsewhere",
+    who: "a WebSocket of another origin",
     headers: {
       origin: otherPage,
       upgrade: "websocket",

@@ -4,7 +4,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 import { AppendRequestSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { appendMessage, withStreamId } from "./append-messages.ts";
 
-test("an append for another node names the stream by its id, whatever the client said", () => {
+test("a forwarded append names the stream by its resolved id, whatever the client sent", () => {
   const payload = Uint8Array.of(0x0a, 0);
   const producer = { id: new Uint8Array(16).fill(1), epoch: 2, sequence: 3 };
   const once = withStreamId(appendMessage("s", payload, { producer, expectedOffset: 5 }), 300);

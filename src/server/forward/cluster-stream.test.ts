@@ -91,8 +91,8 @@ function streamOf(
 
 const readFrom = (startOffset: number) => ({ startOffset, maxBytes: 1, controlBatches: false });
 
-describe("a read of a replica that does not lead", () => {
-  test("beyond what it has waits for what the leader confirms", { timeout }, async () => {
+describe("a read on a follower", () => {
+  test("past its end waits for the leader's read index", { timeout }, async () => {
     const group = new ScriptedGroup();
     group.follow("a");
     group.commit(3, 2);
@@ -109,7 +109,7 @@ describe("a read of a replica that does not lead", () => {
     assert.deepEqual(await read, { batches: [], nextOffset: 5 });
   });
 
-  test("is past the end when the leader says so, and unavailable when nobody can", { timeout }, async () => {
+  test("is past the end if the leader confirms it, and unavailable without a leader", { timeout }, async () => {
     const group = new ScriptedGroup();
     group.commit(3, 2);
     const { stream } = streamOf(group, { confirm: async () => 3 });
@@ -120,7 +120,7 @@ describe("a read of a replica that does not lead", () => {
     await assertRefused(stream.read(readFrom(5)), { reason: "not_ready" });
   });
 
-  test("is told in time that what was confirmed does not come", { timeout }, async () => {
+  test("times out if the confirmed batches don't arrive", { timeout }, async () => {
     const group = new ScriptedGroup();
     group.follow("a");
     group.commit(3, 2);
@@ -133,7 +133,7 @@ describe("a read of a replica that does not lead", () => {
   });
 });
 
-test("a leader confirms that it leads before it says that an offset is past the end", { timeout }, async () => {
+test("a leader confirms its leadership before it reports that an offset is past the end", { timeout }, async () => {
   const group = new ScriptedGroup();
   group.lead();
   group.commit(3, 2);
@@ -144,7 +144,9 @@ test("a leader confirms that it leads before it says that an offset is past the 
   assert.equal(group.confirmed, 1);
 });
 
-test("a confirmation finds at once that a stream is gone, from who has its log no more", { timeout }, async () => {
+test("a linearizable read detects a deleted stream at once if the leader no longer has its log", {
+  timeout,
+}, async () => {
   const group = new ScriptedGroup();
   group.follow("a");
   const { stream } = streamOf(group, {
@@ -157,7 +159,9 @@ test("a confirmation finds at once that a stream is gone, from who has its log n
   await assertRefused(stream.confirm(), { reason: "stream_replaced", facts: { streamId: 9 } });
 });
 
-test("a stream whose log has ended is not replaced by itself, while the catalogue has it", { timeout }, async () => {
+test("a stream with a closed log is not reported as replaced by itself while the catalogue still has it", {
+  timeout,
+}, async () => {
   const group = new ScriptedGroup();
   group.lead();
   const { stream } = streamOf(group, {});
@@ -170,7 +174,7 @@ for (const [what, change] of [
   ["append", (stream) => stream.append(payloadOf("0"))],
   ["fence", (stream) => stream.fence(new Uint8Array(1))],
 ] satisfies [string, (stream: Stream) => Promise<unknown>][]) {
-  test(`the fate of what may be in a log that goes with its stream is not known: ${what}`, { timeout }, async () => {
+  test(`an append in flight when its stream is deleted has an unknown outcome: ${what}`, { timeout }, async () => {
     const group = new ScriptedGroup();
     group.lead();
     const { stream, log } = streamOf(group, {});
@@ -187,10 +191,10 @@ for (const [what, change] of [
   });
 }
 
-describe("a stream that is not here", () => {
+describe("a stream without a local copy", () => {
   const answerWith = (highWatermark: number) => ({ batches: [], nextOffset: 0, logStart: 0, highWatermark, lagMs: 7 });
 
-  test("is read where it is, and what was seen once is not taken back", { timeout }, async () => {
+  test("is read from another node, and reads stay monotonic", { timeout }, async () => {
     const asked: [string, number | "all" | undefined][] = [];
     const isDown = new Set(["a"]);
     const read = async (node: string, _stream: unknown, { atLeastOffset, linearizable }: AskedRead) => {
@@ -204,7 +208,7 @@ describe("a stream that is not here", () => {
     isDown.delete("a");
     isDown.add("b");
     await stream.read(readFrom(4));
-    // The leader is asked first: before its restart, this node may have shown more than a follower has.
+    // The leader is asked first: before its restart, this node may have served more than a follower has.
     assert.deepEqual(asked, [
       ["a", "all"],
       ["b", "all"],
@@ -214,13 +218,13 @@ describe("a stream that is not here", () => {
     ]);
   });
 
-  test("is not waited for here by another node, which looks for one that has it", { timeout }, async () => {
+  test("fails a forwarded request at once, so that its sender tries another node", { timeout }, async () => {
     const forwarded = { address: "", routing: "forwarded" } as const;
     const { stream } = streamOf(new ScriptedGroup(false), {}, ["a"], forwarded);
     await assertRefused(stream.ready(), { reason: "not_ready" });
   });
 
-  test("says what another node refuses, and that it is gone", { timeout }, async () => {
+  test("passes on another node's rejection, and detects its deletion", { timeout }, async () => {
     let refusal = pastEnd("s", 9, { logStart: 0, nextOffset: 4 });
     const read = () => Promise.reject(refusal);
     const { stream } = streamOf(new ScriptedGroup(false), { read }, ["a", "b"]);
@@ -231,7 +235,7 @@ describe("a stream that is not here", () => {
     assert.equal(stream.deleted, true);
   });
 
-  test("is described by a node that knows the same stream by its name", { timeout }, async () => {
+  test("is described only by a node that has the same stream under its name", { timeout }, async () => {
     const read = async () => answerWith(9);
     const describedAs = (id: number) =>
       describeStream(streamOf(new ScriptedGroup(false), { read, describe: async () => id }, ["a"]).stream);
@@ -242,7 +246,7 @@ describe("a stream that is not here", () => {
     await assertRefused(describedAs(9), { reason: "stream_replaced", facts: { streamId: 9 } });
   });
 
-  test("gives new records to all that follow it, though they are read once", { timeout }, async () => {
+  test("serves new records to all its tails with a single read", { timeout }, async () => {
     let end = 2;
     let reads = 0;
     const read = async (_node: string, _stream: unknown, { atLeastOffset = 0 }: AskedRead) => {
@@ -268,7 +272,7 @@ describe("a stream that is not here", () => {
     end = 9;
   });
 
-  test("is followed by a read there that waits", { timeout }, async () => {
+  test("is followed with a long poll at another node", { timeout }, async () => {
     const group = new ScriptedGroup(false);
     let end = 2;
     const waits: number[] = [];
@@ -292,7 +296,7 @@ describe("a stream that is not here", () => {
   });
 });
 
-describe("a stream whose log here goes, since it was moved away", () => {
+describe("a stream whose log moves away from this node", () => {
   const answer = { batches: [], nextOffset: 9, logStart: 1, highWatermark: 9, lagMs: 7 };
 
   /** A follower that has two records, and another node that has nine. */
@@ -315,7 +319,7 @@ describe("a stream whose log here goes, since it was moved away", () => {
     { how: "is refused there", fail: true },
     { how: "finds nothing there", fail: false },
   ]) {
-    test(`a read that was under way, and ${how}, is answered by another node`, { timeout }, async () => {
+    test(`a read that was in progress, and ${how}, is served by another node`, { timeout }, async () => {
       const { group, stream, log } = followed();
       let settle = () => {};
       group.reading = new Promise((resolve, reject) => {
@@ -329,7 +333,7 @@ describe("a stream whose log here goes, since it was moved away", () => {
     });
   }
 
-  test("what it told before is not taken back", { timeout }, async () => {
+  test("reads stay monotonic", { timeout }, async () => {
     const { stream, log, asked } = followed();
     await log.leave();
     assert.deepEqual([stream.highWatermark, stream.logStart], [2, 0]);
@@ -338,7 +342,7 @@ describe("a stream whose log here goes, since it was moved away", () => {
     assert.deepEqual([stream.highWatermark, stream.logStart], [9, 1]);
   });
 
-  test("who waits for the leader's word to come here asks others instead", { timeout }, async () => {
+  test("a read that waits for the leader's read index goes to other nodes instead", { timeout }, async () => {
     const { stream, log, asked } = followed();
     const confirmed = stream.confirm();
     await new Promise((settled) => setImmediate(settled));
@@ -347,7 +351,7 @@ describe("a stream whose log here goes, since it was moved away", () => {
     assert.equal(asked[0]?.linearizable, true);
   });
 
-  test("who follows it goes on with what others have, and here again once that has as much", { timeout }, async () => {
+  test("a tail continues on other nodes, and returns here once the local copy has caught up", { timeout }, async () => {
     const { group, stream, log, asked } = followed();
     let wakes = 0;
     const stop = stream.watch(() => {
@@ -374,7 +378,7 @@ describe("a stream whose log here goes, since it was moved away", () => {
     stop();
   });
 
-  test("what is here again is told where nobody else is there, though others had more; not what never had all", {
+  test("a lagging local copy is served if no other node responds, unless it was never complete", {
     timeout,
   }, async () => {
     const { group, stream, log, peers } = followed();

@@ -19,7 +19,7 @@ import { routeContext, ScriptedGroup, type ScriptedNodes } from "./testdata/scri
 
 /**
  * Streams of a node that learns of the stream "a" only when it asks the catalogue's leader.
- * @param heard Other streams that it learns of then.
+ * @param heard Other streams that it learns of at the same time.
  */
 async function lateStreams(
   peers: ScriptedNodes,
@@ -51,7 +51,7 @@ async function lateStreams(
   });
 }
 
-test("what others told of streams goes with them, through whichever node they are deleted", {
+test("the remote view of a stream is freed with it, whichever node deletes it", {
   ...unless(process.versions["bun"] !== undefined, "collecting on demand is Bun's"),
 }, async () => {
   const all = await streamsOf(new MemoryFolder());
@@ -103,7 +103,7 @@ describe("a stream that another node created just now", () => {
     await assertRefused(streams.delete("b"), { reason: "stream_not_found" });
   });
 
-  test("is deleted once, whoever has its name when the deletion is asked for again", async () => {
+  test("is deleted once, even if another stream has its name when the deletion is retried", async () => {
     const asked: number[] = [];
     const streams = await lateStreams({
       delete: async (_node, { name, id }) => {
@@ -115,7 +115,7 @@ describe("a stream that another node created just now", () => {
     assert.deepEqual(asked, [id, id]);
   });
 
-  test("is deleted by its name, in place of an older one that was known here", async () => {
+  test("is deleted by name, even if this node knew an older stream of that name", async () => {
     const asked: number[] = [];
     let isDeletedThere = false;
     const peers: ScriptedNodes = {
@@ -138,7 +138,7 @@ describe("a stream that another node created just now", () => {
     assert.deepEqual(asked, [old, id]);
   });
 
-  test("is found for another node, which passed a call on, in the trace of that call", async () => {
+  test("is looked up within the trace of the forwarded call", async () => {
     const trace = { traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01" };
     const traces: unknown[] = [];
     const streams = await lateStreams({
@@ -151,7 +151,7 @@ describe("a stream that another node created just now", () => {
     assert.deepEqual([name, traces], ["a", [trace]]);
   });
 
-  test("is found for an append, though its settings are not what an append creates", async () => {
+  test("is found by an append, even if its settings are not the defaults", async () => {
     const streams = await lateStreams({
       create: async (name) => {
         throw streamExists(name, { ...builtInSettings, retentionAgeS: 60 }, builtInSettings);
@@ -161,7 +161,7 @@ describe("a stream that another node created just now", () => {
   });
 });
 
-test("a lookup without a leader names the stream that was asked for", async () => {
+test("a lookup without a leader names the requested stream", async () => {
   const all = await streamsOf(new MemoryFolder());
   all.get(metaName).log.attach(new ScriptedGroup().replica ?? assert.fail("it is here"));
   const streams = new ClusterStreams({ ...routeContext({}), local: all, createOnAppend: true });

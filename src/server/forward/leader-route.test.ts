@@ -47,7 +47,7 @@ const points = (to: string | undefined) =>
   fail(notLeader(label, to === undefined ? undefined : { nodeId: to, url: "" }));
 
 describe("a request for a leader", () => {
-  test("is served here where this node leads", { timeout }, async () => {
+  test("is served locally if this node leads", { timeout }, async () => {
     const { group, answers, lead } = wayOf();
     group.lead();
     assert.equal(await lead({ here: say("done here") }), "done here");
@@ -61,7 +61,7 @@ describe("a request for a leader", () => {
     assert.equal(await lead({ repeats: false }), "done");
   });
 
-  test("follows the name in a refusal", { timeout }, async () => {
+  test("follows the leader hint in a rejection", { timeout }, async () => {
     const { group, answers, lead } = wayOf();
     group.follow("a");
     answers.of("a", points("b")).of("b", say("done by b"));
@@ -69,7 +69,7 @@ describe("a request for a leader", () => {
     assert.deepEqual(answers.asked, ["a", "b"]);
   });
 
-  test("is not served here because another says so, where this node does not have the stream", {
+  test("ignores a hint that names this node if it does not have the stream", {
     timeout,
   }, async () => {
     const { answers, lead } = wayOf(["a"], false);
@@ -78,7 +78,7 @@ describe("a request for a leader", () => {
     assert.deepEqual(answers.asked, ["a", "a"]);
   });
 
-  test("keeps in mind who leads no more streams than there may be", { timeout }, async () => {
+  test("caches the leaders of at most streams_max streams", { timeout }, async () => {
     const home = routeContext({}, ["a"], { ...quickLimits, streamsMax: 2 });
     for (const id of [1, 2, 1, 3]) {
       const group = { id, replica: undefined, gone: () => streamNotFound("s") };
@@ -88,14 +88,14 @@ describe("a request for a leader", () => {
     assert.deepEqual([...home.leaders.keys()], [1, 3]);
   });
 
-  test("that is refused here goes where the refusal says", { timeout }, async () => {
+  test("that is rejected locally follows the hint", { timeout }, async () => {
     const { group, answers, lead } = wayOf();
     group.lead();
     answers.of("b", say("done by b"));
     assert.equal(await lead({ here: fail(new NotLeaderError(7, "b/00/0")), repeats: false }), "done by b");
   });
 
-  test("waits for a leader, and wants one", { timeout }, async () => {
+  test("requests a leader, and waits for it", { timeout }, async () => {
     const { group, lead } = wayOf();
     const led = lead({ here: say("done") });
     assert.equal(group.wanted, 1);
@@ -103,7 +103,7 @@ describe("a request for a leader", () => {
     assert.equal(await led, "done");
   });
 
-  test("is passed on again when who was asked never had it", { timeout }, async () => {
+  test("is retried if the first attempt had no effect", { timeout }, async () => {
     for (const error of [new UnreachableError("down"), notLeader(label, undefined)]) {
       const { group, answers, lead } = wayOf();
       group.follow("a");
@@ -112,7 +112,7 @@ describe("a request for a leader", () => {
     }
   });
 
-  test("may be done here after another was asked", { timeout }, async () => {
+  test("can be served locally after an attempt on another node", { timeout }, async () => {
     const { group, answers, lead } = wayOf();
     group.follow("a");
     answers.of("a", () => {
@@ -122,7 +122,7 @@ describe("a request for a leader", () => {
     assert.equal(await lead({ here: say("done here"), repeats: false }), "done here");
   });
 
-  test("asks nodes that hold the stream where it is not here", { timeout }, async () => {
+  test("tries the nodes that hold the stream if this one doesn't", { timeout }, async () => {
     const { answers, lead } = wayOf(["a", "b"], false);
     answers.of("b", say("done by b"));
     assert.equal(await lead({ repeats: false }), "done by b");
@@ -132,7 +132,7 @@ describe("a request for a leader", () => {
     assert.deepEqual(answers.asked, ["a", "b", "b"], "who led is asked first");
   });
 
-  test("gives up in time, having done nothing", { timeout }, async () => {
+  test("gives up in time, and reports that nothing was written", { timeout }, async () => {
     const { lead } = wayOf();
     const beginMs = performance.now();
     await assertRefused(lead(), {
@@ -143,7 +143,7 @@ describe("a request for a leader", () => {
     assert.ok(performance.now() - beginMs >= 290);
   });
 
-  test("ends with what a leader says", { timeout }, async () => {
+  test("fails with the leader's rejection", { timeout }, async () => {
     const { group, answers, lead } = wayOf();
     group.follow("a");
     const limit = new TailraceError(
@@ -156,7 +156,7 @@ describe("a request for a leader", () => {
     assert.deepEqual(answers.asked, ["a"]);
   });
 
-  test("of a stream that ends is told so once that is committed", { timeout }, async () => {
+  test("reports a closed stream only once that is committed", { timeout }, async () => {
     const { group, lead } = wayOf();
     group.lead();
     await assertRefused(lead({ here: fail(new ClosedError(7, 4)) }), {
@@ -167,10 +167,12 @@ describe("a request for a leader", () => {
   });
 });
 
-describe("an answer that is lost", () => {
+describe("a lost response", () => {
   const losses = [new LostError("cut"), outcomeUnknown(label)];
 
-  test("leaves what may not be done twice with an unknown fate, and it is not sent again", { timeout }, async () => {
+  test("leaves a request that is not idempotent with an unknown outcome, and it is not retried", {
+    timeout,
+  }, async () => {
     for (const loss of losses) {
       const { group, answers, lead } = wayOf();
       group.follow("a");
@@ -183,7 +185,7 @@ describe("an answer that is lost", () => {
     }
   });
 
-  test("lets what may be done twice be sent again", { timeout }, async () => {
+  test("leads to a retry of an idempotent request", { timeout }, async () => {
     for (const loss of losses) {
       const { group, answers, lead } = wayOf();
       group.follow("a");
@@ -193,7 +195,7 @@ describe("an answer that is lost", () => {
     }
   });
 
-  test("makes the fate unknown of all that is said later", { timeout }, async () => {
+  test("makes the outcome unknown in all later errors", { timeout }, async () => {
     const { group, answers, lead } = wayOf();
     group.follow("a");
     const fenced = new TailraceError(
@@ -205,7 +207,7 @@ describe("an answer that is lost", () => {
     await assertRefused(lead(), { reason: "fenced", message: /^Cannot: no$/, facts: { fate: "unknown" } });
   });
 
-  test("says nothing of a fate where nothing is changed", { timeout }, async () => {
+  test("leaves no unknown outcome for a read", { timeout }, async () => {
     for (const routing of ["pass_on", "forwarded"] as const) {
       const { group, answers, lead } = wayOf();
       if (routing === "forwarded") group.lead();
@@ -217,14 +219,14 @@ describe("an answer that is lost", () => {
     }
   });
 
-  test("stays unknown when nobody answers in time", { timeout }, async () => {
+  test("leaves the outcome unknown if no node responds in time", { timeout }, async () => {
     const { group, answers, lead } = wayOf();
     group.follow("a");
     answers.of("a", fail(new LostError("cut")));
     await assertRefused(lead(), { reason: "fate_unknown", facts: { fate: "unknown" } });
   });
 
-  test("is not waited for where another leads by then", { timeout }, async () => {
+  test("is not awaited once another node leads", { timeout }, async () => {
     const { group, answers } = wayOf();
     group.follow("a");
     const home = routeContext({});
@@ -242,7 +244,7 @@ describe("an answer that is lost", () => {
     assert.deepEqual(answers.asked, ["b"]);
   });
 
-  test("is not waited for by a node that stops", { timeout }, async () => {
+  test("is not awaited by a node that stops", { timeout }, async () => {
     const { group } = wayOf();
     group.follow("a");
     const home = routeContext({});
@@ -259,7 +261,7 @@ describe("an answer that is lost", () => {
     await assertRefused(later, { reason: "not_ready", facts: { fate: "nothing_written" } });
   });
 
-  test("of a log here that knows no leader any more comes to an end", { timeout }, async () => {
+  test("of the local log times out when no leader is known any more", { timeout }, async () => {
     const { group, lead } = wayOf();
     group.lead();
     const never = () => {
@@ -269,7 +271,7 @@ describe("an answer that is lost", () => {
     await assertRefused(lead({ here: never, repeats: false }), { reason: "fate_unknown", facts: { fate: "unknown" } });
   });
 
-  test("is unknown here too, and what surely was not written is sent again", { timeout }, async () => {
+  test("is handled alike locally: only an append that certainly had no effect is retried", { timeout }, async () => {
     const { group, lead } = wayOf();
     group.lead();
     const lost = fail(new OutcomeUnknownError("the node stopped"));
@@ -285,8 +287,8 @@ describe("an answer that is lost", () => {
   });
 });
 
-describe("a leader that falls silent", () => {
-  /** A node without the stream, which knows that `a` leads. Then `a` never answers, and `b` leads. */
+describe("a leader that stops responding", () => {
+  /** A node without the stream, which has cached `a` as the leader. Then `a` never responds, and `b` leads. */
   const scene = () => {
     const members = new ScriptedMembers();
     const home = routeContext({}, ["a", "b"], quickLimits, members);
@@ -302,7 +304,7 @@ describe("a leader that falls silent", () => {
   };
   const request = label;
 
-  test("isn't waited for by a node without the stream", { timeout }, async () => {
+  test("isn't awaited by a node without the stream", { timeout }, async () => {
     const { members, asked, lead } = scene();
     const led = lead();
     await until(() => asked.length === 1);
@@ -318,7 +320,7 @@ describe("a leader that falls silent", () => {
     assert.deepEqual(asked, ["b"]);
   });
 
-  test("isn't asked either because another node still names it", { timeout }, async () => {
+  test("isn't asked even if another node still names it", { timeout }, async () => {
     const { group, answers } = wayOf([], false);
     const members = new ScriptedMembers();
     members.fallSilent("a");
@@ -328,7 +330,7 @@ describe("a leader that falls silent", () => {
     assert.deepEqual(answers.asked, ["b", "b"]);
   });
 
-  test("is asked if no other node lives that has the stream", { timeout }, async () => {
+  test("is asked if no other node with the stream is alive", { timeout }, async () => {
     const { members, asked, lead } = scene();
     members.fallSilent("b");
     members.fallSilent("a");
@@ -338,8 +340,8 @@ describe("a leader that falls silent", () => {
   });
 });
 
-describe("a request that is not to be passed on", () => {
-  test("is refused at once, with a node that holds it, where its log is not here", { timeout }, async () => {
+describe("a request that must not be forwarded", () => {
+  test("is rejected at once if the log is not local, naming a node that holds it", { timeout }, async () => {
     const { lead } = wayOf(["b", "c"], false);
     const beginMs = performance.now();
     const facts = { leader: { nodeId: "b", url: "http://b:8400" } };
@@ -347,7 +349,7 @@ describe("a request that is not to be passed on", () => {
     assert.ok(performance.now() - beginMs < quickLimits.leaderMaxWaitMs / 2);
   });
 
-  test("is refused with who leads", { timeout }, async () => {
+  test("is rejected, naming the leader", { timeout }, async () => {
     const { group, answers, lead } = wayOf();
     group.follow("a");
     for (const routing of ["refuse", "forwarded"] as const) {
@@ -360,7 +362,7 @@ describe("a request that is not to be passed on", () => {
     assert.deepEqual(answers.asked, []);
   });
 
-  test("waits for a leader where a client wants it, and not where another node does", { timeout }, async () => {
+  test("waits for a leader if it comes from a client, but not if it comes from a node", { timeout }, async () => {
     const { group, lead } = wayOf();
     await assertRefused(lead({ routing: "forwarded" }), { reason: "not_leader" });
     const led = lead({ routing: "refuse", here: say("done") });
@@ -370,7 +372,7 @@ describe("a request that is not to be passed on", () => {
     await assertRefused(lead({ routing: "refuse" }), { reason: "not_ready", facts: { fate: "nothing_written" } });
   });
 
-  test("is told of an unknown fate, and never tried twice", { timeout }, async () => {
+  test("reports an unknown outcome, and is never retried", { timeout }, async () => {
     const { group, lead } = wayOf();
     group.lead();
     let tries = 0;
@@ -407,7 +409,7 @@ describe("a request at an observer", () => {
     assert.equal(route().elsewhere, "b", "pipelined appends go there too");
   });
 
-  test("leaves a leader that fell silent", { timeout }, async () => {
+  test("abandons a leader that stops responding", { timeout }, async () => {
     const members = new ScriptedMembers();
     const { answers, route, lead } = observer(members);
     answers.of("a", say("done by a")).of("b", say("done by b"));
@@ -419,7 +421,7 @@ describe("a request at an observer", () => {
     assert.deepEqual([changes, route().hasLeft("a"), await lead()], [1, true, "done by b"]);
   });
 
-  test("that must not be forwarded is rejected at once, with a node that votes", { timeout }, async () => {
+  test("that must not be forwarded is rejected at once, naming a voter", { timeout }, async () => {
     await assert.rejects(observer().lead("refuse"), { todo: /^Ask a at / });
   });
 });

@@ -18,7 +18,7 @@ const answerAt = (startOffset: number): AppendAnswer => ({
 
 type Leader = "here" | "there" | undefined;
 
-/** The present leader and its log. Each value is stored once, because the appends have a producer. */
+/** The current leader and its log. Each value is stored once, because the appends have a producer. */
 class ScriptedLeaders {
   readonly label = { what: 'Cannot append to stream "s"', stream: "s" };
   readonly log: number[] = [];
@@ -117,8 +117,8 @@ const steps = fc.array(
   { maxLength: 80 },
 );
 
-describe("a series of appends over changes of the leader", () => {
-  test("stays in order, and nothing goes in behind what is refused", { timeout }, async () => {
+describe("pipelined appends across leader changes", () => {
+  test("stay in order, and none is stored after a rejected one", { timeout }, async () => {
     await fc.assert(
       fc.asyncProperty(steps, fc.option(fc.integer({ min: 0, max: 20 })), async (script, refused) => {
         const ways = new ScriptedLeaders();
@@ -155,7 +155,7 @@ describe("a series of appends over changes of the leader", () => {
     );
   });
 
-  test("goes on its way again once a leader is found, without waiting for each", { timeout }, async () => {
+  test("are pipelined again once a leader is found", { timeout }, async () => {
     const ways = new ScriptedLeaders();
     ways.leader = undefined;
     const routed = new PipelinedAppends(ways, { isBroken: false });
@@ -167,7 +167,7 @@ describe("a series of appends over changes of the leader", () => {
     assert.equal((await Promise.all(appended)).length, 5);
   });
 
-  test("sends nothing twice that has no producer, whatever is sent again before it", { timeout }, async () => {
+  test("are never resent without a producer, even if earlier ones are", { timeout }, async () => {
     const ways = new ScriptedLeaders();
     const routed = new PipelinedAppends(ways, { isBroken: false });
     const producer = { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 };
@@ -189,11 +189,11 @@ describe("a series of appends over changes of the leader", () => {
     );
   });
 
-  test("says that the outcome is unknown if an earlier try may have been stored, whatever fails after it", {
+  test("report an unknown outcome if an earlier attempt may have been stored, whatever fails later", {
     timeout,
   }, async () => {
     const ways = new ScriptedLeaders();
-    // Every leader rejects the second one, which the first leader has not said when it is lost.
+    // Every leader rejects the second append, but the first leader is lost before it responds.
     ways.refused.add(1);
     const routed = new PipelinedAppends(ways, { isBroken: false });
     const producer = { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 };
@@ -208,7 +208,7 @@ describe("a series of appends over changes of the leader", () => {
     assert.deepEqual([reason.reason, reason.facts.fate], ["offset_taken", "unknown"]);
   });
 
-  test("ends with one whose fate is not known, where it may not be sent again", { timeout }, async () => {
+  test("end at an append with an unknown outcome that can't be retried", { timeout }, async () => {
     const ways = new ScriptedLeaders();
     const series: PipelineState = { isBroken: false };
     const routed = new PipelinedAppends(ways, series);

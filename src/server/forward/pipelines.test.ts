@@ -7,7 +7,7 @@ import { LostError, type PeerAppendStream } from "./peers.ts";
 import { forwardedPipeline } from "./pipelines.ts";
 import { quickLimits, routeContext, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
 
-test("a node without the stream gives up repeatable appends to a leader that falls silent", async () => {
+test("a node without the stream abandons idempotent appends to a leader that stops responding", async () => {
   const members = new ScriptedMembers();
   const home = routeContext({}, ["a", "b"], quickLimits, members);
   const group = new ScriptedGroup(false);

@@ -47,7 +47,7 @@ function responseWith(logStart: number): Uint8Array {
   );
 }
 
-test("a read goes to the next node when the one that answered last falls silent", async () => {
+test("a read goes to the next node when the last one stops responding", async () => {
   const members = new ScriptedMembers();
   const home = routeContext({}, ["a", "b"], quickLimits, members);
   const asked: string[] = [];
@@ -68,7 +68,7 @@ test("a read goes to the next node when the one that answered last falls silent"
   assert.deepEqual(asked, ["a", "a", "b"]);
 });
 
-describe("a read for a client that takes the response of another node", () => {
+describe("a read whose response can go to the client unchanged", () => {
   const message = create(ReadRequestSchema, {
     ...{ stream: "s", start: { at: { case: "beforeEnd", value: 4n } }, maxRecords: 2, waitMs: 9_000 },
     ...{ consistency: Consistency.LINEARIZABLE, atLeastOffset: 1n },

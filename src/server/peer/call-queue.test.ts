@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { Call } from "../../raft/types.ts";
 import { CallQueue } from "./call-queue.ts";
 
-/** A queue whose requests are answered by hand. */
+/** A queue whose requests the test completes. */
 function queue(): {
   add: (...groups: number[]) => void;
   sent: number[][];
@@ -31,7 +31,7 @@ function lead(group: number): Call {
   return { kind: "lead", group, term: 1, from: "a/00/0", to: "b/00/0" };
 }
 
-test("calls gather while two requests are on their way, and go together, in order", async () => {
+test("calls are queued while two requests are in flight, and then sent together, in order", async () => {
   const { add, sent, answer } = queue();
   for (const group of [1, 2, 3, 4, 5]) add(group);
   assert.deepEqual(sent, [[1], [2]]);
@@ -43,7 +43,7 @@ test("calls gather while two requests are on their way, and go together, in orde
   assert.deepEqual(sent, [[1], [2], [3, 4, 5], [6]]);
 });
 
-test("a request that is lost makes room for the next, and its calls are not sent again", async () => {
+test("a failed request makes room for the next, and its calls are not resent", async () => {
   const { add, sent, answer } = queue();
   for (const group of [1, 2, 3]) add(group);
   await answer(true);
@@ -54,7 +54,7 @@ test("a request that is lost makes room for the next, and its calls are not sent
   assert.deepEqual(sent, [[1], [2], [3], [4]]);
 });
 
-test("a request has at most 256 calls, and of more than 10,000 that wait the oldest go", async () => {
+test("a request has at most 256 calls, and the oldest are dropped when more than 10,000 are queued", async () => {
   const { add, sent, answer } = queue();
   add(1);
   add(2);

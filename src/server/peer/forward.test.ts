@@ -14,7 +14,7 @@ import { LeaderRoute } from "../forward/leader-route.ts";
 import { routeContext, ScriptedGroup } from "../forward/testdata/scripted-route.ts";
 import { Forward } from "./forward.ts";
 
-describe("a request that another node executes", () => {
+describe("a forwarded request", () => {
   const server = http2.createServer();
   let forward: Forward;
   /** How the other node handles the next requests. */
@@ -45,7 +45,7 @@ describe("a request that another node executes", () => {
     server.close();
   });
 
-  /** Forwards an append with a producer, which may be repeated. */
+  /** Forwards an append with a producer, which can be retried. */
   const append = () => {
     const group = new ScriptedGroup();
     group.follow("a");
@@ -57,7 +57,7 @@ describe("a request that another node executes", () => {
     });
   };
 
-  test("tells that node the client's address, trace and remaining time, in a stream of appends too", async () => {
+  test("carries the client's address, trace and remaining time, in an AppendStream too", async () => {
     const trace = { traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", tracestate: "a=1" };
     const client = { address: "192.0.2.1", identity: "somebody", trace, remainingMs: 1234.5 };
     const common = { "tailrace-forwarded": "here", "tailrace-forwarded-for": "192.0.2.1", ...trace };
@@ -76,7 +76,7 @@ describe("a request that another node executes", () => {
     assert.deepEqual({ ...headers, ...expected, "grpc-timeout": "1235m" }, { ...headers });
   });
 
-  test("has an unknown outcome after a lost answer, even if a node says later that nothing was written", async () => {
+  test("has an unknown outcome after a lost response, even if a later attempt wrote nothing", async () => {
     const detail = { desc: ErrorDetailSchema, value: { fate: Fate.NOTHING_WRITTEN } };
     const error = new ConnectError("Internal error in call 1", Code.Internal, undefined, [detail]);
     const reject = (stream: http2.ServerHttp2Stream) => {

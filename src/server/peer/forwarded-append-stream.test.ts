@@ -13,10 +13,10 @@ import { enveloped } from "../rpc/hot-unary.ts";
 import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 
-/** No valid position: these are below 2^53. */
+/** An invalid position: valid ones are below 2^53. */
 const tooLarge = 2n ** 60n;
 
-/** A series, and another node that is scripted by the test. */
+/** An append stream to another node that the test scripts. */
 class OtherNode {
   readonly series: ForwardedAppendStream;
   /** Received requests: the values of `batch`, and the end. */
@@ -67,7 +67,7 @@ class OtherNode {
 
 const append = (node: OtherNode, value: number) => node.series.append(Uint8Array.of(value), {});
 
-test("appends are sent in order as there is room, and the call ends behind the last one", async () => {
+test("appends are sent in order as the window allows, and the call ends after the last one", async () => {
   const node = new OtherNode();
   const answers = [1, 2, 3].map((value) => append(node, value));
   assert.deepEqual(node.received, []);
@@ -103,7 +103,7 @@ describe("a call that fails", () => {
       errors: ["UnreachableError", "UnreachableError"],
     },
     {
-      name: "on the way",
+      name: "in transit",
       fail: (node: OtherNode) => node.reader.onFailure(new Error("the connection ended")),
       errors: ["LostError", "LostError"],
     },
@@ -113,12 +113,12 @@ describe("a call that fails", () => {
       errors: ["LostError", "LostError"],
     },
     {
-      name: "by an answer with a position that can't be",
+      name: "by an answer with an invalid position",
       fail: (node: OtherNode) => node.answer({ streamId: tooLarge }),
       errors: ["LostError", "LostError"],
     },
     {
-      name: "by a rejection with a position that can't be",
+      name: "by a rejection with an invalid position",
       fail: (node: OtherNode) =>
         node.reject(
           withDetail(Code.NotFound, "Cannot append: there is none", {

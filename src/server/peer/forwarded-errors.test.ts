@@ -21,9 +21,9 @@ const facts: ErrorFacts = {
   leader: { nodeId: "b", url: "http://b:8400" },
 };
 
-describe("what another node refused", () => {
+describe("a rejection by another node", () => {
   for (const reason of Object.keys(reasons) as Reason[]) {
-    test(`is told as it was said there: ${reason}`, () => {
+    test(`is passed on unchanged: ${reason}`, () => {
       for (const fate of ["nothing_written", "unknown"] as const) {
         const there = map(new TailraceError(reason, words, { ...facts, fate }), { callId: "there", rpc: "r", fate });
         const here = forwardedError(there, never);
@@ -37,7 +37,7 @@ describe("what another node refused", () => {
     });
   }
 
-  test("by a fault of its own is passed on as it is", () => {
+  test("because of an internal error is passed on unchanged", () => {
     const fault = withDetail(Code.Internal, "Internal error in call x", { fate: Fate.NOTHING_WRITTEN, requestId: "x" });
     assert.equal(forwardedError(fault, never), fault);
   });
@@ -49,30 +49,30 @@ test("an older node that doesn't know the call rejects it", () => {
   assert.deepEqual([error.reason, error.todo], ["cluster_refused", "Upgrade all nodes of the cluster, then try again"]);
 });
 
-describe("a call to another node without an answer", () => {
+describe("a call to another node without a response", () => {
   const cut = new Error("it was cut");
   const cases = [
     {
-      name: "never left",
+      name: "was never sent",
       error: ConnectError.from(cut),
       left: (error: unknown) => error !== cut,
       is: UnreachableError,
     },
     { name: "broke", error: ConnectError.from(cut), left: () => true, is: LostError },
     {
-      name: "took too long here",
+      name: "timed out on this node",
       error: new ConnectError("late", Code.DeadlineExceeded),
       left: () => true,
       is: LostError,
     },
     {
-      name: "took too long there",
+      name: "timed out on the other node",
       error: map(new CallEndedError("deadline"), { callId: "there", rpc: "r", fate: "unknown" }),
       left: () => true,
       is: LostError,
     },
     {
-      name: "met a failed disk there",
+      name: "hit a disk failure on the other node",
       error: withDetail(Code.Internal, "The node's disk failed", { fate: Fate.UNKNOWN }),
       left: () => true,
       is: LostError,

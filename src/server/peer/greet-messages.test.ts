@@ -42,8 +42,8 @@ const greeting: Greeting = {
   acquaintances: [{ node: "b", peerAddress: "b.internal:1" }],
 };
 
-describe("what is said comes out as it went in:", () => {
-  test("a greeting, and its answer", () => {
+describe("a round trip preserves", () => {
+  test("a greeting and its response", () => {
     assert.deepEqual(readGreeting(sent(GreetingSchema, greetingMessage(greeting))), greeting);
     const fresh: Greeting = { ...greeting, role: "voter", clusterId: "", acquaintances: [], bootstrapExpect: 0 };
     const answer: GreetAnswer = { greeting: fresh, unreachable: "no", refused: "two", original: "b:1", isLost: true };
@@ -56,20 +56,20 @@ describe("what is said comes out as it went in:", () => {
     { kind: "refused", from: replica, clusterId, why: "it has data" },
   ];
   for (const message of messages) {
-    test(`"${message.kind}" of a cluster that may come to be`, () => {
+    test(`the bootstrap message "${message.kind}"`, () => {
       const request = sent(ProposeRequestSchema, proposeMessage(message, "a:1"));
       assert.deepEqual([readPropose(request), request.peerAddress], [message, "a:1"]);
     });
   }
 
-  test("what makes _meta", () => {
+  test("the response to a join", () => {
     const birth = { checkpoint: new Uint8Array([1, 2]), startOffset: 0, appendTimeMicros: 2 ** 51 };
     const answer: JoinAnswer = { birth, voters: [replica] };
     assert.deepEqual(readJoinAnswer(sent(JoinResponseSchema, joinAnswerMessage(answer))), answer);
   });
 });
 
-describe("what no node says is refused:", () => {
+describe("invalid messages are rejected:", () => {
   const greetings = [
     { name: "nothing", greeting: undefined, why: /^Invalid greeting: it is missing$/ },
     {
@@ -77,11 +77,11 @@ describe("what no node says is refused:", () => {
       greeting: { protocol: 2 },
       why: /it uses version 2 of the peer protocol, this node version 1$/,
     },
-    { name: "a name that no node has", greeting: { nodeId: "a/b" }, why: /^Invalid greeting\.node_id: / },
+    { name: "an invalid node id", greeting: { nodeId: "a/b" }, why: /^Invalid greeting\.node_id: / },
     { name: "a name that is too long", greeting: { nodeId: "a".repeat(64) }, why: /^Invalid greeting\.node_id: / },
     { name: "no address", greeting: { peerAddress: "nowhere" }, why: /^Invalid greeting\.peer_address: / },
     {
-      name: "a text without end",
+      name: "an overlong field",
       greeting: { region: "r".repeat(256) },
       why: /^Invalid greeting: one of its fields is too long$/,
     },
@@ -93,7 +93,7 @@ describe("what no node says is refused:", () => {
     });
   }
 
-  test("a reason without end is taken up to its limit", () => {
+  test("an overlong reason is truncated", () => {
     const why = "w".repeat(5_000);
     const answer = sent(
       GreetResponseSchema,
@@ -103,7 +103,7 @@ describe("what no node says is refused:", () => {
     assert.deepEqual([unreachable, refused, original], [why.slice(0, 1_000), why.slice(0, 1_000), ""]);
   });
 
-  test("acquaintances that are none are left out", () => {
+  test("invalid known peers are dropped", () => {
     const acquaintances = [
       { nodeId: "", peerAddress: "b:1" },
       { nodeId: "b", peerAddress: "b" },
@@ -123,16 +123,16 @@ describe("what no node says is refused:", () => {
     readonly message: MessageInitShape<typeof ProposeRequestSchema>;
   }[] = [
     { name: "nothing", message: { from: replica } },
-    { name: "by nobody", message: { from: "a", kind: { case: "propose", value: proposal } } },
+    { name: "from an invalid replica", message: { from: "a", kind: { case: "propose", value: proposal } } },
     {
-      name: "of a life that can't be kept",
+      name: "with a generation that can't be stored",
       message: {
         from: replica,
         kind: { case: "propose", value: { clusterId, replicas: [`${replica.slice(0, -1)}4294967296`] } },
       },
     },
     {
-      name: "of more than can be kept",
+      name: "with too many replicas",
       message: {
         from: replica,
         kind: {
@@ -141,17 +141,20 @@ describe("what no node says is refused:", () => {
         },
       },
     },
-    { name: "of nobody", message: { from: replica, kind: { case: "propose", value: { clusterId, replicas: [] } } } },
     {
-      name: "of one twice",
+      name: "without replicas",
+      message: { from: replica, kind: { case: "propose", value: { clusterId, replicas: [] } } },
+    },
+    {
+      name: "with a duplicate replica",
       message: { from: replica, kind: { case: "propose", value: { clusterId, replicas: [replica, replica] } } },
     },
     {
-      name: "without a name",
+      name: "without a cluster id",
       message: { from: replica, kind: { case: "propose", value: { ...proposal, clusterId: "x" } } },
     },
-    { name: "that is no cluster's acceptance", message: { from: replica, kind: { case: "accepted", value: "" } } },
-    { name: "that is no cluster's refusal", message: { from: replica, kind: { case: "refused", value: {} } } },
+    { name: "accepted without a cluster id", message: { from: replica, kind: { case: "accepted", value: "" } } },
+    { name: "rejected without a cluster id", message: { from: replica, kind: { case: "refused", value: {} } } },
   ];
   for (const { name, message } of proposals) {
     test(`a proposal ${name}`, () => {

@@ -31,7 +31,7 @@ describe("askHealth()", () => {
     });
 
   for (const health of healths) {
-    test(`returns what the node tells: ${JSON.stringify(health)}`, async () => {
+    test(`returns the health that the node reports: ${JSON.stringify(health)}`, async () => {
       assert.deepEqual(await askHealth(transportTo(health), "n1"), { takesClientCertificates: false, ...health });
     });
   }

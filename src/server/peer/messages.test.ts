@@ -101,7 +101,7 @@ const gossip: readonly Message[] = [
   { sender, kind: "syncRest", entries },
 ];
 
-describe("messages between nodes come out as they went in", () => {
+describe("messages between nodes survive a round trip", () => {
   for (const message of followerMessages) {
     test(`of a follower: ${message.kind}`, () => {
       const bytes = toBinary(FollowerMessageSchema, create(FollowerMessageSchema, followerMessage(message)));
@@ -136,15 +136,15 @@ describe("messages between nodes come out as they went in", () => {
     });
   }
 
-  test("a greeting", () => {
+  test("a handshake", () => {
     const hello = { from: "n", disk: "ab", incarnation: 2, number: 2 ** 45 };
     const bytes = toBinary(HelloSchema, helloMessage("c", hello));
     assert.deepEqual(readHello(fromBinary(HelloSchema, bytes)), hello);
   });
 });
 
-describe("what a peer says that can't be is refused", () => {
-  test("a kind that is not known", () => {
+describe("an invalid message of a peer is rejected", () => {
+  test("an unknown kind", () => {
     assert.throws(() => readFollowerMessage(create(FollowerMessageSchema, {})), /this version does not know it/);
     assert.throws(() => readCall(create(CallSchema, ends)), /this version does not know it/);
     assert.throws(
@@ -162,7 +162,7 @@ describe("what a peer says that can't be is refused", () => {
     `n/${disk}/4294967296`,
     `n/${disk}/00`,
   ]) {
-    test(`a replica of the name "${name}", which no vote can be kept for`, () => {
+    test(`the replica name "${name}", for which no vote can be stored`, () => {
       const vote = { ...ends, from: name, kind: { case: "vote", value: {} } } as const;
       assert.throws(() => readCall(create(CallSchema, vote)), { reason: "invalid_field" });
       const value = { replica: name, before: { term: 1n, digest } };
@@ -176,13 +176,13 @@ describe("what a peer says that can't be is refused", () => {
     assert.throws(() => readFollowerMessage(message), /not below 2\^53/);
   });
 
-  test("a fetch without the digest of the batch before", () => {
+  test("a fetch without the digest of the previous batch", () => {
     const value = { replica: `n/${disk}/0`, before: { term: 1n, digest: new Uint8Array(31) } };
     const message = create(FollowerMessageSchema, { kind: { case: "fetch", value } });
     assert.throws(() => readFollowerMessage(message), /no digest of 32 bytes/);
   });
 
-  test("a batch that is none: what is before it is kept, and it is named bad", () => {
+  test("a malformed batch is marked as bad, and the batches before it are kept", () => {
     const value = { batches: [batch.bytes, new Uint8Array(5)] };
     const message = create(LeaderMessageSchema, { kind: { case: "batches", value } });
     const read = readLeaderMessage(message, (bytes) => (bytes.length === 3 ? batch : undefined));

@@ -23,7 +23,7 @@ describe("an outbox", () => {
     assert.deepEqual(await take(outbox, 3), [["beat", "commit", "following"], ["batches 1"], ["batches 2"]]);
   });
 
-  test("sends large ones with others, as far as they are small", async () => {
+  test("combines large messages with others as far as they fit", async () => {
     const outbox = new Outbox<string>(100_000, () => assert.fail("it overflows"));
     outbox.add(["commit"]);
     for (const [message, bytes] of [
@@ -38,7 +38,7 @@ describe("an outbox", () => {
     assert.deepEqual(await take(outbox, 3), [["commit", "a", "b"], ["c", "d"], ["e"]]);
   });
 
-  test("wakes who waits for the next message, and ends for good", async () => {
+  test("wakes a waiting consumer, and ends permanently", async () => {
     const outbox = new Outbox<string>(100, () => {});
     const sent = take(outbox, 2);
     outbox.add(["a"]);
@@ -49,7 +49,7 @@ describe("an outbox", () => {
     assert.deepEqual(await take(outbox, 1), []);
   });
 
-  test("tells when more large bytes wait than it may hold: the other side takes nothing", async () => {
+  test("reports an overflow when too many bytes of large messages are queued", async () => {
     let overflows = 0;
     const outbox = new Outbox<string>(40_000, () => {
       overflows += 1;
@@ -62,7 +62,7 @@ describe("an outbox", () => {
     assert.equal(overflows, 1);
   });
 
-  test("keeps nothing that comes after its end, though who sends asks for no more", async () => {
+  test("drops messages after its end, even if the consumer never iterates again", async () => {
     let overflows = 0;
     const outbox = new Outbox<string>(100, () => {
       overflows += 1;

@@ -16,7 +16,7 @@ const certificateOf = (...alternativeNames: string[]): ClientCertificate => ({
 const requestWith = (certificate: ClientCertificate | undefined, sender?: string) =>
   ({ certificate, header: (name: string) => (name === forwardedHeader ? sender : undefined) }) as Exchange;
 
-describe("a request to the peer port is one of a node", () => {
+describe("a request to the peer port is accepted as a node's", () => {
   const peer = certificateOf("DNS:n1.example", "URI:tailrace://node/n1");
   const cases = [
     { name: "with its certificate", request: requestWith(peer), why: undefined },
@@ -61,7 +61,7 @@ describe("a request to the peer port is one of a node", () => {
   });
 });
 
-test("a node speaks only for the node id in its certificate", () => {
+test("a node may send only under the node id in its certificate", () => {
   const denied: Error[] = [];
   const call = { isRead: true, node: "n1", strange() {}, denied: (failure: Error) => denied.push(failure) };
   checkSender(call, "n1");

@@ -14,7 +14,7 @@ import { peerTransport } from "./peer-transport.ts";
 const messageBytes = 64 << 10;
 
 /** The server belongs to node:http2, which nodes of older versions use. */
-describe("a client of Connect over our own connection", () => {
+describe("a Connect client over a peer connection", () => {
   let connection: Http2Client;
   let call: HandlerContext | undefined;
   let sent = 0;
@@ -54,7 +54,7 @@ describe("a client of Connect over our own connection", () => {
 
   const log = () => createClient(LogService, peerTransport(connection));
 
-  test("takes a message there, and the answer or error back", async () => {
+  test("delivers the request, and returns the response or error", async () => {
     let after: string | null = null;
     const headers = { before: "x" };
     const { nextOffset } = await log().append(
@@ -70,7 +70,7 @@ describe("a client of Connect over our own connection", () => {
     await assert.rejects(log().append({}), { code: Code.InvalidArgument, rawMessage: "nothing to append" });
   });
 
-  test("answers come while the request goes on", async () => {
+  test("receives responses while the request is still open", async () => {
     let received = 0;
     async function* requests() {
       for (let i = 1; i <= 20; i++) {
@@ -86,7 +86,7 @@ describe("a client of Connect over our own connection", () => {
     assert.equal(received, 20);
   });
 
-  test("a server can't send more than the window ahead of who reads", async () => {
+  test("the server can't send more than one window ahead of the reader", async () => {
     const abort = new AbortController();
     const frames = log().tail({}, { signal: abort.signal })[Symbol.asyncIterator]();
     await frames.next();
@@ -109,7 +109,7 @@ describe("a client of Connect over our own connection", () => {
     await until(() => call?.signal.aborted === true);
   });
 
-  test("a call that is over in time is cancelled at the server, too", async () => {
+  test("a call that times out is cancelled at the server, too", async () => {
     await assert.rejects(
       async () => {
         for await (const _ of log().tail({}, { timeoutMs: 50 }));
@@ -119,7 +119,7 @@ describe("a client of Connect over our own connection", () => {
     await until(() => call?.signal.aborted === true);
   });
 
-  test("a server that is gone is told from one that never was there", async () => {
+  test("a lost server is distinguished from one that was never reached", async () => {
     const frames = log().tail({})[Symbol.asyncIterator]();
     await frames.next();
     connection.close();

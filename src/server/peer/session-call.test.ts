@@ -62,7 +62,7 @@ describe("a session between two nodes", () => {
     }
   };
 
-  test("says everything in order, more than its window too", async () => {
+  test("delivers all messages in order, even beyond one window", async () => {
     answer = serveIt;
     handler = echo;
     const said = Array.from({ length: 20_000 }, (_, i) => BigInt(i + 1));
@@ -72,7 +72,7 @@ describe("a session between two nodes", () => {
     assert.deepEqual([error.code, error.rawMessage], [Code.FailedPrecondition, "no such group"]);
   });
 
-  test("ends when the one that opened it has had enough", async () => {
+  test("ends when the caller cancels it", async () => {
     answer = serveIt;
     handler = echo;
     const { heard, error } = await session([1n, 2n, 3n, 4n], 1);
@@ -80,7 +80,7 @@ describe("a session between two nodes", () => {
     assert.equal(error instanceof ConnectError && error.code, Code.Canceled);
   });
 
-  test("tells of an answer that is none", async () => {
+  test("reports an invalid response", async () => {
     answer = (exchange) => void exchange.respond(new Response("no", { status: 503 }));
     assert.match(String((await session([1n])).error), /HTTP status 503/);
     answer = (exchange) => exchange.destroy();

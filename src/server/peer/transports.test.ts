@@ -23,7 +23,7 @@ const greeting: Greeting = {
   ...{ region: "", role: "voter", nowMicros: 0, bootstrapExpect: 0, acquaintances: [] },
 };
 
-describe("a node answers only for the node id in its certificate", () => {
+describe("a node may respond only under the node id in its certificate", () => {
   let server: http2.Http2SecureServer;
   let transports: Transports;
   let address = "";
@@ -67,13 +67,13 @@ describe("a node answers only for the node id in its certificate", () => {
   const health = () => createClient(PeerService, transports.to(address, claimed)).health({});
   const greet = () => new MemberNetwork(transports).greet(address, greeting);
 
-  test("so its own answers count", { timeout: 30_000 }, async () => {
+  test("so its own responses are accepted", { timeout: 30_000 }, async () => {
     claimed = "c";
     assert.equal((await health()).kind, "serving");
     assert.equal((await greet()).greeting.node, "c");
   });
 
-  test("so answers in the name of another node don't count", { timeout: 30_000 }, async () => {
+  test("so responses in the name of another node are rejected", { timeout: 30_000 }, async () => {
     claimed = "b";
     const why = /the certificate of node c is not valid for node b/;
     await assert.rejects(health(), why);

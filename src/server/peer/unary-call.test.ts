@@ -58,7 +58,7 @@ describe("a unary call to another node", () => {
     stream.end(body);
   };
 
-  test("takes the request there, and the answer back", async () => {
+  test("delivers the request, and returns the response", async () => {
     let path: string | undefined;
     let seen: http2.IncomingHttpHeaders = {};
     serve = (stream, headers, body) => {
@@ -76,7 +76,7 @@ describe("a unary call to another node", () => {
     assert.equal(seen["connect-timeout-ms"], "1234");
   });
 
-  test("gives the error that is answered, with its details", async () => {
+  test("throws the server's error, with its details", async () => {
     serve = (stream) => {
       const error = new ConnectError("Not here", Code.Unavailable, undefined, [
         { desc: ErrorDetailSchema, value: { reason: Reason.NOT_LEADER } },
@@ -96,7 +96,7 @@ describe("a unary call to another node", () => {
     });
   });
 
-  test("gives an error where the answer is none", async () => {
+  test("throws if the response is invalid", async () => {
     serve = (stream) => {
       stream.respond({ ":status": 404, "content-length": "12" });
       stream.end("nothing here");
@@ -104,12 +104,12 @@ describe("a unary call to another node", () => {
     await assert.rejects(call(), { code: Code.Unimplemented });
   });
 
-  test("says that nothing has left, where nobody listens", async () => {
+  test("reports that nothing was sent if the connection is refused", async () => {
     const nobody = new Http2Client("http://127.0.0.1:1", { clock: systemClock });
     await assert.rejects(call({ connection: nobody }), (error: unknown) => neverLeft(error));
   });
 
-  test("says that nothing has left if its time is over before there is a connection", async () => {
+  test("reports that nothing was sent if it times out before connecting", async () => {
     const silent = net.createServer((socket) => socket.on("error", () => {}));
     silent.listen(0, "127.0.0.1");
     await once(silent, "listening");
@@ -121,17 +121,17 @@ describe("a unary call to another node", () => {
     silent.close();
   });
 
-  test("does not know what became of it when the connection ends", async () => {
+  test("has an unknown outcome if the connection ends", async () => {
     serve = (stream) => stream.session?.destroy();
     await assert.rejects(call(), (error: unknown) => !neverLeft(error));
     serve = (stream) => stream.close(http2.constants.NGHTTP2_INTERNAL_ERROR);
     await assert.rejects(call(), (error: unknown) => !neverLeft(error));
   });
 
-  test("does not take an answer for whole that was cut off", async () => {
+  test("does not mistake a truncated response for a complete one", async () => {
     const begun = (then: (stream: http2.ServerHttp2Stream) => void) => (stream: http2.ServerHttp2Stream) => {
       stream.respond({ ":status": 200, "content-type": "application/proto", "content-length": "60" });
-      // Its beginning leaves before the end does.
+      // The start of the response is sent before the abort.
       setTimeout(() => then(stream), 20);
     };
     for (const end of [
@@ -144,8 +144,8 @@ describe("a unary call to another node", () => {
     }
   });
 
-  test("ends when its time is over, there too", async () => {
-    // Then there is a connection: the next request is sent at once.
+  test("times out, and is cancelled at the server too", async () => {
+    // Opens the connection, so that the next request is sent at once.
     serve = (stream) => answered(stream, new Uint8Array(0));
     await call();
     const closed = new Promise<void>((resolve) => {
@@ -155,7 +155,7 @@ describe("a unary call to another node", () => {
     await closed;
   });
 
-  test("ends when nobody waits for it any more, there too", async () => {
+  test("is cancelled at the server when the caller aborts", async () => {
     const given = new AbortController();
     const closed = new Promise<void>((resolve) => {
       serve = (stream) => {
@@ -168,7 +168,7 @@ describe("a unary call to another node", () => {
     await assert.rejects(call({ signal: given.signal }), { code: Code.Canceled });
   });
 
-  test("takes no answer that is too large", async () => {
+  test("rejects a response that is too large", async () => {
     serve = (stream) => answered(stream, new Uint8Array(answerMaxBytes + 1));
     await assert.rejects(call(), { code: Code.ResourceExhausted });
   });

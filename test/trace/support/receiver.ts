@@ -1,5 +1,6 @@
 /**
- * A receiver of OTLP/HTTP that keeps the spans. It decodes the protobuf by field numbers of opentelemetry/proto/trace/v1/trace.proto.
+ * A receiver of OTLP/HTTP that keeps the spans. It decodes the protobuf by field numbers of
+ * opentelemetry/proto/trace/v1/trace.proto.
  * @module
  */
 import * as http from "node:http";

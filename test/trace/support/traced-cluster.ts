@@ -27,7 +27,7 @@ export interface TracedCluster {
   close(): Promise<void>;
 }
 
-/** @param commands For each node, the program and the flags beside those of the cluster. */
+/** @param commands For each node, the program and its flags in addition to the cluster's. */
 export async function startTracedCluster(
   commands: readonly { readonly program: readonly string[]; readonly args: readonly string[] }[],
 ): Promise<TracedCluster> {
@@ -80,7 +80,7 @@ export function withRoles(roles: Readonly<Record<string, TracedNode>>): (span: R
   };
 }
 
-/** What the leader and both followers record of one batch. */
+/** The spans that the leader and both followers record for one batch. */
 export const replicatedBatch = [
   ...["log.queue at leader", "log.sync at leader", "log.write at leader", "replica.commit at leader"],
   ...["entry", "other"].flatMap((follower) => [

@@ -41,7 +41,7 @@ export async function restAppend(url: string, stream: string, headers: Record<st
 
 export type LogLine = Readonly<Record<string, unknown>>;
 
-/** The complete lines of a process's output. @throws {SyntaxError} A line is no JSON. */
+/** Parses the complete lines of a process's output. @throws {SyntaxError} if a line is not JSON. */
 export function logLines(output: string): LogLine[] {
   return output
     .split("\n")

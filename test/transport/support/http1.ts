@@ -1,5 +1,5 @@
 /**
- * HTTP/1 by hand: what a client sees of an answer, byte for byte.
+ * A raw HTTP/1 client, which shows a response byte for byte.
  * @module
  */
 import * as net from "node:net";
@@ -17,7 +17,7 @@ export interface Http1Answer {
   readonly status: number;
   /** By lower-case names. */
   readonly headers: ReadonlyMap<string, string>;
-  /** All that came behind the headers, until the server closed the connection. */
+  /** Everything after the headers, until the server closed the connection. */
   readonly body: Buffer;
 }
 

@@ -1,5 +1,5 @@
 /**
- * HTTP/2 by hand, over a socket: for what no client does that is well.
+ * A raw HTTP/2 client, for misbehaviour that no real client produces.
  * @module
  */
 import * as net from "node:net";
@@ -7,23 +7,23 @@ import { Flag, FrameReader, FrameType } from "../../../src/http/http2/frames.ts"
 import { HeaderDecoder } from "../../../src/http/http2/hpack.ts";
 import { frame, preface, settings } from "../../support/http2-frames.ts";
 
-/** What came of one call. */
+/** The result of one call. */
 export interface Http2Answer {
-  /** Of the headers, and of the trailers behind the body. */
+  /** The fields of the headers and the trailers. */
   readonly fields: Record<string, string>;
   bytes: number;
-  /** The call was cut off. */
+  /** Whether the call was reset. */
   isReset: boolean;
 }
 
 export class Http2Socket {
   readonly url: string;
   readonly socket: net.Socket;
-  /** By stream: what has come so far. */
+  /** The responses so far, by stream. */
   readonly answers = new Map<number, Http2Answer>();
-  /** Streams whose answers are complete, or cut off. */
+  /** Streams whose responses are complete or reset. */
   readonly ended = new Set<number>();
-  /** What the server said as it gave up the connection. */
+  /** The server's GOAWAY, if it sent one. */
   goAway: string | undefined;
   isClosed = false;
   answersPings = true;
@@ -51,7 +51,7 @@ export class Http2Socket {
     this.socket.write(Buffer.concat(frames));
   }
 
-  /** Resolves when the server has read all that was sent, or is gone. */
+  /** Resolves when the server has read everything that was sent, or has disconnected. */
   read(): Promise<void> {
     if (this.isClosed) return Promise.resolve();
     return new Promise((resolve) => {

@@ -87,7 +87,7 @@ function whyMisplaced({ kind }: StoredBatch, position: number): string | undefin
 }
 
 function agreesWithJournal({ digest }: StoredBatch, journaled: readonly Uint8Array[]): boolean {
-  // rule journal-outranks-segments: a rejected flush may have left its bytes, and others were acknowledged in their place
+  // rule journal-outranks-segments: a failed flush may have left a batch that an acknowledged one has replaced
   return journaled.length === 0 || journaled.some((other) => sameBytes(other, digest));
 }
 

@@ -82,7 +82,7 @@ describe("the batch reader", () => {
     { name: "offset span", bytes: { 44: 2 } },
     { name: "version", bytes: { 6: 2 } },
     { name: "kind", bytes: { 7: 200 } },
-    { name: "flag among those to know", bytes: { 11: 1 } },
+    { name: "mandatory flag", bytes: { 11: 1 } },
   ];
   for (const { name, bytes } of newer) {
     test(`reports a newer version for an unknown ${name}`, () => {

@@ -27,7 +27,7 @@ const kinds: readonly (BatchKind | undefined)[] = Object.values(BatchKind).sort(
  * @throws {DataFolderError} The header is valid, but has a version or flags of a newer tailrace.
  */
 export function readHeader(bytes: Uint8Array, group: number, hash: Hash): BatchHeader | undefined {
-  return hasValidHeader(bytes, 0, hash) ? soundHeader(bytes, group) : undefined;
+  return hasValidHeader(bytes, 0, hash) ? decodeHeader(bytes, group) : undefined;
 }
 
 /** Whether a header with the right magic and checksum begins at `start`. */
@@ -45,17 +45,17 @@ export function hasValidHeader(bytes: Uint8Array, start: number, hash: Hash): bo
  */
 export function readHeaderInFrame(bytes: Uint8Array, group: number): BatchHeader | undefined {
   if (bytes.length < at.bytes || readU16(bytes, at.magicAt) !== at.magic) return undefined;
-  const header = soundHeader(bytes, group);
+  const header = decodeHeader(bytes, group);
   return header && batchBytes(header) <= bytes.length ? header : undefined;
 }
 
-function soundHeader(bytes: Uint8Array, group: number): BatchHeader | undefined {
+function decodeHeader(bytes: Uint8Array, group: number): BatchHeader | undefined {
   if (readU64(bytes, at.groupAt) !== group) return undefined;
   const payloadBytes = readU32(bytes, at.payloadBytesAt);
   const recordCount = readU32(bytes, at.recordsAt);
   const kind = kinds[bytes[at.kindAt] ?? 0];
   if (kind === undefined || !isOfThisVersion(bytes, recordCount))
-    throw newerVersion(whatIsNewer(viewOf(bytes), recordCount));
+    throw newerVersion(describeUnknown(viewOf(bytes), recordCount));
   const header: BatchHeader = {
     kind,
     codec: bytes[at.codecAt] ?? 0,
@@ -69,14 +69,14 @@ function soundHeader(bytes: Uint8Array, group: number): BatchHeader | undefined 
     digest: bytes.subarray(at.digestAt, at.bytes),
     producer: hasProducer(bytes) ? producerIn(bytes) : undefined,
   };
-  const sound =
+  const isValid =
     at.bytes + payloadBytes <= batchMaxBytes &&
     Number.isSafeInteger(header.index) &&
     Number.isSafeInteger(header.baseOffset + recordCount) &&
     Number.isSafeInteger(header.term) &&
     Number.isSafeInteger(header.appendTimeMicros) &&
     Number.isSafeInteger(header.producer?.sequence ?? 0);
-  return sound ? header : undefined;
+  return isValid ? header : undefined;
 }
 
 function hasProducer(bytes: Uint8Array): boolean {
@@ -103,9 +103,9 @@ function isOfThisVersion(bytes: Uint8Array, recordCount: number): boolean {
   );
 }
 
-function whatIsNewer(view: DataView, recordCount: number): string {
+function describeUnknown(view: DataView, recordCount: number): string {
   const flags = view.getUint16(at.flagsAt, true);
-  const odd: [name: string, value: number, isKnown: boolean][] = [
+  const fields: [name: string, value: number, isKnown: boolean][] = [
     ["version", view.getUint8(at.versionAt), view.getUint8(at.versionAt) === formatVersion],
     ["kind", view.getUint8(at.kindAt), kinds[view.getUint8(at.kindAt)] !== undefined],
     ["codec", view.getUint8(at.codecAt), view.getUint8(at.codecAt) === 0],
@@ -114,8 +114,8 @@ function whatIsNewer(view: DataView, recordCount: number): string {
     ["offset span", view.getUint32(at.offsetSpanAt, true), view.getUint32(at.offsetSpanAt, true) === recordCount],
   ];
   const [name, value] = present(
-    odd.find(([, , isKnown]) => !isKnown),
-    "a header is known and is not",
+    fields.find(([, , isKnown]) => !isKnown),
+    "the header has no unknown value",
   );
   return `A batch with ${name} ${value}`;
 }
@@ -138,16 +138,16 @@ export function withPayload(bytes: Uint8Array, header: BatchHeader, hash: Hash):
 export function whyNoHeader(bytes: Uint8Array, group: number, hash: Hash): string {
   if (bytes.length < at.bytes) return `the file ends after ${bytes.length} bytes of a header`;
   if (viewOf(bytes).getUint16(at.magicAt, true) !== at.magic) return "no batch begins here";
-  const found = placeIn(bytes, hash);
+  const found = identityIn(bytes, hash);
   if (!found) return "the header of the batch does not match its checksum";
   return found.group === group
-    ? "the header of the batch has impossible values"
+    ? "the header of the batch has invalid values"
     : `this is a batch of stream ${found.group}`;
 }
 
 /**
- * Describes why a file is not the segment that its name says. Returns `undefined` if the name is right, or the first
- * header invalid.
+ * Describes a file that holds another segment than its name says. Returns `undefined` if the name is right, or if the
+ * first header is invalid.
  * @param bytes The beginning of the file.
  */
 export function whyMisnamed(
@@ -155,7 +155,7 @@ export function whyMisnamed(
   segment: { group: number; firstIndex: number },
   hash: Hash,
 ): string | undefined {
-  const found = placeIn(bytes, hash);
+  const found = identityIn(bytes, hash);
   if (!found) return undefined;
   const { group, index, isCheckpoint } = found;
   if (group === segment.group && index === segment.firstIndex) return undefined;
@@ -172,12 +172,15 @@ export function whyMisnamed(
  * @param bytes The beginning of the file.
  */
 export function segmentIn(bytes: Uint8Array, hash: Hash): { group: number; firstIndex: number } | undefined {
-  const found = placeIn(bytes, hash);
+  const found = identityIn(bytes, hash);
   return found?.isCheckpoint ? { group: found.group, firstIndex: found.index } : undefined;
 }
 
 /** Group and index in a header; `undefined` if its checksum is wrong. */
-function placeIn(bytes: Uint8Array, hash: Hash): { group: number; index: number; isCheckpoint: boolean } | undefined {
+function identityIn(
+  bytes: Uint8Array,
+  hash: Hash,
+): { group: number; index: number; isCheckpoint: boolean } | undefined {
   if (bytes.length < at.bytes) return undefined;
   const view = viewOf(bytes);
   if (view.getUint16(at.magicAt, true) !== at.magic) return undefined;

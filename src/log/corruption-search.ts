@@ -36,7 +36,7 @@ export async function proofOfCorruption(
   files: readonly SegmentFile[],
 ): Promise<string | undefined> {
   const far = await findBatch(segment, broken, broken.position + tornMaxBytes);
-  if (far !== undefined) return `a whole batch stands at byte ${far}`;
+  if (far !== undefined) return `a valid batch follows at byte ${far}`;
   const { index } = broken.end;
   const later = files.filter(({ firstIndex }) => firstIndex > segment.firstIndex);
   // rule sealed-segments-are-whole: a segment is synced before the next one begins

@@ -69,7 +69,7 @@ export function readId(file: Uint8Array, path: string, hash: Hash): FolderId {
   const view = viewOf(file);
   if (!isValidId(file, hash)) {
     throw new DataFolderError(
-      `${path} is damaged. It identifies this data folder, and the journal can't be read without it`,
+      `${path} is corrupt. It identifies this data folder, and the journal can't be read without it`,
       "Restore this file from a backup of the same folder",
     );
   }

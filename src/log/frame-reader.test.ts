@@ -41,7 +41,7 @@ async function numbersIn(file: DiskFile, windowBytes = 4096): Promise<number[]> 
 }
 
 async function beyond(file: DiskFile, from: number, number: number): Promise<number | undefined> {
-  return (await new FrameReader(file, owner, systemHash, 4096).wholeFrameBeyond(from, number))?.position;
+  return (await new FrameReader(file, owner, systemHash, 4096).validFrameBeyond(from, number))?.position;
 }
 
 const zeros = new Uint8Array(8192);

@@ -41,13 +41,13 @@ export interface FrameOwner {
 }
 
 const kinds: readonly FrameKind[] = Object.values(FrameKind);
-/** By number. */
+/** Record kinds by their number. */
 const recordKinds: readonly (RecordKind | undefined)[] = [
   undefined,
   ...Object.values(RecordKind).sort((a, b) => a - b),
 ];
 
-/** Reads one journal file. Memory is limited by the largest frame. */
+/** Reads one journal file. It needs memory for one window, or for the largest frame. */
 export class FrameReader {
   readonly #file: DiskFile;
   readonly #owner: FrameOwner;
@@ -82,7 +82,7 @@ export class FrameReader {
   }
 
   /** The first valid frame at or after `from` with a higher number than `number`. After a torn write there is none. */
-  async wholeFrameBeyond(from: number, number: number): Promise<Frame | undefined> {
+  async validFrameBeyond(from: number, number: number): Promise<Frame | undefined> {
     for await (const frame of this.framesBeyond(from)) if (frame.number > number) return frame;
     return undefined;
   }

@@ -64,7 +64,8 @@ export async function writeJournalIndex(
 }
 
 /**
- * What a replay of the journal would find; `undefined` if the index is missing, invalid, or describes another journal.
+ * Returns the result that a replay would have; `undefined` if the index is missing, invalid, or describes another
+ * journal.
  * @throws {DataFolderError} The clean frame was written by a newer version.
  */
 export async function readJournalIndex(
@@ -97,7 +98,7 @@ export async function readJournalIndex(
   return { firstFrames, newest, replayed };
 }
 
-/** Removes the index for good, if there is one. Returns the number of syncs. */
+/** Removes the index durably, if there is one. Returns the number of syncs. */
 export async function removeJournalIndex(disk: Disk, folder: string): Promise<number> {
   if (!(await disk.list(folder))?.includes(at.name)) return 0;
   await disk.remove(pathIn(folder));
@@ -124,7 +125,7 @@ async function readValid({ disk, folder, hash, owner }: RingPlace): Promise<Uint
   }
 }
 
-/** Gives each group its unflushed batches. Returns false unless they are exactly those that the clean frame calls for. */
+/** Restores the unflushed batches of each group. Returns false unless they match the clean frame exactly. */
 function restoreUnflushed({ groups }: JournalReplay, bytes: Uint8Array): boolean {
   for (let next = 0; next < bytes.length; ) {
     const group = groups.get(readU64(bytes, next));
@@ -139,8 +140,8 @@ function restoreUnflushed({ groups }: JournalReplay, bytes: Uint8Array): boolean
 }
 
 /**
- * A checksum of the files' numbers and sizes, of the clean frame's header, and of each place where the next frame can
- * begin: behind the clean frame, and at the beginning of any file.
+ * A checksum of the files' numbers and sizes, of the clean frame's header, and of each position where the next frame
+ * can begin: after the clean frame, and at the start of any file.
  */
 async function fingerprintOf(
   { hash }: RingPlace,
@@ -170,7 +171,7 @@ function pathIn(folder: string): string {
   return `${folder}/${at.name}`;
 }
 
-/** Returns `undefined` if the system rejects a call: the index is treated as missing then. */
+/** Returns `undefined` after a disk error, so that the index is treated as missing. */
 async function unlessRejected<T>(work: () => Promise<T>): Promise<T | undefined> {
   try {
     return await work();

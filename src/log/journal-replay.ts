@@ -27,7 +27,7 @@ import { UnflushedBatches } from "./unflushed.ts";
 
 type ReplayedState = { -readonly [K in Exclude<keyof GroupState, "end">]: GroupState[K] };
 
-/** A group, as the records so far describe it. */
+/** The state of a group after the records so far. */
 export interface ReplayedGroup {
   logNumber: number;
   state: ReplayedState;
@@ -49,7 +49,7 @@ export class JournalReplay {
     this.#hash = hash;
   }
 
-  /** All frames were applied. If a relocation is still incomplete, its batches don't count. */
+  /** Call this after the last frame. The batches of an incomplete relocation are dropped. */
   finish(): void {
     for (const group of this.groups.values()) {
       if (!group.expectedEnd) continue;
@@ -110,8 +110,8 @@ export class JournalReplay {
         return;
       }
     }
-    // Batches between the flushed position and this one that are in no frame were flushed. A later record says so, or recovery
-    // finds them in the segments.
+    // Batches between the flushed position and the snapshot's end that no frame has were flushed. A later record
+    // confirms that, or recovery finds them in the segments.
     const [unflushed, { logNumber }] = [new UnflushedBatches(end.index), record];
     this.groups.set(record.group, {
       logNumber,
@@ -158,7 +158,7 @@ export class JournalReplay {
         group.state.base = readBase(record.body);
         return;
       default:
-        throw newerVersion(`A journal record of kind ${record.kind}, out of its place,`);
+        throw newerVersion(`An unexpected journal record of kind ${record.kind}`);
     }
   }
 
@@ -192,7 +192,7 @@ function batchIn({ body, group }: FrameRecord): BatchHeader {
   return present(batch, `a valid journal frame has a corrupt batch of group ${group}`);
 }
 
-/** Applies a record of the replica's own state, which counts whichever log it has. Returns false for other records. */
+/** Applies a record of the replica's hard state, whatever its log number. Returns false for other records. */
 function applyHardState(group: ReplayedGroup, { kind, body }: FrameRecord): boolean {
   switch (kind) {
     case RecordKind.vote:
@@ -233,7 +233,7 @@ function isPartlyRelocated({ unflushed, state }: ReplayedGroup): boolean {
 function truncate(group: ReplayedGroup, flushed: SegmentPosition, intoSegments: boolean): void {
   group.end = flushed.end;
   group.expectedEnd = undefined;
-  // Batches that followed no other one are truncated, too.
+  // Orphans are truncated, too.
   group.orphans = [];
   if (!intoSegments) {
     // Earlier batches may have left the journal's frames, or have been relocated to a later one.

@@ -6,8 +6,8 @@ import { NoRoomError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
 
 /**
- * Removes the folder of a group. It is first moved to `leftover/`, if the disk allows it, so that it disappears at
- * once.
+ * Removes the folder of a group. Unless the disk is full, it is first moved to `leftover/`, so that it disappears
+ * atomically.
  */
 export async function removeGroup(disk: Disk, path: string, group: number): Promise<void> {
   await move(disk, path, `${path}/groups/${group}`, `${group}`);
@@ -31,14 +31,10 @@ async function move(disk: Disk, path: string, folder: string, name: string): Pro
   }
 }
 
-/** Removes the folders of groups that don't exist. Folders with other names are not tailrace's, and stay. */
-export async function removeLeftovers(
-  disk: Disk,
-  path: string,
-  isCalledFor: (group: number) => boolean,
-): Promise<void> {
+/** Removes the folders of groups that don't exist. Folders with other names don't belong to tailrace, and stay. */
+export async function removeLeftovers(disk: Disk, path: string, exists: (group: number) => boolean): Promise<void> {
   await disk.remove(`${path}/leftover`);
   for (const name of (await disk.list(`${path}/groups`)) ?? []) {
-    if (/^\d+$/.test(name) && !isCalledFor(Number(name))) await disk.remove(`${path}/groups/${name}`);
+    if (/^\d+$/.test(name) && !exists(Number(name))) await disk.remove(`${path}/groups/${name}`);
   }
 }

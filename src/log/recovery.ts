@@ -1,5 +1,6 @@
 /**
- * Recovers the logs of a data folder. After an unclean stop, each log is read from its flushed position on.
+ * Recovers the logs of a data folder. After an unclean stop, each log is scanned from its flushed position on, and the
+ * result is made durable.
  * @module
  */
 import { DataFolderError } from "../base/disk-errors.ts";
@@ -49,7 +50,7 @@ export interface RecoveryInput {
 const atOnce = 16;
 
 /**
- * Recovers all groups. Some run concurrently, because each mostly waits for the disk.
+ * Recovers all groups, several at a time, because each mostly waits for the disk.
  * @throws {DataFolderError} The journal is older than the segments.
  */
 export async function recoverLogs(input: RecoveryInput): Promise<RecoveredLogs> {
@@ -116,7 +117,7 @@ async function rejectOlderJournal(
 
 function olderJournal(file: string): DataFolderError {
   return new DataFolderError(
-    `The journal of the data folder is older than its streams: it does not know ${inDataFolder(file)}. It may be from an earlier copy`,
+    `The journal of the data folder is older than its streams: it does not refer to ${inDataFolder(file)}. It may be from an earlier copy`,
     'Restore the whole folder from one copy. Or run "tailrace repair" on it: that keeps all records that are in segments',
   );
 }
@@ -190,7 +191,7 @@ function checkUnflushed(log: LogState): void {
   log.assigned = flushed.end;
 }
 
-/** Number of journaled batches that belong to no log. */
+/** Number of journaled batches that were dropped because their predecessor is missing. */
 function countOrphans(log: LogState, { orphans }: ReplayedGroup): number {
   return orphans.filter((index) => index >= log.durable.index).length;
 }

@@ -20,7 +20,7 @@ import { type LogOptions, type LogSettings, logSettings } from "./settings.ts";
 import type { SyncCounts } from "./types.ts";
 import { isVolumeEntry } from "./volume-entries.ts";
 
-/** The opened journal, and what it contains. */
+/** The opened journal and its replayed contents. */
 export interface OpenedRing {
   readonly id: FolderId;
   readonly ring: RingState;
@@ -46,16 +46,16 @@ export interface RingOptions {
 const mebibyte = 1 << 20;
 
 /** @throws {DataFolderError} The folder has other contents, or its journal or `id` file is corrupt. */
-export async function openRing(around: RingOptions): Promise<OpenedRing> {
-  const { disk, path, hash, nodeId } = around;
+export async function openRing(input: RingOptions): Promise<OpenedRing> {
+  const { disk, path, hash, nodeId } = input;
   const id = await loadId(disk, path, hash);
-  if (!id) return await createRing(around);
+  if (!id) return await createRing(input);
   if (nodeId !== undefined) checkNode(id, nodeId, path);
-  return await findRing(around, id);
+  return await findRing(input, id);
 }
 
-async function createRing(around: RingOptions): Promise<OpenedRing> {
-  const { disk, path, hash, random, options, syncs, nodeId } = around;
+async function createRing(input: RingOptions): Promise<OpenedRing> {
+  const { disk, path, hash, random, options, syncs, nodeId } = input;
   await rejectForeignFiles(disk, path);
   const id = makeId(random, nodeId);
   const settings = logSettings(await fittedTo(disk, path, options));
@@ -63,7 +63,10 @@ async function createRing(around: RingOptions): Promise<OpenedRing> {
   await disk.makeFolder(folder, { isPrivate: true });
   // An interrupted first start may have left it.
   await disk.remove(`${folder}/0`);
-  const first = present(await disk.open(`${folder}/0`, { create: true }), "the first journal file could not be made");
+  const first = present(
+    await disk.open(`${folder}/0`, { create: true }),
+    "the first journal file could not be created",
+  );
   const filledBytes = Math.min(settings.journalFillBytes, settings.journalFileBytes);
   const frame = new FrameBuilder(new Uint8Array(frameHeader.border));
   const owner = { diskId: id.diskId, crcKey: id.crcKey };
@@ -73,7 +76,7 @@ async function createRing(around: RingOptions): Promise<OpenedRing> {
   await first.sync();
   syncs.journalFill += 1;
   await disk.makeFolder(`${path}/groups`, { isPrivate: true });
-  await writeIdFile(around, id);
+  await writeIdFile(input, id);
   const files = [{ slot: 0, file: first, filledBytes, firstFrame: 1 }];
   const ring = { files, slot: 0, head: frameHeader.border, nextNumber: 2, freed: 0, incarnation: 1 };
   return { id, ring, settings, replayed: new JournalReplay(hash), kind: "created", isIndexed: false };
@@ -83,7 +86,7 @@ async function createRing(around: RingOptions): Promise<OpenedRing> {
 async function syncNamesAbove(disk: Disk, path: string): Promise<void> {
   for (let end = path.lastIndexOf("/"); end >= 0; end = path.lastIndexOf("/", end - 1)) {
     await disk.syncFolder(path.slice(0, Math.max(end, 1))).catch((error: unknown) => {
-      // A parent folder that this process may not sync is the responsibility of its owner.
+      // The owner of a parent folder that this process can't sync is responsible for it.
       if (!(error instanceof DiskError && ["EACCES", "EPERM", "EINVAL"].includes(error.code ?? ""))) throw error;
     });
     if (end === 0) return;
@@ -91,11 +94,11 @@ async function syncNamesAbove(disk: Disk, path: string): Promise<void> {
 }
 
 /** Commits the creation of the data folder. */
-async function writeIdFile(around: RingOptions, id: FolderId): Promise<void> {
-  const { disk, path, hash, syncs } = around;
+async function writeIdFile(input: RingOptions, id: FolderId): Promise<void> {
+  const { disk, path, hash, syncs } = input;
   // rule sync-first-journal-name
   await disk.syncFolder(`${path}/journal`);
-  const draft = present(await disk.open(`${path}/id.new`, { create: true }), "the id file could not be made");
+  const draft = present(await disk.open(`${path}/id.new`, { create: true }), "the id file could not be created");
   await draft.write([writeId(id, hash)], 0);
   // rule sync-id-file
   await draft.sync();
@@ -110,11 +113,11 @@ async function writeIdFile(around: RingOptions, id: FolderId): Promise<void> {
   syncs.folder += 3;
 }
 
-async function findRing(around: RingOptions, id: FolderId): Promise<OpenedRing> {
-  const { disk, path, hash, syncs } = around;
+async function findRing(input: RingOptions, id: FolderId): Promise<OpenedRing> {
+  const { disk, path, hash, syncs } = input;
   const place = { folder: `${path}/journal`, owner: id, disk, hash };
   const files = await openJournalFiles(place);
-  const settings = logSettings(await fittedTo(disk, path, around.options, files));
+  const settings = logSettings(await fittedTo(disk, path, input.options, files));
   const fileBytes = settings.journalFileBytes;
   // rule index-saves-replay
   const indexed = await readJournalIndex(place, files, fileBytes);
@@ -127,12 +130,13 @@ async function findRing(around: RingOptions, id: FolderId): Promise<OpenedRing> 
   for (const folder of [path, place.folder]) await disk.syncFolder(folder);
   syncs.other += 1;
   syncs.folder += 2;
-  // A file that could not be allocated is created again. As a free file, it would promise space that isn't there.
-  const isMade = ({ slot, sizeBytes }: JournalFile) =>
+  // A file whose allocation was incomplete is created again. If it counted as free, the journal would rely on space
+  // that it doesn't have.
+  const isAllocated = ({ slot, sizeBytes }: JournalFile) =>
     firstFrames.has(slot) || sizeBytes >= Math.min(settings.journalFillBytes, fileBytes);
-  for (const unmade of files) if (!isMade(unmade)) await unmade.file.close();
+  for (const candidate of files) if (!isAllocated(candidate)) await candidate.file.close();
   const ring: RingState = {
-    files: files.filter(isMade).map(({ slot, file, sizeBytes }) => ({
+    files: files.filter(isAllocated).map(({ slot, file, sizeBytes }) => ({
       slot,
       file,
       filledBytes: sizeBytes - (sizeBytes % frameHeader.border),
@@ -157,7 +161,9 @@ async function rewriteNewestFrame({ newest }: FoundJournal): Promise<void> {
   await file.sync();
 }
 
-/** Without an `id` file, the folder may contain only files of the volume, and those of an interrupted first start. */
+/**
+ * A folder without an `id` file may contain only the volume's own entries, and leftovers of an interrupted first start.
+ */
 export async function rejectForeignFiles(disk: DiskReads, path: string): Promise<void> {
   const ours = new Set(["lock", "journal", "groups", "id.new"]);
   const namesIn = async (folder: string) => ((await disk.list(folder)) ?? []).filter((name) => !isVolumeEntry(name));
@@ -168,14 +174,14 @@ export async function rejectForeignFiles(disk: DiskReads, path: string): Promise
   const journal = await namesIn(`${path}/journal`);
   const groups = await namesIn(`${path}/groups`);
   const isUsed = journal.includes("0") && (await isUsedJournal(disk, `${path}/journal/0`));
-  const stranger =
+  const foreign =
     names.find((name) => !ours.has(name)) ??
     journal.filter((name) => name !== "0" && name !== journalIndexFile.name).map((name) => `journal/${name}`)[0] ??
     groups.map((name) => `groups/${name}`)[0] ??
     (isUsed ? "a journal" : undefined);
-  if (stranger === undefined) return;
+  if (foreign === undefined) return;
   throw new DataFolderError(
-    `${path} is not a tailrace data folder: it contains ${stranger}, and no id file`,
+    `${path} is not a tailrace data folder: it contains ${foreign}, and no id file`,
     "Choose an empty or new folder, or restore the id file of this one",
   );
 }

@@ -45,7 +45,10 @@ export async function readRing(
   }
 }
 
-/** The error for a batch that can't be moved out of a journal file. The file can never be reused, so the data folder fails. */
+/**
+ * The error for a corrupt batch that must be moved out of a journal file. That file can never be reused, so the data
+ * folder fails.
+ */
 export function corruptJournaledBatch(slot: number, { group, index }: { group: number; index: number }): DiskError {
-  return new DiskError(`journal/${slot} is damaged: batch ${index} of group ${group} is not what it was`);
+  return new DiskError(`journal/${slot} is corrupt: batch ${index} of group ${group} does not match its checksum`);
 }

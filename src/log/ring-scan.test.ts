@@ -67,12 +67,12 @@ describe("the end of the journal", () => {
   });
 
   const ends = [
-    { name: "where a torn frame stands", files: [[...frames(1, 3), torn(4)]], last: 3 },
-    { name: "where frames of an older lap go on", files: [[...frames(11, 12, 10), ...frames(3, 9)]], last: 12 },
+    { name: "at a torn frame", files: [[...frames(1, 3), torn(4)]], last: 3 },
+    { name: "where frames of an older lap continue", files: [[...frames(11, 12, 10), ...frames(3, 9)]], last: 12 },
     { name: "where the next file was not begun", files: [frames(1, 9), [nothing]], last: 9 },
     { name: "where the next file's first frame is torn", files: [frames(1, 9), [torn(10)]], last: 9 },
     {
-      name: "where a file of an older lap was begun anew, and torn",
+      name: "where a file of an older lap was reused, and its first frame torn",
       files: [frames(6, 9, 5), [torn(10), ...frames(2, 5)]],
       last: 9,
     },
@@ -100,19 +100,19 @@ describe("the end of the journal", () => {
 describe("corruption is distinguished from a torn end, and reported with file, position and frame", () => {
   const damages = [
     {
-      name: "no whole frame at all",
+      name: "no valid frame at all",
       files: [[nothing], [torn(3)]],
-      says: /^.*\/journal, from byte 0: it holds no whole/,
+      says: /^.*\/journal, from byte 0: it holds no valid/,
     },
     {
-      name: "a bad frame with a whole one after it",
+      name: "an invalid frame with a valid one after it",
       files: [[frame(1), torn(2), frame(3)]],
-      says: /\/journal\/0, from byte 4096: what stands there is bad, and frame 3 at 8192 is whole/,
+      says: /\/journal\/0, from byte 4096: the frame there is invalid, but frame 3 at 8192 is valid/,
     },
     {
-      name: "a bad frame at a file's end, with a whole one in the next file",
+      name: "an invalid frame at a file's end, with a valid one in the next file",
       files: [[frame(1), torn(2)], [frame(3)]],
-      says: /\/journal\/0, from byte 4096: frame 2 is bad, and frame 3 after it is whole/,
+      says: /\/journal\/0, from byte 4096: frame 2 is invalid, but frame 3 after it is valid/,
     },
     {
       name: "a missing file",
@@ -127,12 +127,12 @@ describe("corruption is distinguished from a torn end, and reported with file, p
     {
       name: "the first frame of a file above `freed` bad",
       files: [[torn(3), frame(4)], frames(1, 2)],
-      says: /\/journal\/0, from byte 0: what stands there is bad, and frame 4 at 4096 is whole/,
+      says: /\/journal\/0, from byte 0: the frame there is invalid, but frame 4 at 4096 is valid/,
     },
     {
       name: "the first frame of the oldest file above `freed` bad",
       files: [frames(5, 6), [torn(3), frame(4)]],
-      says: /\/journal\/1, from byte 0: what stands there is bad, and frame 4 at 4096 is whole/,
+      says: /\/journal\/1, from byte 0: the frame there is invalid, but frame 4 at 4096 is valid/,
     },
     {
       name: "frames that were not freed overwritten",
@@ -145,7 +145,7 @@ describe("corruption is distinguished from a torn end, and reported with file, p
       await assert.rejects(scan(...files), (error) => {
         assert.ok(error instanceof DataFolderError);
         assert.match(error.message, says);
-        assert.match(error.message, /^The journal is damaged: /);
+        assert.match(error.message, /^The journal is corrupt: /);
         assert.match(error.todo, /tailrace repair/);
         return true;
       });

@@ -70,9 +70,9 @@ export interface RingPlace {
   readonly hash: Hash;
 }
 
-/** What a start needs to continue a journal. */
+/** The state that a start needs to continue a journal. */
 export interface FoundJournal {
-  /** Files that were in use, by their numbers: the number of the first frame, or 0 if the file is free. */
+  /** For each file that was ever used, by file number: the number of its first frame, or 0 if it is free. */
   readonly firstFrames: ReadonlyMap<number, number>;
   /** The newest frame and its file. */
   readonly newest: Omit<Run, "path" | "sizeBytes" | "first" | "files">;
@@ -98,7 +98,7 @@ export async function openJournalFiles({ disk, folder }: RingPlace): Promise<Jou
 }
 
 /**
- * Scans the whole journal, and replays the frames that count.
+ * Scans the whole journal, and replays its live frames.
  * @throws {DataFolderError} The journal is corrupt or missing.
  */
 export async function replayJournal(
@@ -118,38 +118,38 @@ export async function replayJournal(
 /** @throws {DataFolderError} The journal is corrupt or missing. */
 export async function scanRing(place: RingPlace, files?: readonly JournalFile[]): Promise<ScannedRing> {
   const { corruptions, newest, ...ring } = await surveyRing(place, files);
-  const [damage] = corruptions;
-  if (damage) throw corruptJournal(damage);
-  return { ...ring, newest: present(newest, "a ring without a frame is damaged") };
+  const [corruption] = corruptions;
+  if (corruption) throw corruptJournal(corruption);
+  return { ...ring, newest: present(newest, "a journal without a frame was not reported as corrupt") };
 }
 
 /** Scans the whole journal. The caller must close the files. */
 export async function surveyRing(place: RingPlace, files?: readonly JournalFile[]): Promise<SurveyedRing> {
   const runs: Run[] = [];
   for (const file of files ?? (await openJournalFiles(place))) runs.push(await scanFile(place, file));
-  const whole = runs.filter((run) => run.last > 0 && !isSuperseded(run, runs)).sort((a, b) => a.last - b.last);
-  const newest = whole.at(-1);
+  const valid = runs.filter((run) => run.last > 0 && !isSuperseded(run, runs)).sort((a, b) => a.last - b.last);
+  const newest = valid.at(-1);
   if (!newest) {
     return {
       runs,
       live: [],
       newest,
-      corruptions: [{ path: place.folder, position: 0, why: "it holds no whole frame" }],
+      corruptions: [{ path: place.folder, position: 0, why: "it holds no valid frame" }],
     };
   }
-  const live = whole.filter(({ last }) => last > newest.freed);
+  const live = valid.filter(({ last }) => last > newest.freed);
   const corruptions = [...missingFiles(place, runs, newest), ...gapsIn(live)];
   for (const run of runs) {
     const position = run.last > 0 ? endOf(run) : 0;
     // A file that seems free has only freed frames, unless the frame at its beginning is corrupt.
     const above = live.includes(run) ? newest.last : newest.freed;
-    const beyond = await reader(place, run.file).wholeFrameBeyond(position, above);
+    const beyond = await reader(place, run.file).validFrameBeyond(position, above);
     // rule find-corrupt-frames: a crash tears the last frame only
     if (!beyond) continue;
-    const why = `what stands there is bad, and frame ${beyond.number} at ${beyond.position} is whole`;
+    const why = `the frame there is invalid, but frame ${beyond.number} at ${beyond.position} is valid`;
     corruptions.push({ path: run.path, position, why });
   }
-  // If a whole file of frames is gone, its name is unknown.
+  // If all frames of a file are gone, that file can't be identified, so the oldest live file is reported.
   const [oldest] = live;
   // rule find-missing-frames
   if (corruptions.length === 0 && oldest && oldest.first > newest.freed + 1) {
@@ -185,7 +185,7 @@ function gapsIn(live: readonly Run[]): RingCorruption[] {
   live.forEach((run, i) => {
     const next = live[i + 1];
     if (!next || next.first === run.last + 1) return;
-    const why = `frame ${run.last + 1} is bad, and frame ${next.first} after it is whole`;
+    const why = `frame ${run.last + 1} is invalid, but frame ${next.first} after it is valid`;
     corruptions.push({ path: run.path, position: endOf(run), why });
   });
   return corruptions;
@@ -211,8 +211,18 @@ export function endOf(run: Pick<Run, "lastPosition" | "lastBytes">): number {
 
 async function scanFile(place: RingPlace, { slot, path, file, sizeBytes }: JournalFile): Promise<Run> {
   const run = {
-    ...{ slot, path, file, sizeBytes, first: 0, last: 0, lastPosition: 0, lastBytes: 0 },
-    ...{ lastKind: FrameKind.frame as FrameKind, freed: 0, incarnation: 0, files: 0 },
+    slot,
+    path,
+    file,
+    sizeBytes,
+    first: 0,
+    last: 0,
+    lastPosition: 0,
+    lastBytes: 0,
+    lastKind: FrameKind.frame as FrameKind,
+    freed: 0,
+    incarnation: 0,
+    files: 0,
   };
   for await (const frame of reader(place, file).frames()) {
     if (run.first === 0) run.first = frame.number;
@@ -233,7 +243,7 @@ function reader(place: RingPlace, file: DiskFile): FrameReader {
 
 function corruptJournal({ path, position, why }: RingCorruption): DataFolderError {
   return new DataFolderError(
-    `The journal is damaged: ${path}, from byte ${position}: ${why}`,
+    `The journal is corrupt: ${path}, from byte ${position}: ${why}`,
     "In a cluster with enough healthy nodes, move the data folder away and start the node with an empty one and the same " +
       "--node-id and --seeds: it copies its streams from the others. For a standalone node, back up the folder, then run " +
       '"tailrace repair" on it',

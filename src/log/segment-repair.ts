@@ -37,7 +37,7 @@ export async function repairLog(log: ChangedLog, index: number, bytes: Uint8Arra
   const rejected = (why: string) => new BatchRejectedError(state.group, { index, why });
   if (index < state.base.index || index >= state.flushed.end.index) throw rejected("it is in no segment");
   const after = await placeBefore(log, index, bytes);
-  if (!after) throw rejected("no checkpoint is given for the base");
+  if (!after) throw rejected("the log's first batch must be a valid checkpoint");
   const run = verifyStored(bytes, { after, group: state.group, hash: context.hash });
   const repaired: RepairedBatch[] = [];
   let place = await firstPlace(log, index);
@@ -58,7 +58,7 @@ export async function repairLog(log: ChangedLog, index: number, bytes: Uint8Arra
     }
     if (end.index === state.flushed.end.index) break;
   }
-  throw rejected(run.rejected?.why ?? "what comes behind it does not follow");
+  throw rejected(run.rejected?.why ?? "the next stored batch does not follow it");
 }
 
 /**
@@ -69,8 +69,10 @@ async function placeBefore(log: ChangedLog, index: number, bytes: Uint8Array): P
   const { state, reader, context } = log;
   if (index > state.base.index) return positionAfter(await reader.headerAt(index - 1));
   const base = readBatch(bytes, state.group, context.hash);
-  const said = base && checkpointPrefix(base.payload);
-  return said && { index, offset: state.base.offset, appendTimeMicros: 0, term: said.term, digest: said.digest };
+  const previous = base && checkpointPrefix(base.payload);
+  return (
+    previous && { index, offset: state.base.offset, appendTimeMicros: 0, term: previous.term, digest: previous.digest }
+  );
 }
 
 async function firstPlace(log: ChangedLog, index: number): Promise<Place | undefined> {
@@ -86,11 +88,13 @@ function beginningAt({ segments }: ChangedLog, index: number): Place | undefined
   return segment && { segment, position: 0 };
 }
 
-/** Whether the next stored batch continues this one. That proves that this batch was there before. */
-async function isFollowed(log: ChangedLog, { end }: VerifiedBatch, behind: Place): Promise<boolean> {
+/**
+ * Whether the next stored batch, or the flushed position, continues this batch. That proves that it is the lost one.
+ */
+async function isFollowed(log: ChangedLog, { end }: VerifiedBatch, following: Place): Promise<boolean> {
   const { flushed } = log.state;
   if (end.index === flushed.end.index) return sameBytes(end.digest, flushed.end.digest);
-  const { segment, position } = beginningAt(log, end.index) ?? behind;
+  const { segment, position } = beginningAt(log, end.index) ?? following;
   const next = await segment.batchAt(position);
   return next?.index === end.index && digestFollows(next, end.digest, log.context.hash);
 }

@@ -6,10 +6,12 @@ import type { Contributor } from "./journal.ts";
 import { flushedPositionOf } from "./log-state.ts";
 import type { FoundLog } from "./recovery.ts";
 
-/** Records for the first frames after a start: new flushed positions, completed truncations and dropped batches. */
+/**
+ * Writes the results of recovery to the first frames: new flushed positions, completed truncations and dropped batches.
+ */
 export class StartRecords implements Contributor {
   readonly #logs: FoundLog[];
-  readonly #said: FoundLog[] = [];
+  readonly #added: FoundLog[] = [];
   readonly #all: boolean;
 
   constructor(logs: readonly FoundLog[], all: boolean) {
@@ -39,13 +41,13 @@ export class StartRecords implements Contributor {
         writeSegmentPosition(frame.bytes, at, { ...mark, end: state.durable });
       }
       this.#logs.shift();
-      this.#said.push(found);
+      this.#added.push(found);
     }
     return true;
   }
 
   written(): void {
-    for (const { state } of this.#said) state.openTruncation = undefined;
+    for (const { state } of this.#added) state.openTruncation = undefined;
   }
 
   rejected(error: NoRoomError): void {

@@ -1,4 +1,6 @@
-/** `tailrace backup` and `tailrace restore` with a standalone node. test/cluster/backup.test.ts has clusters under load. */
+/**
+ * `tailrace backup` and `tailrace restore` with a standalone node. test/cluster/backup.test.ts has clusters under load.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -46,7 +48,7 @@ async function runOk(server: string, args: readonly string[], program?: readonly
 const backUp = async ({ url }: NodeProcess, ...args: string[]) =>
   JSON.parse(await runOk(url, ["backup", "--json", ...args]));
 
-/** A node on what is restored. Its folder must verify before. */
+/** Verifies a restored folder, and starts a node on it. */
 async function restored(place: string, ...args: string[]): Promise<Tailrace & { url: string }> {
   const data = newPath();
   await runOk("", ["restore", place, data, ...args]);
@@ -63,7 +65,7 @@ async function valuesOf(client: Tailrace, stream: string): Promise<string[]> {
   return values;
 }
 
-/** Appends records of 300 KB to a stream with segments of four such. */
+/** Appends records of 300 KB to a stream whose segments hold four of them. */
 async function fill(client: Tailrace, name: string, records: number): Promise<void> {
   await client.services.streams.createStream({ name, settings: { segmentMaxBytes: 1n << 20n } });
   for (let i = 0; i < records; i++) await client.stream(name, { codec: text }).append(`${name} ${i}`.padEnd(300_000));
@@ -174,7 +176,7 @@ test("a wrong place is an error, and a corrupt manifest hides no other backup", 
   );
 });
 
-test("clusters that have the same first records and different later ones each get their own, in one place", async () => {
+test("clusters that have the same first records and different later ones get separate pieces in one place", async () => {
   const node = await start();
   const place = newPath();
   await connect(node.url).stream("s", { codec: text }).append("shared");
@@ -210,7 +212,7 @@ describe("a backup of 30 segments", () => {
     await fill(connect(node.url), "s", records);
   });
 
-  /** Runs a command, and kills it when so many files are there. Returns them. */
+  /** Runs a command, and kills it once a given number of files exist. Returns those files. */
   async function killed(args: string[], files: () => string[]): Promise<string[]> {
     const command = startCli(node.url, args);
     await until(() => files().length >= 2);
@@ -242,7 +244,7 @@ describe("a backup of 30 segments", () => {
     );
   });
 
-  test("is rejected if any of its files is changed, cut or missing, and the error names the file", async () => {
+  test("is rejected if any of its files is changed, truncated or missing, and the error names the file", async () => {
     assert.match(await runOk("", ["restore", place, "--check"]), /is intact: 1 stream, /);
     const files = filesIn(place).filter((file) => !file.includes("draft"));
     const flip = (file: string) => {
@@ -278,7 +280,7 @@ describe("a backup of 30 segments", () => {
     }
   });
 
-  test("goes on when the stream is trimmed beyond what is copied", async () => {
+  test("continues when the stream is trimmed beyond what is copied", async () => {
     const overtaken = newPath();
     const command = startCli(node.url, ["backup", overtaken]);
     await until(() => largeIn(overtaken, /\/\d+-\d+-/).length > 0);

@@ -1,6 +1,6 @@
 /**
- * A process that appends until it is killed: `appender FOLDER SEED`. It prints a line for each batch when that is durable:
- * group, index, digest.
+ * A process that appends until it is killed: `appender FOLDER SEED`. For each durable batch it prints a line with
+ * group, index and digest.
  */
 import * as fs from "node:fs";
 import { seeded } from "../support/seeded.ts";

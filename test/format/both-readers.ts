@@ -1,5 +1,6 @@
 /**
- * The two readers of a data folder that tests compare: reader.py, written from docs/format.md alone, and the log itself.
+ * The two readers of a data folder that tests compare: reader.py, written from docs/format.md alone, and the log
+ * itself.
  * @module
  */
 import { spawnSync } from "node:child_process";
@@ -15,7 +16,7 @@ export const hasPython = spawnSync("python3", ["--version"]).status === 0;
 /** Options of a test that needs python3. */
 export const python = unless(hasPython, "python3 is not there, in which the second reader is written");
 
-/** What reader.py says. */
+/** The output of reader.py. */
 export interface ReadByPage {
   readonly status: number | null;
   readonly batches: BatchLine[];
@@ -43,7 +44,7 @@ export function readByPage(folder: string): ReadByPage {
   return { status, batches: lines.map((line) => JSON.parse(line)), errors, summary };
 }
 
-/** What the log says of a folder: it is recovered for this, so the second reader comes first. */
+/** Reads a folder with the log. That recovers it, so run reader.py first. */
 export async function readByLog(folder: string): Promise<{ report: RecoveryReport; batches: BatchLine[] }> {
   const opened = await openSmall(folder);
   const batches = await whatLogsSay(opened);
@@ -51,11 +52,11 @@ export async function readByLog(folder: string): Promise<{ report: RecoveryRepor
   return { report: opened.report, batches };
 }
 
-/** Places for data folders, all gone when the tests of the file that asks are done. */
+/** Temporary paths for data folders. They are removed after the tests of the calling file. */
 export function folderPlaces() {
   const root = temporaryFolder();
   const place = () => path.join(fs.mkdtempSync(path.join(root, "folder-")), "data");
-  /** A folder as a kill at this moment leaves it: nothing of ours runs while it is copied. */
+  /** Copies a folder as a kill would leave it now. The copy is synchronous, so the log can't write meanwhile. */
   const copied = (folder: string) => {
     const copy = place();
     fs.cpSync(folder, copy, { recursive: true });
@@ -64,7 +65,7 @@ export function folderPlaces() {
   return { place, copied };
 }
 
-/** Makes something when it is first asked for. */
+/** Calls `make` on first use, and caches the result. */
 export function once<T>(make: () => Promise<T>): () => Promise<T> {
   let made: Promise<T> | undefined;
   return () => {

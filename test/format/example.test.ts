@@ -1,6 +1,6 @@
 /**
- * The example of docs/format.md is what the code writes, byte for byte: it makes the same folder with a fixed clock and
- * fixed random bytes. When this fails because a format changed, the page has to say so; the difference shows its lines.
+ * Creates the example folder of docs/format.md with a fixed clock and fixed random bytes, and compares it byte for
+ * byte. If a format changes, the failure shows the lines to update in the page.
  */
 
 import assert from "node:assert/strict";
@@ -67,7 +67,7 @@ function exampleOf(file: string): string {
   return lines;
 }
 
-/** The same lines with what is in the file, each from where the line before ends; and where the last one ends. */
+/** The same lines with the file's actual bytes, and the position at which the last line ends. */
 function withBytes(lines: string, bytes: Uint8Array): { text: string; end: number } {
   let at = 0;
   const rewritten = lines

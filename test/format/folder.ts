@@ -1,6 +1,6 @@
 /**
- * A data folder in a log's daily life, for tests that compare its bytes with what the log says: several groups, small and
- * large batches, segments that end soon, a ring that is soon full.
+ * A busy data folder, for tests that compare its bytes with what the log reports: several groups, small and large
+ * batches, short segments, and a small journal.
  * @module
  */
 
@@ -31,7 +31,7 @@ export interface BatchLine {
   readonly payload_sha256: string;
 }
 
-/** Opens a folder with the smallest ring there is. */
+/** Opens a folder with the smallest possible journal. */
 export function openSmall(path: string): Promise<DataFolder> {
   return openDataFolder({
     path,
@@ -46,11 +46,11 @@ export function openSmall(path: string): Promise<DataFolder> {
 const removedEarly = 2;
 const removedLate = 40;
 const renewed = 500;
-/** Its log was let go: nothing is left of it but its life. */
+/** Its replica was removed, and only its generation remains. */
 const letGo = 501;
 const groups = [1, removedEarly, 3, removedLate, renewed, letGo, 9007199254740];
 
-/** The logs of a folder, made where they are missing, each with a new term and ready for appends. */
+/** The logs of a folder, created if necessary, each in a new term and ready for appends. */
 export function openLogs(folder: DataFolder, random: Seeded): GroupLog[] {
   return groups.map((group) => {
     const log = folder.log(group) ?? makeLog(folder, group, random);
@@ -80,12 +80,12 @@ function newGroup(group: number, random: Seeded): NewGroup {
   };
 }
 
-/** Appends a batch of random size to a random log: mostly small, some beyond what is journaled, in a row now and then. */
+/** Appends a batch of random size to a random log. Most are small, some bypass the journal, and some come in bursts. */
 export function appendSomething(
   logs: readonly GroupLog[],
   random: Seeded,
 ): { group: number; appended: Promise<AppendedBatch> } {
-  // Half of all go to one log, so that its tail and its rounds grow.
+  // Half go to one log, so that it has many unflushed batches and large group commits.
   const log = logs[Math.max(random.between(1 - logs.length, logs.length - 1), 0)];
   if (!log) throw new Error("no logs");
   const large = random.between(0, 80) === 0;
@@ -94,7 +94,7 @@ export function appendSomething(
   return { group: log.group, appended };
 }
 
-/** Appends so many batches, 24 at a time. */
+/** Appends batches, 24 at a time. */
 export async function appendMuch(logs: readonly GroupLog[], random: Seeded, count: number): Promise<void> {
   let left = count;
   const work = async () => {
@@ -103,7 +103,10 @@ export async function appendMuch(logs: readonly GroupLog[], random: Seeded, coun
   await Promise.all(Array.from({ length: 24 }, work));
 }
 
-/** An open folder that has lived a while: cleanly stopped once, its ring used anew, groups removed, one made again, one in a new life, one let go. */
+/**
+ * An open folder with a history: a clean stop, a journal that has wrapped around, removed groups, one group created
+ * again, one replica rebuilt, and one removed.
+ */
 export async function livedFolder(data: string, random: Seeded): Promise<{ folder: DataFolder; logs: GroupLog[] }> {
   const first = await openSmall(data);
   await appendMuch(openLogs(first, random), random, 500);
@@ -122,7 +125,7 @@ export async function livedFolder(data: string, random: Seeded): Promise<{ folde
   return { folder, logs };
 }
 
-/** All that the logs of a folder hold. */
+/** The contents of all logs of a folder. */
 export async function whatLogsSay(folder: DataFolder): Promise<BatchLine[]> {
   const lines: BatchLine[] = [];
   for (const group of [...folder.groups()].sort((a, b) => a - b)) {

@@ -1,6 +1,6 @@
 /**
- * Data folders of released formats, as the versions that wrote them left them: the newest code opens each and finds all that
- * is listed beside it; what says that it is newer is refused in words.
+ * Data folders of released formats, as their versions wrote them. The current code opens each and finds the listed
+ * contents. Data of a newer version is rejected with a clear error.
  */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
@@ -36,7 +36,7 @@ function keptOf(format: string): Kept {
 
 describe("a kept data folder", () => {
   for (const format of formats) {
-    test(`of format ${format} has all that it had, and goes on`, { ...unpacking, timeout: 60_000 }, async () => {
+    test(`of format ${format} keeps all its data, and accepts appends`, { ...unpacking, timeout: 60_000 }, async () => {
       const { streams: listed, batches } = keptOf(format);
       const folder = await openSmall(unpacked(format));
       assert.equal(folder.report.kind, "recovered");
@@ -61,17 +61,21 @@ describe("a kept data folder", () => {
       await folder.close();
     });
 
-    test(`of format ${format} is read by its page alone`, { ...python, ...unpacking, timeout: 60_000 }, () => {
+    test(`of format ${format} is read by the independent Python reader`, {
+      ...python,
+      ...unpacking,
+      timeout: 60_000,
+    }, () => {
       const { batches, errors, status } = readByPage(unpacked(format));
       assert.deepEqual([status, errors], [0, []]);
       assert.deepEqual(batches, keptOf(format).batches);
     });
   }
 
-  test("is of each format up to this one", () => assert.deepEqual(formats, ["v1"]));
+  test("exists for each format up to the current one", () => assert.deepEqual(formats, ["v1"]));
 });
 
-describe("a folder of a newer version is refused in words", () => {
+describe("a folder of a newer version is rejected with a clear error", () => {
   const newest = formats.at(-1) ?? "";
   const segmentOf = (data: string) => path.join(data, "groups/4/1/00000000000000000005.log");
 
@@ -87,7 +91,7 @@ describe("a folder of a newer version is refused in words", () => {
       says: /frame.*newer version/i,
     },
     {
-      name: "a frame is of a kind that is not known",
+      name: "a frame has an unknown kind",
       spoil: (data) => changeFrame(data, (frame) => withByte(frame, 13, 9)),
       says: /frame.*newer version/i,
     },
@@ -120,7 +124,7 @@ describe("a folder of a newer version is refused in words", () => {
     await folder.close();
   });
 
-  test("but not for an index file, which is made anew", { ...unpacking, timeout: 60_000 }, async () => {
+  test("but not for an index file, which is rebuilt", { ...unpacking, timeout: 60_000 }, async () => {
     const data = unpacked(newest);
     change(segmentOf(data).replace(/log$/, "index"), (bytes) => sealed(withByte(bytes, 8, 9)));
     const folder = await openSmall(data);
@@ -138,13 +142,13 @@ function withByte(bytes: Buffer, at: number, value: number): Buffer {
   return bytes;
 }
 
-/** With its CRC put right, which covers all behind it. */
+/** Recomputes the CRC, which covers all later bytes. */
 function sealed(bytes: Buffer): Buffer {
   bytes.writeUInt32LE(crc32(bytes.subarray(4)), 0);
   return bytes;
 }
 
-/** A batch of another version, its header's CRC right. */
+/** Changes the version of a batch, with a valid header CRC. */
 function changeBatch(bytes: Buffer, at: number): Buffer {
   bytes[at + 6] = 2;
   bytes.writeUInt32LE(crc32(bytes.subarray(at + 4, at + 128)), at);

@@ -5,7 +5,7 @@
 Prints a line of JSON for each batch: all groups in order, each log from its base on. Checks every CRC and the chain of
 digests, each index file that is whole, that batch 0 of each stream is what its creation in `_meta` determines, and that
 each checkpoint of a stream says of producers and fence what the batches before it make of them. The last line on stderr is
-a summary. Exits with 1 where something is damaged, with 2 where something is of a newer version.
+a summary. Exits with 1 if something is corrupt, and with 2 if something is of a newer version.
 """
 
 import hashlib
@@ -24,12 +24,12 @@ FRAME, SNAPSHOT, CLEAN = 0, 1, 2
 BATCH, MADE, VOTE, LIFE, FLOOR, NOTE, MARK, PLACED, CUT, CUT_DONE, LOG, BASE, GONE, STATE = range(1, 15)
 
 
-class Damage(Exception):
-    """Bytes that must be there are not, or are others."""
+class Corruption(Exception):
+    """Synced bytes are missing or have changed."""
 
 
 class Newer(Exception):
-    """Something that this reader does not know."""
+    """Data of a version that this reader does not know."""
 
 
 def number(data, at, size=8):
@@ -51,7 +51,7 @@ def read_file(path):
 class Id:
     def __init__(self, data):
         if len(data) < 128 or data[4:8] != b"TRID" or number(data, 0, 4) != zlib.crc32(data[4:128]):
-            raise Damage("id is damaged")
+            raise Corruption("id is corrupt")
         if number(data, 8, 4) != 1:
             raise Newer("id is of version %d" % number(data, 8, 4))
         self.crc_key = number(data, 12, 4)
@@ -97,7 +97,7 @@ class Batch:
 
 
 def batch_at(data, at, group):
-    """The batch of `group` that stands at a place, or None."""
+    """The valid batch of `group` at a position, or None."""
     header = data[at : at + 128]
     if len(header) < 128 or header[4:6] != b"TR" or number(header, 0, 4) != zlib.crc32(header[4:]):
         return None
@@ -110,7 +110,7 @@ def batch_at(data, at, group):
 
 
 class Place:
-    """A place between two batches, and what the next one must follow. No digest: not known."""
+    """A position between two batches, which the next one must follow. The digest is None if it is unknown."""
 
     def __init__(self, index, offset, term, time, digest):
         self.index, self.offset, self.term, self.time, self.digest = index, offset, term, time, digest
@@ -156,11 +156,11 @@ class Frame:
             at += length
             count += 1
         if count != number(self.data, 56, 4):
-            raise Damage("frame %d has not as many records as it says" % self.number)
+            raise Corruption("frame %d has the wrong number of records" % self.number)
 
 
 def frame_at(data, at, folder_id):
-    """The frame that stands at a border, or None."""
+    """The valid frame at a multiple of 4096, or None."""
     if data[at + 4 : at + 8] != b"TRJF" or data[at + 40 : at + 56] != folder_id.disk_id:
         return None
     end = at + number(data, at + 8, 4)
@@ -194,26 +194,26 @@ def frames_that_count(folder, folder_id):
     whole = sorted((run for run in runs.values() if run), key=lambda run: run[-1].number)
     whole = [run for run in whole if not any(is_superseded(run, other) for other in whole)]
     if not whole:
-        raise Damage("the journal has no frame")
+        raise Corruption("the journal has no frame")
     newest = whole[-1][-1]
     next_number = newest.freed + 1
     if newest.files > len(files):
-        raise Damage("the journal has %d files, and had %d" % (len(files), newest.files))
+        raise Corruption("the journal has %d files, and had %d" % (len(files), newest.files))
     frames = []
     for run in whole:
         if run[-1].number <= newest.freed:
             continue
         if run[0].number > next_number or (frames and run[0].number != next_number):
-            raise Damage("the journal's frame %d is missing" % next_number)
+            raise Corruption("the journal's frame %d is missing" % next_number)
         if run[0].kind != SNAPSHOT:
-            raise Damage("the journal's file with frame %d does not begin with a snapshot" % run[0].number)
+            raise Corruption("the journal's file with frame %d does not begin with a snapshot" % run[0].number)
         frames += run
         next_number = run[-1].number + 1
     for name, data in files.items():
         for at in range(runs[name][-1].end if runs[name] else 0, len(data), BORDER):
             beyond = frame_at(data, at, folder_id)
             if beyond and beyond.number > newest.number:
-                raise Damage("journal/%s has frame %d behind a bad one" % (name, beyond.number))
+                raise Corruption("journal/%s has frame %d after an invalid one" % (name, beyond.number))
     return frames
 
 
@@ -225,7 +225,7 @@ class Mark:
 
 
 class Group:
-    """What the journal says of a group."""
+    """The state of a group according to the journal."""
 
     def __init__(self, log_number, base, mark):
         self.log_number = log_number
@@ -273,7 +273,7 @@ class Group:
 def batch_in(body, group):
     batch = batch_at(body, 0, group)
     if batch is None:
-        raise Damage("a whole frame has a bad batch of group %d" % group)
+        raise Corruption("a valid frame has an invalid batch of group %d" % group)
     return batch
 
 
@@ -339,7 +339,7 @@ def replay(frames):
 
 
 class LogReader:
-    """Reads one group's log; `batches` holds what was read when it fails, too."""
+    """Reads one group's log; after a failure, `batches` holds what was read before."""
 
     def __init__(self, folder, group, known, summary):
         self.folder = os.path.join(folder, "groups", str(group), str(known.log_number))
@@ -362,9 +362,9 @@ class LogReader:
             next_index = self.place.index
         end = self.place.index if self.place else known.base
         if end < known.mark.place.index:
-            raise Damage("group %d ends at %d, below its mark %d" % (self.group, end, known.mark.place.index))
+            raise Corruption("group %d ends at %d, below its mark %d" % (self.group, end, known.mark.place.index))
         if known.tail and known.tail_start > end:
-            raise Damage("group %d lacks batches %d to %d" % (self.group, end, known.tail_start - 1))
+            raise Corruption("group %d lacks batches %d to %d" % (self.group, end, known.tail_start - 1))
         self.summary["segment_batches"] += len(self.batches)
         for batch in known.tail[end - known.tail_start :] if known.tail else []:
             if not self.take(batch):
@@ -378,7 +378,7 @@ class LogReader:
         while True:
             index = self.place.index if self.place else first_index
             if index == mark.place.index and mark.segment == first_index and at != mark.position:
-                raise Damage("%s: the mark is not where batch %d is" % (path, index))
+                raise Corruption("%s: the mark is not where batch %d is" % (path, index))
             batch = batch_at(data, at, self.group)
             is_next = batch is not None and (batch.kind == CHECKPOINT) == (at == 0)
             if is_next and index >= mark.place.index:
@@ -391,11 +391,11 @@ class LogReader:
                 controls.append(batch.index)
             at += batch.length
         if index < mark.place.index and at < len(data):
-            raise Damage("%s is bad at %d, below the mark" % (path, at))
+            raise Corruption("%s is bad at %d, below the mark" % (path, at))
         self.check_index(path[:-4] + ".index", first_index, begins, controls)
 
     def take(self, batch):
-        """Adds a batch if it follows; the first of all brings along what it must follow."""
+        """Adds a batch if it follows; the log's first checkpoint names its own predecessor."""
         if self.place is None:
             term, digest = number(batch.payload, 0), batch.payload[8:40]
             if batch.kind != CHECKPOINT or (batch.index == 0 and (term, digest) != (0, ZERO_DIGEST)):
@@ -410,7 +410,7 @@ class LogReader:
         self.place = Place.after(batch)
         mark = self.known.mark.place
         if self.place.index == mark.index and (self.place.digest, self.place.offset) != (mark.digest, mark.offset):
-            raise Damage("group %d has another digest or offset at its mark, %d" % (self.group, mark.index))
+            raise Corruption("group %d has another digest or offset at its mark, %d" % (self.group, mark.index))
         return True
 
     def check_index(self, path, first_index, begins, controls):
@@ -432,11 +432,11 @@ class LogReader:
             if not expected or entry[3] - expected[-1][3] >= 4096:
                 expected.append(entry)
         if entries != expected[: len(entries)]:
-            raise Damage("%s has entries that are none" % path)
+            raise Corruption("%s has invalid entries" % path)
         last = entries[-1][1]
         told = [control for (control,) in struct.iter_unpack("<Q", data[40 + 32 * count :]) if control < last]
         if told != [control for control in controls if control < last]:
-            raise Damage("%s tells of other control batches than there are" % path)
+            raise Corruption("%s lists the wrong control batches" % path)
         self.summary["index_entries"] += len(entries)
 
 
@@ -464,7 +464,7 @@ def fields(message):
             length, at = varint(at)
             value, at = message[at : at + length], at + length
         else:
-            raise Damage("a protobuf message has a field of type %d" % (tag & 7))
+            raise Corruption("a protobuf message has a field of type %d" % (tag & 7))
         yield tag >> 3, value
 
 
@@ -489,7 +489,7 @@ def check_creations(meta, logs, summary):
         struct.pack_into("<I", header, 0, zlib.crc32(header[4:]))
         first = logs[batch.index][0]
         if (first.header, first.payload) != (bytes(header), payload):
-            raise Damage("batch 0 of group %d is not what its creation says" % batch.index)
+            raise Corruption("batch 0 of group %d does not match its creation record" % batch.index)
         summary["creations"] += 1
 
 
@@ -512,7 +512,7 @@ def newest(producers):
 
 
 def check_checkpoints(batches, summary):
-    """Each checkpoint's producers and fence are what those of the one before and the batches since make of them."""
+    """Each checkpoint's producers and fence follow from the previous checkpoint and the batches since."""
     producers, fence, before = {}, b"", None
     for batch in batches:
         if batch.kind == CHECKPOINT:
@@ -522,7 +522,7 @@ def check_checkpoints(batches, summary):
                 recent = {producer: last for producer, last in producers.items() if last[5] >= since}
                 if told != (newest(recent), fence):
                     wrong = "checkpoint %d of group %d tells of other producers or another fence"
-                    raise Damage(wrong % (batch.index, batch.group))
+                    raise Corruption(wrong % (batch.index, batch.group))
             producers, fence = told
             summary["producers"] += len(producers)
         elif batch.kind == FENCE:
@@ -552,8 +552,8 @@ def main(folder):
             log = LogReader(folder, group, groups[group], summary)
             try:
                 log.read()
-            except Damage as damage:
-                print(damage, file=sys.stderr)
+            except Corruption as corruption:
+                print(corruption, file=sys.stderr)
                 status = 1
             logs[group] = log.batches
             for batch in log.batches:
@@ -563,11 +563,11 @@ def main(folder):
                 line["payload_sha256"] = hashlib.sha256(batch.payload).hexdigest()
                 print(json.dumps(line))
         check_creations(logs.get(0, []), logs, summary)
-        # Without `_meta` nobody knows whose logs these are.
+        # Without `_meta` the logs can't be matched to streams.
         for batches in logs.values() if 0 in logs else []:
             check_checkpoints(batches, summary)
-    except Damage as damage:
-        print(damage, file=sys.stderr)
+    except Corruption as corruption:
+        print(corruption, file=sys.stderr)
         status = 1
     except Newer as newer:
         print("%s: written by a newer version" % newer, file=sys.stderr)

@@ -1,6 +1,6 @@
 /**
- * The page against the code: reader.py was written from docs/format.md alone, and must read in a data folder what the log
- * reads in it, however the node stopped.
+ * Checks docs/format.md against the code. reader.py was written from that page alone, and must read the same data as
+ * the log, however the node stopped.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -62,7 +62,7 @@ describe("reader.py", () => {
     }
   });
 
-  test("finds streams and their making as _meta says", { ...python, timeout: 120_000 }, async () => {
+  test("finds the streams and their creation records in _meta", { ...python, timeout: 120_000 }, async () => {
     const data = place();
     const folder = await openFolder(data);
     const streams = await streamsOf(folder);
@@ -102,7 +102,7 @@ describe("reader.py", () => {
   });
 });
 
-/** Starts a process that appends, kills it after `count` acknowledgements, and gives all that it told of. */
+/** Starts a process that appends, kills it after `count` acknowledgements, and returns all batches that it printed. */
 function appendUntilKilled(data: string, seed: number, count: number): Promise<string[]> {
   const [command, ...args] = runtimeCommand("./appender", import.meta.url);
   const child = spawn(command, [...args, data, String(seed)], { stdio: ["ignore", "pipe", "inherit"] });
@@ -115,7 +115,7 @@ function appendUntilKilled(data: string, seed: number, count: number): Promise<s
     child.once("error", reject);
     child.once("close", (status, signal) => {
       if (signal !== "SIGKILL") reject(new Error(`the appender ended by itself: ${status ?? signal}`));
-      // A line that is cut short tells of nothing.
+      // An incomplete last line is ignored.
       else resolve(output.split("\n").slice(0, -1));
     });
   });

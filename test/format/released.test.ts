@@ -1,6 +1,6 @@
 /**
- * Data folders of released versions, each unpacked from `released/`: nodes of this version open them and give the same records, as the
- * command line printed them then, and the same digests.
+ * Data folders of released versions, unpacked from `released/`. Nodes of this version open them, and return the same
+ * records and digests as the released command line printed.
  */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
@@ -24,7 +24,7 @@ const peerPorts = [21511, 21512, 21513];
 
 for (const archive of fs.readdirSync(archives)) {
   const commit = archive.replace(".tar.br", "");
-  describe(`data of commit ${commit}`, unless(canUnpack, "tar is not there, which unpacks the folders"), () => {
+  describe(`data of commit ${commit}`, unless(canUnpack, "tar is needed to unpack the folders"), () => {
     const root = path.join(temporaryFolder(), `released-${commit}`);
     if (canUnpack) {
       const packed = fs.readFileSync(path.join(archives, archive));
@@ -39,7 +39,7 @@ for (const archive of fs.readdirSync(archives)) {
     };
 
     for (const folder of ["alone", "killed"]) {
-      test(`${folder}: all streams are as they were`, { timeout: 60_000 }, async () => {
+      test(`${folder}: all streams are unchanged`, { timeout: 60_000 }, async () => {
         const node = await start(folder);
         await assertSame(node, path.join(root, folder));
         if (folder !== "killed") return;
@@ -65,7 +65,7 @@ for (const archive of fs.readdirSync(archives)) {
       }
     });
 
-    test("a cluster: all streams are as they were at each node, and take appends", { timeout: 180_000 }, async () => {
+    test("a cluster: all streams are unchanged on each node, and accept appends", { timeout: 180_000 }, async () => {
       const seeds = peerPorts.map((port) => `127.0.0.1:${port}`).join(",");
       const nodes = await Promise.all(
         peerPorts.map((port, i) =>
@@ -92,7 +92,7 @@ function hashOf(bytes: Uint8Array): string {
   return createHash("sha256").update(bytes).digest("hex");
 }
 
-/** Compares each stream with what the released version printed of it. */
+/** Compares each stream with the output of the released version. */
 async function assertSame({ url }: NodeProcess, folder: string): Promise<void> {
   const lines = (name: string) => fs.readFileSync(name, "utf8").trim().split("\n");
   for (const line of lines(`${folder}.expected`)) {

@@ -1,6 +1,6 @@
 /**
- * What a crash can leave, and what it can't: reader.py, written from docs/format.md alone, must keep what recovery keeps
- * and refuse what it refuses.
+ * Torn writes and corruption: reader.py, written from docs/format.md alone, must keep what recovery keeps, and reject
+ * what it rejects.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -21,7 +21,7 @@ describe("reader.py agrees with recovery when", () => {
   const killed = once(async () => {
     const data = place();
     const { folder, logs } = await livedFolder(data, seeded(7, 100_000));
-    // The last thing that happens is a flush, and its mark is not written yet.
+    // The last write is a flush, whose flushed position is not recorded yet.
     await logs[0]?.append({ kind: BatchKind.records, payload: new Uint8Array(70_000).fill(5), recordCount: 1 });
     const copy = copied(data);
     await folder.close();
@@ -39,17 +39,17 @@ describe("reader.py agrees with recovery when", () => {
     { name: "a segment ends within a header", spoil: (folder) => cutOff(newestSegment(folder), 70_100), cuts: true },
     { name: "a bit of the last flush is flipped", spoil: (folder) => flip(newestSegment(folder), -20_000), cuts: true },
     {
-      name: "zeros stand behind a segment",
+      name: "zeros follow a segment",
       spoil: (folder) => fs.appendFileSync(newestSegment(folder), new Uint8Array(5000)),
       cuts: true,
     },
     {
-      name: "batches of long ago stand behind a segment",
+      name: "old batches follow a segment",
       spoil: (folder) => fs.appendFileSync(newestSegment(folder), fs.readFileSync(newestSegment(folder))),
       cuts: true,
     },
     {
-      name: "an index file is of something else",
+      name: "an index file has foreign content",
       spoil: (folder) => fs.writeFileSync(newestSegment(folder).replace(/log$/, "index"), "something else"),
       cuts: false,
     },
@@ -79,7 +79,7 @@ describe("reader.py agrees with recovery when", () => {
     const kept = await log.append({ kind: BatchKind.records, payload: new Uint8Array(10).fill(1), recordCount: 1 });
     const copy = copied(data);
     await folder.close();
-    // A flush that was refused left this, and was killed before it was cut off.
+    // A failed flush left these bytes, and the process was killed before it truncated them.
     const { index, offset, term, appendTimeMicros, digest } = end;
     const stamp = { kind: BatchKind.records, group: log.group, index, baseOffset: offset, recordCount: 1 };
     const payload = new Uint8Array(10).fill(2);
@@ -94,7 +94,7 @@ describe("reader.py agrees with recovery when", () => {
   });
 });
 
-describe("reader.py and the log refuse", () => {
+describe("reader.py and the log reject", () => {
   const killed = once(async () => {
     const data = place();
     const folder = await openSmall(data);
@@ -112,21 +112,21 @@ describe("reader.py and the log refuse", () => {
       name: "a journal with a bad frame before good ones",
       spoil: (folder) => flip(path.join(folder, "journal/0"), 100_000),
       status: 1,
-      says: /damaged/,
+      says: /corrupt/,
     },
     {
       name: "a journal whose newest file has a bad first frame",
       spoil: (folder) => flip(newestFrame(folder).path, 100),
       status: 1,
-      says: /damaged/,
+      says: /corrupt/,
     },
     {
-      name: "a journal that lacks a file that counts",
+      name: "a journal that lacks a live file",
       spoil: (folder) => fs.rmSync(path.join(folder, "journal/0")),
       status: 1,
-      says: /damaged/,
+      says: /corrupt/,
     },
-    { name: "a damaged id", spoil: (folder) => flip(path.join(folder, "id"), 20), status: 1, says: /damaged/ },
+    { name: "a corrupt id file", spoil: (folder) => flip(path.join(folder, "id"), 20), status: 1, says: /corrupt/ },
     { name: "an id of version 2", spoil: (folder) => setVersion(path.join(folder, "id"), 2), status: 2, says: /newer/ },
   ];
   for (const { name, spoil, status, says } of cases) {

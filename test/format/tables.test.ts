@@ -1,6 +1,4 @@
-/**
- * The tables of docs/format.md have the places and numbers of src/log/format.ts.
- */
+/** The tables of docs/format.md match the positions and numbers in src/log/format.ts. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
@@ -21,7 +19,7 @@ import {
 
 const page = fs.readFileSync(new URL("../../docs/format.md", import.meta.url), "utf8");
 
-/** First columns of the first table behind `start`, without its head. */
+/** The first column of the first table after `start`, without its header. */
 function tableBehind(start: string): string[][] {
   const at = page.indexOf(start);
   assert.ok(at >= 0, `docs/format.md does not have "${start}"`);
@@ -35,7 +33,7 @@ function tableBehind(start: string): string[][] {
   );
 }
 
-/** Values of the constants that are places: their names end in "At". */
+/** Values of the constants for positions, whose names end in "At". */
 function placesOf(constants: Readonly<Record<string, number>>): number[] {
   return Object.entries(constants)
     .filter(([name]) => name.endsWith("At"))
@@ -55,7 +53,7 @@ describe("tables of docs/format.md", () => {
       start: "**state**, 232 bytes",
       places: [
         ...placesOf(stateBody),
-        // The end is a position, a line for each number of it.
+        // The end is a log position, with a row for each of its fields.
         ...placesOf(positionBody)
           .slice(1)
           .map((at) => stateBody.endAt + at),
@@ -63,7 +61,7 @@ describe("tables of docs/format.md", () => {
     },
   ];
   for (const { start, places } of tables) {
-    test(`places: ${start.trim()}`, () => {
+    test(`positions: ${start.trim()}`, () => {
       const shown = tableBehind(start).map(([at]) => Number(at));
       assert.deepEqual(
         shown,

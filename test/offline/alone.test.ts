@@ -1,7 +1,4 @@
-/**
- * `tailrace repair DIR --alone`: a folder of a cluster whose other nodes are lost goes on alone, with what it has, in a cluster
- * that the others are not of.
- */
+/** `tailrace repair DIR --alone`: a node whose peers are lost starts a new cluster with the data that it has. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -18,7 +15,7 @@ import { copied, fingerprint, largeRecords, nowhere, oneOfThree, smallRecords, s
 
 const timeout = 120_000;
 
-/** A folder whose logs have two more voters, which are nowhere. */
+/** A folder whose logs have two more voters that don't exist. */
 const leftBehind = once(async () => {
   const folder = await stoppedFolder("SIGKILL");
   await oneOfThree(folder.data);
@@ -26,7 +23,7 @@ const leftBehind = once(async () => {
 });
 
 describe("a folder whose cluster is lost", () => {
-  test("goes on alone with all that it has", { timeout }, async () => {
+  test("starts a new cluster with all its data", { timeout }, async () => {
     const { data } = await leftBehind();
     const folder = copied(data);
     const id = fs.readFileSync(path.join(folder, "id"));
@@ -56,7 +53,7 @@ describe("a folder whose cluster is lost", () => {
     assert.equal((await runCli(nowhere, ["verify", folder])).code, 0);
   });
 
-  test("names the streams that it held no copy of: they begin anew, empty", { timeout }, async () => {
+  test("lists the streams that had no replica here, which start again empty", { timeout }, async () => {
     const folder = copied((await leftBehind()).data);
     await letGo(folder, "small");
     const { code, stdout } = await runCli(nowhere, ["repair", folder, "--alone"]);
@@ -88,16 +85,16 @@ describe("a folder whose cluster is lost", () => {
     assert.deepEqual(await withStreams(data, async ({ policy }) => policy), policies[1]);
   });
 
-  test("is not changed by a plain repair, which finds nothing wrong in it", { timeout }, async () => {
+  test("is not changed by a plain repair, which finds no corruption", { timeout }, async () => {
     const { data } = await leftBehind();
     const before = fingerprint(data);
     const { code, stdout } = await runCli(nowhere, ["repair", data]);
-    assert.deepEqual([code, stdout.toString()], [0, "no damage found: there is nothing to repair\n"]);
+    assert.deepEqual([code, stdout.toString()], [0, "no corruption found: there is nothing to repair\n"]);
     assert.deepEqual(fingerprint(data), before);
   });
 });
 
-/** As a node does from which a stream is moved away. */
+/** Does what a node does when a stream is moved away from it. */
 async function letGo(data: string, stream: string): Promise<void> {
   const folder = await openFolder(data);
   try {
@@ -114,7 +111,7 @@ async function letGo(data: string, stream: string): Promise<void> {
   }
 }
 
-/** Opens the folder for that: it is another one afterwards. */
+/** Opens the folder to read it, which changes its files. */
 function clusterIdOf(data: string): Promise<Uint8Array> {
   return withStreams(data, async ({ clusterId }) => clusterId.slice());
 }

@@ -1,9 +1,9 @@
-/** Each kind of damage, done to a folder, with what is to be told of it. */
+/** Ways to corrupt a folder, each with the report that verify must give. */
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { batchesIn, flip, forge, framesIn, headerBytes, rewrite, segmentsOf, stampGroup } from "./folders.ts";
 
-/** As verify tells what is lost. */
+/** A loss, as verify reports it. */
 export interface Lost {
   readonly firstIndex: number;
   readonly endIndex: number;
@@ -11,18 +11,18 @@ export interface Lost {
   readonly endOffset: number;
 }
 
-/** The expected report of a damage: file, range of its position, stream and loss. */
-export interface Told {
+/** The expected finding: file, range of its position, stream and loss. */
+export interface Expected {
   readonly file: string;
   readonly from: number;
   readonly to?: number;
   readonly stream?: string;
   readonly lost?: Lost;
-  /** Streams that it is told of again, each with what it lost. */
+  /** Streams with further findings, each of which has a loss. */
   readonly more?: readonly string[];
 }
 
-/** Batches and offsets of the stream "large": in each of its segments a checkpoint, then its records. */
+/** A loss in the stream "large". Each of its segments has a checkpoint, then records. */
 const batch = (index: number, offset: number, count = 1, records = count): Lost => ({
   firstIndex: index,
   endIndex: index + count,
@@ -30,16 +30,16 @@ const batch = (index: number, offset: number, count = 1, records = count): Lost 
   endOffset: offset + records,
 });
 
-/** A kind of damage. */
-export interface Damage {
+/** A kind of corruption. */
+export interface Corruption {
   readonly name: string;
-  /** Does it; says how it is told. */
-  readonly spoil: (data: string, large: number, small: number) => Told;
+  /** Corrupts the folder, and returns the expected finding. */
+  readonly spoil: (data: string, large: number, small: number) => Expected;
   readonly says: RegExp;
 }
 
-/** Kinds of damage to a folder of `stoppedFolder`. */
-export const damages: readonly Damage[] = [
+/** These apply to a folder from `stoppedFolder`. */
+export const corruptions: readonly Corruption[] = [
   {
     name: "a bit of a batch's header",
     spoil: (data, large) => {
@@ -86,10 +86,10 @@ export const damages: readonly Damage[] = [
       const [, , third] = framesIn(data, "journal/0");
       const { position = 0, length = 0 } = third ?? {};
       flip(data, "journal/0", position + length - 1);
-      // It had the first record of _meta: without it what follows there hangs in the air.
+      // The frame had the first record of _meta, so the later ones lose their predecessor.
       return { file: "journal/0", from: position, more: ["_meta"] };
     },
-    says: /is bad, and frame \d+ at \d+ is whole/,
+    says: /is invalid, but frame \d+ at \d+ is valid/,
   },
   {
     name: "the journal's file missing",
@@ -97,7 +97,7 @@ export const damages: readonly Damage[] = [
       fs.rmSync(path.join(data, "journal/0"));
       return { file: "journal", from: 0 };
     },
-    says: /no whole frame/,
+    says: /no valid frame/,
   },
   {
     name: "a bit of the id file",
@@ -138,7 +138,7 @@ export const damages: readonly Damage[] = [
     says: /missing/,
   },
   {
-    name: "a sealed segment cut within a batch",
+    name: "a sealed segment truncated within a batch",
     spoil: (data, large) => {
       const [first = ""] = segmentsOf(data, large);
       const { position, index, length } = batchesIn(data, first).at(-1) ?? { position: 0, index: 0, length: 0 };
@@ -148,7 +148,7 @@ export const damages: readonly Damage[] = [
     says: /the file ends within batch/,
   },
   {
-    name: "the newest segment cut",
+    name: "the newest segment truncated",
     spoil: (data, large) => {
       const last = segmentsOf(data, large).at(-1) ?? "";
       const { position, index } = batchesIn(data, last).at(-1) ?? { position: 0, index: 0 };
@@ -194,7 +194,7 @@ export const damages: readonly Damage[] = [
     says: /digest that doesn't match the batch before it/,
   },
   {
-    name: "a newest batch that was written anew, with right checksums and digest",
+    name: "a newest batch that was rewritten with right checksums and digest",
     spoil: (data, large) => {
       const last = segmentsOf(data, large).at(-1) ?? "";
       const [before, newest] = batchesIn(data, last).slice(-2);
@@ -207,7 +207,7 @@ export const damages: readonly Damage[] = [
     says: /the batches below \d+ don't match the journal's flushed position/,
   },
   {
-    name: "bytes behind a sealed segment",
+    name: "bytes after the end of a sealed segment",
     spoil: (data, large) => {
       const [first = ""] = segmentsOf(data, large);
       const { size } = fs.statSync(path.join(data, first));

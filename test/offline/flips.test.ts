@@ -1,4 +1,4 @@
-/** Whichever bit of what counts is flipped, verify finds it, in its file and at its batch or frame. */
+/** verify finds any flipped bit in live data, and reports its file and its batch or frame. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -14,7 +14,7 @@ import { batchesIn, copied, fingerprint, flip, framesIn, place } from "./folders
 const timeout = 200_000;
 const seed = chooseSeed("flips");
 
-/** A folder whose ring was full more than once, with the newest frames of a clean stop or of a kill. */
+/** A folder whose journal has wrapped around, after a clean stop or a kill. */
 function lived(isClean: boolean): () => Promise<string> {
   return once(async () => {
     const data = place();
@@ -33,7 +33,7 @@ function check<T>(data: string, use: (checked: CheckedFolder) => T): Promise<T> 
   return readingFolder(data, (folder) => checkFolder(folder, { hash: systemHash }, async (checked) => use(checked)));
 }
 
-/** A bit, and where verify must see it: from the first byte of what it is in on. */
+/** A bit, and the position that verify must report: the start of its batch or frame. */
 interface Bit {
   readonly file: string;
   readonly position: number;
@@ -41,7 +41,7 @@ interface Bit {
 }
 
 /**
- * All bytes that matter, piece by piece: the id, frames above `freed` except for the newest, and batches up to the flushed
+ * The ranges of live bytes: the id file, frames above `freed` except the newest, and batches below the flushed
  * positions.
  */
 async function pieces(data: string): Promise<{ file: string; position: number; length: number }[]> {
@@ -82,7 +82,7 @@ describe("one flipped bit is found", () => {
       const all = await pieces(data);
       const byFile = [...new Set(all.map(({ file }) => file))];
       for (let round = 0; round < 60; round++) {
-        // A file first: else the journal's few frames would hardly be met.
+        // The file is chosen first. Otherwise the journal's few frames would rarely be hit.
         const file = byFile[random.between(0, byFile.length - 1)] ?? "";
         const inFile = all.filter((piece) => piece.file === file);
         const piece = inFile[random.between(0, inFile.length - 1)];
@@ -90,11 +90,11 @@ describe("one flipped bit is found", () => {
         const bit: Bit = { file, position: piece.position + random.between(0, piece.length - 1), from: piece.position };
         const which = random.between(0, 7);
         flip(data, file, bit.position, which);
-        const damages = await check(data, ({ findings }) => findings.filter(({ kind }) => kind === "damage"));
-        const told = damages.some(({ file: where, position }) => {
+        const corruptions = await check(data, ({ findings }) => findings.filter(({ kind }) => kind === "damage"));
+        const expected = corruptions.some(({ file: where, position }) => {
           return where === file && position >= bit.from && position <= bit.position;
         });
-        assert.ok(told, `bit ${which} of ${JSON.stringify(bit)} is not told of in ${JSON.stringify(damages)}`);
+        assert.ok(expected, `bit ${which} of ${JSON.stringify(bit)} is not told of in ${JSON.stringify(corruptions)}`);
         flip(data, file, bit.position, which);
       }
       assert.equal(fs.existsSync(path.join(data, "aside")), false);
@@ -102,7 +102,7 @@ describe("one flipped bit is found", () => {
   }
 });
 
-describe("verify and the reader that was written from the page alone", () => {
+describe("verify and the independent Python reader", () => {
   for (const [name, make] of Object.entries(folders)) {
     test(`count the same batches ${name}`, { ...python, timeout }, async () => {
       const data = await make();

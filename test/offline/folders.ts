@@ -1,5 +1,5 @@
 /**
- * Data folders of stopped nodes, for tests of what looks into them offline; and ways to damage them.
+ * Data folders of stopped nodes for the tests of the offline tools, and helpers that corrupt them.
  * @module
  */
 import assert from "node:assert/strict";
@@ -15,18 +15,20 @@ import { openFolder } from "../support/data-folder.ts";
 import { startNode } from "../support/node-process.ts";
 
 export const headerBytes = 128;
-/** The address of no node, for commands that ask none. */
+/** An address without a node, for commands that don't connect. */
 export const nowhere = "http://127.0.0.1:1";
-/** Each record of the stream "large" has so many bytes: a batch of its own that goes to a segment; four fill one. */
+/**
+ * Size of each record of the stream "large". Each is a batch that goes straight to a segment, and four fill a segment.
+ */
 export const valueBytes = 300_000;
 export const largeRecords = 10;
 export const smallRecords = 5;
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-offline-"));
-// Folders are shared by tests, of several files in one process too: they go with it.
+// Tests of several files in one process share the folders, so they are removed when the process exits.
 process.once("exit", () => fs.rmSync(root, { recursive: true, force: true }));
 
-/** A place for a data folder, or for anything. */
+/** A new temporary path. */
 export function place(): string {
   return path.join(fs.mkdtempSync(path.join(root, "folder-")), "data");
 }
@@ -61,7 +63,7 @@ export async function stoppedFolder(signal: "SIGTERM" | "SIGKILL"): Promise<Stop
   return { data, large, small };
 }
 
-/** A copy of a folder, to be damaged. */
+/** A copy of a folder that a test may corrupt. */
 export function copied(data: string): string {
   const copy = place();
   fs.cpSync(data, copy, { recursive: true, preserveTimestamps: true });
@@ -69,7 +71,7 @@ export function copied(data: string): string {
 }
 
 /**
- * Tells logs of a folder that it is one of three voters: what a cluster leaves behind of which two nodes are lost.
+ * Gives logs two more voters, as in a cluster of three that has lost the other two nodes.
  * @param wanted All logs by default.
  */
 export async function oneOfThree(data: string, wanted?: readonly number[]): Promise<void> {
@@ -113,7 +115,7 @@ export function flip(data: string, file: string, position: number, bit = 4): voi
   fs.closeSync(fd);
 }
 
-/** The frames that stand in a file of the journal: whether they are whole is not looked at. */
+/** The frames in a journal file. Their checksums are not verified. */
 export function framesIn(data: string, file: string): { position: number; length: number; number: number }[] {
   const bytes = fs.readFileSync(path.join(data, file));
   const frames: { position: number; length: number; number: number }[] = [];
@@ -125,7 +127,7 @@ export function framesIn(data: string, file: string): { position: number; length
   return frames;
 }
 
-/** All of a folder: content, size and time of change of each file, and each folder's. */
+/** The content, size and modification time of everything in a folder. */
 export function fingerprint(data: string): string[] {
   const names = fs.readdirSync(data, { recursive: true, encoding: "utf8" }).sort();
   return ["", ...names].map((name) => {
@@ -137,25 +139,25 @@ export function fingerprint(data: string): string[] {
   });
 }
 
-/** Makes the checksum over bytes 4 to the end right. */
+/** Recomputes the checksum over the bytes from 4 on. */
 export function sumOf(bytes: Buffer): void {
   bytes.writeUInt32LE(crc32(bytes.subarray(4)), 0);
 }
 
-/** Says of a whole batch that it is of another group. */
+/** Changes the group of a batch, and keeps it valid. */
 export function stampGroup(batch: Buffer, group: number): void {
   batch.writeBigUInt64LE(BigInt(group), 16);
   sumOf(batch.subarray(0, headerBytes));
 }
 
-/** Changes a batch's payload, and its checksums with it; the digest stays. */
+/** Changes a batch's payload and its checksums, but not its digest. */
 export function forge(batch: Buffer): void {
   batch[batch.length - 1] = (batch.at(-1) ?? 0) ^ 1;
   batch.writeUInt32LE(crc32(batch.subarray(headerBytes)), 92);
   sumOf(batch.subarray(0, headerBytes));
 }
 
-/** Changes a batch's payload, its checksums and its digest, as if it had been appended so behind the one with this digest. */
+/** Changes a batch's payload, checksums and digest, as if it had been appended after the batch with this digest. */
 export function rewrite(batch: Buffer, digestBefore: Uint8Array): void {
   batch[batch.length - 1] = (batch.at(-1) ?? 0) ^ 1;
   batch.writeUInt32LE(crc32(batch.subarray(headerBytes)), 92);

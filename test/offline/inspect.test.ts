@@ -1,4 +1,4 @@
-/** `tailrace inspect DIR`: shows what is in a folder, and changes nothing. */
+/** `tailrace inspect DIR` shows the contents of a folder, and changes nothing. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
@@ -26,7 +26,7 @@ const timeout = 60_000;
 const cleanly = once(() => stoppedFolder("SIGTERM"));
 const killed = once(() => stoppedFolder("SIGKILL"));
 
-/** Runs the command for a program. Its members are what a test asks for. */
+/** Runs the command with `--json`. */
 async function inspect(data: string, ...flags: string[]) {
   const { code, stdout, stderr } = await runCli(nowhere, ["inspect", data, "--json", ...flags]);
   assert.deepEqual([stderr, code], ["", 0]);
@@ -73,7 +73,9 @@ describe("inspect shows", () => {
     }
   });
 
-  test("one stream by name or id: segments, checkpoints, mark, vote, voters, settings", { timeout }, async () => {
+  test("one stream by name or id: segments, checkpoints, flushed position, vote, voters, settings", {
+    timeout,
+  }, async () => {
     const { data, large } = await cleanly();
     const shown = await inspect(data, "--stream", "large");
     assert.deepEqual(await inspect(data, "--stream", String(large)), shown);
@@ -99,7 +101,7 @@ describe("inspect shows", () => {
     assert.deepEqual(shown.kinds, { checkpoint: 3, leaderChange: 1, records: largeRecords });
   });
 
-  test("the producers that a stream knows, behind its last checkpoint too", { timeout }, async () => {
+  test("the producers of a stream, from its last checkpoint and from later batches", { timeout }, async () => {
     const data = temporaryFolder();
     const node = await startNode({ data });
     const { client, close } = connectTo(node.url);
@@ -111,7 +113,7 @@ describe("inspect shows", () => {
         records: [{ value: new Uint8Array(400_000) }],
         producer: { id, epoch, sequence },
       });
-    // Three fill a segment: the first producer is in the checkpoint behind them.
+    // Three records fill a segment, so the first producer is in the next checkpoint.
     for (const sequence of [0n, 1n, 2n]) await send(early, 0, sequence);
     const [first, again] = [await send(late, 3, 0n), await send(late, 3, 1n)];
     assert.ok(first.startOffset === 3n && again.startOffset === 4n);
@@ -128,7 +130,7 @@ describe("inspect shows", () => {
     );
   });
 
-  test("one batch: its header, and its records or what it says", { timeout }, async () => {
+  test("one batch: its header, and its records or its message", { timeout }, async () => {
     const { data, large } = await cleanly();
     const [first = ""] = segmentsOf(data, large);
     const bytes = fs.readFileSync(`${data}/${first}`);
@@ -153,7 +155,7 @@ describe("inspect shows", () => {
     assert.equal(meta.changes[0].streamCreated.name, "large");
   });
 
-  test("people the same, without --json", { timeout }, async () => {
+  test("the same as text without --json", { timeout }, async () => {
     const { data } = await cleanly();
     const { stdout } = await runCli(nowhere, ["inspect", data]);
     const text = stdout.toString();
@@ -163,7 +165,7 @@ describe("inspect shows", () => {
     assert.doesNotMatch(text, /\[object|undefined/);
   });
 
-  test("what is whole of a damaged folder, and says that it is damaged", { timeout }, async () => {
+  test("the intact part of a corrupt folder, with a warning", { timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
     const [first = ""] = segmentsOf(data, folder.large);
@@ -171,14 +173,19 @@ describe("inspect shows", () => {
     const { code, stdout, stderr } = await runCli(nowhere, ["inspect", data, "--stream", "large", "--json"]);
     assert.equal(code, 0);
     assert.equal(JSON.parse(stdout.toString()).records, largeRecords - 1);
-    assert.match(stderr, /is damaged. Run "tailrace verify" to see where/);
+    assert.match(stderr, /is corrupt. Run "tailrace verify" to see where/);
   });
 });
 
-describe("inspect refuses in words", () => {
+describe("inspect rejects with a clear error", () => {
   const cases: [string, string[], number, RegExp][] = [
     ["a stream that is not there", ["--stream", "none"], 4, /this folder has no stream none/],
-    ["a batch that is not there", ["--stream", "small", "--batch", "99"], 1, /has no whole batch 99 .* has 0 to 6/],
+    [
+      "a batch that doesn't exist",
+      ["--stream", "small", "--batch", "99"],
+      1,
+      /has no valid batch 99 .* Its batches: 0 to 6/,
+    ],
     ["a batch of no stream", ["--batch", "1"], 2, /--batch needs --stream/],
   ];
   for (const [name, flags, exit, says] of cases) {

@@ -1,6 +1,6 @@
 /**
- * Segments under wrong names, as after a restore: verify says where each one belongs and counts nothing as lost that is in the
- * folder, and repair renames them before all else.
+ * Segments with wrong names, as after a restore. verify reports the right path of each and counts none as lost, and
+ * repair renames them first.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -28,20 +28,20 @@ interface Case {
   readonly renames: (files: Files) => Record<string, string>;
   /** Records of the stream that the repair keeps; all by default. */
   readonly kept?: number;
-  /** Records that verify calls lost. */
+  /** Records that verify reports as lost. */
   readonly lost?: number;
-  /** Whether a file stood in the way. */
+  /** Whether another file had one of the right names. */
   readonly hasAside?: boolean;
 }
 
 const cases: readonly Case[] = [
   {
-    name: "two exchanged names, the first one's among them",
+    name: "two swapped names, including the first segment's",
     spoil: (data, { first, second }) => swap(data, first, second),
     renames: ({ first, second }) => ({ [first]: second, [second]: first }),
   },
   {
-    name: "three names in a circle, with their index files",
+    name: "three names in a cycle, with their index files",
     spoil: (data, { first, second, last }) => {
       for (const kind of ["log", "index"]) {
         const [one, two, three] = [first, second, last].map((name) => name.replace(/log$/, kind));
@@ -52,12 +52,12 @@ const cases: readonly Case[] = [
     renames: ({ first, second, last }) => ({ [first]: second, [second]: last, [last]: first }),
   },
   {
-    name: "a segment under a name of no segment",
+    name: "a segment whose name is not a segment name",
     spoil: (data, { second }) => fs.renameSync(path.join(data, second), path.join(data, numbered(second, 8))),
     renames: ({ second }) => ({ [numbered(second, 8)]: second }),
   },
   {
-    name: "a segment that was left under a name of its own in the middle of a rename",
+    name: "a segment that an interrupted repair left under a temporary name",
     spoil: (data, { first }) => fs.renameSync(path.join(data, first), path.join(data, path.dirname(first), "x")),
     renames: ({ first }) => ({ [path.join(path.dirname(first), "x")]: first }),
   },
@@ -70,7 +70,7 @@ const cases: readonly Case[] = [
     renames: ({ last, small }) => ({ [path.join(small, path.basename(last))]: last }),
   },
   {
-    name: "a segment that was moved away from a copy of another one",
+    name: "a segment that was moved away and replaced by a copy of another one",
     spoil: (data, { first, second }) => {
       fs.renameSync(path.join(data, second), path.join(data, numbered(second, 8)));
       fs.copyFileSync(path.join(data, first), path.join(data, second));
@@ -79,7 +79,7 @@ const cases: readonly Case[] = [
     hasAside: true,
   },
   {
-    name: "exchanged names, and the last segment lost under a copy",
+    name: "swapped names, and the last segment overwritten by a copy",
     spoil: (data, { first, second, last }) => {
       fs.copyFileSync(path.join(data, first), path.join(data, last));
       swap(data, first, second);
@@ -101,7 +101,7 @@ const stopped = {
 };
 
 for (const [when, make] of Object.entries(stopped)) {
-  describe(`misplaced segments are named and renamed ${when}`, () => {
+  describe(`misplaced segments are reported and renamed ${when}`, () => {
     for (const { name, spoil, renames, kept = largeRecords, lost = 0, hasAside = false } of cases) {
       test(name, { timeout }, async () => {
         const folder = await make();
@@ -130,7 +130,7 @@ for (const [when, make] of Object.entries(stopped)) {
 
         const repaired = await runCli(nowhere, ["repair", data, "--accept-loss"]);
         assert.deepEqual([repaired.code, repaired.stderr], [0, ""]);
-        assert.match(repaired.stdout.toString(), /^repaired: the folder is whole/m);
+        assert.match(repaired.stdout.toString(), /^repaired: the folder is intact/m);
         assert.equal(fs.existsSync(path.join(data, "aside")), hasAside);
         const whole = await runCli(nowhere, ["verify", data, "--json"]);
         const after: typeof report = JSON.parse(whole.stdout.toString());
@@ -147,15 +147,15 @@ for (const [when, make] of Object.entries(stopped)) {
   });
 }
 
-test("exchanged names don't hide that a batch is damaged", { timeout }, async () => {
+test("swapped names don't hide a corrupt batch", { timeout }, async () => {
   const folder = await stopped["after a clean stop"]();
   const data = copied(folder.data);
   const [first = "", second = ""] = segmentsOf(data, folder.large);
   flip(data, second, 400_000);
   swap(data, first, second);
   const { stdout } = await runCli(nowhere, ["verify", data]);
-  assert.match(stdout.toString(), /lost of stream "large" .*\(1 record\)/);
-  assert.match(stdout.toString(), /damaged in 3 places/);
+  assert.match(stdout.toString(), /lost from stream "large" .*\(1 record\)/);
+  assert.match(stdout.toString(), /corrupt in 3 places/);
   const done = await runCli(nowhere, ["repair", data, "--accept-loss"]);
   assert.equal(done.code, 0);
   assert.match(done.stdout.toString(), /^rename .*\n.*rename [\s\S]*stream "large" .*up to offset 5/m);

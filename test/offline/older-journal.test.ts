@@ -1,6 +1,6 @@
 /**
- * A journal that was restored alone, or copied before the segments: nothing is deleted for it, and a repair keeps all that the
- * segments have.
+ * A journal that was restored separately, or copied before the segments, causes no deletion. A repair keeps everything
+ * in the segments.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";

@@ -1,4 +1,4 @@
-/** `tailrace verify STREAM --receipt FILE`: what appends were answered is what a node has, or it says what differs. */
+/** `tailrace verify STREAM --receipt FILE` proves that a node has what it acknowledged, or reports the difference. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -15,7 +15,7 @@ interface Verdict {
   readonly what: string;
 }
 
-/** A node, as long as `work` lasts. */
+/** Runs a node while `work` runs. */
 async function serving(work: (node: RestartedNode) => Promise<void>): Promise<void> {
   const node = new RestartedNode();
   await node.start();
@@ -26,7 +26,7 @@ async function serving(work: (node: RestartedNode) => Promise<void>): Promise<vo
   }
 }
 
-/** Appends a line by the command line; the receipt as printed. */
+/** Appends a line with the command line, and returns the printed receipt. */
 async function append(node: RestartedNode, stream: string, line: string): Promise<string> {
   const { code, stdout } = await runCli(node.url, ["append", stream, "--json"], Buffer.from(line));
   assert.equal(code, 0);
@@ -49,7 +49,7 @@ async function verdicts(node: RestartedNode, stream: string, receipts: string): 
 }
 
 describe("receipts", () => {
-  test("of the command line, of HTTP and of the proto's names are proven, over kills and segments", {
+  test("in the forms of the command line, HTTP and the proto are proven across kills and segments", {
     timeout,
   }, async () => {
     await serving(async (node) => {
@@ -90,7 +90,7 @@ describe("receipts", () => {
     });
   });
 
-  test("with one changed member are not proven, and it is said what differs", { timeout }, async () => {
+  test("with one changed field are not proven, and the difference is reported", { timeout }, async () => {
     await serving(async (node) => {
       const line = await append(node, "orders", "one\n");
       await append(node, "orders", "two\n");
@@ -114,7 +114,7 @@ describe("receipts", () => {
     });
   });
 
-  test("of a stream that was deleted and made again are of another one", { timeout }, async () => {
+  test("of a stream that was deleted and created again don't match the new one", { timeout }, async () => {
     await serving(async (node) => {
       const line = await append(node, "orders", "one\n");
       await node.client.streams.deleteStream({ name: "orders" });
@@ -126,7 +126,7 @@ describe("receipts", () => {
     });
   });
 
-  test("of trimmed records can't be proven, those behind them can", { timeout }, async () => {
+  test("of trimmed records can't be proven, but later ones can", { timeout }, async () => {
     await serving(async (node) => {
       await node.createLarge("large", 6);
       const [first, second] = [await append(node, "large", "six\n"), await append(node, "large", "seven\n")];
@@ -141,7 +141,7 @@ describe("receipts", () => {
     });
   });
 
-  test("tell an older copy of the data that was put back, and went on with other records", { timeout }, async () => {
+  test("detect a restored older copy of the data that continued with other records", { timeout }, async () => {
     const node = new RestartedNode();
     await node.start();
     await append(node, "orders", "one\n");
@@ -162,7 +162,7 @@ describe("receipts", () => {
     assert.match(differing?.what ?? "", /the log differs/);
   });
 
-  test("of what is damaged on the node's disk end with its refusal", { timeout }, async () => {
+  test("of records that are corrupt on the node's disk fail with the node's error", { timeout }, async () => {
     const node = new RestartedNode();
     await node.start();
     const id = Number(await node.createLarge("large", 6));
@@ -178,7 +178,7 @@ describe("receipts", () => {
   });
 });
 
-describe("what is no receipt is refused before anything is asked", () => {
+describe("invalid receipts are rejected before any request", () => {
   const cases: [string, string, RegExp][] = [
     ["nothing", "\n", /has no receipt/],
     ["text", "hello\n", /line 1, is not a receipt: it is not a JSON object/],
@@ -195,7 +195,7 @@ describe("what is no receipt is refused before anything is asked", () => {
     });
   }
 
-  test("a file that is not there", { timeout }, async () => {
+  test("a file that doesn't exist", { timeout }, async () => {
     const { code, stderr } = await runCli("http://127.0.0.1:1", ["verify", "s", "--receipt", place()]);
     assert.deepEqual([code, /cannot read .*: there is no such file\. Check the name/.test(stderr)], [2, true]);
   });

@@ -1,6 +1,6 @@
 /**
- * Whichever bits of a folder are flipped: after a repair it starts, every stream that is there has a beginning of what it
- * had, those of which nothing was told as lost have all of it, and all take appends.
+ * After random bit flips and a repair, the folder starts. Each remaining stream has a prefix of its records, or all of
+ * them if no loss was reported, and accepts appends.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -25,7 +25,7 @@ const rounds = 24;
 const seed = chooseSeed("repair after flips");
 const disk = { ...nodeDisk(), lock: async () => ({ release: async () => {} }) };
 
-/** A folder that lived through some starts, and what each of its streams has: the last 4 bytes of a value tell its number. */
+/** A folder after several starts, and the records of each stream. The last 4 bytes of a value are its number. */
 const lived = once(async () => {
   const data = place();
   const random = seeded(seed, 700_000);
@@ -43,9 +43,9 @@ const lived = once(async () => {
       counts.set(name, number + 1);
     };
     for (let at = 0; at < 150; at++) await append(`s/${random.between(0, 11)}`, someBytes(random));
-    // Its frame has the marks of all that went to segments at once: what a mark does not cover looks torn when damaged.
+    // Its frame records the flushed positions of all direct writes. Corruption above them would look like a torn write.
     await append("s/0", 0);
-    // The last time as a kill leaves it: nothing is on its way.
+    // The last start ends as by a kill, with no write in flight.
     if (start === 2) copy = copied(data);
     await folder.close();
   }
@@ -94,7 +94,7 @@ function filesOf(data: string): { file: string; bytes: number }[] {
     .sort((a, b) => (a.file < b.file ? -1 : 1));
 }
 
-/** Flips some bits; in the journal where frames are, whose files are zeros for the most part. */
+/** Flips some bits. In the journal it picks them within frames, because the files are mostly zeros. */
 function flipSome(data: string, random: Seeded): string[] {
   const files = filesOf(data).map(({ file, bytes }) => {
     const last = file.startsWith("journal") ? framesIn(data, file).at(-1) : undefined;
@@ -115,7 +115,7 @@ async function isDamaged(data: string): Promise<boolean> {
 }
 
 describe("a repaired folder", () => {
-  test("has a beginning of each stream, and all of those of which nothing is told", { timeout }, async () => {
+  test("has a prefix of each stream, and all records unless a loss was reported", { timeout }, async () => {
     const { data: whole, counts } = await lived();
     const random = seeded(seed + 1, 8);
     let repaired = 0;
@@ -129,13 +129,13 @@ describe("a repaired folder", () => {
       if (await isDamaged(data)) {
         repaired += 1;
         await repairOn(disk, data, { acceptLoss: true }, say).catch((error: unknown) => {
-          // Two flips in the id are one too many.
+          // Two flips in the id file can't be repaired.
           if (flips.filter((one) => one.startsWith("id ")).length < 2) throw error;
           fs.copyFileSync(path.join(whole, "id"), path.join(data, "id"));
         });
       }
-      const told = `${flips.join(", ")}\n${said.join("\n")}`;
-      assert.equal(await isDamaged(data), false, told);
+      const expected = `${flips.join(", ")}\n${said.join("\n")}`;
+      assert.equal(await isDamaged(data), false, expected);
       const folder = await openFolder(data);
       const streams = await streamsOf(folder);
       for (const { name } of streams.list({ prefix: "s/", limit: 100 }).streams) {
@@ -144,18 +144,18 @@ describe("a repaired folder", () => {
         assert.deepEqual(
           numbers,
           numbers.map((_, at) => at),
-          told,
+          expected,
         );
         const all = counts.get(name) ?? 0;
-        assert.ok(numbers.length <= all, told);
+        assert.ok(numbers.length <= all, expected);
         const isTold = said.some((line) => line.includes(`"${name}"`) || line.startsWith("journal:"));
         if (!isTold && !flips.some((one) => one.startsWith("journal")))
-          assert.equal(numbers.length, all, `${name}: ${told}`);
+          assert.equal(numbers.length, all, `${name}: ${expected}`);
         const { startOffset } = await stream.append(payloadOf(makeValue(numbers.length, someBytes(random), random)));
-        assert.equal(startOffset, numbers.length, told);
+        assert.equal(startOffset, numbers.length, expected);
       }
       await folder.close();
-      assert.equal(await isDamaged(data), false, told);
+      assert.equal(await isDamaged(data), false, expected);
       fs.rmSync(path.dirname(data), { recursive: true });
     }
     console.log(`# ${repaired} of ${rounds} folders were damaged`);

@@ -1,6 +1,6 @@
 /**
- * `tailrace repair DIR`: says what is lost, and with --accept-loss makes a folder that a node starts on, whose streams take
- * appends behind what was whole. Nothing is deleted, and a repair that is killed is run again.
+ * `tailrace repair DIR` reports the loss. With --accept-loss it leaves a folder on which a node starts, and whose
+ * streams accept appends after their intact prefix. Nothing is deleted, and a killed repair can be run again.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -18,7 +18,7 @@ import { openFolder } from "../support/data-folder.ts";
 import { isLong } from "../support/long.ts";
 import { startNode } from "../support/node-process.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
-import { type Damage, damages } from "./damages.ts";
+import { type Corruption, corruptions } from "./damages.ts";
 import {
   batchesIn,
   copied,
@@ -46,11 +46,11 @@ function repair(data: string, ...flags: string[]): Promise<CliResult> {
 
 async function assertWhole(data: string): Promise<void> {
   const { code, stdout } = await runCli(nowhere, ["verify", data]);
-  assert.match(stdout.toString(), /^whole: /m);
+  assert.match(stdout.toString(), /^intact: /m);
   assert.equal(code, 0);
 }
 
-/** A node on a folder, as long as `work` lasts. */
+/** Runs a node on a folder while `work` runs. */
 async function serving<T>(
   data: string,
   work: (client: Connection["client"]) => Promise<T>,
@@ -66,7 +66,7 @@ async function serving<T>(
   }
 }
 
-/** Values of a stream's records by their first bytes, from the first that is kept on. */
+/** The first byte of each record's value, from the log start on. */
 async function valuesOf(client: Connection["client"], stream: string): Promise<number[]> {
   const values: number[] = [];
   for (let next = 0n; ; ) {
@@ -77,7 +77,7 @@ async function valuesOf(client: Connection["client"], stream: string): Promise<n
   }
 }
 
-/** The streams after a repair: "large" with its first records and "small" with all of them take appends. */
+/** Checks that "large" has its first records, that "small" has all, and that both accept appends. */
 async function assertServed(data: string, largeKept: number, smallKept = smallRecords): Promise<void> {
   await serving(data, async (client) => {
     for (const [stream, kept] of [
@@ -97,26 +97,26 @@ async function assertServed(data: string, largeKept: number, smallKept = smallRe
   await assertWhole(data);
 }
 
-/** How many of the ten large records are kept, by the first that is lost. */
+/** How many of the ten large records are kept, given the first lost one. */
 function keptOf({ lost }: { lost?: { firstOffset: number } }): number {
   return lost?.firstOffset ?? largeRecords;
 }
 
-const ofSegments = damages.filter(({ name }) => !/journal|id file/.test(name));
+const ofSegments = corruptions.filter(({ name }) => !/journal|id file/.test(name));
 
-describe("a damaged stream is kept up to the damage", () => {
+describe("a corrupt stream is kept up to the corruption", () => {
   for (const { name, spoil } of ofSegments) {
     test(name, { timeout }, async () => {
       const folder = await cleanly();
       const data = copied(folder.data);
-      const told = spoil(data, folder.large, folder.small);
-      const kept = keptOf(told);
+      const expected = spoil(data, folder.large, folder.small);
+      const kept = keptOf(expected);
       const before = fingerprint(data);
 
       const shown = await repair(data);
       assert.equal(shown.code, 1);
       assert.match(shown.stdout.toString(), /A repair would do this:[\s\S]*stream "large"[\s\S]*Nothing was changed/);
-      if (told.lost) {
+      if (expected.lost) {
         assert.match(shown.stdout.toString(), new RegExp(`lost: .*offsets? ${kept}( to ${largeRecords - 1})? \\(`));
       }
       assert.deepEqual(fingerprint(data), before);
@@ -124,7 +124,7 @@ describe("a damaged stream is kept up to the damage", () => {
       const done = await repair(data, "--accept-loss");
       assert.equal(done.stderr, "");
       assert.equal(done.code, 0);
-      assert.match(done.stdout.toString(), /^repaired: the folder is whole/m);
+      assert.match(done.stdout.toString(), /^repaired: the folder is intact/m);
       await assertWhole(data);
       const again = await repair(data, "--accept-loss");
       assert.deepEqual([again.code, /nothing to repair/.test(again.stdout.toString())], [0, true]);
@@ -132,7 +132,7 @@ describe("a damaged stream is kept up to the damage", () => {
     });
   }
 
-  test("its first batch: nothing is kept, and the stream begins anew", { timeout }, async () => {
+  test("its first batch: nothing is kept, and the stream starts again empty", { timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
     const [first = ""] = segmentsOf(data, folder.large);
@@ -142,7 +142,7 @@ describe("a damaged stream is kept up to the damage", () => {
     await assertServed(data, 0);
   });
 
-  test("what is not kept is aside, byte for byte", { timeout }, async () => {
+  test("dropped data is quarantined byte for byte", { timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
     const [, second = "", third = ""] = segmentsOf(data, folder.large);
@@ -161,7 +161,7 @@ describe("a damaged stream is kept up to the damage", () => {
     assert.deepEqual([report.whole, report.findings[0].file], [false, second]);
   });
 
-  test("batches that only the journal has go aside, too", { timeout }, async () => {
+  test("batches that only the journal has are quarantined, too", { timeout }, async () => {
     const folder = await killed();
     const data = copied(folder.data);
     await serving(data, async (client) => {
@@ -176,8 +176,8 @@ describe("a damaged stream is kept up to the damage", () => {
   });
 });
 
-describe("a damaged id", () => {
-  test("is put right where one byte is wrong", { timeout }, async () => {
+describe("a corrupt id file", () => {
+  test("is corrected if one byte is wrong", { timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
     const id = fs.readFileSync(path.join(data, "id"));
@@ -187,14 +187,14 @@ describe("a damaged id", () => {
     await assertServed(data, largeRecords);
   });
 
-  test("is refused in words where it can't be", { timeout }, async () => {
+  test("is rejected with a clear error otherwise", { timeout }, async () => {
     const data = copied((await cleanly()).data);
     fs.writeFileSync(path.join(data, "id"), new Uint8Array(128));
     const before = fingerprint(data);
     for (const flags of [[], ["--accept-loss"]]) {
       const { code, stderr } = await repair(data, ...flags);
       assert.equal(code, 1);
-      assert.match(stderr, /id is damaged and can't be repaired.*Restore this file from a backup/);
+      assert.match(stderr, /id is corrupt and can't be repaired.*Restore this file from a backup/);
     }
     assert.deepEqual(fingerprint(data), before);
   });
@@ -210,8 +210,8 @@ function frameWith(data: string, file: string, text: string): { position: number
   return found;
 }
 
-describe("a damaged journal", () => {
-  test("is written anew from what is whole: only what a bad frame had, and what follows, is lost", {
+describe("a corrupt journal", () => {
+  test("is rebuilt from the intact data, and loses only a corrupt frame and its dependents", {
     timeout,
   }, async () => {
     const folder = await cleanly();
@@ -229,7 +229,7 @@ describe("a damaged journal", () => {
     await assertServed(data, largeRecords, 3);
   });
 
-  test("reads as the page of the format says after the repair", { ...python, timeout }, async () => {
+  test("conforms to docs/format.md after the repair", { ...python, timeout }, async () => {
     const data = copied((await killed()).data);
     flip(data, "journal/0", frameWith(data, "journal/0", "small 3").position + 100);
     assert.equal((await repair(data, "--accept-loss")).code, 0);
@@ -237,7 +237,7 @@ describe("a damaged journal", () => {
     assert.deepEqual([status, errors], [0, []]);
   });
 
-  test("that lost the making of a stream leaves it empty, and the node makes it anew", { timeout }, async () => {
+  test("that lost the creation of a stream leaves it empty, and the node creates it again", { timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
     const made = framesIn(data, "journal/0").find(({ position }) => hasRecord(data, position, 2, folder.small));
@@ -249,7 +249,7 @@ describe("a damaged journal", () => {
   });
 });
 
-/** Whether the frame at a position says of a group that it is made (2), or gone (13). */
+/** Whether the frame at a position has a record of kind `made` (2) or `gone` (13) for a group. */
 function hasRecord(data: string, position: number, kind: number, group: number): boolean {
   const bytes = fs.readFileSync(path.join(data, "journal/0"));
   const end = position + bytes.readUInt32LE(position + 8);
@@ -259,9 +259,9 @@ function hasRecord(data: string, position: number, kind: number, group: number):
   return false;
 }
 
-test("a journal that lost the end of a deleted stream does not bring it back", { timeout }, async () => {
+test("a journal that lost the removal of a deleted stream does not bring it back", { timeout }, async () => {
   const data = copied((await cleanly()).data);
-  // A clean stop would say again which streams there are.
+  // A clean stop would write a snapshot with all streams.
   const id = await serving(
     data,
     async (client) => {
@@ -278,7 +278,10 @@ test("a journal that lost the end of a deleted stream does not bring it back", {
   flip(data, "journal/0", end.position + 70);
   const { code, stdout } = await repair(data, "--accept-loss");
   assert.equal(code, 0);
-  assert.match(stdout.toString(), /stream "gone" .*: the catalogue doesn't have it, so all of it is moved aside/);
+  assert.match(
+    stdout.toString(),
+    /stream "gone" .*: the catalogue doesn't have it, so all of it is moved to quarantine/,
+  );
   await serving(data, async (client) => {
     const { streams } = await client.streams.listStreams({});
     const names = streams.map(({ name }) => name).filter((name) => name !== "next");
@@ -287,8 +290,8 @@ test("a journal that lost the end of a deleted stream does not bring it back", {
   await assertServed(data, largeRecords);
 });
 
-describe("a catalogue that lost batches is made anew from the streams that are left", () => {
-  /** The streams are there with what they had, and a new one gets an id that none of them had. */
+describe("a catalogue that lost batches is rebuilt from the remaining streams", () => {
+  /** Checks that the streams have their records, and that a new stream gets an unused id. */
   async function assertCatalogue(data: string, large: number): Promise<void> {
     await serving(data, async (client) => {
       const { streams } = await client.streams.listStreams({});
@@ -307,17 +310,17 @@ describe("a catalogue that lost batches is made anew from the streams that are l
     assert.equal((await repair(data, "--accept-loss")).code, 0);
   }
 
-  test("where a frame with its first record is bad", { timeout }, async () => {
+  test("if the frame with its first record is corrupt", { timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
-    damages.find(({ name }) => name === "a frame of the journal")?.spoil(data, folder.large, folder.small);
+    corruptions.find(({ name }) => name === "a frame of the journal")?.spoil(data, folder.large, folder.small);
     assert.match((await repair(data)).stdout.toString(), /catalogue \(_meta\): rebuilt .*, 2 of them/);
     assert.equal((await repair(data, "--accept-loss")).code, 0);
     await assertServed(data, largeRecords);
     await assertCatalogue(data, folder.large);
   });
 
-  test("where it is damaged in a segment, with a journal that is whole", { ...python, timeout }, async () => {
+  test("if it is corrupt in a segment, and the journal is intact", { ...python, timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
     await moveToSegments(data);
@@ -332,7 +335,7 @@ describe("a catalogue that lost batches is made anew from the streams that are l
     await assertCatalogue(data, folder.large);
   });
 
-  test("where its first batch is damaged, and where the whole journal is gone", { timeout }, async () => {
+  test("if its first batch is corrupt, and if the whole journal is gone", { timeout }, async () => {
     const folder = await cleanly();
     const first = copied(folder.data);
     await moveToSegments(first);
@@ -354,7 +357,7 @@ describe("a catalogue that lost batches is made anew from the streams that are l
 });
 
 describe("a copied folder", () => {
-  test("becomes another disk and another node, with all its records", { timeout }, async () => {
+  test("gets a new disk id and node id, and keeps all its records", { timeout }, async () => {
     const folder = await killed();
     const data = copied(folder.data);
     const id = fs.readFileSync(path.join(data, "id"));
@@ -374,7 +377,7 @@ describe("a copied folder", () => {
     await assertWhole(data);
   });
 
-  test("gets the node id that is asked for, or says which one it got", { timeout }, async () => {
+  test("gets the requested node id, or prints the random one", { timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
     assert.match((await repair(data, "--new-disk-id", "--node-id", "second")).stdout.toString(), /^node id: second$/m);
@@ -385,7 +388,7 @@ describe("a copied folder", () => {
     assert.match((await repair(data, "--node-id", "third")).stderr, /--node-id needs --new-disk-id/);
   });
 
-  test("that is damaged is not changed without --accept-loss", { timeout }, async () => {
+  test("that is corrupt is not changed without --accept-loss", { timeout }, async () => {
     const folder = await cleanly();
     const data = copied(folder.data);
     const [first = ""] = segmentsOf(data, folder.large);
@@ -393,7 +396,7 @@ describe("a copied folder", () => {
     const before = fingerprint(data);
     const { code, stderr } = await repair(data, "--new-disk-id");
     assert.equal(code, 1);
-    assert.match(stderr, /is damaged\. Run "tailrace repair .*" to see what a repair would lose/);
+    assert.match(stderr, /is corrupt\. Run "tailrace repair .*" to see what a repair would lose/);
     assert.deepEqual(fingerprint(data), before);
     assert.equal((await repair(data, "--new-disk-id", "--accept-loss")).code, 0);
     await assertServed(data, 0);
@@ -405,11 +408,11 @@ describe("repair", () => {
     const { data } = await killed();
     const before = fingerprint(data);
     const { code, stdout } = await repair(data);
-    assert.deepEqual([code, stdout.toString()], [0, "no damage found: there is nothing to repair\n"]);
+    assert.deepEqual([code, stdout.toString()], [0, "no corruption found: there is nothing to repair\n"]);
     assert.deepEqual(fingerprint(data), before);
   });
 
-  test("says why it can't beside a node", { timeout }, async () => {
+  test("is rejected while a node runs on the folder", { timeout }, async () => {
     const data = copied((await cleanly()).data);
     await serving(data, async () => {
       for (const flags of [[], ["--accept-loss"], ["--new-disk-id"]]) {
@@ -420,7 +423,7 @@ describe("repair", () => {
     });
   });
 
-  /** A disk of a process that dies at its nth call that changes anything. */
+  /** The disk of a process that dies at its nth modifying call. */
   function dying(calls: number): { disk: Disk; left: () => number } {
     const real = nodeDisk();
     let left = calls;
@@ -474,11 +477,11 @@ describe("repair", () => {
 
   const kinds: {
     name: string;
-    spoil: Damage["spoil"] | ((data: string) => Promise<void>) | undefined;
+    spoil: Corruption["spoil"] | ((data: string) => Promise<void>) | undefined;
     flags: object;
     large: number;
     small: number;
-    /** How many steps it takes at least. */
+    /** The minimum number of steps. */
     steps?: number;
   }[] = [
     {
@@ -514,12 +517,12 @@ describe("repair", () => {
     },
     {
       name: "of the catalogue",
-      spoil: damages.find(({ name }) => name === "a frame of the journal")?.spoil,
+      spoil: corruptions.find(({ name }) => name === "a frame of the journal")?.spoil,
       flags: { acceptLoss: true },
       large: largeRecords,
       small: smallRecords,
     },
-    { name: "that makes another disk", spoil: undefined, flags: { newDiskId: true }, large: largeRecords, small: 5 },
+    { name: "that changes the disk id", spoil: undefined, flags: { newDiskId: true }, large: largeRecords, small: 5 },
     {
       name: "that leaves its cluster",
       spoil: (data: string) => oneOfThree(data),
@@ -540,11 +543,11 @@ describe("repair", () => {
         const { disk, left } = dying(steps);
         await repairOn(disk, data, flags, say).catch(() => {});
         isKilled = left() < 0;
-        // A node may be started before it is run again, and it may take an append.
+        // A node may be started before the repair is run again, and may accept an append.
         const appended = steps % 2 === 0 ? await appendIfItStarts(data) : 0;
         await repairOn(dying(1e9).disk, data, flags, say);
         await assertWholeHere(data, large + small + appended);
-        // A few of them are started for real: each takes a second.
+        // Only a few start a real node, because each takes a second.
         if (steps % 16 === 5) await assertServed(data, large, small);
         fs.rmSync(path.dirname(data), { recursive: true });
       }
@@ -554,7 +557,7 @@ describe("repair", () => {
   }
 });
 
-/** Starts a node's streams in this process, if that can be, and appends to one; gives how many records that was. */
+/** Opens the streams in this process if possible, and appends to one. Returns the number of appended records. */
 async function appendIfItStarts(data: string): Promise<number> {
   const folder = await openFolder(data).catch((error: unknown) => {
     assert.ok(error instanceof DataFolderError, String(error));
@@ -573,7 +576,7 @@ async function appendIfItStarts(data: string): Promise<number> {
   }
 }
 
-/** In this process: whole, with so many records of the two streams. */
+/** Checks in this process that the folder is intact, with these numbers of records in the two streams. */
 async function assertWholeHere(data: string, records: number): Promise<void> {
   const { checkFolder } = await import("../../src/cli/offline/folder-check.ts");
   const { systemHash } = await import("../../src/host/hash.ts");

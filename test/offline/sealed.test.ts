@@ -1,6 +1,6 @@
 /**
- * Corruption above a log's flushed position, in a segment that another one follows: the later segment proves that all of the
- * earlier one was synced, so this is no interrupted write.
+ * Corruption above a log's flushed position, in a segment that has a successor. The successor proves that the whole
+ * segment was synced, so this is not a torn write.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -28,7 +28,7 @@ function open(data: string, flushedPositionDelayMs = 100): Promise<DataFolder> {
   });
 }
 
-/** A killed folder with a stream of several segments, of which the journal knows no flushed position. */
+/** A folder after a kill, with a stream of several segments for which the journal has no flushed position. */
 const killed = once(async () => {
   const data = place();
   const folder = await open(data, 1e6);
@@ -40,8 +40,8 @@ const killed = once(async () => {
   return { data: copy, id: stream.id };
 });
 
-/** Each damages a segment, and returns the position from which on it is bad. */
-const damages: readonly { readonly name: string; readonly segment: number; readonly spoil: Spoil }[] = [
+/** Each corrupts a segment, and returns the first bad position. */
+const corruptions: readonly { readonly name: string; readonly segment: number; readonly spoil: Spoil }[] = [
   { name: "the header of a batch", segment: 0, spoil: flipped(2, 20) },
   { name: "the payload of a batch", segment: 0, spoil: flipped(2, headerBytes + 1000) },
   { name: "the last batch of a segment", segment: 0, spoil: flipped(-1, headerBytes + 1000) },
@@ -59,7 +59,7 @@ const damages: readonly { readonly name: string; readonly segment: number; reado
 
 type Spoil = (data: string, file: string) => number;
 
-/** Flips a bit of a batch, so many bytes from its beginning. */
+/** Flips a bit at a given distance from the start of a batch. */
 function flipped(batch: number, at: number): Spoil {
   return (data, file) => {
     const { position = 0 } = batchesIn(data, file).at(batch) ?? {};
@@ -69,7 +69,7 @@ function flipped(batch: number, at: number): Spoil {
 }
 
 describe("a bad batch before a later segment is corruption, even above the flushed position", () => {
-  for (const { name, segment, spoil } of damages) {
+  for (const { name, segment, spoil } of corruptions) {
     test(name, { timeout: 60_000 }, async () => {
       const { data: whole, id } = await killed();
       const data = copied(whole);

@@ -1,4 +1,4 @@
-/** `tailrace verify DIR`: finds each kind of damage, says where it is and what is lost, and changes nothing. */
+/** `tailrace verify DIR` finds each kind of corruption, reports its location and the loss, and changes nothing. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -7,7 +7,7 @@ import { connectTo } from "../../src/cli/connection.ts";
 import { once } from "../format/both-readers.ts";
 import { runCli } from "../support/cli.ts";
 import { startNode } from "../support/node-process.ts";
-import { damages, type Lost } from "./damages.ts";
+import { corruptions, type Lost } from "./damages.ts";
 import { copied, fingerprint, flip, framesIn, nowhere, place, segmentsOf, stoppedFolder, sumOf } from "./folders.ts";
 
 const timeout = 60_000;
@@ -27,7 +27,7 @@ interface Report {
   }[];
 }
 
-/** Runs the command; what it says as JSON, which must go with its exit code. */
+/** Runs the command with `--json`, and checks that the exit code matches the report. */
 async function verify(data: string): Promise<Report> {
   const { code, stdout, stderr } = await runCli(nowhere, ["verify", data, "--json"]);
   assert.equal(stderr, "");
@@ -39,7 +39,7 @@ async function verify(data: string): Promise<Report> {
 const cleanly = once(() => stoppedFolder("SIGTERM"));
 const killed = once(() => stoppedFolder("SIGKILL"));
 
-describe("verify finds a healthy folder whole and leaves it byte for byte as it was", () => {
+describe("verify finds a healthy folder intact and leaves it unchanged", () => {
   for (const [name, make, isClean] of [
     ["after a clean stop", cleanly, true],
     ["after kill -9", killed, false],
@@ -53,14 +53,14 @@ describe("verify finds a healthy folder whole and leaves it byte for byte as it 
         [true, isClean, 3, 10 + 5 + 2, []],
       );
       const { stdout, code } = await runCli(nowhere, ["verify", data]);
-      assert.match(stdout.toString(), /^whole: 3 logs, \d+ batches, 17 records, .* MB\/s\n$/);
+      assert.match(stdout.toString(), /^intact: 3 logs, \d+ batches, 17 records, .* MB\/s\n$/);
       assert.equal(code, 0);
       assert.equal((await runCli(nowhere, ["verify", data, "--quiet"])).stdout.length, 0);
       assert.deepEqual(fingerprint(data), before);
     });
   }
 
-  test("where nobody may write, and no lock was ever taken", { timeout }, async () => {
+  test("without a lock file", { timeout }, async () => {
     const data = copied((await cleanly()).data);
     fs.rmSync(path.join(data, "lock"));
     const before = fingerprint(data);
@@ -69,35 +69,35 @@ describe("verify finds a healthy folder whole and leaves it byte for byte as it 
   });
 });
 
-describe("verify tells of damage", () => {
-  for (const { name, spoil, says } of damages) {
+describe("verify reports corruption", () => {
+  for (const { name, spoil, says } of corruptions) {
     test(name, { timeout }, async () => {
       const folder = await cleanly();
       const data = copied(folder.data);
-      const told = spoil(data, folder.large, folder.small);
+      const expected = spoil(data, folder.large, folder.small);
       const before = fingerprint(data);
       const report = await verify(data);
       const [damage, ...more] = report.findings.filter(({ kind }) => kind === "damage");
       assert.equal(report.whole, false);
       assert.deepEqual(
         more.map(({ stream, lost }) => [stream, lost !== undefined]),
-        (told.more ?? []).map((stream) => [stream, true]),
+        (expected.more ?? []).map((stream) => [stream, true]),
       );
-      assert.equal(damage?.file, told.file);
-      assert.equal(damage?.position, told.from);
-      assert.equal(damage?.stream, told.stream);
-      assert.deepEqual(damage?.lost, told.lost);
+      assert.equal(damage?.file, expected.file);
+      assert.equal(damage?.position, expected.from);
+      assert.equal(damage?.stream, expected.stream);
+      assert.deepEqual(damage?.lost, expected.lost);
       assert.match(damage?.what ?? "", says);
       const { stdout } = await runCli(nowhere, ["verify", data]);
-      assert.match(stdout.toString(), /^damaged in \d+ places?: .*$/m);
-      assert.ok(stdout.toString().includes(told.file));
+      assert.match(stdout.toString(), /^corrupt in \d+ places?: .*$/m);
+      assert.ok(stdout.toString().includes(expected.file));
       assert.deepEqual(fingerprint(data), before);
     });
   }
 });
 
-describe("verify calls no damage", () => {
-  test("what a kill leaves: bytes above a mark, a frame that was cut short, a file of no log", {
+describe("verify doesn't report as corruption", () => {
+  test("the leftovers of a kill: bytes above a flushed position, a torn frame, an unused folder", {
     timeout,
   }, async () => {
     const { data: original, large } = await killed();
@@ -122,9 +122,9 @@ describe("verify calls no damage", () => {
   });
 
   const spoilt: { name: string; spoil: (bytes: Buffer) => void; says: RegExp }[] = [
-    { name: "that is not whole", spoil: (bytes) => bytes.writeUInt8(99, 50), says: /the index is incomplete/ },
+    { name: "that is corrupt", spoil: (bytes) => bytes.writeUInt8(99, 50), says: /the index is incomplete/ },
     {
-      name: "that tells of another batch",
+      name: "that lists another batch",
       spoil: (bytes) => {
         bytes.writeUInt8(77, 40 + 32);
         sumOf(bytes);
@@ -152,7 +152,7 @@ describe("verify calls no damage", () => {
   }
 });
 
-describe("verify refuses in words", () => {
+describe("verify rejects with a clear error", () => {
   test("a folder that a node has open", { timeout }, async () => {
     const data = place();
     const node = await startNode({ data });
@@ -167,8 +167,8 @@ describe("verify refuses in words", () => {
   });
 
   for (const [name, make, says] of [
-    ["a folder that is none of tailrace's", (folder: string) => fs.mkdirSync(folder), /is not a tailrace data folder/],
-    ["a folder that is not there", () => {}, /There is no folder/],
+    ["a folder that is not a data folder", (folder: string) => fs.mkdirSync(folder), /is not a tailrace data folder/],
+    ["a folder that doesn't exist", () => {}, /There is no folder/],
     ["a file", (folder: string) => fs.writeFileSync(folder, ""), /Cannot list/],
   ] as const) {
     test(name, { timeout }, async () => {

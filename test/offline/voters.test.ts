@@ -1,6 +1,6 @@
 /**
- * Which logs `tailrace repair` makes the folder's new disk the voter of. A log must not get a second leader: not beside the
- * original of a copied folder, and not beside another node of its cluster.
+ * The logs in which `tailrace repair` makes the folder's new disk the voter. No log may get a second leader, beside the
+ * original of a copied folder or beside another node of its cluster.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -18,7 +18,9 @@ import { flip, oneOfThree } from "./folders.ts";
 const disk = { ...nodeDisk(), lock: async () => ({ release: async () => {} }) };
 const elsewhere = { diskId: new Uint8Array(16).fill(9), life: 0, nodeId: "elsewhere" };
 
-/** A node of a cluster of three. Of its streams, "own" has no other replica, and "other" is led by another node alone. */
+/**
+ * A node of a cluster of three. Of its streams, "own" has no other replica, and "other" is led by another node alone.
+ */
 async function ofThree(): Promise<string> {
   const data = temporaryFolder();
   const folder = await openFolder(data);
@@ -54,8 +56,8 @@ async function votersOf(data: string, old: Uint8Array): Promise<string[]> {
 const diskOf = (data: string) => fs.readFileSync(path.join(data, "id")).subarray(16, 32);
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString("hex");
 
-describe("of a folder from a cluster of several nodes", () => {
-  test("a copy gets no votes, also by a later repair", async () => {
+describe("in a cluster of several nodes", () => {
+  test("a copy gets no votes, not even from a later repair", async () => {
     const data = await ofThree();
     const old = diskOf(data);
     await repairOn(disk, data, { newDiskId: true, nodeId: "copy" }, async () => {});
@@ -63,11 +65,11 @@ describe("of a folder from a cluster of several nodes", () => {
     assert.deepEqual(await votersOf(data, old), expected);
     const said: string[] = [];
     await repairOn(disk, data, { acceptLoss: true }, async (lines) => void said.push(...lines));
-    assert.deepEqual(said, ["no damage found: there is nothing to repair"]);
+    assert.deepEqual(said, ["no corruption found: there is nothing to repair"]);
     assert.deepEqual(await votersOf(data, old), expected);
   });
 
-  test("one that lost its journal votes where only its old disk did", async () => {
+  test("a folder that lost its journal votes only where its old disk was the only voter", async () => {
     const data = await ofThree();
     const old = diskOf(data);
     flip(data, "journal/0", fs.readFileSync(path.join(data, "journal/0")).indexOf("record of own"));

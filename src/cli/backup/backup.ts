@@ -1,6 +1,7 @@
 /**
- * `tailrace backup`: copies the logs of a running cluster. There is no moment that all logs share, so the order matters: first the cursors,
- * then the catalogue, then the ends of all streams. So no cursor is past the end of its stream, or of a stream that the catalogue lacks.
+ * `tailrace backup`: copies the logs of a running cluster. The logs have no common point in time, so the order matters:
+ * first the cursors, then the catalogue, then the ends of all streams. That way no cursor is past the end of its
+ * stream, or belongs to a stream that the catalogue lacks.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -30,20 +31,20 @@ import { isDraft, openStore, type Store } from "./store.ts";
 
 export interface BackupOptions {
   readonly server: string;
-  /** Number of the cluster's backups to keep. Absent: all. */
+  /** Number of the cluster's backups to keep; by default all. */
   readonly keep?: number;
   readonly json?: boolean;
 }
 
 const consumersName = "_consumers";
-const cutsAtOnce = 32;
+const rangesAtOnce = 32;
 const copiesAtOnce = 4;
 
 /** Runs the command; resolves with the exit code. */
 export async function backUp(place: string, { server, keep, json }: BackupOptions): Promise<number> {
   const store = openStore(place);
   const name = nameAt(new Date());
-  // A piece of another size is copied again: a copy of the store may have been cut short.
+  // A piece with the wrong size is copied again: an interrupted copy of the store may have truncated it.
   const stored = (await store.list(piecesFolder)).flatMap(({ key, bytes }) =>
     [pieceOf(key) ?? []].flat().filter((piece) => piece.bytes === bytes),
   );
@@ -90,25 +91,27 @@ export async function listBackups(place: string, { json }: BackupOptions): Promi
 }
 
 async function copyLogs(copier: LogCopier, store: Store): Promise<Omit<Manifest, "name">> {
-  const consumers = await copier.copy(await copier.cut(consumersName));
-  const meta = present(await copier.copy(await copier.cut("_meta")), "every cluster has a catalogue");
-  // ListStreams could be answered by a node that lags, and streams would be missing unnoticed.
+  const consumers = await copier.copy(await copier.rangeOf(consumersName));
+  const meta = present(await copier.copy(await copier.rangeOf("_meta")), "the cluster has no catalogue");
+  // Not ListStreams: a lagging node could answer it, and streams would be missing unnoticed.
   const { seen } = await readCatalogue(store, meta);
   const streams = [...seen.catalogue.values()].filter(
     ({ isDeleting, creation }) => !isDeleting && creation.name !== consumersName,
   );
-  const cuts = await concurrently(streams, cutsAtOnce, ({ id, creation }) => copier.cut(creation.name, id));
-  const copies = await concurrently(cuts, copiesAtOnce, (cut) => copier.copy(cut));
+  const ranges = await concurrently(streams, rangesAtOnce, ({ id, creation }) => copier.rangeOf(creation.name, id));
+  const copies = await concurrently(ranges, copiesAtOnce, (range) => copier.copy(range));
   const logs = [meta, consumers, ...copies].filter((log) => log !== undefined);
-  return { clusterId: hex(present(seen.clusterId, "a catalogue names its cluster")), logs };
+  return { clusterId: hex(present(seen.clusterId, "the catalogue has no cluster id")), logs };
 }
 
-/** Removes the oldest backups of the same cluster, and then the pieces that no backup has. Returns the names of those backups. */
+/**
+ * Removes the oldest backups of the same cluster, and then all unused pieces. Returns the names of the removed backups.
+ */
 async function prune(store: Store, newest: Manifest, keep: number): Promise<string[]> {
   const needed = new Set<string>();
   const removed: string[] = [];
   let kept = 0;
-  // The clock may have been wrong for an earlier one.
+  // The new backup is kept even if an earlier one has a later name, because of a wrong clock.
   const others = (await backupNames(store)).filter((name) => name !== newest.name).reverse();
   for (const name of [newest.name, ...others]) {
     const { clusterId, logs } = await readManifest(store, name);

@@ -1,5 +1,6 @@
 /**
- * A bucket of S3, or of a server with the same API. Address and credentials come from the environment variables that AWS's tools use.
+ * A bucket of S3, or of a server with the same API. Address and credentials come from the environment variables that
+ * AWS's tools use.
  * @module
  */
 import { createHash } from "node:crypto";
@@ -8,10 +9,10 @@ import { backoffMs, defaultTriesMax, pause } from "../../client/retry.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import type { Listed, Store } from "./store.ts";
 
-/** Time for one request with its answer. An object has 24 MiB at most. */
+/** Timeout of one request. An object has at most 24 MiB. */
 const requestMaxMs = 300_000;
-/** Answers after which the same request may succeed. */
-const passingStatuses = [408, 429, 500, 502, 503, 504];
+/** Statuses after which a retry may succeed. */
+const retryableStatuses = [408, 429, 500, 502, 503, 504];
 
 interface Answer {
   readonly status: number;
@@ -46,7 +47,7 @@ export class Bucket implements Store {
     const endpoint = variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL") ?? `https://s3.${region}.amazonaws.com`;
     if (!/^https?:\/\//.test(endpoint) || !URL.canParse(endpoint)) {
       throw usage(
-        `"${endpoint}" is no address of a server for ${place}. Set AWS_ENDPOINT_URL to one with https:// or http://`,
+        `Cannot use ${place}: the endpoint "${endpoint}" is not a URL. Set AWS_ENDPOINT_URL to one with https:// or http://`,
       );
     }
     this.#url = `${endpoint.replace(/\/+$/, "")}/${bucket}/`;
@@ -86,10 +87,10 @@ export class Bucket implements Store {
     if (answer.status >= 300 && answer.status !== 404) throw this.#rejected("remove", key, answer);
   }
 
-  /** Repeats the request while the connection fails or the server is busy. */
+  /** Retries while the connection fails or the server is busy. */
   async #request(method: string, path: string, body?: Uint8Array<ArrayBuffer>): Promise<Answer> {
     const url = this.#url + path;
-    // The server then rejects a body that was changed on the way. Buckets with object lock require it.
+    // With this header, the server rejects a body that was corrupted in transit. Buckets with object lock require it.
     const headers = body === undefined ? {} : { "content-md5": createHash("md5").update(body).digest("base64") };
     for (let failedTries = 0; ; failedTries++) {
       const isLast = failedTries + 1 >= defaultTriesMax;
@@ -104,11 +105,11 @@ export class Bucket implements Store {
           redirect: "manual",
         });
         const answer = { status: response.status, body: new Uint8Array(await response.arrayBuffer()) };
-        if (isLast || !passingStatuses.includes(answer.status)) return answer;
+        if (isLast || !retryableStatuses.includes(answer.status)) return answer;
       } catch (error) {
         if (isLast) {
-          const todo = "Check AWS_ENDPOINT_URL and the network, then run the command again";
-          throw new CommandError(`Cannot reach ${this.#url}: ${reasonOf(error)}. ${todo}.`);
+          const hint = "Check AWS_ENDPOINT_URL and the network, then run the command again";
+          throw new CommandError(`Cannot reach ${this.#url}: ${reasonOf(error)}. ${hint}.`);
         }
       }
       await pause(backoffMs(failedTries));
@@ -117,12 +118,12 @@ export class Bucket implements Store {
 
   #rejected(verb: string, key: string, answer: Answer): CommandError {
     const code = codeIn(answer);
-    const todo =
+    const hint =
       code === "NoSuchBucket"
         ? "Create the bucket, or correct its name"
-        : "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL, and the rights of that key";
+        : "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL, and the permissions of that key";
     const why = `the server answered with status ${answer.status}${code === undefined ? "" : `, ${code}`}`;
-    return new CommandError(`Cannot ${verb} ${this.#url}${this.#prefix}${key}: ${why}. ${todo}.`);
+    return new CommandError(`Cannot ${verb} ${this.#url}${this.#prefix}${key}: ${why}. ${hint}.`);
   }
 }
 
@@ -140,7 +141,7 @@ function elements(xml: string, name: string): string[] {
   return [...found].map(([, text = ""]) => text.replaceAll("&amp;", "&"));
 }
 
-/** `fetch` says only that it failed. */
+/** The innermost cause, because the error of `fetch` only says that it failed. */
 function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   return error.cause === undefined ? error.message.replace(/[.?]$/, "") : reasonOf(error.cause);

@@ -4,7 +4,10 @@ import type { CopiedLog } from "./manifest.ts";
 import { readPiece } from "./pieces.ts";
 import type { Store } from "./store.ts";
 
-/** The streams and the access policy at the end of a copy of `_meta`. @throws {CommandError} */
+/**
+ * Reads the streams and the access policy from a copy of `_meta`.
+ * @throws {CommandError} A piece is missing or corrupt.
+ */
 export async function readCatalogue(
   store: Store,
   meta: CopiedLog,

@@ -12,22 +12,21 @@ import type { RestoreOptions } from "./restore.ts";
 const placeHelp = "a folder, or s3://BUCKET/PREFIX";
 const bucketHelp = `
 A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and may need AWS_SESSION_TOKEN and AWS_REGION.
-For other servers than those of AWS, set AWS_ENDPOINT_URL.
+For a server outside AWS, set AWS_ENDPOINT_URL.
 `;
 
-/** Adds `backup` and `restore`. */
 export function addBackup(program: Command, ended: Ended): void {
   program
     .command("backup")
     .summary("copy all streams of a running cluster to a folder or a bucket")
     .description(
       "Copies all streams of a running node or cluster, with their settings, cursors and groups, and the access policy. The backup has " +
-        "all that was acknowledged before it began. Only what earlier backups in the same place lack is copied, so an interrupted " +
-        "backup continues when you run it again. It needs the right to administer the cluster.",
+        "everything that was acknowledged before it began. Data that is already in the same place is not copied again, so an interrupted " +
+        "backup continues when you run it again. It needs permission to administer the cluster.",
     )
     .argument("<place>", placeHelp, parseFolder)
     .addOption(serverOption())
-    .option("--keep <count>", "afterwards, remove all but so many backups of this cluster", parseCount)
+    .option("--keep <count>", "afterwards, keep only this many backups of this cluster", parseCount)
     .addOption(new Option("--list", "list the backups instead").conflicts("keep"))
     .option("--json", "print JSON, with the offset and digest at which each stream ends")
     .addHelpText(
@@ -46,7 +45,7 @@ ${exitCodeHelp}`,
 
   program
     .command("restore")
-    .summary("make a backup the data folder of a new cluster's first node")
+    .summary("restore a backup to the data folder of a new cluster's first node")
     .description(
       "Writes a backup to an empty data folder, and verifies each digest. Streams keep their ids and offsets, so readers continue " +
         "where they were. Start a node on the folder, then let nodes with empty folders join it. An interrupted restore continues " +
@@ -54,7 +53,7 @@ ${exitCodeHelp}`,
     )
     .argument("<place>", placeHelp, parseFolder)
     .argument("[folder]", "the data folder", parseFolder)
-    .option("--backup <name>", 'which backup, as "backup --list" names it (default: the newest)')
+    .option("--backup <name>", 'name of the backup, from "backup --list" (default: the newest)')
     .option("--node-id <name>", "id of the node that will run on the folder (default: a random one)", parseName)
     .addOption(new Option("--check", "only verify the backup; needs no folder").conflicts("nodeId"))
     .option("--json", "print JSON, with the offset and digest at which each stream ends")

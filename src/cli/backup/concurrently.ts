@@ -1,4 +1,7 @@
-/** Like `Promise.all` over `map`, with at most `limit` calls at a time. After a failure it begins no more, and waits for the others. */
+/**
+ * Like `Promise.all` over `map`, with at most `limit` calls at a time. After a failure it starts no more calls, and
+ * waits for the running ones.
+ */
 export async function concurrently<T, R>(
   items: readonly T[],
   limit: number,
@@ -7,7 +10,7 @@ export async function concurrently<T, R>(
   const results: R[] = [];
   const waiting = items.entries();
   let failure: { readonly error: unknown } | undefined;
-  const workOff = async () => {
+  const worker = async () => {
     for (const [i, item] of waiting) {
       if (failure !== undefined) return;
       try {
@@ -17,7 +20,7 @@ export async function concurrently<T, R>(
       }
     }
   };
-  await Promise.all(Array.from({ length: limit }, workOff));
+  await Promise.all(Array.from({ length: limit }, worker));
   if (failure !== undefined) throw failure.error;
   return results;
 }

@@ -1,6 +1,7 @@
 /**
- * Copies logs from a cluster to a store, leaving out the pieces that the store has. Whether they are of the same log is decided by
- * digests alone. So this continues an interrupted backup as it does a complete one, and notices if a cluster has lost records since.
+ * Copies logs from a cluster to a store, and skips the pieces that the store already has. Only digests decide whether a
+ * piece belongs to a log. So the copier can build on an interrupted backup as on a complete one, and notices if the
+ * cluster has lost records since.
  * @module
  */
 import { BatchKind } from "../../base/batch.ts";
@@ -18,8 +19,8 @@ import type { CopiedLog } from "./manifest.ts";
 import { hex, keyOf, type Piece, pieceBetween, pieceBytes, verified } from "./pieces.ts";
 import type { Store } from "./store.ts";
 
-/** The committed batches of a log at one moment. */
-export interface Cut {
+/** The range of a log's committed batches at one moment. */
+export interface LogRange {
   readonly id: number;
   readonly name: string;
   readonly baseIndex: number;
@@ -27,12 +28,12 @@ export interface Cut {
   readonly digest: Uint8Array;
 }
 
-/** How often a log is begun again because its oldest segments were deleted before they were copied. */
+/** How often a copy restarts because the oldest segments were trimmed before they were copied. */
 const overtakenMax = 10;
 const answerMaxMs = 60_000;
 
 export class LogCopier {
-  /** What was written to the store. */
+  /** Totals of the pieces that were written to the store. */
   copiedBytes = 0;
   copiedRecords = 0;
   readonly #client: NodeClient;
@@ -48,8 +49,8 @@ export class LogCopier {
     for (const piece of stored) this.#at(piece.streamId, piece.startIndex).push(piece);
   }
 
-  /** Includes all that was acknowledged before the call. Undefined if the stream doesn't exist. */
-  async cut(name: string, id?: number): Promise<Cut | undefined> {
+  /** The range includes all appends that were acknowledged before the call. Undefined if the stream doesn't exist. */
+  async rangeOf(name: string, id?: number): Promise<LogRange | undefined> {
     const request = { name, ...(id === undefined ? {} : { streamId: fromPosition(id) }) };
     const answer = await this.#readLog(request).catch(unlessDeleted);
     if (answer === undefined) return undefined;
@@ -60,55 +61,59 @@ export class LogCopier {
     return { id: toPosition(answer.streamId, "stream_id"), name, baseIndex, endIndex, digest: answer.digest };
   }
 
-  /** Undefined if the stream is deleted meanwhile. If it is trimmed beyond what is copied, it is copied up to a later cut. */
-  async copy(first: Cut | undefined): Promise<CopiedLog | undefined> {
-    let cut = first;
-    for (let overtaken = 0; cut !== undefined; overtaken++) {
+  /**
+   * Returns `undefined` if the stream is deleted meanwhile. If a trim overtakes the copy, it restarts with a new range.
+   */
+  async copy(first: LogRange | undefined): Promise<CopiedLog | undefined> {
+    let range = first;
+    for (let overtaken = 0; range !== undefined; overtaken++) {
       try {
-        return await this.#copy(cut);
+        return await this.#copy(range);
       } catch (error) {
         if (error instanceof CommandError) throw error;
         if (toRequestError(error).reason !== "BELOW_LOG_START") return unlessDeleted(error);
         if (overtaken === overtakenMax) {
           const why = "its records are deleted faster than they are copied";
           throw new CommandError(
-            `Cannot back up stream "${cut.name}": ${why}. Raise its retention, or use a faster store.`,
+            `Cannot back up stream "${range.name}": ${why}. Raise its retention, or use a faster store.`,
           );
         }
-        cut = await this.cut(cut.name, cut.id);
+        range = await this.rangeOf(range.name, range.id);
       }
     }
     return undefined;
   }
 
-  async #copy(cut: Cut): Promise<CopiedLog> {
+  async #copy(range: LogRange): Promise<CopiedLog> {
     const pieces: Piece[] = [];
     let position: LogPosition | undefined;
-    while ((position?.index ?? cut.baseIndex) < cut.endIndex) {
-      const next = (await this.#reuse(cut, position)) ?? (await this.#copyPiece(cut, position));
+    while ((position?.index ?? range.baseIndex) < range.endIndex) {
+      const next = (await this.#reuse(range, position)) ?? (await this.#copyPiece(range, position));
       pieces.push(...next.pieces);
       position = next.end;
     }
-    if (position !== undefined && !sameBytes(position.digest, cut.digest))
-      throw changed(cut, "it ends with another digest than before");
-    return { id: cut.id, name: cut.name, nextOffset: position?.offset ?? 0, pieces };
+    if (position !== undefined && !sameBytes(position.digest, range.digest))
+      throw changed(range, "its last digest has changed");
+    return { id: range.id, name: range.name, nextOffset: position?.offset ?? 0, pieces };
   }
 
-  /** Pieces in the store that continue the log. The digest at their end covers all of them, so only that is compared. */
-  async #reuse(cut: Cut, after: LogPosition | undefined): Promise<Run | undefined> {
+  /**
+   * Pieces in the store that continue the log. The digest at their end covers all of them, so only that is compared.
+   */
+  async #reuse(range: LogRange, after: LogPosition | undefined): Promise<Run | undefined> {
     for (;;) {
-      const pieces = this.#chain(cut, after);
+      const pieces = this.#chain(range, after);
       const last = pieces.at(-1);
       if (last === undefined) return undefined;
-      const batch = readBatch(await this.#read(cut, last.endIndex - 1, last.endIndex), cut.id, systemHash);
+      const batch = readBatch(await this.#read(range, last.endIndex - 1, last.endIndex), range.id, systemHash);
       if (batch !== undefined && hex(batch.digest) === last.endDigest) return { pieces, end: positionAfter(batch) };
-      // It is of another cluster, or has batches that this one has lost.
-      const others = this.#at(cut.id, last.startIndex);
+      // The piece is from another cluster, or has batches that this cluster has lost.
+      const others = this.#at(range.id, last.startIndex);
       others.splice(others.indexOf(last), 1);
     }
   }
 
-  #chain({ id, baseIndex, endIndex }: Cut, after: LogPosition | undefined): Piece[] {
+  #chain({ id, baseIndex, endIndex }: LogRange, after: LogPosition | undefined): Piece[] {
     const pieces: Piece[] = [];
     let [index, digest] = [after?.index ?? baseIndex, after && hex(after.digest)];
     for (;;) {
@@ -121,12 +126,12 @@ export class LogCopier {
     }
   }
 
-  async #copyPiece(cut: Cut, after: LogPosition | undefined): Promise<Run> {
+  async #copyPiece(range: LogRange, after: LogPosition | undefined): Promise<Run> {
     const parts: Uint8Array[] = [];
     let [start, end, bytes] = [after, after, 0];
     for (let isOver = false; !isOver || start === undefined || end === undefined; ) {
-      const run = verified(await this.#read(cut, end?.index ?? cut.baseIndex, cut.endIndex), cut.id, end);
-      if (typeof run === "string") throw changed(cut, run);
+      const run = verified(await this.#read(range, end?.index ?? range.baseIndex, range.endIndex), range.id, end);
+      if (typeof run === "string") throw changed(range, run);
       start ??= run.start;
       for (const batch of run.batches) {
         isOver = bytes >= pieceBytes || (bytes > 0 && batch.kind === BatchKind.checkpoint);
@@ -135,28 +140,28 @@ export class LogCopier {
         bytes += batch.header.length + batch.payload.length;
         end = positionAfter(batch);
       }
-      isOver ||= end?.index === cut.endIndex;
+      isOver ||= end?.index === range.endIndex;
     }
-    const piece = pieceBetween(cut.id, start, end, bytes);
+    const piece = pieceBetween(range.id, start, end, bytes);
     await this.#store.put(keyOf(piece), joinBytes(parts));
-    this.#at(cut.id, piece.startIndex).push(piece);
+    this.#at(range.id, piece.startIndex).push(piece);
     this.copiedBytes += bytes;
     this.copiedRecords += end.offset - start.offset;
     this.#onCopied();
     return { pieces: [piece], end };
   }
 
-  /** The first batches of a range. */
-  async #read({ name, id }: Cut, startIndex: number, endIndex: number): Promise<Uint8Array> {
-    const range = { startIndex: fromPosition(startIndex), endIndex: fromPosition(endIndex) };
-    return (await this.#readLog({ name, streamId: fromPosition(id), ...range })).batches;
+  /** Reads the first batches of a range, as many as fit into one response. */
+  async #read({ name, id }: LogRange, startIndex: number, endIndex: number): Promise<Uint8Array> {
+    const indexes = { startIndex: fromPosition(startIndex), endIndex: fromPosition(endIndex) };
+    return (await this.#readLog({ name, streamId: fromPosition(id), ...indexes })).batches;
   }
 
   async #readLog(request: Parameters<NodeClient["streams"]["readLog"]>[0] & { name: string }) {
     try {
       return await whenAnswered(() => this.#client.streams.readLog(request, { timeoutMs: answerMaxMs }));
     } catch (error) {
-      // The node's message is about the last try only.
+      // The node's error describes only the last attempt.
       throw toRequestError(error).reason === "NOT_READY" ? noLeader(request.name) : error;
     }
   }
@@ -181,15 +186,15 @@ function unlessDeleted(error: unknown): undefined {
 
 function noLeader(name: string): CommandError {
   const what = isSystemName(name) ? "the cluster" : `stream "${name}"`;
-  const todo =
-    'Run "tailrace cluster status" to see which nodes are down or not ready. Then run the backup again: it continues';
+  const hint =
+    'Run "tailrace cluster status" to see which nodes are down or not ready. Then run the backup again: it resumes';
   return new CommandError(
-    `Cannot back up ${what}: no leader has answered for about a minute. ${todo}.`,
+    `Cannot back up ${what}: no leader has answered for about a minute. ${hint}.`,
     exitCodes.unreachable,
   );
 }
 
-function changed({ name }: Cut, why: string): CommandError {
-  const todo = 'Check the cluster with "tailrace cluster status", then run the command again';
-  return new CommandError(`Cannot back up stream "${name}", whose log doesn't verify: ${why}. ${todo}.`);
+function changed({ name }: LogRange, why: string): CommandError {
+  const hint = 'Check the cluster with "tailrace cluster status", then run the command again';
+  return new CommandError(`Cannot back up stream "${name}": its log failed verification: ${why}. ${hint}.`);
 }

@@ -7,7 +7,7 @@ import { BatchKind } from "../../base/batch.ts";
 import type { Disk, DiskFile } from "../../host/disk.ts";
 import { segmentName } from "../../log/format.ts";
 import type { LogPosition } from "../../log/types.ts";
-import type { PlacedLog } from "../offline/new-journal.ts";
+import type { SnapshotLog } from "../offline/new-journal.ts";
 import { VotersSeen } from "../offline/voters.ts";
 import type { CopiedLog } from "./manifest.ts";
 import { type Piece, readPiece, type Verified, verifiedAs } from "./pieces.ts";
@@ -17,14 +17,17 @@ const logNumber = 1;
 
 interface Source {
   readonly store: Store;
-  /** It has a piece. */
+  /** Must have at least one piece. */
   readonly log: CopiedLog;
   /** Called for each piece when it is written. */
   readonly count: (run: Verified) => void;
 }
 
-/** Returns what the journal has to say of the log. Pieces that an earlier run has written are verified, and not fetched again. */
-export async function writeLog(disk: Disk, dataFolder: string, { store, log, count }: Source): Promise<PlacedLog> {
+/**
+ * Returns the log's state for the new journal. Pieces that an earlier run has written are verified, and not fetched
+ * again.
+ */
+export async function writeLog(disk: Disk, dataFolder: string, { store, log, count }: Source): Promise<SnapshotLog> {
   const group = log.id;
   const folder = `${dataFolder}/groups/${group}/${logNumber}`;
   await disk.makeFolder(folder);
@@ -34,7 +37,8 @@ export async function writeLog(disk: Disk, dataFolder: string, { store, log, cou
   let segment: Segment | undefined;
   for (const piece of log.pieces) {
     const name = segmentName(piece.startIndex);
-    // A piece begins a segment if it begins with a checkpoint, so an earlier run has left it at one of two places.
+    // An earlier run wrote the piece at the start of its own segment if it begins with a checkpoint, and otherwise at
+    // the end of the current one.
     let run = await writtenBefore(
       disk,
       others.has(name) ? { path: `${folder}/${name}`, bytes: 0 } : segment,
@@ -57,12 +61,12 @@ export async function writeLog(disk: Disk, dataFolder: string, { store, log, cou
     end = run.end;
     count(run);
   }
-  const last = present(segment, "the log has a piece");
+  const last = present(segment, "the log has no piece");
   await seal(disk, last);
   for (const name of others) await disk.remove(`${folder}/${name}`);
   for (const name of [folder, `${dataFolder}/groups/${group}`]) await disk.syncFolder(name);
 
-  const [first, position] = [present(base, "the log has a piece"), present(end, "the log has a piece")];
+  const [first, position] = [present(base, "the log has no piece"), present(end, "the log has no piece")];
   const state = {
     vote: { term: position.term },
     life: 0,
@@ -78,14 +82,14 @@ export async function writeLog(disk: Disk, dataFolder: string, { store, log, cou
 }
 
 interface Segment {
-  /** Of its first batch. */
+  /** Index of its first batch. */
   readonly index: number;
   readonly path: string;
   /** Written so far. */
   bytes: number;
 }
 
-/** The piece, if the file has it right behind what is written so far. */
+/** The piece, if the file already has it at `segment.bytes`. */
 async function writtenBefore(
   disk: Disk,
   segment: Omit<Segment, "index"> | undefined,
@@ -107,7 +111,7 @@ function seal(disk: Disk, { path, bytes }: Segment): Promise<void> {
 }
 
 async function withFile<T>(disk: Disk, path: string, work: (file: DiskFile) => Promise<T>): Promise<T> {
-  const file = present(await disk.open(path, { create: true }), `${path} could not be made`);
+  const file = present(await disk.open(path, { create: true }), `${path} could not be created`);
   try {
     return await work(file);
   } finally {

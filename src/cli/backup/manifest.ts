@@ -1,5 +1,6 @@
 /**
- * The manifest of a backup names its logs and their pieces (docs/format.md, "Backups"). It is written last: without it, there is no backup.
+ * The manifest of a backup lists its logs and their pieces (docs/format.md, "Backups"). It is written last, and commits
+ * the backup.
  * @module
  */
 import { createHash } from "node:crypto";
@@ -13,7 +14,7 @@ export interface Manifest {
   /** When the backup began, such as `20261225T190102.345Z`. Names sort by time. */
   readonly name: string;
   readonly clusterId: string;
-  /** `_meta` is among them. */
+  /** Includes `_meta`. */
   readonly logs: readonly CopiedLog[];
 }
 
@@ -22,7 +23,7 @@ export interface CopiedLog {
   readonly name: string;
   /** Offset after the last record. */
   readonly nextOffset: number;
-  /** In order, from a checkpoint on. None if nothing was ever written to the log. */
+  /** In order; the first begins with a checkpoint. Empty if nothing was ever written to the log. */
   readonly pieces: readonly Piece[];
 }
 
@@ -38,7 +39,7 @@ export function streamsOf({ logs }: Manifest): CopiedLog[] {
   return logs.filter(({ name }) => !isSystemName(name));
 }
 
-/** Their number, in words. */
+/** The number of users' streams, such as `3 streams`. */
 export function countOf(manifest: Manifest): string {
   const { length } = streamsOf(manifest);
   return `${formatCount(length)} ${length === 1 ? "stream" : "streams"}`;
@@ -60,7 +61,7 @@ export function removeManifest(store: Store, name: string): Promise<void> {
   return store.remove(keyFor(name));
 }
 
-/** @throws {CommandError} */
+/** @throws {CommandError} The manifest is missing, corrupt, or was written by a newer version. */
 export async function readManifest(store: Store, name: string): Promise<Manifest> {
   const bytes = await store.get(keyFor(name));
   if (bytes === undefined) throw noBackup(store, name);
@@ -83,11 +84,11 @@ export async function readManifest(store: Store, name: string): Promise<Manifest
 }
 
 export function noBackup(store: Store, name?: string): CommandError {
-  const todo = `"tailrace backup ${store.name} --list" shows which there are`;
+  const hint = `"tailrace backup ${store.name} --list" lists the backups`;
   const message =
     name === undefined
       ? `${store.name} has no complete backup. Check the path`
-      : `${store.name} has no backup ${name}. ${todo}`;
+      : `${store.name} has no backup ${name}. ${hint}`;
   return new CommandError(`${message}.`, exitCodes.notFound);
 }
 

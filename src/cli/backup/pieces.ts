@@ -1,6 +1,7 @@
 /**
- * A piece is an object with consecutive batches of one segment, byte for byte (docs/format.md, "Backups"). It never changes, and its name
- * has the digests at both of its ends. So all backups of a log share the pieces that they have in common.
+ * A piece is an object with consecutive batches of one segment, byte for byte (docs/format.md, "Backups"). It never
+ * changes, and its name has the digests at both of its ends. So all backups of a log share the pieces that they have in
+ * common.
  * @module
  */
 import type { StoredBatch } from "../../base/batch.ts";
@@ -16,11 +17,10 @@ export interface Piece {
   readonly streamId: number;
   readonly startIndex: number;
   readonly endIndex: number;
-  /** The beginning of the digest of the log before it, in hexadecimal. */
+  /** A prefix of the digest of the batch before the piece, in hexadecimal. */
   readonly startDigest: string;
-  /** The digest of the log at its end, in hexadecimal. */
+  /** The digest of its last batch, in hexadecimal. */
   readonly endDigest: string;
-  /** Its size. */
   readonly bytes: number;
 }
 
@@ -41,7 +41,7 @@ export function keyOf({ streamId, startIndex, endIndex, startDigest, endDigest, 
   return `${piecesFolder}${streamId}/${startIndex}-${endIndex}-${bytes}-${startDigest}-${endDigest}`;
 }
 
-/** Undefined for the key of another object. */
+/** Returns `undefined` if the key is not that of a piece. */
 export function pieceOf(key: string): Piece | undefined {
   const parts = /^logs\/(\d{1,16})\/(\d{1,16})-(\d{1,16})-(\d{1,16})-([0-9a-f]{16})-([0-9a-f]{64})$/.exec(key);
   if (parts === null) return undefined;
@@ -66,14 +66,14 @@ export function hex(digest: Uint8Array): string {
 }
 
 /**
- * Verifies consecutive batches. Returns why not if they are corrupt.
- * @param after The end of the log before them. Undefined: they begin the log, with a checkpoint.
+ * Verifies consecutive batches. Returns the reason if they are invalid.
+ * @param after The end of the log before them; `undefined` if they begin the log, with a checkpoint.
  */
 export function verified(bytes: Uint8Array, group: number, after: LogPosition | undefined): Verified | string {
   const start = after ?? startOf(readBatch(bytes, group, systemHash));
-  if (start === undefined) return "its first batch is no valid checkpoint";
+  if (start === undefined) return "its first batch is not a valid checkpoint";
   const { batches, end, rejected } = verifyStored(bytes, { after: start, group, hash: systemHash });
-  if (rejected !== undefined) return `batch ${rejected.index} is rejected, since ${rejected.why}`;
+  if (rejected !== undefined) return `batch ${rejected.index} is invalid: ${rejected.why}`;
   return batches.length === 0 ? "it is empty" : { bytes, batches: batches.map(({ batch }) => batch), start, end };
 }
 
@@ -83,7 +83,7 @@ export function verifiedAs(piece: Piece, bytes: Uint8Array, after: LogPosition |
   if (typeof run === "string") return run;
   return keyOf(pieceBetween(piece.streamId, run.start, run.end, bytes.length)) === keyOf(piece)
     ? run
-    : "it has other batches than its name says";
+    : "its batches don't match its name";
 }
 
 /** @throws {CommandError} The piece is missing or corrupt. */
@@ -94,7 +94,7 @@ export async function readPiece(store: Store, piece: Piece, after: LogPosition |
   if (typeof run === "object") return run;
   const what = `${key} in ${store.name} is ${run === undefined ? "missing" : `corrupt: ${run}`}`;
   throw new CommandError(
-    `${what}. Use another backup or a copy of this file. Without the file, the next backup copies its batches again.`,
+    `${what}. Use another backup or a copy of this file. If the file is absent, the next backup copies its batches again.`,
   );
 }
 

@@ -1,7 +1,9 @@
 /**
- * `tailrace restore`: makes a backup the data folder of a new cluster's first node. The streams keep their ids, and their logs every byte.
- * - All is written to a draft in the folder. Its entries move up when it is complete, `id` last: no node starts on less.
- * - A second run verifies what the draft has, and fetches only the rest.
+ * `tailrace restore`: turns a backup into the data folder of a new cluster's first node. Streams keep their ids, and
+ * their logs are restored byte for byte.
+ * - Everything is written to a draft within the folder. When the draft is complete, its entries move up, `id` last, so
+ *   that no node starts on a partial restore.
+ * - A second run verifies the draft's segments, and fetches only the rest.
  * @module
  */
 import * as path from "node:path";
@@ -19,12 +21,12 @@ import { restoreDraftName as draftName } from "../../log/format.ts";
 import type { LogPosition } from "../../log/types.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
 import { CommandError, exitCodes } from "../exit.ts";
+import { writeCatalogue } from "../offline/flush-logs.ts";
 import { catalogueCheckpoint } from "../offline/new-catalogue.ts";
-import { exchange, type PlacedLog, writeDraft } from "../offline/new-journal.ts";
-import { placeCatalogue } from "../offline/place-logs.ts";
-import { indexesLeftOut } from "../offline/repair-plan.ts";
+import { exchange, type SnapshotLog, writeDraft } from "../offline/new-journal.ts";
+import { skippedIndexes } from "../offline/repair-plan.ts";
 import { metaGroup } from "../offline/streams-seen.ts";
-import { explained } from "../offline/verify.ts";
+import { withDiskHints } from "../offline/verify.ts";
 import { takeOver } from "../offline/voters.ts";
 import { printResult } from "../output.ts";
 import { openBar } from "../progress.ts";
@@ -38,14 +40,14 @@ import { readPiece, type Verified } from "./pieces.ts";
 import { openStore, type Store } from "./store.ts";
 
 export interface RestoreOptions {
-  /** Absent: the newest. */
+  /** By default the newest. */
   readonly backup?: string;
-  /** Absent: a random one. */
+  /** By default random. */
   readonly nodeId?: string;
   readonly json?: boolean;
 }
 
-/** In the draft: it is complete, and its entries may have begun to move. */
+/** Marks a complete draft, whose entries may have begun to move. */
 const readyName = "ready";
 const logsAtOnce = 4;
 
@@ -54,7 +56,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
   const store = openStore(place);
   const manifest = await chosen(store, options);
   const [disk, folder] = [nodeDisk(), path.resolve(dataFolder)];
-  const { hasPolicy } = await explained(async () => {
+  const { hasPolicy } = await withDiskHints(async () => {
     await checkEmpty(disk, folder);
     await disk.makeFolder(folder, { isPrivate: true });
     const lock = await disk.lock(folder);
@@ -84,7 +86,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
   return exitCodes.ok;
 }
 
-/** `tailrace restore --check`: reads and verifies all that a restore would. Resolves with the exit code. */
+/** `tailrace restore --check`: reads and verifies all pieces of a backup. Resolves with the exit code. */
 export async function checkBackup(place: string, options: RestoreOptions): Promise<number> {
   const store = openStore(place);
   const manifest = await chosen(store, options);
@@ -118,7 +120,7 @@ async function checkEmpty(disk: Disk, folder: string): Promise<void> {
   const others = names.filter((name) => name !== "lock" && name !== draftName && !isVolumeEntry(name));
   const isMoving = !names.includes("id") && (await disk.list(`${folder}/${draftName}`))?.includes(readyName);
   if (others.length === 0 || isMoving) return;
-  const why = names.includes("id") ? "it is the data folder of a node" : `it has "${others[0]}" in it`;
+  const why = names.includes("id") ? "it is the data folder of a node" : `it contains "${others[0]}"`;
   throw new CommandError(`Cannot restore to ${folder}: ${why}. Give an empty folder.`);
 }
 
@@ -132,12 +134,12 @@ async function restoreInto(disk: Disk, folder: string, source: Source): Promise<
   const draft = `${folder}/${draftName}`;
   const entriesOf = async (at: string) =>
     ((await disk.list(at)) ?? []).filter((name) => name !== "lock" && !isVolumeEntry(name));
-  // An earlier run may have been of another backup or node id. So only its segments are kept, as far as they verify.
+  // An earlier run may have used another backup or node id. So only its segments are kept, as far as they are valid.
   if ((await disk.list(`${folder}/groups`)) !== undefined) await disk.rename(`${folder}/groups`, `${draft}/groups`);
   for (const name of await entriesOf(folder)) if (name !== draftName) await disk.remove(`${folder}/${name}`);
   await disk.syncFolder(folder);
   for (const name of await entriesOf(draft)) if (name !== "groups") await disk.remove(`${draft}/${name}`);
-  // The root of a volume may be open to all.
+  // The data folder may be the root of a volume, and readable by everyone.
   await disk.makeFolder(`${draft}/groups`, { isPrivate: true });
 
   const written = await writeFolder(disk, draft, source);
@@ -161,7 +163,7 @@ async function writeFolder(
 ): Promise<{ hasPolicy: boolean }> {
   const meta = present(
     manifest.logs.find(({ id }) => id === metaGroup),
-    "a backup has a catalogue",
+    "the backup has no catalogue",
   );
   const { seen, end } = await readCatalogue(store, meta);
   const logs = manifest.logs.filter(({ id }) => seen.catalogue.has(id));
@@ -170,22 +172,28 @@ async function writeFolder(
   for (const name of (await disk.list(`${folder}/groups`)) ?? []) {
     if (!kept.has(name)) await disk.remove(`${folder}/groups/${name}`);
   }
-  let placed: PlacedLog[] = [];
+  let placed: SnapshotLog[] = [];
   await withProgress(async (count) => {
     placed = await concurrently(written, logsAtOnce, (log) => writeLog(disk, folder, { store, log, count }));
   });
 
   const id = makeId(systemRandom, nodeId);
-  const { index, offset, term, appendTimeMicros } = present(end, "a catalogue has a batch");
+  const { index, offset, term, appendTimeMicros } = present(end, "the catalogue has no batch");
   const catalogue = {
-    // Readers may know streams that were created after the backup, and must not find others under their ids.
-    ...{ old: undefined, index: index + indexesLeftOut, offset, term, sinceMicros: appendTimeMicros },
+    // Readers may know streams that were created after the backup, so their ids must not be reused.
+    old: undefined,
+    index: index + skippedIndexes,
+    offset,
+    term,
+    sinceMicros: appendTimeMicros,
     streams: logs
       .flatMap((log) => seen.stream(log.id) ?? [])
       .map((stream) => ({ ...stream, nodes: [] }))
       .sort((a, b) => a.id - b.id),
     emptied: logs.filter(({ pieces }) => pieces.length === 0).map((log) => log.id),
-    ...{ clusterId: undefined, settings: seen.settings, policy: seen.policy },
+    clusterId: undefined,
+    settings: seen.settings,
+    policy: seen.policy,
   };
   const nowMicros = systemClock.nowMicros();
   const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");
@@ -194,10 +202,10 @@ async function writeFolder(
     { diskId: id.diskId, life: 0 },
     { hash: systemHash, nowMicros, clusterId },
   );
-  const first = await placeCatalogue(disk, folder, { hash: systemHash, checkpoint, logNumber: 1 });
+  const first = await writeCatalogue(disk, folder, { hash: systemHash, checkpoint, logNumber: 1 });
   await writeDraft(disk, folder, systemHash, { id, logs: [first, ...placed] });
   await exchange(disk, folder, async () => {});
-  // From its first moment on, the node must not take strangers for callers.
+  // With this file, the node rejects unknown callers even before it has read the policy.
   if (seen.policy !== undefined) await touch(disk, `${folder}/policy`);
 
   const opened = await openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });

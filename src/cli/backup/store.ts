@@ -12,7 +12,7 @@ import { Bucket } from "./bucket.ts";
 export interface Store {
   /** As the user gave it. */
   readonly name: string;
-  /** Objects whose keys begin with a folder, such as `logs/`. */
+  /** Lists the objects below a folder, such as `logs/`. */
   list(folder: string): Promise<Listed[]>;
   /** Undefined if there is no such object. */
   get(key: string): Promise<Uint8Array | undefined>;
@@ -31,12 +31,12 @@ export function openStore(place: string): Store {
   if (place.startsWith("s3://")) return new Bucket(place, process.env);
   // A mistyped bucket must not become a folder on this machine.
   if (!/^[a-z][a-z0-9]*:/i.test(place)) return new Folder(place);
-  const todo =
-    "Give a folder, with ./ in front if its name has a colon, or s3://BUCKET/PREFIX, and the address of an S3-compatible server in AWS_ENDPOINT_URL.";
-  throw new CommandError(`Cannot keep backups at ${place}. ${todo}`, exitCodes.usage);
+  const hint =
+    "Give a folder or s3://BUCKET/PREFIX. Put ./ before a folder name with a colon, and the address of an S3-compatible server in AWS_ENDPOINT_URL.";
+  throw new CommandError(`Cannot keep backups at ${place}. ${hint}`, exitCodes.usage);
 }
 
-/** Whether an object is what an interrupted write has left. */
+/** Whether an object was left by an interrupted write. */
 export function isDraft(key: string): boolean {
   return /\/draft-[0-9a-f-]{36}$/.test(key);
 }
@@ -51,7 +51,7 @@ class Folder implements Store {
   }
 
   list(folder: string): Promise<Listed[]> {
-    return this.#trying("list", folder, async (at) => {
+    return this.#attempt("list", folder, async (at) => {
       const listed: Listed[] = [];
       for (const name of (await fs.readdir(at, { recursive: true }).catch(ifMissing)) ?? []) {
         const entry = await fs.stat(path.join(at, name)).catch(ifMissing);
@@ -62,13 +62,13 @@ class Folder implements Store {
   }
 
   get(key: string): Promise<Uint8Array | undefined> {
-    return this.#trying("read", key, (file) => fs.readFile(file).catch(ifMissing));
+    return this.#attempt("read", key, (file) => fs.readFile(file).catch(ifMissing));
   }
 
   put(key: string, bytes: Uint8Array): Promise<void> {
-    return this.#trying("write", key, async (file) => {
+    return this.#attempt("write", key, async (file) => {
       const folder = path.dirname(file);
-      // A backup has all records, whatever the access policy says.
+      // Private, because a backup has all records, whatever the access policy allows.
       const made = await fs.mkdir(folder, { recursive: true, mode: 0o700 });
       const draft = path.join(folder, `draft-${crypto.randomUUID()}`);
       await fs.writeFile(draft, bytes, { mode: 0o600 });
@@ -83,21 +83,21 @@ class Folder implements Store {
   }
 
   remove(key: string): Promise<void> {
-    return this.#trying("remove", key, async (file) => {
+    return this.#attempt("remove", key, async (file) => {
       await fs.rm(file, { force: true });
-      // It fails unless this was the last file of a deleted stream.
+      // Succeeds only if the folder is empty now, as that of a deleted stream.
       await fs.rmdir(path.dirname(file)).catch(() => {});
     });
   }
 
-  async #trying<T>(verb: string, key: string, work: (file: string) => Promise<T>): Promise<T> {
+  async #attempt<T>(verb: string, key: string, work: (file: string) => Promise<T>): Promise<T> {
     const file = path.join(this.#root, key);
     try {
       return await work(file);
     } catch (error) {
       const code = codeOf(error);
-      const todo = code === "ENOSPC" ? "Free some space" : `Check that ${this.#root} is a folder that you may use`;
-      throw new CommandError(`Cannot ${verb} ${file}: ${code ?? error}. ${todo}, then run the command again.`);
+      const hint = code === "ENOSPC" ? "Free some space" : `Check that ${this.#root} is a folder that you can access`;
+      throw new CommandError(`Cannot ${verb} ${file}: ${code ?? error}. ${hint}, then run the command again.`);
     }
   }
 }

@@ -7,8 +7,8 @@ import type { ReadFolder } from "./open-folder.ts";
 import type { SegmentPlaces } from "./segment-places.ts";
 
 /**
- * A log of which a damaged journal says nothing, as its files tell of it: from the first of them on, as far as batches
- * follow. `undefined`: there are none, or the first does not begin with a batch.
+ * Describes a log that a corrupt journal doesn't mention, from its first segment file. Returns `undefined` if it has no
+ * segment, or that file doesn't begin with a valid header.
  */
 export async function adoptedLog(
   { disk, path }: ReadFolder,
@@ -17,7 +17,7 @@ export async function adoptedLog(
 ): Promise<KnownLog | undefined> {
   const numbers = ((await disk.list(`${path}/groups/${group}`)) ?? []).filter((name) => /^\d+$/.test(name)).map(Number);
   const logNumber = Math.max(0, ...numbers);
-  // A file without a segment's name may be a copy of one that was trimmed since.
+  // A file without a segment's name may be a copy of a segment that was trimmed since.
   const [found] = [...places.segmentsOf({ group, logNumber })].filter(([, { named }]) => named !== undefined);
   if (!found) return undefined;
   const [first, { file: name }] = found;
@@ -31,5 +31,5 @@ export async function adoptedLog(
     position: 0,
     commitIndex: first,
   };
-  return { group, logNumber, base, flushed, isCutOpen: false, journaled: { endIndex: 0, at: async () => [] } };
+  return { group, logNumber, base, flushed, hasOpenTruncation: false, journaled: { endIndex: 0, at: async () => [] } };
 }

@@ -9,13 +9,15 @@ import type { BatchPlace } from "./log-findings.ts";
 import { kindName, messageOf, timeOf } from "./stream-facts.ts";
 import { metaGroup } from "./streams-seen.ts";
 
-/** All that is to be said of one batch. Its records are as `read --json` prints them. */
+/** One batch as `inspect --batch` prints it. Its records have the form of `read --json`. */
 export function batchView(batch: StoredBatch, { file, position }: BatchPlace): object {
   const view = viewOf(batch.header);
   const producerId = batch.header.subarray(batchHeader.producerIdAt, batchHeader.sequenceAt);
   const before = predecessorOf(batch);
   return {
-    ...{ file, position, bytes: batch.header.length + batch.payload.length },
+    file,
+    position,
+    bytes: batch.header.length + batch.payload.length,
     kind: kindName(batch.kind),
     streamId: batch.group,
     index: batch.index,
@@ -56,7 +58,6 @@ function contentOf(batch: StoredBatch): object {
   return { content: lines.map((line) => JSON.parse(line)) };
 }
 
-/** Bytes in hexadecimal. */
 export function hex(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString("hex");
 }

@@ -15,7 +15,6 @@ interface VerifyFlags extends VerifyOptions {
   readonly receipt?: string;
 }
 
-/** Adds `verify`. */
 export function addVerify(program: Command, ended: Ended): void {
   program
     .command("verify")
@@ -24,24 +23,24 @@ export function addVerify(program: Command, ended: Ended): void {
       [
         "Checks the data folder of a stopped node. It changes nothing.",
         "",
-        "It reads everything: checksums, the chain of digests of each stream, indexes and offsets, and the journal. For each " +
-          "damage it prints the file, the first bad byte, and the batches and offsets that are lost. What a crash leaves is " +
-          "listed too, but is no damage. The exit code is 0 if nothing is damaged, otherwise 1.",
+        "It checks all checksums, the digest chain, indexes and offsets of each stream, and the journal. For each " +
+          "corruption it prints the file, the first bad byte, and the lost batches and offsets. Leftovers of a crash are " +
+          "listed too, but are harmless. The exit code is 0 if nothing is corrupt, otherwise 1.",
         "",
-        "With --receipt it checks a running node instead: it reads the stream, computes the digests again, and compares them " +
+        "With --receipt it checks a running node instead: it reads the stream, recomputes the digests, and compares them " +
           "with the receipts of earlier appends. The exit code is 0 if all receipts match.",
       ].join("\n"),
     )
     .argument("<what>", "a data folder; with --receipt, a stream")
     .option("--receipt <file>", "file with receipts of appends, one JSON object per line; - is standard input")
     .addOption(serverOption())
-    .option("-q, --quiet", "print only damage, and receipts that don't match")
+    .option("-q, --quiet", "print only corruption, and receipts that don't match")
     .option("--json", "print JSON")
     .addHelpText(
       "after",
       `
 Receipts: {"stream_id":2,"index":7,"next_offset":40,"digest":"..."}, the digest in hexadecimal or base64
-  The output of "append --json" and the answer to an append over HTTP are such receipts.
+  The output of "append --json" and the response to an append over HTTP are such receipts.
 
 Examples:
   tailrace verify /var/lib/tailrace
@@ -57,40 +56,39 @@ ${exitCodeHelp}`,
         return;
       }
       const { verifyReceipts } = await import("../receipts/verify-receipts.ts");
-      const asked: VerifyReceiptsOptions = { ...options, receipt };
-      ended(await verifyReceipts(what, asked));
+      const receiptOptions: VerifyReceiptsOptions = { ...options, receipt };
+      ended(await verifyReceipts(what, receiptOptions));
     });
 }
 
-/** Adds `repair`. */
 export function addRepair(program: Command, ended: Ended): void {
   program
     .command("repair")
-    .summary("repair a damaged data folder, and list what is lost")
+    .summary("repair a corrupt data folder, and list what is lost")
     .description(
       [
         "Shows what a repair of a stopped node's data folder would keep and what it would lose. Without a flag it changes " +
           "nothing.",
         "",
-        "With --accept-loss it repairs the folder. Segment files with wrong names, as after a restore, are renamed first, and " +
-          "nothing is lost by that. A damaged stream keeps everything before the damage, and takes appends " +
-          "again. The rest is moved to aside/ in the folder, and nothing is deleted. A damaged journal is rebuilt, and the " +
+        "With --accept-loss it repairs the folder. Segment files with wrong names, as after a restore, are renamed first, " +
+          "which loses nothing. A corrupt stream keeps everything before the corruption, and accepts appends " +
+          "again. The rest is moved to aside/ in the folder, and nothing is deleted. A corrupt journal is rebuilt, and the " +
           "folder then counts as a new disk. An interrupted repair can be run again. Back up the folder first, and restore " +
-          "an undamaged backup instead if you have one.",
+          "an intact backup instead if you have one.",
       ].join("\n"),
     )
     .argument("<folder>", "the data folder")
     .option("--accept-loss", "repair the folder, and accept the loss, if any, that is listed without this flag")
     .option(
       "--new-disk-id",
-      "give a copied folder a new disk id and node id, so that the original and the copy can both run. The copy of a node that " +
-        "was alone also gets a new cluster id",
+      "give a copied folder a new disk id and node id, so that the original and the copy can both run. The copy of a standalone " +
+        "node, or of a cluster of one, also gets a new cluster id",
     )
     .addOption(new Option("--node-id <id>", "with --new-disk-id: the new node id (random)").argParser(parseName))
-    .option("--keep-disk-id", "with --accept-loss: let a folder that was found to be a copy take the other one's place")
+    .option("--keep-disk-id", "with --accept-loss: treat a folder that was marked as a copy as the original")
     .option(
       "--alone",
-      "start a new cluster with the data of this folder, when a majority of the old one is lost for good",
+      "start a new cluster with the data of this folder, when a majority of the old one is permanently lost",
     )
     .option("--json", "print JSON: whether a repair is still needed, the findings of a plan, and the report")
     .addHelpText(
@@ -109,7 +107,6 @@ ${exitCodeHelp}`,
     });
 }
 
-/** Adds `inspect`. */
 export function addInspect(program: Command, ended: Ended): void {
   program
     .command("inspect")

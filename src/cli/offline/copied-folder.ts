@@ -1,5 +1,6 @@
 /**
- * A data folder that was found to be a copy of another node's, and stays out of the cluster: `repair --keep-disk-id`.
+ * A data folder that was marked as a copy of another node's stays out of the cluster. `repair --keep-disk-id` removes
+ * the mark.
  * @module
  */
 import * as path from "node:path";
@@ -13,7 +14,7 @@ import { BootstrapFile, type CopyRecord, readCopyRecord } from "../../membership
 import { exitCodes } from "../exit.ts";
 import { readingFolder } from "./open-folder.ts";
 
-/** Undefined: the folder may take part in its cluster. */
+/** Returns `undefined` if the folder is not marked as a copy. */
 export async function copyRecordOf(disk: DiskReads, folder: string): Promise<CopyRecord | undefined> {
   const id = await loadId(disk, folder, systemHash);
   if (!id) throw noDataFolder(folder);
@@ -21,10 +22,10 @@ export async function copyRecordOf(disk: DiskReads, folder: string): Promise<Cop
   return copy?.diskId === Buffer.from(id.diskId).toString("hex") ? copy : undefined;
 }
 
-/** What to do with such a folder, line by line. */
+/** Explains the two ways to use a copied folder. */
 export function copyLines(folder: string, { original }: CopyRecord): string[] {
   return [
-    `${folder} is a copy: the node at ${original} took part in the cluster with the same disk id, so this one stays out. Either`,
+    `${folder} is a copy: the node at ${original} took part in the cluster with the same disk id, so this one stays out. Either:`,
     `  run "tailrace repair ${folder} --new-disk-id --node-id NEW" to make it a new node, and start it with --node-id NEW. If the cluster had only one node, the copy starts its own cluster. Or`,
     `  run "tailrace repair ${folder} --keep-disk-id --accept-loss" if the other data folder is the copy. Stop that node first`,
   ];
@@ -39,14 +40,14 @@ export async function keepDiskId(
   const absolute = path.resolve(folder);
   const copy = await readingFolder(absolute, ({ disk }) => copyRecordOf(disk, absolute));
   if (!copy) {
-    await print(["nothing to do: this data folder was never found to be a copy"]);
+    await print(["nothing to do: this data folder is not marked as a copy"]);
     return exitCodes.ok;
   }
   if (!acceptLoss) {
     await print([
-      `This data folder would take the place of the one of the node at ${copy.original}.`,
-      "Lost: records that only that node acknowledged. Others may get their offsets.",
-      "Nothing was changed. Stop that node for good, then run this again with --accept-loss",
+      `This data folder would replace the data folder of the node at ${copy.original}.`,
+      "Records that only that node acknowledged are lost, and their offsets may be reused.",
+      "Nothing was changed. Stop that node permanently, then run this again with --accept-loss",
     ]);
     return exitCodes.failed;
   }
@@ -60,7 +61,7 @@ export async function keepDiskId(
     await lock.release();
   }
   await print([
-    `done: this data folder takes part in its cluster again. Never start the one of the node at ${copy.original}`,
+    `done: this data folder takes part in its cluster again. Never again start the node at ${copy.original} on its folder`,
   ]);
   return exitCodes.ok;
 }

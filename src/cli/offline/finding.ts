@@ -1,9 +1,9 @@
 /**
- * What a look at a data folder finds.
+ * The findings of a check of a data folder.
  * @module
  */
 
-/** Batches that are lost, and the records in them; ends are exclusive. */
+/** Lost batches and their records. Ends are exclusive. */
 export interface Lost {
   readonly firstIndex: number;
   readonly endIndex: number;
@@ -11,29 +11,29 @@ export interface Lost {
   readonly endOffset: number;
 }
 
-/** Something that is not as it would be after a clean stop. */
+/** A difference from the state that a clean stop leaves. */
 export interface Finding {
   /**
-   * - `damage`: bytes that were synced are not what they were.
-   * - `crash`: what an unclean stop leaves; the next start sees to it. Damage to what was written last looks the same.
+   * - `damage`: synced bytes are corrupt or missing.
+   * - `crash`: left by an unclean stop, and cleaned up by the next start. Corruption of the last writes looks the same.
    * - `note`: harmless.
    */
   readonly kind: "damage" | "crash" | "note";
   /** Path within the data folder. */
   readonly file: string;
-  /** First bad byte of that file, or where what is bad begins: a checksum tells of a whole batch or frame. */
+  /** The first bad byte, or the start of the batch or frame whose checksum is wrong. */
   readonly position: number;
-  /** The stream's id; absent where it is about no single stream. */
+  /** The stream's id; absent if the finding is not about one stream. */
   readonly group?: number;
   readonly what: string;
-  /** Absent: nothing, or what is lost can't be known. */
+  /** Absent if nothing is lost, or the loss is unknown. */
   readonly lost?: Lost;
-  /** The path that the file should have; absent unless a rename puts it right. */
+  /** The path that the file should have; present only if a rename fixes the finding. */
   readonly rightFile?: string;
 }
 
-/** What is lost, in words. */
-export function lostWords({ firstIndex, endIndex, firstOffset, endOffset }: Lost): string {
+/** Describes a loss, such as `batch 7, offsets 20 to 21 (2 records)`. */
+export function describeLoss({ firstIndex, endIndex, firstOffset, endOffset }: Lost): string {
   const batches = range("batch", "batches", firstIndex, endIndex);
   const records = endOffset - firstOffset;
   if (records === 0) return `${batches}, no record`;

@@ -1,5 +1,5 @@
 /**
- * Looks at a whole data folder: id, journal, and all logs, some at once.
+ * Checks a data folder: its `id` file, its journal and all logs.
  * @module
  */
 import type { StoredBatch } from "../../base/batch.ts";
@@ -13,16 +13,16 @@ import { type CheckedId, checkId } from "./id-check.ts";
 import { type CheckedJournal, checkJournal } from "./journal-check.ts";
 import type { PlacedFrame } from "./journal-frames.ts";
 import type { KnownLog } from "./known-log.ts";
-import { strangers, uncalledFiles } from "./leftover-check.ts";
+import { foreignFiles, leftoverFiles } from "./leftover-check.ts";
 import { type CheckedLog, checkLog } from "./log-check.ts";
 import type { BatchPlace } from "./log-findings.ts";
-import { filesOf, findingOf, type Misplaced, misplacedOf, withStrays } from "./misplaced.ts";
+import { filesOf, findingOf, type Misplaced, misplacedOf, withStrayFiles } from "./misplaced.ts";
 import { checkAge } from "./older-journal.ts";
 import type { ReadFolder } from "./open-folder.ts";
 import { SegmentPlaces } from "./segment-places.ts";
 import { StreamsSeen } from "./streams-seen.ts";
 
-/** Logs that are looked at at once: while one waits for the disk, another is hashed. */
+/** Logs that are checked concurrently: while one waits for the disk, another is hashed. */
 const atOnce = 4;
 
 /** Callbacks during the check. */
@@ -30,33 +30,33 @@ export interface CheckOptions {
   readonly hash: Hash;
   readonly visit?: (batch: StoredBatch, place: BatchPlace) => void;
   readonly visitFrame?: (frame: PlacedFrame) => void;
-  /** Which logs to look at, beside the catalogue; all by default. */
+  /** Selects the logs to check; by default all. The catalogue is always checked. */
   readonly wants?: (group: number, names: StreamsSeen) => boolean;
-  /** Told how many bytes there are, before the first log, and then how many more were looked at. */
+  /** Called once with the total number of bytes. `progress` then gets the bytes of each step. */
   readonly sized?: (bytes: number) => Promise<void>;
   readonly progress?: (bytes: number) => void;
 }
 
-/** A folder that was looked at. */
+/** The result of a folder's check. */
 export interface CheckedFolder {
   readonly path: string;
   readonly id: CheckedId;
-  /** Absent where `id` can't be read: then nothing else can. */
+  /** Undefined if `id` can't be read, because the journal needs it. */
   readonly journal: CheckedJournal | undefined;
   /** In the order of their ids. */
   readonly logs: readonly CheckedLog[];
-  /** Segments of them that are under wrong names; what is said of logs is as if they were renamed. */
+  /** Segment files with wrong paths. The logs are reported as if these were renamed. */
   readonly misplaced: readonly Misplaced[];
   readonly names: StreamsSeen;
   readonly findings: readonly Finding[];
-  /** Bytes that were looked at. */
+  /** Bytes that were checked. */
   readonly bytes: number;
 }
 
 /**
- * Looks at all of a folder.
- * @param use What to do with what was found, while the journal can still be read from.
- * @throws {DataFolderError} It is no data folder, or was written by a newer version.
+ * Checks a folder.
+ * @param use Gets the result while the journal's files are still open.
+ * @throws {DataFolderError} It is not a data folder, or was written by a newer version.
  */
 export async function checkFolder<T>(
   folder: ReadFolder,
@@ -86,7 +86,7 @@ export async function checkFolder<T>(
     const checked = await checkLogs(folder, { journal, names, places }, options);
     const misplaced = misplacedOf(checked, places);
     const moved = filesOf(misplaced);
-    const logs = checked.map((log) => withStrays(log, places, moved));
+    const logs = checked.map((log) => withStrayFiles(log, places, moved));
     const findings = [
       ...(id.finding ? [id.finding] : []),
       ...journal.findings,
@@ -118,14 +118,18 @@ async function checkLogs(
   const { hash, visit, progress } = options;
   const [meta, ...others] = await knownLogs({ disk, path }, { journal, places }, hash);
   const context = {
-    ...{ disk, hash, path, isClean: journal.isClean, places },
+    disk,
+    hash,
+    path,
+    isClean: journal.isClean,
+    places,
     visit: (batch: StoredBatch, place: BatchPlace) => {
       names.visit(batch, place.isConnected);
       visit?.(batch, place);
     },
     ...(progress ? { progress } : {}),
   };
-  // The catalogue comes first: it tells the others' names.
+  // The catalogue comes first, because it has the names of the streams.
   const logs = meta ? [await checkLog(meta, context)] : [];
   const waiting = others.filter(({ group }) => options.wants?.(group, names) ?? true);
   await options.sized?.(journal.bytes + segmentBytes(places, waiting));
@@ -137,7 +141,7 @@ async function checkLogs(
   return logs.sort((a, b) => a.known.group - b.known.group);
 }
 
-/** All logs that the journal knows, `_meta` first; where frames are lost, those too that only have files. */
+/** The logs in the journal, `_meta` first. If the journal is corrupt, also those that only have files. */
 async function knownLogs(
   { disk, path }: ReadFolder,
   { journal, places }: { journal: CheckedJournal; places: SegmentPlaces },
@@ -148,7 +152,7 @@ async function knownLogs(
     const log = journal.known(group);
     if (log) known.set(group, log);
   }
-  if (journal.isDamaged) {
+  if (journal.isCorrupt) {
     for (const name of (await disk.list(`${path}/groups`)) ?? []) {
       const group = Number(name);
       if (!/^\d+$/.test(name) || known.has(group)) continue;
@@ -171,13 +175,13 @@ async function leftovers(
   logs: readonly CheckedLog[],
   misplaced: ReadonlySet<string>,
 ): Promise<Finding[]> {
-  const found = await strangers(disk, path);
+  const found = await foreignFiles(disk, path);
   const groups = new Set(logs.map((log) => String(log.known.group)));
   for (const name of ((await disk.list(`${path}/groups`)) ?? []).sort()) {
     if (groups.has(name) || isVolumeEntry(name)) continue;
     const kind = /^\d+$/.test(name) ? "crash" : "note";
     found.push({ kind, file: `groups/${name}`, position: 0, what: "the journal has no such stream" });
   }
-  for (const log of logs) found.push(...(await uncalledFiles(disk, path, log, misplaced)));
+  for (const log of logs) found.push(...(await leftoverFiles(disk, path, log, misplaced)));
   return found;
 }

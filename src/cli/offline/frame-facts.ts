@@ -10,17 +10,17 @@ export interface FrameFacts {
   readonly bytes: number;
   readonly incarnation: number;
   readonly freed: number;
-  /** How many records of each kind, as text. */
+  /** The number of records of each kind, as text. */
   readonly records: string;
 }
 
 const recordKindNames = namesOf(RecordKind);
 const frameKindNames = namesOf(FrameKind);
 
-/** Summarizes the frames of a journal, one after the other. */
+/** Collects summaries of a journal's frames. */
 export class JournalFacts {
   readonly frames: FrameFacts[] = [];
-  /** How many records of each kind. */
+  /** The number of records of each kind. */
   readonly records: Record<string, number> = {};
 
   visit({ frame, file, position, records }: PlacedFrame): void {

@@ -7,16 +7,16 @@ import type { Finding } from "./finding.ts";
 
 /** The contents of the `id` file. */
 export interface CheckedId {
-  /** `undefined`: it is damaged beyond one byte, and nothing in the folder can be trusted without it. */
+  /** Undefined if more than one byte is corrupt. Then the rest of the folder can't be checked. */
   readonly id: FolderId | undefined;
   readonly finding: Finding | undefined;
-  /** Its bytes as they were written. */
+  /** The file's bytes, with a corrupt one corrected. */
   readonly bytes: Uint8Array;
 }
 
 /**
- * Reads a folder's `id`. Where one byte is not what it was, the checksum says which: no other change of one byte fits it.
- * @throws {DataFolderError} The folder is no data folder, or of a newer version.
+ * Reads a folder's `id` file. One corrupt byte is corrected: only one change of one byte matches the checksum.
+ * @throws {DataFolderError} The folder is not a data folder, or was written by a newer version.
  */
 export async function checkId(disk: DiskReads, path: string, hash: Hash): Promise<CheckedId> {
   const file = await disk.open(`${path}/id`, { create: false });
@@ -32,27 +32,27 @@ export async function checkId(disk: DiskReads, path: string, hash: Hash): Promis
   const found = bytes.subarray(0, read);
   if (isValidId(found, hash)) return { id: readId(found, `${path}/id`, hash), finding: undefined, bytes: found };
   const position = found.length === idFile.bytes ? wrongByte(found, hash) : undefined;
-  const damage = (at: number, what: string): Finding => ({ kind: "damage", file: "id", position: at, what });
+  const corruption = (at: number, what: string): Finding => ({ kind: "damage", file: "id", position: at, what });
   if (position === undefined) {
     return {
       id: undefined,
-      finding: damage(0, "it identifies this folder, and the rest can't be read without it"),
+      finding: corruption(0, "it identifies this folder, and the rest can't be read without it"),
       bytes,
     };
   }
-  const mended = mend(found, position, hash);
-  const finding = damage(position, "one byte is wrong, and the checksum tells the right value");
-  return { id: readId(mended, `${path}/id`, hash), finding, bytes: mended };
+  const corrected = withCorrectedByte(found, position, hash);
+  const finding = corruption(position, "one byte is wrong, and the checksum determines its right value");
+  return { id: readId(corrected, `${path}/id`, hash), finding, bytes: corrected };
 }
 
-/** Where the one byte stands that is wrong; `undefined`: more are. */
+/** Position of the one corrupt byte; `undefined` if there are more. */
 function wrongByte(file: Uint8Array, hash: Hash): number | undefined {
-  for (let at = 0; at < file.length; at++) if (isValidId(mend(file, at, hash), hash)) return at;
+  for (let at = 0; at < file.length; at++) if (isValidId(withCorrectedByte(file, at, hash), hash)) return at;
   return undefined;
 }
 
-/** The file with the byte at `at` changed so that the checksum fits, or as it is if no value does. */
-function mend(file: Uint8Array, at: number, hash: Hash): Uint8Array {
+/** The file with the byte at `at` changed to match the checksum, or unchanged if no value does. */
+function withCorrectedByte(file: Uint8Array, at: number, hash: Hash): Uint8Array {
   const changed = file.slice();
   for (let value = 0; value < 256; value++) {
     changed[at] = value;

@@ -4,9 +4,9 @@ import type { Hash } from "../../host/hash.ts";
 import { SegmentIndex } from "../../log/segment-index.ts";
 import type { Finding } from "./finding.ts";
 
-/** The segment whose index file is looked at. */
+/** The segment whose index file is checked. */
 export interface IndexedSegment {
-  /** Path within the data folder that it should have. */
+  /** The segment's correct path within the data folder. */
   readonly name: string;
   readonly group: number;
   readonly first: number;
@@ -14,8 +14,8 @@ export interface IndexedSegment {
 }
 
 /**
- * Compares a segment's index file with its batches. The index is only a cache, so a wrong one is no loss.
- * @param expected Of all batches of the segment that are whole.
+ * Compares a segment's index file with its batches. The index is only a cache, so a wrong one loses nothing.
+ * @param expected The index of the segment's valid batches.
  */
 export async function findingOfIndex(
   { disk, hash, path }: { disk: DiskReads; hash: Hash; path: string },
@@ -27,7 +27,7 @@ export async function findingOfIndex(
   const note = (what: string): Finding => ({ kind: "note", file: indexName, position: 0, group, what });
   let bytes: Uint8Array | undefined;
   try {
-    bytes = await readWhole(disk, `${path}/${indexName}`);
+    bytes = await readFile(disk, `${path}/${indexName}`);
   } catch (error) {
     if (!(error instanceof DiskError)) throw error;
     return note(`the index can't be read (${error.code ?? "unknown"}). It is rebuilt when needed`);
@@ -40,13 +40,13 @@ export async function findingOfIndex(
   return isPart ? undefined : note("the index doesn't match its segment. It is rebuilt when needed");
 }
 
-/** Whether an index file is whole and of a segment, whatever it says of it. */
+/** Whether an index file is valid and belongs to a segment. Its entries are not compared with the batches. */
 export async function isIndexOf(
   { disk, hash, path }: { disk: DiskReads; hash: Hash; path: string },
   { name, group, first }: { name: string; group: number; first: number },
 ): Promise<boolean> {
   try {
-    const bytes = await readWhole(disk, `${path}/${name}`);
+    const bytes = await readFile(disk, `${path}/${name}`);
     const of = { group, segment: first, storeBytes: Number.MAX_SAFE_INTEGER };
     return bytes !== undefined && SegmentIndex.fromFile(bytes, of, hash) !== undefined;
   } catch (error) {
@@ -55,7 +55,7 @@ export async function isIndexOf(
   }
 }
 
-async function readWhole(disk: DiskReads, path: string): Promise<Uint8Array | undefined> {
+async function readFile(disk: DiskReads, path: string): Promise<Uint8Array | undefined> {
   const file = await disk.open(path, { create: false });
   if (!file) return undefined;
   try {

@@ -1,5 +1,6 @@
 /**
- * `tailrace inspect DIR`: what is in a stopped node's folder. Reads it as `verify` does, and changes nothing.
+ * `tailrace inspect DIR`: shows the contents of a stopped node's folder. It reads the folder as `verify` does, and
+ * changes nothing.
  * @module
  */
 import type { StoredBatch } from "../../base/batch.ts";
@@ -16,10 +17,10 @@ import type { CheckedLog } from "./log-check.ts";
 import type { BatchPlace } from "./log-findings.ts";
 import { readingFolder } from "./open-folder.ts";
 import { plainLines } from "./plain-text.ts";
-import { isDamaged } from "./report.ts";
+import { isCorrupt } from "./report.ts";
 import { StreamFacts, timeOf } from "./stream-facts.ts";
 import type { StreamsSeen } from "./streams-seen.ts";
-import { explained, withProgress } from "./verify.ts";
+import { withDiskHints, withProgress } from "./verify.ts";
 import { votersIn } from "./voters.ts";
 
 export interface InspectOptions {
@@ -31,10 +32,10 @@ export interface InspectOptions {
 }
 
 /** Facts collected during the check of the folder. */
-interface Noted {
+interface Collected {
   readonly journal: JournalFacts;
   readonly streams: Map<number, StreamFacts>;
-  /** Batches with the index that was asked for, by stream. */
+  /** Batches with the requested index, by stream. */
   readonly batches: Map<number, object>;
 }
 
@@ -43,24 +44,30 @@ export async function inspectFolder(folder: string, options: InspectOptions): Pr
   if (options.batch !== undefined && options.stream === undefined) {
     throw new CommandError("--batch needs --stream, with the name or id of a stream.", exitCodes.usage);
   }
-  const noted: Noted = { journal: new JournalFacts(), streams: new Map(), batches: new Map() };
+  const collected: Collected = { journal: new JournalFacts(), streams: new Map(), batches: new Map() };
   const visit = (batch: StoredBatch, place: BatchPlace) => {
-    const facts = noted.streams.get(batch.group) ?? new StreamFacts();
-    noted.streams.set(batch.group, facts);
+    const facts = collected.streams.get(batch.group) ?? new StreamFacts();
+    collected.streams.set(batch.group, facts);
     facts.visit(batch, place);
-    if (batch.index === options.batch) noted.batches.set(batch.group, batchView(batch, place));
+    if (batch.index === options.batch) collected.batches.set(batch.group, batchView(batch, place));
   };
-  return await explained(() =>
+  return await withDiskHints(() =>
     readingFolder(folder, (read) =>
       withProgress(false, ({ stop, ...shown }) => {
         const { stream } = options;
         const wants = (group: number, names: StreamsSeen) => stream === undefined || isNamed(stream, group, names);
-        const check = { wants, hash: systemHash, visit, visitFrame: noted.journal.visit.bind(noted.journal), ...shown };
+        const check = {
+          wants,
+          hash: systemHash,
+          visit,
+          visitFrame: collected.journal.visit.bind(collected.journal),
+          ...shown,
+        };
         return checkFolder(read, check, async (checked) => {
           stop();
-          await print(viewOf(checked, noted, options), options.json === true);
-          if (isDamaged(checked)) {
-            process.stderr.write(`tailrace: ${checked.path} is damaged. Run "tailrace verify" to see where\n`);
+          await print(viewOf(checked, collected, options), options.json === true);
+          if (isCorrupt(checked)) {
+            process.stderr.write(`tailrace: ${checked.path} is corrupt. Run "tailrace verify" to see where\n`);
           }
           return exitCodes.ok;
         });
@@ -69,21 +76,21 @@ export async function inspectFolder(folder: string, options: InspectOptions): Pr
   );
 }
 
-function viewOf(checked: CheckedFolder, noted: Noted, options: InspectOptions): object {
-  if (options.stream === undefined) return folderView(checked, noted, options.frames === true);
+function viewOf(checked: CheckedFolder, collected: Collected, options: InspectOptions): object {
+  if (options.stream === undefined) return folderView(checked, collected, options.frames === true);
   const log = chosen(checked, options.stream);
   const { group } = log.known;
-  if (options.batch === undefined) return streamView(checked, log, noted.streams.get(group) ?? new StreamFacts());
-  const batch = noted.batches.get(group);
+  if (options.batch === undefined) return streamView(checked, log, collected.streams.get(group) ?? new StreamFacts());
+  const batch = collected.batches.get(group);
   if (batch) return batch;
   const { base } = log.known;
   const range = log.end ? `${base.index} to ${log.end.index - 1}` : "none";
   throw new CommandError(
-    `stream ${options.stream} has no whole batch ${options.batch} in this folder. It has ${range}.`,
+    `stream ${options.stream} has no valid batch ${options.batch} in this folder. Its batches: ${range}.`,
   );
 }
 
-/** A stream is named by its name, or by its id. */
+/** The user may give a stream's name or its id. */
 function isNamed(stream: string, group: number, names: StreamsSeen): boolean {
   return names.of(group) === stream || String(group) === stream;
 }
@@ -102,21 +109,27 @@ function chosen({ logs, names }: CheckedFolder, stream: string): CheckedLog {
   );
 }
 
-function folderView(checked: CheckedFolder, noted: Noted, withFrames: boolean): object {
+function folderView(checked: CheckedFolder, collected: Collected, withFrames: boolean): object {
   const { path, id, journal, logs, names } = checked;
   return {
     folder: path,
     format: formatVersion,
     nodeId: id.id?.nodeId ?? "unreadable",
     diskId: id.id ? hex(id.id.diskId) : "unreadable",
-    ...(journal ? { journal: journalView(journal, noted.journal, withFrames) } : {}),
+    ...(journal ? { journal: journalView(journal, collected.journal, withFrames) } : {}),
     streams: logs.map((log) => {
       const { known, segments, end, tailBatches, records, bytes } = log;
-      const facts = noted.streams.get(known.group);
+      const facts = collected.streams.get(known.group);
       return {
-        ...{ id: known.group, name: names.of(known.group) ?? "-", segments: segments.length },
-        ...{ records, bytes, nextOffset: end?.offset ?? known.base.offset, nextIndex: end?.index ?? known.base.index },
-        ...{ tailBatches, lastAppend: timeOf(facts?.lastMicros ?? 0) },
+        id: known.group,
+        name: names.of(known.group) ?? "-",
+        segments: segments.length,
+        records,
+        bytes,
+        nextOffset: end?.offset ?? known.base.offset,
+        nextIndex: end?.index ?? known.base.index,
+        tailBatches,
+        lastAppend: timeOf(facts?.lastMicros ?? 0),
       };
     }),
   };
@@ -130,7 +143,10 @@ function journalView({ ring, isClean }: CheckedJournal, facts: JournalFacts, wit
     newestFrame: newest?.last ?? 0,
     freed: newest?.freed ?? 0,
     files: runs.map((run) => ({
-      ...{ file: `journal/${run.slot}`, bytes: run.sizeBytes, firstFrame: run.first, lastFrame: run.last },
+      file: `journal/${run.slot}`,
+      bytes: run.sizeBytes,
+      firstFrame: run.first,
+      lastFrame: run.last,
       state: live.includes(run) ? "counts" : "free",
     })),
     records: facts.records,
@@ -143,20 +159,31 @@ function streamView(checked: CheckedFolder, log: CheckedLog, facts: StreamFacts)
   const { group, logNumber, base, flushed } = known;
   return {
     name: checked.names.of(group) ?? "-",
-    ...{ id: group, logNumber, batches, records, bytes },
+    id: group,
+    logNumber,
+    batches,
+    records,
+    bytes,
     base,
     end: end && { index: end.index, offset: end.offset, term: end.term, digest: hex(end.digest) },
     mark: {
-      ...{ index: flushed.end.index, offset: flushed.end.offset, segment: flushed.segment, position: flushed.position },
-      ...{ term: flushed.end.term, time: timeOf(flushed.end.appendTimeMicros), committed: flushed.commitIndex },
+      index: flushed.end.index,
+      offset: flushed.end.offset,
+      segment: flushed.segment,
+      position: flushed.position,
+      term: flushed.end.term,
+      time: timeOf(flushed.end.appendTimeMicros),
+      committed: flushed.commitIndex,
       digest: hex(flushed.end.digest),
     },
-    cutOpen: known.isCutOpen,
-    ...promisedView(checked.journal?.groups.get(group)),
+    cutOpen: known.hasOpenTruncation,
+    ...hardStateView(checked.journal?.groups.get(group)),
     kinds: facts.kinds,
     tail: { batches: tailBatches, firstIndex: tailBatches > 0 && end ? end.index - tailBatches : undefined },
     segments: segments.map(({ firstIndex, sizeBytes }, i) => ({
-      ...{ firstIndex, bytes: sizeBytes, sealed: i < segments.length - 1 },
+      firstIndex,
+      bytes: sizeBytes,
+      sealed: i < segments.length - 1,
     })),
     checkpoints: facts.checkpoints,
     producers: facts.producers,
@@ -165,14 +192,16 @@ function streamView(checked: CheckedFolder, log: CheckedLog, facts: StreamFacts)
   };
 }
 
-/** The promises of a replica in the journal. */
-function promisedView(group: ReplayedGroup | undefined): object {
+/** The replica's hard state in the journal. */
+function hardStateView(group: ReplayedGroup | undefined): object {
   if (!group) return {};
   const { vote, life, floor, note, hasFiles } = group.state;
   const { votedFor } = vote;
   return {
     vote: { term: vote.term, ...(votedFor ? { diskId: hex(votedFor.diskId), life: votedFor.life } : {}) },
-    ...{ life, floor, placed: hasFiles },
+    life,
+    floor,
+    placed: hasFiles,
     note: votersIn(note).map((voter) => ({ diskId: hex(voter.diskId), life: voter.life })),
   };
 }

@@ -1,5 +1,5 @@
 /**
- * Looks at the journal: that its frames are there, and what they say of each group.
+ * Checks that the journal has all its frames, and replays them.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -20,26 +20,26 @@ import {
 } from "./journal-frames.ts";
 import type { JournaledBatch, JournaledBatches, KnownLog } from "./known-log.ts";
 
-/** The journal, looked at. */
+/** The result of the journal's check. */
 export interface CheckedJournal {
   readonly ring: SurveyedRing;
   readonly findings: readonly Finding[];
-  readonly isDamaged: boolean;
+  readonly isCorrupt: boolean;
   readonly isClean: boolean;
   readonly frames: number;
   readonly bytes: number;
   readonly groups: ReadonlyMap<number, ReplayedGroup>;
   /** The journal's state of a group. */
   known(group: number): KnownLog | undefined;
-  /** Closes its files: batches can't be read from it any more. */
+  /** Closes the files. Journaled batches can't be read afterwards. */
   close(): Promise<void>;
 }
 
 /**
  * Reads the whole journal.
  * @param path The data folder.
- * @param visit Called for each frame that counts.
- * @throws {DataFolderError} It was written by a newer version.
+ * @param visit Called for each frame that is replayed.
+ * @throws {DataFolderError} The journal was written by a newer version.
  */
 export async function checkJournal(
   place: RingPlace,
@@ -48,12 +48,14 @@ export async function checkJournal(
 ): Promise<CheckedJournal> {
   const ring = await surveyRing(place);
   const findings: Finding[] = ring.corruptions.map(({ path: file, position, why }) => ({
-    ...{ kind: "damage" as const, file: file.slice(path.length + 1), position },
-    what: `${why}: the content of the lost frames is not known`,
+    kind: "damage" as const,
+    file: file.slice(path.length + 1),
+    position,
+    what: `${why}: the content of the lost frames is unknown`,
   }));
   const replayed = new JournalReplay(place.hash);
-  const isDamaged = findings.length > 0;
-  const copies = isDamaged ? new JournaledCopies(place) : undefined;
+  const isCorrupt = findings.length > 0;
+  const copies = isCorrupt ? new JournaledCopies(place) : undefined;
   let frames = 0;
   const fileBytes = ringFileBytes(ring.runs);
   for await (const frame of framesToReplay(place, ring, fileBytes)) {
@@ -73,19 +75,23 @@ export async function checkJournal(
   }
   replayed.finish();
   const torn = await tornFrameAt(ring);
-  if (torn !== undefined && !isDamaged) {
+  if (torn !== undefined && !isCorrupt) {
     const what =
-      "the newest frame is incomplete: the write was interrupted, or the frame was damaged later. The two look the same";
+      "the newest frame is incomplete: the write was interrupted, or the frame was corrupted later. The two look the same";
     findings.push({ kind: "crash", file: `journal/${ring.newest?.slot}`, position: torn, what });
   }
   const source = new RingBatches(ring.runs, place);
   return {
-    ...{ ring, findings, isDamaged, frames, groups: replayed.groups },
-    isClean: ring.newest?.lastKind === FrameKind.clean && !isDamaged,
+    ring,
+    findings,
+    isCorrupt,
+    frames,
+    groups: replayed.groups,
+    isClean: ring.newest?.lastKind === FrameKind.clean && !isCorrupt,
     bytes: ring.runs.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
     known: (group) => {
       const known = replayed.groups.get(group);
-      return known && knownLog(group, known, copies?.of(group, known, source) ?? tailOf(group, known, source));
+      return known && knownLog(group, known, copies?.of(group, known, source) ?? unflushedOf(group, known, source));
     },
     close: async () => {
       for (const { file } of ring.runs) await file.close();
@@ -93,7 +99,7 @@ export async function checkJournal(
   };
 }
 
-/** Whether a record that carries a batch has a whole one of its group. */
+/** Returns false for a record whose batch is corrupt or belongs to another group. */
 function isValid(place: RingPlace, { kind, body, group }: FrameRecord): boolean {
   if (kind !== RecordKind.batch && kind !== RecordKind.made) return true;
   return readBatch(body, group, place.hash) !== undefined;
@@ -101,10 +107,10 @@ function isValid(place: RingPlace, { kind, body, group }: FrameRecord): boolean 
 
 function knownLog(group: number, { logNumber, state }: ReplayedGroup, journaled: JournaledBatches): KnownLog {
   const { base, flushed, openTruncation } = state;
-  return { group, logNumber, base, flushed, isCutOpen: openTruncation !== undefined, journaled };
+  return { group, logNumber, base, flushed, hasOpenTruncation: openTruncation !== undefined, journaled };
 }
 
-/** Reads batches out of the ring's files. */
+/** Reads batches from the journal's files. */
 class RingBatches {
   readonly #runs: readonly Run[];
   readonly #place: RingPlace;
@@ -124,13 +130,13 @@ class RingBatches {
     );
     const bytes = new Uint8Array(at.bytes);
     await run.file.readRecent(bytes, position);
-    const batch = present(readBatch(bytes, group, this.#place.hash), "a batch of a whole frame was read before");
+    const batch = present(readBatch(bytes, group, this.#place.hash), "a journaled batch has changed during the check");
     return { batch, file, position };
   }
 }
 
-/** A group's tail, in a journal that is whole. */
-function tailOf(group: number, { unflushed }: ReplayedGroup, source: RingBatches): JournaledBatches {
+/** A group's unflushed batches, in an intact journal. */
+function unflushedOf(group: number, { unflushed }: ReplayedGroup, source: RingBatches): JournaledBatches {
   return {
     endIndex: unflushed.count > 0 ? unflushed.endIndex : 0,
     at: async (index) => {
@@ -146,8 +152,8 @@ interface CopyPlace {
 }
 
 /**
- * All batches that stand anywhere in a journal of which frames are lost. Which of them were cut off again can't be told
- * by position any more; but no other batch follows the one before it by its digest.
+ * All batches in a journal that has lost frames. A lost frame may have truncated some of them, so an index can have
+ * several candidates. The digest chain selects the right one.
  */
 class JournaledCopies {
   readonly #place: RingPlace;
@@ -160,7 +166,7 @@ class JournaledCopies {
   apply(records: readonly FrameRecord[]): void {
     for (const { kind, group, logNumber, body, position: ringPosition } of records) {
       if (kind !== RecordKind.batch && kind !== RecordKind.made) continue;
-      const batch: StoredBatch = present(readBatch(body, group, this.#place.hash), "a sound record has a batch");
+      const batch: StoredBatch = present(readBatch(body, group, this.#place.hash), "a valid record has no batch");
       const log = `${group}/${logNumber}`;
       const places = this.#logs.get(log) ?? new Map<number, CopyPlace[]>();
       this.#logs.set(log, places);

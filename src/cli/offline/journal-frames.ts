@@ -67,7 +67,9 @@ export async function tornFrameAt({ newest }: SurveyedRing): Promise<number | un
   return isFrame && getU64(view, frameHeader.numberAt) > newest.last ? position : undefined;
 }
 
-/** Whether a frame's records match its length and count. Its checksum is valid, so a mismatch is a bug of the writer. */
+/**
+ * Whether a frame's records match its length and count. Its checksum is valid, so a mismatch is a bug of the writer.
+ */
 export function hasValidLayout({ bytes }: Frame): boolean {
   const view = viewOf(bytes);
   let [at, count] = [frameHeader.bytes as number, 0];

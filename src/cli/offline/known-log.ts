@@ -1,7 +1,7 @@
 import type { StoredBatch } from "../../base/batch.ts";
 import type { SegmentPosition } from "../../log/group-state.ts";
 
-/** A batch in the journal, and where. */
+/** A batch and its location in the journal. */
 export interface JournaledBatch {
   readonly batch: StoredBatch;
   /** Path within the data folder. */
@@ -11,9 +11,9 @@ export interface JournaledBatch {
 
 /** A log's batches that the journal holds. */
 export interface JournaledBatches {
-  /** Index after the last one; 0: there is none. */
+  /** Index after the last batch; 0 if there is none. */
   readonly endIndex: number;
-  /** Those with this index, newest first: one at most, but in a journal of which frames are lost. */
+  /** The batches with this index, newest first. Only a corrupt journal can have more than one. */
   at(index: number): Promise<JournaledBatch[]>;
 }
 
@@ -23,7 +23,7 @@ export interface KnownLog {
   readonly logNumber: number;
   readonly base: { readonly index: number; readonly offset: number };
   readonly flushed: SegmentPosition;
-  /** A cut into its segments may not be done yet: what is beyond the mark is to go. */
-  readonly isCutOpen: boolean;
+  /** A truncation may not be applied to the files yet. Then bytes above the flushed position are obsolete. */
+  readonly hasOpenTruncation: boolean;
   readonly journaled: JournaledBatches;
 }

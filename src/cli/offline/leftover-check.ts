@@ -1,5 +1,5 @@
 /**
- * Files that nothing calls for: what a crash left between a record and the files that follow it, and strangers.
+ * Finds files that the journal doesn't refer to: leftovers of a crash, and files of other programs.
  * @module
  */
 import type { DiskReads } from "../../host/disk.ts";
@@ -12,14 +12,14 @@ import { draftName } from "./new-journal.ts";
 
 const ours = new Set(["id", "lock", "journal", "groups", "bootstrap", "bootstrap.new", "policy"]);
 /** Names that a start removes. */
-const passing = new Set(["leftover", "id.new"]);
+const temporary = new Set(["leftover", "id.new"]);
 
-/** Names at the folder's top that are not a part of it. */
-export async function strangers(disk: DiskReads, path: string): Promise<Finding[]> {
+/** Reports unexpected names at the top level of the folder. */
+export async function foreignFiles(disk: DiskReads, path: string): Promise<Finding[]> {
   const names = (await disk.list(path)) ?? [];
   return names.sort().flatMap((name): Finding[] => {
     if (ours.has(name) || isVolumeEntry(name)) return [];
-    if (passing.has(name))
+    if (temporary.has(name))
       return [{ kind: "note", file: name, position: 0, what: "left over from a crash. The next start removes it" }];
     if (name === draftName) {
       return [{ kind: "note", file: name, position: 0, what: "from an interrupted repair. Run the repair again" }];
@@ -30,10 +30,10 @@ export async function strangers(disk: DiskReads, path: string): Promise<Finding[
 }
 
 /**
- * Files of a group that are none of its log's.
- * @param misplaced Files that are a segment of any log.
+ * Reports files in a group's folder that don't belong to its log.
+ * @param misplaced Files that are a segment of some log, and are reported as such.
  */
-export async function uncalledFiles(
+export async function leftoverFiles(
   disk: DiskReads,
   path: string,
   log: CheckedLog,
@@ -41,13 +41,13 @@ export async function uncalledFiles(
 ): Promise<Finding[]> {
   const { group, logNumber } = log.known;
   const groupFolder = `groups/${group}`;
-  const left = (file: string, what: string): Finding => ({ kind: "crash", file, position: 0, group, what });
+  const leftover = (file: string, what: string): Finding => ({ kind: "crash", file, position: 0, group, what });
   const numbers = ((await disk.list(`${path}/${groupFolder}`)) ?? []).filter((name) => {
     return name !== String(logNumber) && !isVolumeEntry(name);
   });
   const found = numbers
     .sort()
-    .map((name) => left(`${groupFolder}/${name}`, "from a log that was replaced. The next start removes it"));
+    .map((name) => leftover(`${groupFolder}/${name}`, "from a log that was replaced. The next start removes it"));
   const folder = `${groupFolder}/${logNumber}`;
   const names = ((await disk.list(`${path}/${folder}`)) ?? []).sort();
   const leftovers = new Set(leftoversIn(names, log.segments));
@@ -55,8 +55,8 @@ export async function uncalledFiles(
   for (const name of names) {
     const file = `${folder}/${name}`;
     if (isVolumeEntry(name) || excess.has(file) || misplaced.has(file)) continue;
-    if (leftovers.has(name)) found.push(left(file, "left over from a crash. The next start removes it"));
-    else if (!isSegmentFile(name)) found.push({ ...left(file, "not part of the data folder"), kind: "note" });
+    if (leftovers.has(name)) found.push(leftover(file, "left over from a crash. The next start removes it"));
+    else if (!isSegmentFile(name)) found.push({ ...leftover(file, "not part of the data folder"), kind: "note" });
   }
   return found;
 }

@@ -1,9 +1,9 @@
 /**
- * Looks at one log as a start would, and further: all of its batches from the base on, not only those above its mark.
- * - Below the mark every batch must follow the one before it. Where one does not, the rest is looked at for all that, to
- *   tell what is lost from what is whole behind it.
- * - Above it the first that does not follow ends the segments, which is what a crash leaves.
- * - Then come the batches that only the journal has.
+ * Checks one log by the rules of recovery. Unlike a start, it reads all batches from the base on, and continues after
+ * corruption to determine what is lost.
+ * - Below the flushed position, every batch must follow the previous one.
+ * - Above it, the first batch that doesn't follow ends the segments, unless it is known to have been synced.
+ * - The batches that only the journal has come last.
  * @module
  */
 import { type BatchHeader, BatchKind } from "../../base/batch.ts";
@@ -30,16 +30,16 @@ export interface CheckContext extends BatchVisitor {
   readonly hash: Hash;
   /** The data folder, absolute. */
   readonly path: string;
-  /** The last stop was clean: nothing beyond marks counts. */
+  /** The last stop was clean, so bytes above the flushed positions are ignored. */
   readonly isClean: boolean;
   readonly places: SegmentPlaces;
 }
 
-/** A segment that was looked at. */
+/** A segment, and the length of its valid batches. */
 export interface CheckedSegment {
   readonly firstIndex: number;
   readonly sizeBytes: number;
-  /** Path within the data folder; after a restore it may be another segment's. */
+  /** Path within the data folder. After a restore it may be the path of another segment. */
   readonly file: string;
 }
 
@@ -51,19 +51,19 @@ export interface CheckedLog {
   readonly batches: number;
   readonly records: number;
   readonly bytes: number;
-  /** Of those, batches that only the journal has. */
+  /** How many of the batches only the journal has. */
   readonly tailBatches: number;
   readonly segments: readonly CheckedSegment[];
-  /** Where what is whole from the base on ends; `undefined`: its first batch is lost. */
+  /** End of the log's intact prefix; `undefined` if its first batch is lost. */
   readonly end: LogPosition | undefined;
-  /** The same in its segments: the end of the batches below `end` there; `undefined`: none of them is in a segment. */
+  /** End of the part of that prefix that is in segments; `undefined` if there is none. */
   readonly inSegments: SegmentPosition | undefined;
-  /** Where it ended before anything was lost, as far as mark, segments and journal tell. */
+  /** End of the log before the loss, as far as the segments and the journal show. */
   readonly knownEnd: { readonly index: number; readonly offset: number };
   readonly excess: readonly Excess[];
 }
 
-/** @throws {DataFolderError} Something was written by a newer version. */
+/** @throws {DataFolderError} A batch was written by a newer version. */
 export async function checkLog(known: KnownLog, context: CheckContext): Promise<CheckedLog> {
   return await new LogCheck(known, context).run();
 }
@@ -76,10 +76,10 @@ class LogCheck {
   readonly #files: ReadonlyMap<number, PlacedFile>;
   /** The same files, for `proofOfCorruption`. */
   readonly #segmentFiles: readonly SegmentFile[];
-  #wholeInSegments: SegmentPosition | undefined;
+  #intactInSegments: SegmentPosition | undefined;
   #tailBatches = 0;
-  /** Something that was synced above the mark is corrupt, so that no later gap is below it. */
-  #isCorruptAboveMark = false;
+  /** Corruption was found above the flushed position, so that position can't end a later gap. */
+  #isCorruptAboveFlushed = false;
 
   constructor(known: KnownLog, context: CheckContext) {
     const { base } = known;
@@ -88,7 +88,7 @@ class LogCheck {
     this.#files = context.places.segmentsOf(known);
     this.#segmentFiles = [...this.#files].map(([firstIndex, file]) => asSegmentFile(firstIndex, file));
     const start = { index: base.index, offset: base.offset, appendTimeMicros: 0, term: 0 };
-    // The first checkpoint says what came before it; before batch 0 nothing did.
+    // Batch 0 follows a digest of zeros. A later first checkpoint contains the digest of its predecessor.
     const digest = base.index === 0 ? new Uint8Array(32) : undefined;
     this.#found = new LogFindings(known.group, { ...start, digest }, context);
   }
@@ -96,17 +96,25 @@ class LogCheck {
   async run(): Promise<CheckedLog> {
     let next: number | undefined = this.#known.base.index;
     while (next !== undefined) next = await this.#segment(next);
-    await this.#tail();
+    await this.#journaledBatches();
     this.#found.closeGap(this.#known.flushed.end);
-    const { all, counts, wholeEnd, excess, end } = this.#found;
+    const { all, counts, intactEnd, excess, end } = this.#found;
     return {
-      ...{ known: this.#known, findings: all, ...counts, tailBatches: this.#tailBatches, segments: this.#segments },
-      ...{ end: wholeEnd, inSegments: this.#wholeInSegments, excess },
+      known: this.#known,
+      findings: all,
+      ...counts,
+      tailBatches: this.#tailBatches,
+      segments: this.#segments,
+      end: intactEnd,
+      inSegments: this.#intactInSegments,
+      excess,
       knownEnd: { index: end.index, offset: end.offset },
     };
   }
 
-  /** Looks at the segment that begins at `first`; gives the next one's first index, `undefined`: segments end. */
+  /**
+   * Checks the segment that begins at `first`. Returns the first index of the next one; `undefined` if there is none.
+   */
   async #segment(first: number): Promise<number | undefined> {
     const { disk, path, hash } = this.#context;
     const { group } = this.#known;
@@ -115,8 +123,8 @@ class LogCheck {
     const name = placed?.file ?? ownName;
     const file = await disk.open(`${path}/${name}`, { create: false });
     if (!file) {
-      if (this.#isAboveMark) return undefined;
-      this.#found.damage(name, 0, "the file is missing");
+      if (this.#isAboveFlushed) return undefined;
+      this.#found.corruption(name, 0, "the file is missing");
       return this.#fileAfter(first);
     }
     try {
@@ -125,7 +133,7 @@ class LogCheck {
         (await this.#known.journaled.at(index)).map(({ batch }) => batch.digest);
       const index = new SegmentIndex();
       const segment = { file, group, firstIndex: first, sizeBytes, hash, journaled, name, index };
-      if (placed && name !== ownName && this.#isAboveMark && !(await this.#continuesIn(segment, placed)))
+      if (placed && name !== ownName && this.#isAboveFlushed && !(await this.#continuesIn(segment, placed)))
         return undefined;
       const next = await this.#batches(segment);
       const finding = await findingOfIndex(this.#context, { name: ownName, group, first, sizeBytes }, index);
@@ -139,22 +147,22 @@ class LogCheck {
   async #batches(segment: CheckedFile): Promise<number | undefined> {
     const { hash, isClean } = this.#context;
     const { file, name, firstIndex: first, sizeBytes, index } = segment;
-    const { flushed, group, isCutOpen } = this.#known;
+    const { flushed, group, hasOpenTruncation } = this.#known;
     const misnamed = whyMisnamed(await firstHeader(file), { group, firstIndex: first }, hash);
-    if (misnamed !== undefined && this.#isAboveMark) return undefined;
+    if (misnamed !== undefined && this.#isAboveFlushed) return undefined;
     const reader = new ChainReader(segment);
     const listed = { firstIndex: first, sizeBytes: 0, file: name };
     this.#segments.push(listed);
     if (misnamed !== undefined) {
-      this.#found.damage(name, 0, `the file ${misnamed}`);
+      this.#found.corruption(name, 0, `the file ${misnamed}`);
       return this.#fileAfter(first);
     }
     for (let position = 0; ; ) {
-      if (this.#found.end.index === flushed.end.index && flushed.segment === first) this.#checkMark(name, position);
+      if (this.#found.end.index === flushed.end.index && flushed.segment === first) this.#checkFlushed(name, position);
       if (position >= sizeBytes) return await this.#ended(segment);
-      if (this.#isAboveMark && (isClean || isCutOpen)) {
-        const what = `${sizeBytes - position} bytes behind the end of the log, which are ignored`;
-        this.#found.note(isCutOpen ? "crash" : "note", name, position, what);
+      if (this.#isAboveFlushed && (isClean || hasOpenTruncation)) {
+        const what = `${sizeBytes - position} bytes after the end of the log, which are ignored`;
+        this.#found.note(hasOpenTruncation ? "crash" : "note", name, position, what);
         return undefined;
       }
       const next = await this.#next(reader, position);
@@ -166,8 +174,8 @@ class LogCheck {
         this.#found.take(batch, name, position);
         position += batchBytes(batch);
         listed.sizeBytes = position;
-        if (this.#found.isWhole) {
-          this.#wholeInSegments = {
+        if (this.#found.isIntact) {
+          this.#intactInSegments = {
             end: positionAfter(batch),
             segment: first,
             position,
@@ -177,27 +185,27 @@ class LogCheck {
         continue;
       }
       let limit = first === flushed.segment ? Math.min(flushed.position, sizeBytes) : sizeBytes;
-      if (this.#isAboveMark) {
+      if (this.#isAboveFlushed) {
         if (!(await this.#wasSynced(segment, position))) return this.#torn(segment, position, next.why);
-        this.#isCorruptAboveMark = true;
+        this.#isCorruptAboveFlushed = true;
         limit = sizeBytes;
       }
-      this.#found.damage(name, position, next.why);
-      const on = await this.#placeBehind(segment, { position, limit }, next.header);
-      if (on === undefined) return this.#isCorruptAboveMark ? this.#laterFile(first) : this.#fileAfter(first);
+      this.#found.corruption(name, position, next.why);
+      const on = await this.#resumePosition(segment, { position, limit }, next.header);
+      if (on === undefined) return this.#isCorruptAboveFlushed ? this.#laterFile(first) : this.#fileAfter(first);
       position = on;
     }
   }
 
-  /** Whether the log goes on above its mark in a file that is in another one's place: any other one was never its end. */
+  /** Whether a misplaced file continues the log above the flushed position. If not, it was never part of the log. */
   async #continuesIn(segment: CheckedFile, { named }: PlacedFile): Promise<boolean> {
-    if (this.#context.isClean || this.#known.isCutOpen || named === undefined) return false;
+    if (this.#context.isClean || this.#known.hasOpenTruncation || named === undefined) return false;
     return (await this.#next(new ChainReader(segment), 0)).batch !== undefined;
   }
 
   /** Reads the next batch as recovery does, and also checks the offset at which the log starts. */
   async #next(reader: ChainReader, position: number): Promise<NextBatch> {
-    const next = await reader.next(position, this.#found.end, this.#isAboveMark);
+    const next = await reader.next(position, this.#found.end, this.#isAboveFlushed);
     const { batch } = next;
     const { base } = this.#known;
     if (batch?.index !== base.index || batch.baseOffset === base.offset) return next;
@@ -205,14 +213,14 @@ class LogCheck {
     return { batch: undefined, why, header: batch };
   }
 
-  /** All bytes of a segment were looked at. */
+  /** Handles the end of a segment's file. Returns the first index of the next segment. */
   async #ended(segment: CheckedFile): Promise<number | undefined> {
     const { name, firstIndex: first, sizeBytes } = segment;
     const { flushed } = this.#known;
-    if (this.#isAboveMark) {
+    if (this.#isAboveFlushed) {
       if (await this.#wasSynced(segment, sizeBytes)) {
-        this.#isCorruptAboveMark = true;
-        this.#found.damage(name, sizeBytes, "the file ends here, but a later segment exists");
+        this.#isCorruptAboveFlushed = true;
+        this.#found.corruption(name, sizeBytes, "the file ends here, but a later segment exists");
         return this.#laterFile(first);
       }
       if (this.#found.end.index > first) return this.#found.end.index;
@@ -220,14 +228,14 @@ class LogCheck {
       this.#found.note("crash", name, 0, what);
       return undefined;
     }
-    if (this.#isCorruptAboveMark) return this.#laterFile(first);
+    if (this.#isCorruptAboveFlushed) return this.#laterFile(first);
     if (first === flushed.segment) {
-      this.#found.damage(name, sizeBytes, `the file ends here, but ${flushed.position} bytes were synced`);
+      this.#found.corruption(name, sizeBytes, `the file ends here, but ${flushed.position} bytes were synced`);
       return this.#fileAfter(first);
     }
     if (this.#found.end.index > first && this.#found.end.digest) return this.#found.end.index;
     if (this.#found.isInGap) return this.#fileAfter(first);
-    this.#found.damage(name, 0, "the file is empty");
+    this.#found.corruption(name, 0, "the file is empty");
     return this.#fileAfter(first);
   }
 
@@ -236,15 +244,15 @@ class LogCheck {
     return (await proofOfCorruption(segment, { end: this.#found.end, position }, this.#segmentFiles)) !== undefined;
   }
 
-  /** Above the mark the first batch that does not follow ends the file; gives the first index of the next one. */
+  /** Reports a torn write, which ends the file. Returns the first index of the next segment. */
   #torn({ name, firstIndex: first, sizeBytes }: CheckedFile, position: number, why: string): number | undefined {
     const what = `${sizeBytes - position} bytes of an interrupted write: ${why}`;
     this.#found.note("crash", name, position, what);
     return this.#found.end.index > first ? this.#found.end.index : undefined;
   }
 
-  /** Where something whole goes on behind a bad place; `undefined`: nowhere below `limit` in this file. */
-  async #placeBehind(
+  /** Position at which to continue after corruption; `undefined` if there is none below `limit`. */
+  async #resumePosition(
     segment: CheckedFile,
     { position, limit }: { position: number; limit: number },
     header: BatchHeader | undefined,
@@ -253,7 +261,7 @@ class LogCheck {
     if (header && header.index === end.index && header.baseOffset === end.offset && header.term >= end.term) {
       const next = position + batchBytes(header);
       if (next <= limit) {
-        // Its header is whole: the next one is at its place, and the digest that it must follow is known.
+        // The header is valid, so it gives the position of the next batch, and the digest that it must follow.
         this.#found.end = positionAfter(header);
         return next;
       }
@@ -263,14 +271,14 @@ class LogCheck {
     return found;
   }
 
-  /** The segment to go on with when the one that begins at `first` has no more; what the mark tells ends the gap. */
+  /** The next segment up to the flushed position. If there is none, the check continues at that position. */
   #fileAfter(first: number): number | undefined {
     const { flushed } = this.#known;
     const next = [...this.#files.keys()].find((index) => {
       return index > first && index >= this.#found.end.index && index <= flushed.segment;
     });
     if (next !== undefined) {
-      // Where the next file is the one that follows, what is bad may stand behind the last batch only.
+      // If the next file has the expected index, no batch is missing: the corrupt bytes came after the last one.
       if (next !== this.#found.end.index) this.#found.end = { ...this.#found.end, digest: undefined };
       return next;
     }
@@ -279,7 +287,7 @@ class LogCheck {
     return this.#files.has(flushed.end.index) ? flushed.end.index : undefined;
   }
 
-  /** The segment to go on with in a gap above the mark. */
+  /** The next segment after corruption above the flushed position. */
   #laterFile(first: number): number | undefined {
     const { end } = this.#found;
     const next = [...this.#files.keys()].find((index) => index > first && index >= end.index);
@@ -288,8 +296,8 @@ class LogCheck {
     return next;
   }
 
-  /** The batches that only the journal has. */
-  async #tail(): Promise<void> {
+  /** Checks the batches that only the journal has. */
+  async #journaledBatches(): Promise<void> {
     const { journaled, group } = this.#known;
     while (this.#found.end.index < journaled.endIndex) {
       const there = await journaled.at(this.#found.end.index);
@@ -304,12 +312,12 @@ class LogCheck {
       const why = first
         ? (whys[0] ?? "")
         : `batch ${this.#found.end.index} is missing: neither a segment nor the journal has it`;
-      this.#found.damage(first?.file ?? "journal", first?.position ?? 0, why);
+      this.#found.corruption(first?.file ?? "journal", first?.position ?? 0, why);
       await this.#skipTo(first ? this.#found.end.index + 1 : this.#found.end.index, group);
     }
   }
 
-  /** Goes on with the first batch from `index` on that the journal has. */
+  /** Continues with the journal's first batch at or above `index`. */
   async #skipTo(index: number, group: number): Promise<void> {
     const { journaled } = this.#known;
     for (let next = index; next < journaled.endIndex; next++) {
@@ -321,7 +329,8 @@ class LogCheck {
     this.#found.end = { ...this.#found.end, index: journaled.endIndex, digest: undefined };
   }
 
-  #checkMark(file: string, position: number): void {
+  /** Compares the end of the chain with the flushed position that the journal recorded. */
+  #checkFlushed(file: string, position: number): void {
     const { flushed } = this.#known;
     const { end } = flushed;
     if (this.#found.isInGap) {
@@ -336,11 +345,11 @@ class LogCheck {
     if (isSame && position === flushed.position && offset === end.offset && term === end.term) {
       if (appendTimeMicros === end.appendTimeMicros) return;
     }
-    this.#found.damage(file, position, `the batches below ${end.index} don't match the journal's flushed position`);
+    this.#found.corruption(file, position, `the batches below ${end.index} don't match the journal's flushed position`);
     this.#found.forgetGap();
   }
 
-  get #isAboveMark(): boolean {
+  get #isAboveFlushed(): boolean {
     return this.#found.end.index >= this.#known.flushed.end.index && !this.#found.isInGap;
   }
 }

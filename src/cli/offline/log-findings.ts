@@ -1,6 +1,6 @@
 /**
- * What a check has found of a log so far: where its chain of batches has come to, what is damaged on the way, and how much
- * is lost by it. A gap is open from a damage on until something whole comes.
+ * The state of one log's check: the end of the chain so far, the findings, and the losses. Corruption opens a *gap*,
+ * and the next valid batch closes it.
  * @module
  */
 import type { StoredBatch } from "../../base/batch.ts";
@@ -10,15 +10,15 @@ import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import type { Finding, Lost } from "./finding.ts";
 
-/** Where a whole batch stands: a path within the data folder, and a position. */
+/** Location of a valid batch: a path within the data folder, and a position. */
 export interface BatchPlace {
   readonly file: string;
   readonly position: number;
-  /** All before it is whole, from the base on. */
+  /** All earlier batches of the log are intact. */
   readonly isConnected: boolean;
 }
 
-/** Bytes that are not the log's: behind the last batch of a sealed segment, or all of a file that is none of its segments. */
+/** Bytes that don't belong to the log: those after the last batch of a sealed segment, or a whole file. */
 export interface Excess {
   readonly file: string;
   readonly position: number;
@@ -26,33 +26,32 @@ export interface Excess {
 
 /** Gets every valid batch. */
 export interface BatchVisitor {
-  /** Called for each batch that is whole, in order; what it gets is good only until it returns. */
+  /** Called for each valid batch, in order. The batch is a view of a large buffer: copy what you keep. */
   readonly visit?: (batch: StoredBatch, place: BatchPlace) => void;
-  /** Told how many more bytes were looked at. */
+  /** Called with the number of bytes that were checked since the last call. */
   readonly progress?: (bytes: number) => void;
 }
 
 /** Missing batches, up to the next valid one. */
 interface Gap {
-  /** All before it is whole. */
+  /** The log is intact before this gap. */
   readonly isFirst: boolean;
   readonly from: { readonly index: number; readonly offset: number };
   readonly finding: Finding & { lost?: Lost };
 }
 
-/** See the module's description. */
 export class LogFindings {
   readonly all: Finding[] = [];
   /** Valid batches, before and after corruption. */
   readonly counts = { batches: 0, records: 0, bytes: 0 };
   readonly excess: Excess[] = [];
-  /** Where the chain has come to. */
+  /** End of the chain so far. */
   end: ChainEnd;
-  /** Where it ended as long as all was whole, from the base on; `undefined`: its first batch is not. */
-  wholeEnd: LogPosition | undefined;
+  /** End of the intact prefix; `undefined` if it is empty. */
+  intactEnd: LogPosition | undefined;
   readonly #group: number;
   readonly #visitor: BatchVisitor;
-  #isWhole = true;
+  #isIntact = true;
   #gap: Gap | undefined;
 
   constructor(group: number, start: ChainEnd, visitor: BatchVisitor) {
@@ -61,57 +60,57 @@ export class LogFindings {
     this.#visitor = visitor;
   }
 
-  /** All is whole so far. */
-  get isWhole(): boolean {
-    return this.#isWhole;
+  /** Whether the log is intact so far. */
+  get isIntact(): boolean {
+    return this.#isIntact;
   }
 
-  /** Something is missing, and nothing whole came after it yet. */
+  /** Whether corruption was found, and no valid batch after it yet. */
   get isInGap(): boolean {
     return this.#gap !== undefined;
   }
 
-  /** Takes the next batch that is whole. */
+  /** Adds the next valid batch. */
   take(batch: StoredBatch, file: string, position: number): void {
     this.closeGap({ index: batch.index, offset: batch.baseOffset });
-    this.#visitor.visit?.(batch, { file, position, isConnected: this.#isWhole });
+    this.#visitor.visit?.(batch, { file, position, isConnected: this.#isIntact });
     this.counts.batches += 1;
     this.counts.records += batch.recordCount;
     this.counts.bytes += batchBytes(batch);
     this.#visitor.progress?.(batchBytes(batch));
     const end = positionAfter(batch);
     this.end = end;
-    if (this.#isWhole) this.wholeEnd = end;
+    if (this.#isIntact) this.intactEnd = end;
   }
 
-  /** Something is damaged here. */
-  damage(file: string, position: number, what: string): void {
+  /** Reports corruption, and opens a gap. */
+  corruption(file: string, position: number, what: string): void {
     const finding = { kind: "damage" as const, file, position, group: this.#group, what };
     this.all.push(finding);
-    this.#gap ??= { isFirst: this.#isWhole, finding, from: { index: this.end.index, offset: this.end.offset } };
-    this.#isWhole = false;
+    this.#gap ??= { isFirst: this.#isIntact, finding, from: { index: this.end.index, offset: this.end.offset } };
+    this.#isIntact = false;
   }
 
-  /** Something is not as it would be after a clean stop, and no damage. */
+  /** Adds a finding that is not corruption. */
   note(kind: "crash" | "note", file: string, position: number, what: string): void {
     this.all.push({ kind, file, position, group: this.#group, what });
   }
 
-  /** Something whole is here again: what is lost is known. */
+  /** Closes the gap at the next valid position, and records the loss in its finding. */
   closeGap(at: { readonly index: number; readonly offset: number }): void {
     if (!this.#gap) return;
     const { finding, from, isFirst } = this.#gap;
     this.#gap = undefined;
     if (at.index <= from.index) {
-      // Nothing is missing: what is bad stands behind the last batch of its file, and the next file goes on from there.
-      this.#isWhole = isFirst && this.end.digest !== undefined;
-      if (this.#isWhole) this.excess.push({ file: finding.file, position: finding.position });
+      // No batch is missing: the corrupt bytes come after the last batch of their file, and the next file continues.
+      this.#isIntact = isFirst && this.end.digest !== undefined;
+      if (this.#isIntact) this.excess.push({ file: finding.file, position: finding.position });
       return;
     }
     finding.lost = { firstIndex: from.index, endIndex: at.index, firstOffset: from.offset, endOffset: at.offset };
   }
 
-  /** The loss by the last corruption, if any, is unknown. */
+  /** Closes the gap without recording a loss, because its size is unknown. */
   forgetGap(): void {
     this.#gap = undefined;
   }

@@ -1,6 +1,6 @@
 /**
- * A catalogue made anew from the streams that are left, where a part of its log is lost. It begins, at an index that no
- * stream ever had as its id, with a checkpoint that has them all: so no id is given twice.
+ * Rebuilds a catalogue that lost part of its log from the remaining streams. The new log begins with a checkpoint that
+ * lists them. Its index is above every stream id so far, so no id is reused.
  * @module
  */
 import { BatchKind } from "../../base/batch.ts";
@@ -18,28 +18,39 @@ import {
 import type { NewCatalogue } from "./repair-plan.ts";
 import { metaGroup } from "./streams-seen.ts";
 
-/** Settings of a catalogue of which no checkpoint is left. */
-const usualSettings: VersionedSettings = {
-  ...{ version: 1, segmentMaxBytes: 64 << 20, segmentMaxAgeS: 7 * 86_400 },
-  ...{ retentionBytes: 0, retentionAgeS: 0, recordMaxBytes: 0, batchMaxBytes: 0, replicationFactor: 0 },
+/** Used if no checkpoint of the catalogue has survived. */
+const defaultSettings: VersionedSettings = {
+  version: 1,
+  segmentMaxBytes: 64 << 20,
+  segmentMaxAgeS: 7 * 86_400,
+  retentionBytes: 0,
+  retentionAgeS: 0,
+  recordMaxBytes: 0,
+  batchMaxBytes: 0,
+  replicationFactor: 0,
 };
 
-/** The checkpoint's whole bytes. @param voter Whose log it is, and of the streams that are made anew. */
+/**
+ * The checkpoint as a stored batch.
+ * @param voter The only voter of the catalogue, and of the streams that start again empty.
+ */
 export function catalogueCheckpoint(
   plan: NewCatalogue,
   voter: StoredReplica,
-  around: { hash: Hash; nowMicros: number; clusterId: Uint8Array },
+  options: { hash: Hash; nowMicros: number; clusterId: Uint8Array },
 ): Uint8Array {
   const { index, offset, term } = plan;
   const made = new Set(plan.emptied);
   const state = encodeCheckpoint({
     name: "_meta",
     voters: [voter],
-    settings: plan.settings ?? usualSettings,
+    settings: plan.settings ?? defaultSettings,
     logStart: offset,
-    ...{ termStarts: [], producers: [], fence: new Uint8Array(0) },
+    termStarts: [],
+    producers: [],
+    fence: new Uint8Array(0),
     catalogue: {
-      clusterId: plan.clusterId ?? around.clusterId,
+      clusterId: plan.clusterId ?? options.clusterId,
       streams: plan.streams.map((stream) => (made.has(stream.id) ? votedBy(stream, voter) : stream)),
       chosen: noneChosen,
       policy: plan.policy,
@@ -49,14 +60,19 @@ export function catalogueCheckpoint(
   const batch = new Uint8Array(batchHeader.bytes + payload.length);
   batch.set(payload, batchHeader.bytes);
   const stamp = {
-    ...{ kind: BatchKind.checkpoint, group: metaGroup, index, baseOffset: offset, recordCount: 0, term },
-    appendTimeMicros: Math.max(around.nowMicros, plan.sinceMicros),
+    kind: BatchKind.checkpoint,
+    group: metaGroup,
+    index,
+    baseOffset: offset,
+    recordCount: 0,
+    term,
+    appendTimeMicros: Math.max(options.nowMicros, plan.sinceMicros),
   };
-  writeBatchHeader(batch, payload, stamp, new Uint8Array(digestBytes), around.hash, batch);
+  writeBatchHeader(batch, payload, stamp, new Uint8Array(digestBytes), options.hash, batch);
   return batch;
 }
 
-/** A stream whose log is to be made anew, by this voter. */
+/** Changes the voters with which a stream's log will be created again. */
 function votedBy(stream: StoredStream, voter: StoredReplica): StoredStream {
   const { creation } = stream;
   const state = decodeCheckpoint(creation.checkpoint.subarray(checkpointPrefixBytes));

@@ -1,5 +1,5 @@
 /**
- * A journal that says nothing but where the logs of a folder stand now, for a folder that becomes another disk.
+ * Writes a new `id` file and a new journal with one snapshot, for a folder that gets a new disk id.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -11,39 +11,39 @@ import { FrameKind, frameHeader, RecordKind } from "../../log/format.ts";
 import { FrameBuilder, recordBytes } from "../../log/frame-writer.ts";
 import { type GroupState, stateBytes, writeState } from "../../log/group-state.ts";
 
-/** A log as the journal is to tell of it: all of it is in segments. */
-export interface PlacedLog {
+/** A log in the new journal's snapshot. All its batches are in segments. */
+export interface SnapshotLog {
   readonly group: number;
   readonly logNumber: number;
   readonly state: GroupState;
 }
 
 const mebibyte = 1 << 20;
-/** Zeros are laid ahead of the first frames, as a start does it. */
+/** The file is zero-filled to this size, as by a first start. */
 const filledBytes = 4 * mebibyte;
 
-/** Where the new id and journal are, until they take the place of the old. */
+/** The folder that holds the new `id` file and journal until they replace the old ones. */
 export const draftName = "repair.new";
 const readyName = `${draftName}/ready`;
 
-/** Writes a new id and journal beside the old ones, all of it durable; until `exchange` nothing of it counts. */
+/** Writes and syncs a new `id` file and journal beside the old ones. They have no effect until `exchange`. */
 export async function writeDraft(
   disk: Disk,
   path: string,
   hash: Hash,
-  { id, logs }: { id: FolderId; logs: readonly PlacedLog[] },
+  { id, logs }: { id: FolderId; logs: readonly SnapshotLog[] },
 ): Promise<void> {
   const draft = `${path}/${draftName}`;
   await disk.remove(draft);
   await disk.makeFolder(`${draft}/journal`);
-  await writeWhole(disk, `${draft}/journal/0`, snapshotFile(id, logs, hash));
-  await writeWhole(disk, `${draft}/id`, writeId(id, hash));
+  await writeSynced(disk, `${draft}/journal/0`, snapshotFile(id, logs, hash));
+  await writeSynced(disk, `${draft}/id`, writeId(id, hash));
   for (const folder of [`${draft}/journal`, draft]) await disk.syncFolder(folder);
-  await writeWhole(disk, `${path}/${readyName}`, new Uint8Array(0));
+  await writeSynced(disk, `${path}/${readyName}`, new Uint8Array(0));
   for (const folder of [draft, path]) await disk.syncFolder(folder);
 }
 
-/** Whether an exchange was cut short: the old journal is gone, and the new one or the new id is not in its place. */
+/** Whether an exchange was interrupted: the old journal is gone, and the draft is not completely installed. */
 export async function isExchangeOpen(disk: Disk, path: string): Promise<boolean> {
   const draft = (await disk.list(`${path}/${draftName}`)) ?? [];
   if (!draft.includes("ready")) return false;
@@ -52,8 +52,8 @@ export async function isExchangeOpen(disk: Disk, path: string): Promise<boolean>
 }
 
 /**
- * Puts what `writeDraft` made in place of what is there. Each step is durable before the next, and the whole can be done
- * again after any of them.
+ * Installs the result of `writeDraft`. Each step is durable before the next begins, so an interrupted exchange can be
+ * run again.
  * @param removeOld Moves the old journal away.
  */
 export async function exchange(disk: Disk, path: string, removeOld: () => Promise<void>): Promise<void> {
@@ -72,8 +72,8 @@ export async function exchange(disk: Disk, path: string, removeOld: () => Promis
   await disk.syncFolder(path);
 }
 
-/** The first file of a journal: one snapshot, and zeros behind it. */
-function snapshotFile(id: FolderId, logs: readonly PlacedLog[], hash: Hash): Uint8Array {
+/** The first file of a journal: one snapshot, followed by zeros. */
+function snapshotFile(id: FolderId, logs: readonly SnapshotLog[], hash: Hash): Uint8Array {
   let bytes: number = frameHeader.bytes;
   for (const { state } of logs) bytes += recordBytes(stateBytes(state));
   const frame = new FrameBuilder(new Uint8Array(roundUp(bytes, frameHeader.border)));
@@ -89,8 +89,8 @@ function snapshotFile(id: FolderId, logs: readonly PlacedLog[], hash: Hash): Uin
   return file;
 }
 
-async function writeWhole(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
-  const file = present(await disk.open(path, { create: true }), `${path} could not be made`);
+async function writeSynced(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
+  const file = present(await disk.open(path, { create: true }), `${path} could not be created`);
   await file.write([bytes], 0);
   await file.sync();
   await file.close();

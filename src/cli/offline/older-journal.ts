@@ -1,6 +1,6 @@
 /**
- * A journal that is older than the segments: it was restored alone, or a copy took it first. After a clean stop it would know all
- * of them. The segments have everything that it lacks, so it counts as corrupt, and a repair rebuilds it from them.
+ * Detects a journal that is older than the segments, because it was restored separately or copied first. After a clean
+ * stop, the journal refers to all segments. An older one counts as corrupt, and a repair rebuilds it from the segments.
  * @module
  */
 import { whyIncomplete } from "../../log/segment-files.ts";
@@ -8,13 +8,13 @@ import type { CheckedJournal } from "./journal-check.ts";
 import { asSegmentFile, logFolderPath, type PlacedFile, type SegmentPlaces } from "./segment-places.ts";
 import { metaGroup } from "./streams-seen.ts";
 
-/** The journal as it is, or as a corrupt one if it is older than a segment. */
+/** Returns the journal, marked as corrupt if it is older than a segment. */
 export function checkAge(journal: CheckedJournal, places: SegmentPlaces): CheckedJournal {
   const newer = journal.isClean ? places.all().find((file) => isNewer(journal, file, places)) : undefined;
   if (!newer) return journal;
-  const what = `older than the streams: it does not know ${newer.file}. It may be from an earlier copy`;
+  const what = `older than the streams: it does not refer to ${newer.file}. It may be from an earlier copy`;
   const finding = { kind: "damage", file: "journal", position: 0, what } as const;
-  return { ...journal, isClean: false, isDamaged: true, findings: [...journal.findings, finding] };
+  return { ...journal, isClean: false, isCorrupt: true, findings: [...journal.findings, finding] };
 }
 
 function isNewer(journal: CheckedJournal, { folder, segment, misnamed }: PlacedFile, places: SegmentPlaces): boolean {

@@ -4,7 +4,7 @@ import type { DiskReads } from "../../host/disk.ts";
 import { lockFolderToRead } from "../../host/folder-lock.ts";
 import { readOnlyDisk } from "../../host/read-only-disk.ts";
 
-/** A data folder that no node has open, to be read and not changed. */
+/** The data folder of a stopped node, open for reading. */
 export interface ReadFolder {
   /** Absolute. */
   readonly path: string;
@@ -12,8 +12,8 @@ export interface ReadFolder {
 }
 
 /**
- * Lets `work` read a folder, and keeps nodes out of it meanwhile. Nothing in it is changed.
- * @throws {DataFolderError} There is no such folder, or a node has it open.
+ * Runs `work` on a read-only folder, with a lock that keeps nodes from starting on it.
+ * @throws {DataFolderError} The folder doesn't exist, or a node has it open.
  */
 export async function readingFolder<T>(folder: string, work: (folder: ReadFolder) => Promise<T>): Promise<T> {
   const absolute = path.resolve(folder);

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { plainLines } from "./plain-text.ts";
 
 describe("plainLines()", () => {
-  test("prints members, what is below them, tables and lists", () => {
+  test("prints members, nested members, tables and lists", () => {
     const value = {
       name: "a",
       nextOffset: 7,
@@ -36,7 +36,7 @@ describe("plainLines()", () => {
     ]);
   });
 
-  test("lets nothing through that a terminal would act on", () => {
+  test("escapes control characters", () => {
     const text = plainLines({ value: "a\u001b[2J\nb", rows: [{ name: "x\u009by\r" }], list: ["\u0007"] }).join("|");
     assert.equal(text, "value  a\\x1b[2J\\x0ab|rows|  NAME|  x\\x9by\\x0d|list|  \\x07");
   });

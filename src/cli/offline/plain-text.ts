@@ -1,9 +1,9 @@
 /**
- * Prints nested values for people: a member a line, and lists of alike things as tables.
+ * Formats nested values as text: one member on each line, and lists of flat objects as tables.
  * @module
  */
 
-/** The lines of a value's members, those below another indented. */
+/** Nested members are indented. */
 export function plainLines(value: object, indent = ""): string[] {
   const members = Object.entries(value).filter(([, member]) => member !== undefined);
   const width = Math.max(0, ...members.map(([name]) => name.length)) + 2;
@@ -43,7 +43,7 @@ function tableLines(rows: readonly object[], indent: string): string[] {
   });
 }
 
-/** Text with nothing in it that could move a terminal's cursor, or pass for another line. */
+/** Escapes control characters, which could move a terminal's cursor or forge a line. */
 export function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
 }

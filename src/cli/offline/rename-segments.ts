@@ -1,25 +1,22 @@
 /**
- * Gives misplaced segments their names. It can be run again after a kill: it identifies files by their content. And as
- * long as one of a folder has a wrong name, a node that starts removes and appends nothing there.
+ * Renames misplaced segments. It identifies files by their content, so it can be run again after a kill. A start
+ * neither removes files from a log with a misnamed file nor appends to it.
  * @module
  */
 import { present } from "../../base/assert.ts";
 import type { Disk } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { parseSegmentName, segmentName } from "../../log/format.ts";
-import { Aside } from "./aside.ts";
 import { isIndexOf } from "./index-check.ts";
 import type { Misplaced } from "./misplaced.ts";
+import { Quarantine } from "./quarantine.ts";
 
 interface Rename {
   readonly from: string;
   readonly to: string;
 }
 
-/**
- * Renames the files.
- * @returns The folder below `aside/` with the files that had a name which belongs to another, if there were any.
- */
+/** Returns the quarantine folder, if files that occupied a needed name were moved there. */
 export async function renameSegments(
   disk: Disk,
   path: string,
@@ -28,8 +25,8 @@ export async function renameSegments(
 ): Promise<string[]> {
   await removeWrongIndexes(disk, path, hash, misplaced);
   const taken = misplaced.filter(({ isNameTaken }) => isNameTaken);
-  const aside = taken.length > 0 ? await Aside.make(disk, path) : undefined;
-  for (const { rightFile } of taken) await aside?.move(rightFile);
+  const quarantine = taken.length > 0 ? await Quarantine.make(disk, path) : undefined;
+  for (const { rightFile } of taken) await quarantine?.move(rightFile);
 
   const rename = async ({ from, to }: Rename) => {
     await disk.rename(`${path}/${from}`, `${path}/${to}`);
@@ -43,17 +40,17 @@ export async function renameSegments(
       waiting = waiting.filter((one) => one !== free);
       continue;
     }
-    // All that are left exchange their names in circles: one steps out of the way.
+    // The remaining renames form cycles. A temporary name breaks one.
     const [first] = waiting;
-    const { from, to } = present(first, "something is left");
+    const { from, to } = present(first, "no rename is waiting");
     const spare = await spareName(disk, path, folderOf(to));
     await rename({ from, to: spare });
     waiting = [...waiting.slice(1), { from: spare, to }];
   }
-  return aside ? [aside.name] : [];
+  return quarantine ? [quarantine.name] : [];
 }
 
-/** A segment's name that no segment has: so a start takes the file for a misplaced one, and keeps it. */
+/** An unused segment name. A start treats a file with this name as misplaced, and keeps it. */
 async function spareName(disk: Disk, path: string, folder: string): Promise<string> {
   const names = new Set(await disk.list(`${path}/${folder}`));
   let index = Number.MAX_SAFE_INTEGER;
@@ -61,7 +58,7 @@ async function spareName(disk: Disk, path: string, folder: string): Promise<stri
   return `${folder}/${segmentName(index)}`;
 }
 
-/** An index is a cache: where it is not of the segment that its name says, the node does without. */
+/** Removes index files that belong to another segment than their name says. They are only caches. */
 async function removeWrongIndexes(
   disk: Disk,
   path: string,

@@ -1,5 +1,5 @@
 /**
- * What a repair keeps of each log, what it moves aside, and what is lost by it. Nothing is changed here.
+ * Plans a repair: what it keeps of each log, what it quarantines, and what is lost. Nothing here writes.
  * @module
  */
 import { sameBytes } from "../../base/bytes.ts";
@@ -9,42 +9,42 @@ import type { SegmentPosition } from "../../log/group-state.ts";
 import type { LogPosition } from "../../log/types.ts";
 import type { StoredPolicy, StoredStream } from "../../wire/catalogue.ts";
 import type { StoredReplica } from "../../wire/checkpoint.ts";
-import { type Lost, lostWords } from "./finding.ts";
+import { describeLoss, type Lost } from "./finding.ts";
 import type { CheckedFolder } from "./folder-check.ts";
 import type { CheckedJournal } from "./journal-check.ts";
 import type { CheckedLog } from "./log-check.ts";
 import type { Misplaced } from "./misplaced.ts";
-import { streamWords } from "./report.ts";
+import { describeStream } from "./report.ts";
 import { metaGroup } from "./streams-seen.ts";
 import { isOnlyVoter, votersIn } from "./voters.ts";
 
 /** The plan for one log. */
 export interface LogPlan {
   readonly log: CheckedLog;
-  /** Where it ends; `undefined`: all of it is moved aside. */
+  /** End of the log after the repair; `undefined` if all of it is quarantined. */
   readonly end: LogPosition | undefined;
-  /** The end of what is in its segments; `undefined`: none of its batches is. */
+  /** End of the kept batches that are in segments; `undefined` if there are none. */
   readonly inSegments: SegmentPosition | undefined;
-  /** Batches that are not its any more; `undefined`: none. */
+  /** Batches that the log loses, if any. */
   readonly lost: Lost | undefined;
-  /** How many of those are whole: they are moved aside. */
-  readonly wholeBehind: number;
-  /** The catalogue does not have it any more. */
+  /** How many of the lost batches are valid. They are quarantined. */
+  readonly validLostBatches: number;
+  /** The stream is no longer in the catalogue. */
   readonly isOrphan: boolean;
 }
 
-/** A catalogue that is made anew. */
+/** A rebuilt catalogue. */
 export interface NewCatalogue {
-  /** Of the old one, what there is: it is copied aside. */
+  /** The remains of the old catalogue, which are copied to quarantine. */
   readonly old: CheckedLog | undefined;
-  /** Its log begins here: above the id of every stream that ever was. */
+  /** First index of its log. It is above all stream ids so far. */
   readonly index: number;
   readonly offset: number;
   readonly term: number;
-  /** Its time does not go back behind this. */
+  /** Lower bound for its append time. */
   readonly sinceMicros: number;
   readonly streams: readonly StoredStream[];
-  /** Ids of those of which no log is left. */
+  /** Ids of the streams whose logs are lost completely. */
   readonly emptied: readonly number[];
   readonly clusterId: Uint8Array | undefined;
   readonly settings: VersionedSettings | undefined;
@@ -54,33 +54,36 @@ export interface NewCatalogue {
 /** The plan of a repair. */
 export interface RepairPlan {
   readonly checked: CheckedFolder;
-  /** These files get their names first, and the folder is checked again. */
+  /** These files are renamed first. Then the folder is checked again. */
   readonly misplaced: readonly Misplaced[];
-  /** A byte of `id` is put right. */
-  readonly mendsId: boolean;
-  /** The journal is written anew, and the folder becomes another disk. */
+  /** One byte of `id` is corrected. */
+  readonly correctsId: boolean;
+  /** The journal is rebuilt, and the folder gets a new disk id. */
   readonly isNewDisk: boolean;
-  /** Disk ids that the folder had. Logs whose only voter is one of them get this disk as voter. Empty for a copied folder. */
+  /**
+   * Disk ids that the folder had. Logs whose only voter is one of them get this disk as voter. Empty for a copied
+   * folder.
+   */
   readonly formerDisks: readonly Uint8Array[];
-  /** There are such logs already: a repair that made this folder another disk was cut short. */
+  /** Such logs exist already, because an earlier repair was interrupted after it changed the disk id. */
   readonly takesOver: boolean;
-  /** The folder leaves its cluster: it becomes the only voter of all its logs, in one of its own. */
+  /** The folder leaves its cluster, and becomes the only voter of all its logs in a new one. */
   readonly isAlone: boolean;
-  /** All logs that are kept as they are or in part, or moved aside. */
+  /** The plans of all logs, changed or not. */
   readonly logs: readonly LogPlan[];
-  /** Then the catalogue's is not among the logs. */
+  /** Set if the catalogue is rebuilt. Then `logs` doesn't include it. */
   readonly catalogue: NewCatalogue | undefined;
-  /** Streams of the catalogue of which nothing is left: the node makes them anew, empty. */
+  /** Streams in the catalogue whose logs are lost completely. The node creates them again, empty. */
   readonly emptied: readonly number[];
-  /** Streams that become this folder's own, of which it has no more than their beginning: others had them. */
+  /** Streams of which this folder has only batch 0, because their replicas were on other nodes. */
   readonly bare: readonly number[];
 }
 
 /** Requested changes that don't depend on corruption. */
-export interface RepairWish {
-  /** The folder is to become another disk. */
+export interface RepairRequest {
+  /** Give the folder a new disk id and node id. */
   readonly newDiskId?: boolean;
-  /** The folder is to leave its cluster; that makes it another disk, too. */
+  /** Take the folder out of its cluster. That also changes its disk id. */
   readonly alone?: boolean;
 }
 
@@ -89,60 +92,71 @@ export interface RepairWish {
  * @param former Disk ids that the folder had before earlier repairs.
  * @throws {DataFolderError} Only other nodes can repair the catalogue.
  */
-export function planRepair(checked: CheckedFolder, wish: RepairWish, former: readonly Uint8Array[]): RepairPlan {
+export function planRepair(checked: CheckedFolder, request: RepairRequest, former: readonly Uint8Array[]): RepairPlan {
   const { id, journal, names } = checked;
-  const isJournalLost = journal?.isDamaged === true;
+  const isJournalLost = journal?.isCorrupt === true;
   const own = [...(id.id ? [id.id.diskId] : []), ...former];
   const isShared = votersOf(checked).some(({ diskId }) => !own.some((disk) => sameBytes(disk, diskId)));
-  // The original of a copy may run. If it can elect itself, the copy needs a cluster of its own, and otherwise no votes.
-  const alone = wish.alone === true || (wish.newDiskId === true && !isShared);
-  const formerDisks = wish.newDiskId ? [] : isJournalLost ? own : former;
+  // The original of a copy may be running. If it can elect itself, the copy needs a new cluster. Otherwise the copy
+  // gets no votes.
+  const alone = request.alone === true || (request.newDiskId === true && !isShared);
+  const formerDisks = request.newDiskId ? [] : isJournalLost ? own : former;
   const takesOver = !isJournalLost && journal !== undefined && hasVoterOf(journal, formerDisks);
-  const isNewDisk = isJournalLost || alone || wish.newDiskId === true;
+  const isNewDisk = isJournalLost || alone || request.newDiskId === true;
   const meta = checked.logs.find(({ known }) => known.group === metaGroup);
-  const isCatalogueCut = isJournalLost || (meta !== undefined && isDamagedLog(meta));
+  const isCatalogueCorrupt = isJournalLost || (meta !== undefined && isCorruptLog(meta));
   const { deleted, catalogue: listed } = names;
-  // A creation's place in the catalogue's log is the id: where that is kept and the catalogue has no such stream, it was
-  // deleted, whatever the journal forgot.
+  // A stream's id is the index of its creation in the catalogue's log. If that batch is kept and the catalogue lacks
+  // the stream, the stream was deleted, even if the journal lost that record.
   const isDeleted = (group: number) => deleted.has(group) || (!listed.has(group) && group < (meta?.end?.index ?? 0));
   const living = checked.logs.filter(({ known }) => !isDeleted(known.group));
   const newestOf = new Map(living.map(({ known: { group } }) => [names.of(group), group]));
   const all = checked.logs.map((log) => {
     const { group } = log.known;
     const name = names.of(group);
-    // Without a name it can't be in a catalogue that is made anew, and of two with one name the older was deleted.
+    // A rebuilt catalogue can't list a log without a name. Of two logs with the same name, the older one was deleted.
     const isNamed = name !== undefined && newestOf.get(name) === group;
-    const isOrphan = isCatalogueCut && group !== metaGroup && !isNamed;
+    const isOrphan = isCatalogueCorrupt && group !== metaGroup && !isNamed;
     return planLog(log, isOrphan);
   });
   const kept = new Set(all.filter(({ end }) => end !== undefined).map(({ log }) => log.known.group));
   const there = new Set(checked.logs.map(({ known }) => known.group));
-  // One that is in no journal that is whole was deleted, or never made.
+  // A stream that an intact journal doesn't mention was deleted, or never created on this node.
   const emptied = [...listed.keys()].filter((group) => {
     return !kept.has(group) && !deleted.has(group) && ((isNewDisk && (alone || !isShared)) || there.has(group));
   });
   const metaPlan = all.find(({ log }) => log === meta);
-  const isLess = isCatalogueCut && (metaPlan?.end === undefined || metaPlan.lost !== undefined);
-  const hasOthers = isCatalogueCut && [...kept].some((group) => group !== metaGroup && !listed.has(group));
-  if (isShared && !alone && isLess && (!isNewDisk || metaPlan?.end === undefined)) throw repairedByOthers(checked);
-  const isMadeAnew = alone || (!isShared && (isLess || hasOthers || (isNewDisk && emptied.length > 0)));
-  const made = isMadeAnew ? newCatalogue(checked, meta, kept, emptied) : undefined;
-  const catalogue = made && alone ? ofItsOwn(made) : made;
+  const losesBatches = isCatalogueCorrupt && (metaPlan?.end === undefined || metaPlan.lost !== undefined);
+  const hasOthers = isCatalogueCorrupt && [...kept].some((group) => group !== metaGroup && !listed.has(group));
+  if (isShared && !alone && losesBatches && (!isNewDisk || metaPlan?.end === undefined))
+    throw repairedByOthers(checked);
+  const isRebuilt = alone || (!isShared && (losesBatches || hasOthers || (isNewDisk && emptied.length > 0)));
+  const made = isRebuilt ? newCatalogue(checked, meta, kept, emptied) : undefined;
+  const catalogue = made && alone ? forNewCluster(made) : made;
   const logs = catalogue ? all.filter((plan) => plan !== metaPlan) : all;
   const bare = alone ? living.filter((log) => isBare(log, journal)).map(({ known }) => known.group) : [];
   return {
-    ...{ checked, misplaced: checked.misplaced, mendsId: id.finding !== undefined, isNewDisk, formerDisks },
-    ...{ takesOver, isAlone: alone, logs, catalogue, emptied, bare },
+    checked,
+    misplaced: checked.misplaced,
+    correctsId: id.finding !== undefined,
+    isNewDisk,
+    formerDisks,
+    takesOver,
+    isAlone: alone,
+    logs,
+    catalogue,
+    emptied,
+    bare,
   };
 }
 
-/** Whether batch 0 is all there is of a log that began anew: it was moved away from the node, or was about to be fetched. */
+/** Whether a log is a rebuilt replica with only batch 0: the stream had moved away, or was about to be copied here. */
 function isBare({ known, end }: CheckedLog, journal: CheckedJournal | undefined): boolean {
   return known.group !== metaGroup && end?.index === 1 && (journal?.groups.get(known.group)?.state.life ?? 0) > 0;
 }
 
-/** The catalogue of another cluster, whose streams are where it is. */
-function ofItsOwn(catalogue: NewCatalogue): NewCatalogue {
+/** Turns a catalogue into that of a new cluster: it gets a new cluster id, and its streams are placed on no node. */
+function forNewCluster(catalogue: NewCatalogue): NewCatalogue {
   return {
     ...catalogue,
     clusterId: undefined,
@@ -150,8 +164,8 @@ function ofItsOwn(catalogue: NewCatalogue): NewCatalogue {
   };
 }
 
-/** Indexes that a new catalogue leaves out, for streams of which nothing tells any more. */
-export const indexesLeftOut = 1000;
+/** A rebuilt catalogue skips this many indexes, because they may be the ids of streams that left no trace. */
+export const skippedIndexes = 1000;
 
 function newCatalogue(
   { names, journal, logs }: CheckedFolder,
@@ -161,10 +175,13 @@ function newCatalogue(
 ): NewCatalogue {
   const ids = [...kept].filter((group) => group !== metaGroup);
   const highest = Math.max(metaGroup, ...names.catalogue.keys(), ...logs.map(({ known }) => known.group));
-  const index = Math.max(meta?.knownEnd.index ?? 0, highest + 1) + indexesLeftOut;
+  const index = Math.max(meta?.knownEnd.index ?? 0, highest + 1) + skippedIndexes;
   const vote = journal?.groups.get(metaGroup)?.state.vote;
   return {
-    ...{ old: meta, index, offset: meta?.knownEnd.offset ?? index, emptied },
+    old: meta,
+    index,
+    offset: meta?.knownEnd.offset ?? index,
+    emptied,
     term: Math.max(meta?.end?.term ?? 0, vote?.term ?? 0),
     sinceMicros: meta?.end?.appendTimeMicros ?? 0,
     streams: [...ids, ...emptied].sort((a, b) => a - b).flatMap((group) => names.stream(group) ?? []),
@@ -175,24 +192,28 @@ function newCatalogue(
 }
 
 /** Whether there is anything to do. */
-export function isNeeded({ misplaced, mendsId, isNewDisk, takesOver, logs, catalogue }: RepairPlan): boolean {
-  return misplaced.length > 0 || mendsId || isNewDisk || takesOver || catalogue !== undefined || logs.some(isChanged);
+export function isNeeded({ misplaced, correctsId, isNewDisk, takesOver, logs, catalogue }: RepairPlan): boolean {
+  return (
+    misplaced.length > 0 || correctsId || isNewDisk || takesOver || catalogue !== undefined || logs.some(isChanged)
+  );
 }
 
-/** Whether all that the folder has is there after the repair, as it was. */
+/** Whether the repair keeps all data and the folder's identity. */
 export function losesNothing({ isNewDisk, takesOver, logs, catalogue, emptied, bare }: RepairPlan): boolean {
-  const isKept = logs.every(({ lost, wholeBehind, isOrphan }) => lost === undefined && wholeBehind === 0 && !isOrphan);
+  const isKept = logs.every(
+    ({ lost, validLostBatches, isOrphan }) => lost === undefined && validLostBatches === 0 && !isOrphan,
+  );
   return isKept && !isNewDisk && !takesOver && catalogue === undefined && emptied.length === 0 && bare.length === 0;
 }
 
-/** Whether a log is another after the repair. */
+/** Whether the repair changes a log. */
 export function isChanged({ log, isOrphan }: LogPlan): boolean {
-  return isOrphan || isDamagedLog(log);
+  return isOrphan || isCorruptLog(log);
 }
 
-/** The plan of a repair and its losses, line by line. */
+/** Describes a repair and its losses. */
 export function planLines(plan: RepairPlan): string[] {
-  const { checked, mendsId, isNewDisk, takesOver, isAlone, logs, catalogue, emptied, bare } = plan;
+  const { checked, correctsId, isNewDisk, takesOver, isAlone, logs, catalogue, emptied, bare } = plan;
   const lines = renameLines(plan);
   if (isAlone) {
     lines.push(
@@ -200,47 +221,47 @@ export function planLines(plan: RepairPlan): string[] {
         "other nodes had is lost, and nodes of the old cluster are rejected",
     );
   }
-  if (mendsId) lines.push("id: the wrong byte is corrected. Nothing is lost");
-  if (checked.journal?.isDamaged) {
+  if (correctsId) lines.push("id: the wrong byte is corrected. Nothing is lost");
+  if (checked.journal?.isCorrupt) {
     lines.push(
-      "journal: rebuilt from everything that is whole. What only the lost frames had is gone: terms and votes, creations and " +
+      "journal: rebuilt from the intact data. The content of the lost frames is gone: terms and votes, creations and " +
         "deletions of streams, and the batches listed below",
     );
   }
-  if (isNewDisk) lines.push("disk id: a new one, so that no node takes this folder for the old one");
+  if (isNewDisk) lines.push("disk id: a new one, so that no node mistakes this folder for the old one");
   if (takesOver && !isAlone) lines.push("voters: a repair was interrupted. This disk becomes the voter of each stream");
   if (catalogue) {
     const { streams, index } = catalogue;
     lines.push(
       `catalogue (_meta): rebuilt from the streams that are left, ${streams.length} of them. New streams get ids above ${index}. ` +
-        "Deletions may be lost, and streams of which nothing else is left",
+        "Deletions may be lost, and so may streams whose logs are gone",
     );
   }
   for (const log of logs.filter(isChanged)) lines.push(logLine(checked, log));
   for (const group of [...emptied, ...bare])
-    lines.push(`${streamWords(checked, group)}: is empty when the node starts`);
+    lines.push(`${describeStream(checked, group)}: is empty when the node starts`);
   return lines;
 }
 
-/** The first step of a repair, in words. */
+/** Describes the renames, which are the first step of a repair. */
 export function renameLines({ misplaced }: RepairPlan): string[] {
   return misplaced.flatMap(({ file, rightFile, isNameTaken }) => [
-    ...(isNameTaken ? [`move aside ${rightFile}: another file is this segment`] : []),
+    ...(isNameTaken ? [`move ${rightFile} to quarantine: another file holds this segment`] : []),
     `rename ${file} to ${rightFile}`,
   ]);
 }
 
-function logLine(checked: CheckedFolder, { log, end, lost, wholeBehind, isOrphan }: LogPlan): string {
+function logLine(checked: CheckedFolder, { log, end, lost, validLostBatches, isOrphan }: LogPlan): string {
   const parts: string[] = [];
-  if (isOrphan) parts.push("the catalogue doesn't have it, so all of it is moved aside");
+  if (isOrphan) parts.push("the catalogue doesn't have it, so all of it is moved to quarantine");
   else if (end === undefined) parts.push("nothing is kept");
   else parts.push(`batches ${log.known.base.index} to ${end.index - 1} are kept, up to offset ${end.offset}`);
   if (lost === undefined) parts.push("nothing is lost");
-  else parts.push(`lost: ${lostWords(lost)}`);
-  if (wholeBehind > 0) parts.push(`${wholeBehind} of these batches are whole, and are moved aside`);
+  else parts.push(`lost: ${describeLoss(lost)}`);
+  if (validLostBatches > 0) parts.push(`${validLostBatches} of these batches are intact, and are moved to quarantine`);
   if (end !== undefined && lost !== undefined)
     parts.push(`offsets from ${end.offset} on will be reused for new records`);
-  return `${streamWords(checked, log.known.group)}: ${parts.join("; ")}`;
+  return `${describeStream(checked, log.known.group)}: ${parts.join("; ")}`;
 }
 
 /** The voters of the catalogue's log. */
@@ -256,9 +277,9 @@ function hasVoterOf(journal: CheckedJournal, disks: readonly Uint8Array[]): bool
 
 function repairedByOthers({ path }: CheckedFolder): DataFolderError {
   return new DataFolderError(
-    `The catalogue in ${path} is damaged, and the other nodes of its cluster have it`,
+    `The catalogue in ${path} is corrupt, and only the other nodes of its cluster can repair it`,
     "Start the node: it repairs itself from the others. If it doesn't start, move the folder away and start the node with an " +
-      "empty one. If a majority of the cluster is lost for good, use --alone",
+      "empty one. If a majority of the cluster is permanently lost, use --alone",
   );
 }
 
@@ -266,19 +287,19 @@ function planLog(log: CheckedLog, isOrphan: boolean): LogPlan {
   const { known, knownEnd, batches } = log;
   const end = isOrphan ? undefined : log.end;
   const from = end ?? known.base;
-  const isLess = knownEnd.index > from.index;
+  const losesBatches = knownEnd.index > from.index;
   return {
     log,
     end,
     inSegments: isOrphan ? undefined : log.inSegments,
-    lost: isLess
+    lost: losesBatches
       ? { firstIndex: from.index, endIndex: knownEnd.index, firstOffset: from.offset, endOffset: knownEnd.offset }
       : undefined,
-    wholeBehind: batches - (from.index - known.base.index),
+    validLostBatches: batches - (from.index - known.base.index),
     isOrphan,
   };
 }
 
-function isDamagedLog({ findings }: CheckedLog): boolean {
+function isCorruptLog({ findings }: CheckedLog): boolean {
   return findings.some(({ kind }) => kind === "damage");
 }

@@ -1,13 +1,16 @@
 /**
- * `tailrace repair DIR`: says what of a damaged folder can be kept, and makes it startable again when told to.
- * Nothing is deleted; and killed at any moment it can be run again:
- * - Segments under wrong names are renamed first, and all is checked again.
- * - Data that is not kept is first moved or copied to `aside/`. The rest is then as damaged as before.
- * - Where the journal is whole, each damaged log is ended by a cut in the journal, as the log does it itself.
- * - Where it is not, or the folder is to become another disk, tails are moved to segments, a new journal and id are
- *   written beside the old ones, and then exchanged with them. The old journal's going aside is the commit point.
- * - Last, logs whose only voter was this folder's old disk get the new one as voter. A folder that leaves its cluster gets all logs.
- * - The original of a copied folder may run. So the copy votes nowhere, or starts a cluster of its own if the original was alone.
+ * `tailrace repair DIR`: shows what a corrupt folder can keep, and repairs it on request. A repair deletes nothing, and
+ * can be run again after a kill at any step:
+ * - Misplaced segments are renamed, and the folder is checked again.
+ * - Data that is not kept is moved or copied to `aside/`. The folder is still as corrupt as before.
+ * - If the journal is intact, the log truncates each corrupt stream in its usual way.
+ * - If the journal is corrupt, or the folder needs a new disk id, the journaled batches are flushed to segments. A new
+ *   journal and `id` file are written beside the old ones, and replace them. Moving the old journal to quarantine is
+ *   the commit point.
+ * - Logs whose only voter was the folder's old disk get the new disk as voter. With `--alone`, all logs do.
+ *
+ * The original of a copied folder may be running. So the copy gets no votes, or starts a new cluster if the original
+ * was the only voter.
  * @module
  */
 import * as path from "node:path";
@@ -23,15 +26,14 @@ import { openToRepair } from "../../log/data-folder.ts";
 import { type FolderId, makeId } from "../../log/folder-id.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { printResult, standardOutput } from "../output.ts";
-import { Aside, formerDisks } from "./aside.ts";
 import { copyLines, copyRecordOf, keepDiskId } from "./copied-folder.ts";
+import { flushLogs } from "./flush-logs.ts";
 import { type CheckedFolder, checkFolder } from "./folder-check.ts";
 import { catalogueCheckpoint } from "./new-catalogue.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "./new-journal.ts";
 import { readingFolder } from "./open-folder.ts";
-import { placeLogs } from "./place-logs.ts";
+import { formerDisks, Quarantine } from "./quarantine.ts";
 import { renameSegments } from "./rename-segments.ts";
-import { cutExcess, cutLogs } from "./repair-cut.ts";
 import {
   isChanged,
   isNeeded,
@@ -39,31 +41,32 @@ import {
   planLines,
   planRepair,
   type RepairPlan,
-  type RepairWish,
+  type RepairRequest,
   renameLines,
 } from "./repair-plan.ts";
-import { findingLines, isDamaged, jsonOfCheck } from "./report.ts";
+import { findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
 import { metaGroup } from "./streams-seen.ts";
-import { explained } from "./verify.ts";
+import { truncateExcess, truncateLogs } from "./truncation.ts";
+import { withDiskHints } from "./verify.ts";
 import { takeOver, VotersSeen } from "./voters.ts";
 
-export interface RepairOptions extends RepairWish {
+export interface RepairOptions extends RepairRequest {
   readonly acceptLoss?: boolean;
-  /** With `newDiskId`: the name of the new node. */
+  /** With `newDiskId`: the new node id. */
   readonly nodeId?: string;
-  /** The folder was found to be a copy, and is to count as the original. */
+  /** Treat a folder that was marked as a copy as the original. */
   readonly keepDiskId?: boolean;
   readonly json?: boolean;
 }
 
-/** Takes what the command has to say. */
+/** Receives the command's output. */
 interface Report {
   print(lines: readonly string[]): Promise<void>;
-  /** The folder as a plan found it, in the form of `verify --json`. */
+  /** The check behind a plan, in the form of `verify --json`. */
   check?: object;
 }
 
-/** Runs the command; resolves with the exit code: 0 where nothing is, or is left, to be repaired. */
+/** Runs the command. Resolves with the exit code, which is 0 if the folder needs no further repair. */
 export async function repairFolder(folder: string, options: RepairOptions): Promise<number> {
   if (!options.json)
     return await run(folder, options, { print: (lines) => standardOutput().write(`${lines.join("\n")}\n`) });
@@ -74,7 +77,7 @@ export async function repairFolder(folder: string, options: RepairOptions): Prom
     exitCode = await run(folder, options, report);
     return exitCode;
   } finally {
-    // A repair that fails may have changed something before.
+    // A failed repair may have made changes, so its report is printed, too.
     const facts = {
       folder: path.resolve(folder),
       needsRepair: exitCode !== exitCodes.ok,
@@ -86,7 +89,7 @@ export async function repairFolder(folder: string, options: RepairOptions): Prom
 }
 
 async function run(folder: string, options: RepairOptions, report: Report): Promise<number> {
-  return await explained(async () => {
+  return await withDiskHints(async () => {
     if (options.nodeId !== undefined && !options.newDiskId) {
       throw new CommandError("--node-id needs --new-disk-id: a data folder keeps its node id.", exitCodes.usage);
     }
@@ -103,7 +106,7 @@ async function run(folder: string, options: RepairOptions, report: Report): Prom
   });
 }
 
-/** Says what a repair would do, and changes nothing. */
+/** Prints what a repair would do, and changes nothing. */
 async function showPlan(folder: string, report: Report): Promise<number> {
   const { print } = report;
   const beginMs = systemClock.monotonicMs();
@@ -113,12 +116,12 @@ async function showPlan(folder: string, report: Report): Promise<number> {
       return exitCodes.failed;
     }
     return await checkFolder(read, { hash: systemHash }, async (checked) => {
-      refuseHopeless(checked);
+      requireId(checked);
       report.check = jsonOfCheck(checked, systemClock.monotonicMs() - beginMs);
       const plan = planRepair(checked, {}, await formerOf(checked, read.disk));
       if (!isNeeded(plan)) {
         const copy = await copyRecordOf(read.disk, read.path);
-        await print(copy ? copyLines(read.path, copy) : ["no damage found: there is nothing to repair"]);
+        await print(copy ? copyLines(read.path, copy) : ["no corruption found: there is nothing to repair"]);
         return copy ? exitCodes.failed : exitCodes.ok;
       }
       const found = checked.findings.filter(({ kind }) => kind === "damage");
@@ -137,8 +140,8 @@ async function repair(folder: string, options: RepairOptions, { print }: Report)
   const disk = nodeDisk();
   const names = await disk.list(folder);
   if (!names?.includes("id")) {
-    const todo = "Give the folder that a node uses as --data";
-    throw new DataFolderError(`${folder} is not a tailrace data folder: it has no id file`, todo);
+    const hint = "Give the folder that a node uses as --data";
+    throw new DataFolderError(`${folder} is not a tailrace data folder: it has no id file`, hint);
   }
   const lock = await lockFolder(folder);
   if (!lock) {
@@ -148,7 +151,7 @@ async function repair(folder: string, options: RepairOptions, { print }: Report)
     );
   }
   try {
-    // The folder is locked already, for all that follows.
+    // This process holds the lock, so the log must not try to take it again.
     await repairOn({ ...disk, lock: async () => ({ release: async () => {} }) }, folder, options, print);
   } finally {
     await lock.release();
@@ -156,121 +159,124 @@ async function repair(folder: string, options: RepairOptions, { print }: Report)
 }
 
 /**
- * Repairs a folder that is locked by who calls.
- * @param disk Whose lock is to be had for the asking.
- * @param say Told what is done, and last how it ended, line by line.
+ * Repairs a folder that the caller has locked.
+ * @param disk Its `lock` must succeed although the folder is locked.
+ * @param print Gets a description of each step, and finally the outcome.
  */
 export async function repairOn(
   disk: Disk,
   folder: string,
   options: RepairOptions,
-  say: (lines: readonly string[]) => Promise<void>,
+  print: (lines: readonly string[]) => Promise<void>,
 ): Promise<void> {
   if (await isExchangeOpen(disk, folder)) {
-    const aside = await Aside.make(disk, folder);
-    await exchange(disk, folder, () => aside.move("journal"));
+    const quarantine = await Quarantine.make(disk, folder);
+    await exchange(disk, folder, () => quarantine.move("journal"));
   } else {
-    // Of one that was cut short before anything of it counted.
+    // An earlier repair may have been interrupted before its commit point.
     await disk.remove(`${folder}/${draftName}`);
   }
-  const asides: string[] = [];
-  let step = await nextStep(disk, folder, options, say);
+  const quarantines: string[] = [];
+  let step = await nextStep(disk, folder, options, print);
   const isRenamed = step.kind === "renamed";
-  // Each time more files have their names, so this ends.
-  for (; step.kind === "renamed"; step = await nextStep(disk, folder, options, say)) asides.push(...step.asides);
+  // This terminates, because each round leaves fewer misplaced files.
+  for (; step.kind === "renamed"; step = await nextStep(disk, folder, options, print))
+    quarantines.push(...step.quarantines);
   if (step.kind === "prepared") {
-    const { plan, aside } = step;
-    asides.push(aside.name);
-    if (plan.isNewDisk) await exchange(disk, folder, () => aside.move("journal"));
-    else if (plan.mendsId) await putId(disk, folder, plan.checked.id.bytes);
-    const named = await throughTheLog(disk, folder, plan);
-    if (named > 0) await say([`this disk is now the voter of ${named} logs`]);
+    const { plan, quarantine } = step;
+    quarantines.push(quarantine.name);
+    if (plan.isNewDisk) await exchange(disk, folder, () => quarantine.move("journal"));
+    else if (plan.correctsId) await replaceId(disk, folder, plan.checked.id.bytes);
+    const named = await applyThroughLog(disk, folder, plan);
+    if (named > 0) await print([`this disk is now the voter of ${named} logs`]);
     await confirm(disk, folder);
   } else if (!isRenamed) {
-    await say(["no damage found: there is nothing to repair"]);
+    await print(["no corruption found: there is nothing to repair"]);
     return;
   }
-  const kept = asides.map((name) => `${folder}/${name}`).join(" and ");
-  await say([`repaired: the folder is whole. ${kept === "" ? "Nothing was lost" : `What was not kept is in ${kept}`}`]);
+  const kept = quarantines.map((name) => `${folder}/${name}`).join(" and ");
+  await print([
+    `repaired: the folder is intact. ${kept === "" ? "Nothing was lost" : `Quarantined data is in ${kept}`}`,
+  ]);
 }
 
 type Step =
   | { readonly kind: "whole" }
-  /** Segments have their names, and the folder is to be checked again. */
-  | { readonly kind: "renamed"; readonly asides: readonly string[] }
-  | { readonly kind: "prepared"; readonly plan: RepairPlan; readonly aside: Aside };
+  /** Segments were renamed, and the folder must be checked again. */
+  | { readonly kind: "renamed"; readonly quarantines: readonly string[] }
+  | { readonly kind: "prepared"; readonly plan: RepairPlan; readonly quarantine: Quarantine };
 
-/** Checks the folder, and does what comes first. */
+/** Checks the folder, and performs the first step of the resulting plan. */
 async function nextStep(
   disk: Disk,
   folder: string,
   options: RepairOptions,
-  say: (lines: readonly string[]) => Promise<void>,
+  print: (lines: readonly string[]) => Promise<void>,
 ): Promise<Step> {
   const voters = new VotersSeen();
   const visit = voters.visit.bind(voters);
   return await checkFolder({ path: folder, disk }, { hash: systemHash, visit }, async (checked): Promise<Step> => {
-    refuseHopeless(checked);
+    requireId(checked);
     const plan = planRepair(checked, options, await formerOf(checked, disk));
     if (!isNeeded(plan)) return { kind: "whole" };
-    if (!options.acceptLoss && isDamaged(checked)) {
-      throw new CommandError(`${folder} is damaged. Run "tailrace repair ${folder}" to see what a repair would lose.`);
+    if (!options.acceptLoss && isCorrupt(checked)) {
+      throw new CommandError(`${folder} is corrupt. Run "tailrace repair ${folder}" to see what a repair would lose.`);
     }
     if (plan.misplaced.length > 0) {
-      await say(renameLines(plan));
-      return { kind: "renamed", asides: await renameSegments(disk, folder, systemHash, plan.misplaced) };
+      await print(renameLines(plan));
+      return { kind: "renamed", quarantines: await renameSegments(disk, folder, systemHash, plan.misplaced) };
     }
-    await say(planLines(plan));
+    await print(planLines(plan));
     const id = plan.isNewDisk ? newId(checked, options) : undefined;
-    const aside = await prepare(disk, folder, plan, voters, id);
-    if (id && options.newDiskId) await say([`node id: ${id.nodeId}`]);
-    return { kind: "prepared", plan, aside };
+    const quarantine = await prepare(disk, folder, plan, voters, id);
+    if (id && options.newDiskId) await print([`node id: ${id.nodeId}`]);
+    return { kind: "prepared", plan, quarantine };
   });
 }
 
-/** All that comes before the commit point: what is not kept goes aside, and a new journal is written beside the old. */
+/** The steps before the commit point: quarantines the dropped data, and writes the new journal if there is one. */
 async function prepare(
   disk: Disk,
   folder: string,
   plan: RepairPlan,
   voters: VotersSeen,
   id: FolderId | undefined,
-): Promise<Aside> {
+): Promise<Quarantine> {
   const { checked, logs } = plan;
-  const aside = await Aside.make(disk, folder);
-  await aside.write("report.json", [
+  const quarantine = await Quarantine.make(disk, folder);
+  await quarantine.write("report.json", [
     new TextEncoder().encode(`${JSON.stringify(jsonOfCheck(checked, 0), undefined, 2)}\n`),
   ]);
-  await aside.copyFrom("id", 0);
+  await quarantine.copyFrom("id", 0);
   for (const log of logs.filter(isChanged)) {
-    await aside.takeRest(log);
-    await cutExcess(disk, folder, log.log.excess);
+    await quarantine.takeDropped(log);
+    await truncateExcess(disk, folder, log.log.excess);
   }
-  if (plan.catalogue?.old) await aside.copyLog(plan.catalogue.old);
+  if (plan.catalogue?.old) await quarantine.copyLog(plan.catalogue.old);
   if (id) {
     const catalogue = checkpointOf(plan, id.diskId);
-    const logs = await placeLogs(disk, plan, { voters, hash: systemHash, catalogue });
+    const logs = await flushLogs(disk, plan, { voters, hash: systemHash, catalogue });
     await writeDraft(disk, folder, systemHash, { id, logs });
   }
-  return aside;
+  return quarantine;
 }
 
 /** The first checkpoint of a rebuilt catalogue. */
 function checkpointOf({ catalogue }: RepairPlan, diskId: Uint8Array): Uint8Array | undefined {
   const nowMicros = systemClock.nowMicros();
   const clusterId = Buffer.from(newClusterId(nowMicros, systemRandom.bytes(16)), "hex");
-  const around = { hash: systemHash, nowMicros, clusterId };
-  return catalogue && catalogueCheckpoint(catalogue, { diskId, life: 0 }, around);
+  const options = { hash: systemHash, nowMicros, clusterId };
+  return catalogue && catalogueCheckpoint(catalogue, { diskId, life: 0 }, options);
 }
 
-/** Another disk, and another key; a copy of a folder is another node, too. */
+/** A new disk id and checksum key. A copied folder also gets a new node id. */
 function newId({ id }: CheckedFolder, { newDiskId, nodeId }: RepairOptions): FolderId {
   const made = makeId(systemRandom, nodeId);
   return newDiskId || !id.id ? made : { ...made, nodeId: id.id.nodeId };
 }
 
-/** Puts a whole id file in the place of the damaged one. */
-async function putId(disk: Disk, folder: string, bytes: Uint8Array): Promise<void> {
+/** Replaces the corrupt `id` file. */
+async function replaceId(disk: Disk, folder: string, bytes: Uint8Array): Promise<void> {
   const file = await disk.open(`${folder}/id.new`, { create: true });
   await file?.write([bytes], 0);
   await file?.sync();
@@ -279,14 +285,15 @@ async function putId(disk: Disk, folder: string, bytes: Uint8Array): Promise<voi
   await disk.syncFolder(folder);
 }
 
-/** Repairs through the log itself: a start, truncations, voters, a clean stop. Returns how many logs have another voter now. */
-async function throughTheLog(disk: Disk, folder: string, plan: RepairPlan): Promise<number> {
-  const opened = await openToRepair({
-    ...{ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom },
-  });
+/**
+ * Opens the folder as a node does, truncates logs, changes voters, and stops cleanly. Returns the number of logs with a
+ * new voter.
+ */
+async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan): Promise<number> {
+  const opened = await openToRepair({ path: folder, disk, clock: systemClock, hash: systemHash, random: systemRandom });
   try {
     if (!plan.isNewDisk) {
-      await cutLogs(opened, plan.logs);
+      await truncateLogs(opened, plan.logs);
       const checkpoint = checkpointOf(plan, opened.diskId);
       if (checkpoint) await opened.log(metaGroup)?.install(checkpoint);
     }
@@ -296,19 +303,19 @@ async function throughTheLog(disk: Disk, folder: string, plan: RepairPlan): Prom
   }
 }
 
-/** A repair that left something damaged is none. */
+/** Checks that the repair has left no corruption. */
 async function confirm(disk: Disk, folder: string): Promise<void> {
   await checkFolder({ path: folder, disk }, { hash: systemHash }, async (checked) => {
-    if (!isDamaged(checked)) return;
+    if (!isCorrupt(checked)) return;
     const lines = checked.findings.filter(({ kind }) => kind === "damage").flatMap((one) => findingLines(checked, one));
-    throw new Error(`the repaired folder is damaged: ${lines.join("; ")}`);
+    throw new Error(`the folder is still corrupt after the repair: ${lines.join("; ")}`);
   });
 }
 
-/** @throws {DataFolderError} What is left can't be made a folder that starts. */
-function refuseHopeless({ id, path: folder }: CheckedFolder): void {
+/** @throws {DataFolderError} The `id` file is beyond repair. */
+function requireId({ id, path: folder }: CheckedFolder): void {
   if (id.id) return;
-  const what = `${folder}/id is damaged and can't be repaired: the journal can't be read without it`;
+  const what = `${folder}/id is corrupt and can't be repaired: the journal can't be read without it`;
   throw new DataFolderError(what, "Restore this file from a backup of the same folder");
 }
 

@@ -1,63 +1,63 @@
 /**
- * How a checked folder is told, to people and to programs.
+ * Formats the result of a check as text and as JSON.
  * @module
  */
 import { formatBytes, formatCount, formatRecords, formatSeconds } from "../units.ts";
-import { type Finding, lostWords } from "./finding.ts";
+import { describeLoss, type Finding } from "./finding.ts";
 import type { CheckedFolder } from "./folder-check.ts";
 import { printable } from "./plain-text.ts";
 
-/** Whether anything in a folder is damaged. */
-export function isDamaged({ findings }: CheckedFolder): boolean {
+export function isCorrupt({ findings }: CheckedFolder): boolean {
   return findings.some(({ kind }) => kind === "damage");
 }
 
-/** A finding as lines. */
 export function findingLines(checked: CheckedFolder, finding: Finding): string[] {
   const { kind, file, position, what, group, lost, rightFile } = finding;
   if (rightFile !== undefined && group !== undefined) {
-    const of = `        nothing is lost: it is of ${streamWords(checked, group)}`;
+    const of = `        nothing is lost: it belongs to ${describeStream(checked, group)}`;
     return [printable(`${kind.padEnd(6)}  ${file} ${what}`), of];
   }
   const place = position > 0 || kind === "damage" ? `${file}, byte ${position}` : file;
   const lines = [printable(`${kind.padEnd(6)}  ${place}: ${what}`)];
   if (kind !== "damage") return lines;
-  const of = group === undefined ? "" : ` of ${streamWords(checked, group)}`;
-  if (lost) lines.push(`        lost${of}: ${lostWords(lost)}`);
-  else if (group !== undefined) lines.push(`        it is${of}`);
+  const of = group === undefined ? "" : ` from ${describeStream(checked, group)}`;
+  if (lost) lines.push(`        lost${of}: ${describeLoss(lost)}`);
+  else if (group !== undefined) lines.push(`        it belongs to ${describeStream(checked, group)}`);
   return lines;
 }
 
-/** A stream by name and id. */
-export function streamWords({ names }: CheckedFolder, group: number): string {
+/** Names a stream in a message. */
+export function describeStream({ names }: CheckedFolder, group: number): string {
   const name = names.of(group);
   return name === undefined ? `the stream with id ${group}` : `stream "${printable(name)}" (id ${group})`;
 }
 
-/** The last line of a check. */
+/** The last line of the report. */
 export function summaryLine(checked: CheckedFolder, elapsedMs: number): string {
   const { logs, findings, bytes } = checked;
   const count = findings.filter(({ kind }) => kind === "damage").length;
-  const verdict = count === 0 ? "whole" : `damaged in ${count} ${count === 1 ? "place" : "places"}`;
+  const verdict = count === 0 ? "intact" : `corrupt in ${count} ${count === 1 ? "place" : "places"}`;
   const { batches, records } = sums(checked);
   const rate = `${formatBytes(Math.round((bytes / Math.max(elapsedMs, 1)) * 1000))}/s`;
   const what = `${formatCount(logs.length)} logs, ${formatCount(batches)} batches, ${formatRecords(records)}`;
   return `${verdict}: ${what}, ${formatBytes(bytes)} in ${formatSeconds(elapsedMs)}, ${rate}`;
 }
 
-/** A checked folder for a program. */
+/** The output of `verify --json`. */
 export function jsonOfCheck(checked: CheckedFolder, elapsedMs: number): object {
   const { path, journal, logs, findings, names, bytes } = checked;
   return {
     folder: path,
-    whole: !isDamaged(checked),
+    whole: !isCorrupt(checked),
     cleanStop: journal?.isClean ?? false,
     logs: logs.length,
     ...sums(checked),
     bytes,
     seconds: Math.round(elapsedMs) / 1000,
     findings: findings.map(({ kind, file, position, group, what, lost, rightFile }) => ({
-      ...{ kind, file, position },
+      kind,
+      file,
+      position,
       ...(group === undefined ? {} : { streamId: group, ...nameOf(names.of(group)) }),
       what,
       ...(lost ? { lost } : {}),

@@ -1,6 +1,6 @@
 /**
- * Which file holds each segment, by what the file begins with. After a restore a segment may be under another one's name, or
- * in another stream's folder: nothing of it is lost then.
+ * Finds the file of each segment by its first header. After a restore, a segment may have another segment's name, or be
+ * in another stream's folder.
  * @module
  */
 import { DiskError } from "../../base/disk-errors.ts";
@@ -11,7 +11,7 @@ import { isSegmentFile, parseSegmentName, segmentName } from "../../log/format.t
 import { readFileStart, type SegmentFile } from "../../log/segment-files.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
 
-/** A log, by the folder of its files. */
+/** Identifies the folder of a log. */
 export interface LogFolder {
   readonly group: number;
   readonly logNumber: number;
@@ -23,21 +23,21 @@ export interface PlacedFile {
   readonly file: string;
   readonly folder: LogFolder;
   readonly sizeBytes: number;
-  /** The first index that its name says; `undefined`: it has no segment's name. */
+  /** The first index according to its name; `undefined` if that is not a segment's name. */
   readonly named: number | undefined;
-  /** The segment that it is; `undefined`: its first batch does not tell. */
+  /** The segment that it holds; `undefined` if it doesn't begin with a valid header of a checkpoint. */
   readonly segment: { readonly group: number; readonly firstIndex: number } | undefined;
-  /** Why it is not the segment that its name says. */
+  /** Set if it holds another segment than its name says. */
   readonly misnamed: string | undefined;
 }
 
-/** Folders that are read at once. */
+/** Folders that are read concurrently. */
 const atOnce = 16;
 
 /** All files in the folders of logs. */
 export class SegmentPlaces {
   readonly #byFolder = new Map<string, PlacedFile[]>();
-  /** By the stream whose segment each one is. */
+  /** By the group in each file's first header. */
   readonly #byGroup = new Map<number, PlacedFile[]>();
 
   private constructor(files: readonly PlacedFile[]) {
@@ -47,7 +47,7 @@ export class SegmentPlaces {
     }
   }
 
-  /** Reads how each file begins. */
+  /** Reads the first header of each file. */
   static async find(disk: DiskReads, path: string, hash: Hash): Promise<SegmentPlaces> {
     const groups = ((await disk.list(`${path}/groups`)) ?? []).filter(isNumber).map(Number);
     const files: PlacedFile[] = [];
@@ -72,8 +72,9 @@ export class SegmentPlaces {
   }
 
   /**
-   * The file of each segment of a log, by first index, in order: the one that has its name, else the longest that is
-   * elsewhere, since segments only grow. A file that does not tell what it is counts as what its name says, if no other does.
+   * The file of each segment of a log, by first index in ascending order. A file with the right name is preferred.
+   * Otherwise the longest misplaced one is taken, because segments only grow. If there is neither, a file with an
+   * invalid first header is trusted to be what its name says.
    */
   segmentsOf(log: LogFolder): ReadonlyMap<number, PlacedFile> {
     const found = new Map<number, PlacedFile>();
@@ -109,7 +110,7 @@ export function logFolderPath({ group, logNumber }: LogFolder): string {
   return `groups/${group}/${logNumber}`;
 }
 
-/** Path within the data folder that a segment's file should have. */
+/** The correct path of a segment within the data folder. */
 export function segmentPath(log: LogFolder, firstIndex: number): string {
   return `${logFolderPath(log)}/${segmentName(firstIndex)}`;
 }
@@ -127,7 +128,7 @@ async function filesIn(
     try {
       start = await readFileStart(disk, `${path}/${file}`);
     } catch (error) {
-      // Anything may have another name, a folder too.
+      // An entry without a segment's name may be unreadable, for example because it is a folder.
       if (named !== undefined || !(error instanceof DiskError)) throw error;
     }
     if (!start) continue;

@@ -5,17 +5,16 @@ import { fromMicros } from "../../wire/timestamp.ts";
 import { isoOf } from "../read/json-printer.ts";
 import type { BatchPlace } from "./log-findings.ts";
 
-/** The name of a kind of batch. */
 export function kindName(kind: BatchKind): string {
   return Object.entries(BatchKind).find(([, value]) => value === kind)?.[0] ?? String(kind);
 }
 
-/** Append times as users see them; 0 is none. */
+/** Formats an append time; `undefined` for 0. */
 export function timeOf(micros: number): string | undefined {
   return micros === 0 ? undefined : isoOf(fromMicros(micros));
 }
 
-/** Where a checkpoint stands. */
+/** A checkpoint and its location. */
 export interface CheckpointPlace {
   readonly index: number;
   readonly offset: number;
@@ -34,10 +33,10 @@ export interface ProducerPlace {
   readonly offset: number;
 }
 
-/** Collects a log's state from its batches, one after the other. */
+/** Collects a log's state from its batches, which must come in order. */
 export class StreamFacts {
   readonly checkpoints: CheckpointPlace[] = [];
-  /** How many batches of each kind. */
+  /** The number of batches of each kind. */
   readonly kinds: Record<string, number> = {};
   /** The last checkpoint. The control batches after it are kept, too. */
   #checkpoint: StoredBatch | undefined;
@@ -57,7 +56,7 @@ export class StreamFacts {
     }
     if (batch.recordCount > 0) return;
     const { index, baseOffset: offset, appendTimeMicros } = batch;
-    // Views that are shown are good only for now.
+    // Copies, so that the read buffer is not kept.
     const kept = {
       ...batch,
       header: batch.header.slice(),
@@ -74,7 +73,7 @@ export class StreamFacts {
     this.#producers = producersIn(kept);
   }
 
-  /** Producers that are known at the end: the last batch of each. */
+  /** The last batch of each producer that is known at the end of the log. */
   get producers(): ProducerPlace[] {
     return [...this.#producers.values()];
   }
@@ -90,7 +89,7 @@ export class StreamFacts {
   }
 }
 
-/** The producers that a checkpoint names; none where it can't be read. */
+/** The producers in a checkpoint; empty if it can't be decoded. */
 function producersIn({ payload }: StoredBatch): Map<string, ProducerPlace> {
   try {
     const { producers } = decodeCheckpoint(payload.subarray(checkpointPrefixBytes));

@@ -7,17 +7,17 @@ import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredRepli
 export const metaGroup = 0;
 
 /** Fields that a stream's own log doesn't have. */
-const alone = { nodes: [], isDeleting: false } as const;
+const catalogueOnly = { nodes: [], isDeleting: false } as const;
 
-/** The streams of a folder, as the batches tell of them that are shown to it. */
+/** Collects the streams of a folder from the batches that it visits. */
 export class StreamsSeen {
-  /** Streams that the catalogue has, as far as its log is whole from the base on. */
+  /** The catalogue at the end of the intact prefix of its log. */
   readonly catalogue = new Map<number, StoredStream>();
   /** Streams found elsewhere: in their own checkpoints, or in an intact part of the catalogue's log. */
   readonly #seen = new Map<number, StoredStream>();
-  /** Streams of which a deletion is there; no id is ever used again. */
+  /** Streams whose deletion was seen. Ids are never reused. */
   readonly deleted = new Set<number>();
-  /** Of the catalogue, as far as a checkpoint of its log was shown. */
+  /** Cluster id and settings from the last checkpoint of the catalogue's log. */
   clusterId: Uint8Array | undefined;
   settings: VersionedSettings | undefined;
   /** The last voters of the catalogue's log. */
@@ -25,7 +25,10 @@ export class StreamsSeen {
   /** The newest access policy. */
   policy: StoredPolicy | undefined;
 
-  /** Takes note of a batch; those of a group come in order. `isConnected`: all before it is whole. */
+  /**
+   * The batches of a group must come in order.
+   * @param isConnected All earlier batches of the log are intact.
+   */
   visit(batch: StoredBatch, isConnected: boolean): void {
     try {
       if (batch.kind === BatchKind.checkpoint) this.#checkpoint(batch, isConnected);
@@ -51,10 +54,15 @@ export class StreamsSeen {
     const { group, appendTimeMicros: createdMicros, baseOffset: startOffset } = batch;
     const { name, catalogue, settings, voters } = decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
     if (!this.#seen.has(group) && name !== "") {
-      // Of what came before batch 0 a checkpoint says zeros, and a creation's says the same.
+      // In batch 0, and so in a creation record, the term and digest of the previous batch are zeros.
       const checkpoint = batch.payload.slice();
       checkpoint.fill(0, 0, checkpointPrefixBytes);
-      this.#seen.set(group, { ...alone, id: group, createdMicros, creation: { name, startOffset, checkpoint } });
+      this.#seen.set(group, {
+        ...catalogueOnly,
+        id: group,
+        createdMicros,
+        creation: { name, startOffset, checkpoint },
+      });
     }
     if (group === metaGroup) this.voters = voters;
     if (group !== metaGroup || catalogue === undefined) return;
@@ -105,10 +113,10 @@ export class StreamsSeen {
     if (policy !== undefined && policy.version > (this.policy?.version ?? 0)) this.policy = policy;
   }
 
-  #note(noted: StoredStream, isConnected: boolean): void {
-    const { id, creation } = noted;
-    // The bytes that were shown are good only for now.
-    const stream = { ...noted, creation: { ...creation, checkpoint: creation.checkpoint.slice() } };
+  #note(found: StoredStream, isConnected: boolean): void {
+    const { id, creation } = found;
+    // A copy, so that the read buffer is not kept.
+    const stream = { ...found, creation: { ...creation, checkpoint: creation.checkpoint.slice() } };
     this.#seen.set(id, stream);
     if (isConnected) this.catalogue.set(id, stream);
   }

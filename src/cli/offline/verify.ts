@@ -1,5 +1,5 @@
 /**
- * `tailrace verify DIR`: whether a stopped node's folder is whole.
+ * `tailrace verify DIR`: checks a stopped node's folder for corruption.
  * @module
  */
 import { diskAdvice } from "../../base/disk-advice.ts";
@@ -11,30 +11,30 @@ import { standardOutput } from "../output.ts";
 import { openBar, type Progress } from "../progress.ts";
 import { type CheckedFolder, checkFolder } from "./folder-check.ts";
 import { readingFolder } from "./open-folder.ts";
-import { findingLines, isDamaged, jsonOfCheck, summaryLine } from "./report.ts";
+import { findingLines, isCorrupt, jsonOfCheck, summaryLine } from "./report.ts";
 
 export interface VerifyOptions {
   readonly json?: boolean;
   readonly quiet?: boolean;
 }
 
-/** Runs the command; resolves with the exit code: 0 where all is whole, 1 where something is damaged. */
+/** Runs the command. Resolves with the exit code: 0 if the folder is intact, 1 if it is corrupt. */
 export async function verifyFolder(folder: string, options: VerifyOptions): Promise<number> {
   const startMs = systemClock.monotonicMs();
-  return await explained(() =>
+  return await withDiskHints(() =>
     readingFolder(folder, (read) =>
       withProgress(options.quiet === true, ({ stop, ...shown }) =>
         checkFolder(read, { hash: systemHash, ...shown }, async (checked) => {
           stop();
-          await tell(checked, systemClock.monotonicMs() - startMs, options);
-          return isDamaged(checked) ? exitCodes.failed : exitCodes.ok;
+          await printReport(checked, systemClock.monotonicMs() - startMs, options);
+          return isCorrupt(checked) ? exitCodes.failed : exitCodes.ok;
         }),
       ),
     ),
   );
 }
 
-async function tell(checked: CheckedFolder, elapsedMs: number, options: VerifyOptions): Promise<void> {
+async function printReport(checked: CheckedFolder, elapsedMs: number, options: VerifyOptions): Promise<void> {
   const output = standardOutput();
   if (options.json) {
     await output.write(`${JSON.stringify(jsonOfCheck(checked, elapsedMs))}\n`);
@@ -42,20 +42,20 @@ async function tell(checked: CheckedFolder, elapsedMs: number, options: VerifyOp
   }
   const shown = checked.findings.filter(({ kind }) => kind === "damage" || !options.quiet);
   const lines = shown.flatMap((finding) => findingLines(checked, finding));
-  if (isDamaged(checked) || !options.quiet) lines.push(summaryLine(checked, elapsedMs));
-  if (isDamaged(checked)) lines.push(`"tailrace repair ${checked.path}" shows what can be kept. It changes nothing`);
+  if (isCorrupt(checked) || !options.quiet) lines.push(summaryLine(checked, elapsedMs));
+  if (isCorrupt(checked)) lines.push(`"tailrace repair ${checked.path}" shows what can be kept. It changes nothing`);
   if (lines.length > 0) await output.write(`${lines.join("\n")}\n`);
 }
 
-/** Callbacks that show on a terminal how far a check is. */
+/** Callbacks for the progress bar of a check. */
 interface ShownProgress {
   readonly sized: (bytes: number) => Promise<void>;
   readonly progress: (bytes: number) => void;
-  /** Takes it off the terminal: something else is to be printed. */
+  /** Removes the bar, so that other output can follow. */
   readonly stop: () => void;
 }
 
-/** Shows how far a check is as long as `work` lasts, or until it says that it is done. */
+/** Shows a progress bar until `work` ends or calls `stop`. */
 export async function withProgress<T>(isQuiet: boolean, work: (shown: ShownProgress) => Promise<T>): Promise<T> {
   let bar: Progress | undefined;
   let done = 0;
@@ -77,14 +77,14 @@ export async function withProgress<T>(isQuiet: boolean, work: (shown: ShownProgr
   }
 }
 
-/** Turns errors of the system into messages for users. */
-export async function explained<T>(work: () => Promise<T>): Promise<T> {
+/** Turns disk errors into messages with a hint. */
+export async function withDiskHints<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {
     if (!(error instanceof NoRoomError || error instanceof DiskError)) throw error;
     const isForbidden = error.code === "EACCES" || error.code === "EPERM";
-    const todo = isForbidden ? "Run this command as the user that runs the node" : diskAdvice(error.code).todo;
-    throw new CommandError(`${error.message}. ${todo}.`);
+    const hint = isForbidden ? "Run this command as the user that runs the node" : diskAdvice(error.code).todo;
+    throw new CommandError(`${error.message}. ${hint}.`);
   }
 }

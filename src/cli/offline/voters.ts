@@ -1,5 +1,5 @@
 /**
- * Who counts in a log's majority, and making a folder that became another disk the voter of its own logs.
+ * Reads the voters of logs, and makes a folder with a new disk id the voter of its own logs.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../../base/batch.ts";
@@ -14,10 +14,10 @@ import {
   type StoredReplica,
 } from "../../wire/checkpoint.ts";
 
-/** Logs that are written to at once: they share the journal's frames. */
+/** Logs that are changed concurrently. Their batches share the journal's frames. */
 const atOnce = 500;
 
-/** The voters that a note names; none, if it is no note of voters. */
+/** The voters in a log's note; empty if it can't be decoded. */
 export function votersIn(note: Uint8Array): StoredReplica[] {
   try {
     return decodeVoters(note).filter(({ diskId }) => diskId.length === 16);
@@ -26,18 +26,18 @@ export function votersIn(note: Uint8Array): StoredReplica[] {
   }
 }
 
-/** The voters of each log, as its batches tell them that are shown to it. */
+/** Collects the voters of each log from the batches that it visits. */
 export class VotersSeen {
   readonly #voters = new Map<number, readonly StoredReplica[]>();
 
-  /** Takes note of a batch; those of a group come in order. */
+  /** The batches of a group must come in order. */
   visit({ kind, group, payload }: StoredBatch): void {
     if (kind === BatchKind.voters) this.#voters.set(group, votersIn(payload));
     if (kind !== BatchKind.checkpoint) return;
     try {
       this.#voters.set(group, decodeCheckpoint(payload.subarray(checkpointPrefixBytes)).voters);
     } catch {
-      // A checkpoint of something else than a stream names nobody.
+      // A checkpoint that can't be decoded names no voters.
     }
   }
 
@@ -48,9 +48,10 @@ export class VotersSeen {
 }
 
 /**
- * Makes the folder's disk the voter of logs, by a term of its own and a voters batch in each. Returns the number of those logs.
- * @param former Of logs whose only voter is one of these disks.
- * @param alone Of all logs.
+ * Makes the folder's disk the only voter of logs, with a new term and a voters batch in each. Returns the number of
+ * those logs.
+ * @param former Selects the logs whose only voter is one of these disks.
+ * @param alone Selects all logs instead.
  */
 export async function takeOver(folder: DataFolder, former: readonly Uint8Array[], alone: boolean): Promise<number> {
   const self = { diskId: folder.diskId, life: 0 };
@@ -65,7 +66,10 @@ export async function takeOver(folder: DataFolder, former: readonly Uint8Array[]
   return logs.length;
 }
 
-/** Whether a log has one voter, on one of these disks. @param note Its voters, serialized. */
+/**
+ * Whether a log has exactly one voter, and it is on one of `disks`.
+ * @param note The log's voters, serialized.
+ */
 export function isOnlyVoter(note: Uint8Array, disks: readonly Uint8Array[]): boolean {
   const [voter, ...more] = votersIn(note);
   return voter !== undefined && more.length === 0 && disks.some((disk) => sameBytes(disk, voter.diskId));

@@ -8,7 +8,7 @@ import { DigestChain } from "./digest-chain.ts";
 
 const streamId = 5;
 
-/** A stored batch as docs/format.md has it, of two records, that follows a digest. */
+/** A stored batch of two records in the layout of docs/format.md, which follows a given digest. */
 function batchOf(index: number, before: Uint8Array, change: (header: Buffer) => void = () => {}, kind = 0): Batch {
   const payload = kind === 1 ? Buffer.alloc(44, 1) : Buffer.from(`payload ${index}`);
   if (kind === 1) payload.set(before, 8);
@@ -45,7 +45,7 @@ describe("a chain of digests", () => {
     assert.deepEqual(chain.last?.digest, Uint8Array.from(digestOf(second)));
   });
 
-  test("begins in the middle with what a batch says of itself, or a checkpoint of the one before", () => {
+  test("can begin in the middle, from a batch's own digest or the previous digest in a checkpoint", () => {
     const chain = new DigestChain(streamId);
     assert.equal(chain.add(second), undefined);
     assert.equal(chain.firstIndex, undefined);
@@ -60,35 +60,35 @@ describe("a chain of digests", () => {
     {
       name: "another digest before it",
       batch: batchOf(1, new Uint8Array(32)),
-      says: /digest of batch 1 is not that of its bytes/,
+      says: /digest of batch 1 does not match its bytes/,
     },
     {
       name: "a digest that was changed",
       batch: batchOf(1, digestOf(first), (header) => header.fill(9, 100, 101)),
-      says: /digest of batch 1 is not that of its bytes/,
+      says: /digest of batch 1 does not match its bytes/,
     },
-    { name: "a batch left out", batch: batchOf(2, digestOf(first)), says: /comes after batch 0/ },
+    { name: "a skipped batch", batch: batchOf(2, digestOf(first)), says: /comes after batch 0/ },
     {
       name: "another stream's batch",
       batch: batchOf(1, digestOf(first), (header) => header.writeBigUInt64LE(6n, 16)),
-      says: /is another stream's/,
+      says: /belongs to another stream/,
     },
     { name: "no header", batch: create(BatchSchema, { payload: second.payload }), says: /without its header/ },
     {
       name: "a payload that was changed",
       batch: create(BatchSchema, { header: second.header, payload: Buffer.from("payload 2") }),
-      says: /not what its checksums say/,
+      says: /does not match its checksums/,
     },
   ];
   for (const { name, batch, says } of cases) {
-    test(`tells ${name}`, () => {
+    test(`rejects ${name}`, () => {
       const chain = new DigestChain(streamId);
       assert.equal(chain.add(first), undefined);
       assert.match(chain.add(batch) ?? "", says);
     });
   }
 
-  test("takes no batch 0 that follows something", () => {
+  test("rejects a batch 0 that has a predecessor", () => {
     const chain = new DigestChain(streamId);
     assert.match(chain.add(batchOf(0, Buffer.alloc(32, 1))) ?? "", /digest of batch 0/);
   });

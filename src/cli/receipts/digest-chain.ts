@@ -1,12 +1,13 @@
 /**
- * Recomputes the digests of stored batches as a node gives them, by docs/format.md alone and with no code of the log.
+ * Recomputes the digests of the stored batches that a node sends. It follows docs/format.md and shares no code with the
+ * log, so that the proof is independent of it.
  * @module
  */
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 
-/** Places in a batch's header. */
+/** Positions in a batch's header. */
 const header = {
   bytes: 128,
   magicAt: 4,
@@ -19,14 +20,14 @@ const header = {
 };
 const [checkpointKind, kindAt, magic] = [1, 7, 0x5254];
 
-/** The batch that a chain has come to. */
+/** The last batch of a chain. */
 export interface ChainBatch {
   readonly index: number;
   readonly nextOffset: number;
   readonly digest: Uint8Array;
 }
 
-/** A chain of batches in order. */
+/** Verifies consecutive batches of one stream. */
 export class DigestChain {
   readonly #streamId: number;
   #last: ChainBatch | undefined;
@@ -36,7 +37,7 @@ export class DigestChain {
     this.#streamId = streamId;
   }
 
-  /** Index of the first batch whose digest was recomputed; `undefined`: none was yet. */
+  /** Index of the first batch whose digest was recomputed; `undefined` if there is none yet. */
   get firstIndex(): number | undefined {
     return this.#firstIndex;
   }
@@ -46,19 +47,20 @@ export class DigestChain {
     return this.#last;
   }
 
-  /** Adds the next batch. Gives why it is not, in words; `undefined`: it follows. */
+  /** Adds the next batch. Returns the reason if it doesn't continue the chain. */
   add(batch: Batch): string | undefined {
     const { header: head, payload } = batch;
-    if (head.length !== header.bytes) return "the node gave a batch without its header";
+    if (head.length !== header.bytes) return "the node sent a batch without its header";
     const view = new DataView(head.buffer, head.byteOffset, head.byteLength);
     const index = Number(view.getBigUint64(header.indexAt, true));
     const baseOffset = Number(view.getBigUint64(header.offsetAt, true));
-    const isWhole =
+    const isValid =
       view.getUint16(header.magicAt, true) === magic &&
       view.getUint32(0, true) === crc32(head.subarray(header.magicAt)) &&
       view.getUint32(header.payloadCrcAt, true) === crc32(payload);
-    if (!isWhole) return `batch ${index} is not what its checksums say`;
-    if (Number(view.getBigUint64(header.groupAt, true)) !== this.#streamId) return `batch ${index} is another stream's`;
+    if (!isValid) return `batch ${index} does not match its checksums`;
+    if (Number(view.getBigUint64(header.groupAt, true)) !== this.#streamId)
+      return `batch ${index} belongs to another stream`;
     const last = this.#last;
     if (last && (index !== last.index + 1 || baseOffset !== last.nextOffset)) {
       return `batch ${index} at offset ${baseOffset} comes after batch ${last.index}, which ends at ${last.nextOffset}`;
@@ -67,7 +69,7 @@ export class DigestChain {
     const before = last?.digest ?? digestBefore(index, head, payload);
     if (before) {
       if (!digestOf(head, payload, before).equals(digest))
-        return `the digest of batch ${index} is not that of its bytes`;
+        return `the digest of batch ${index} does not match its bytes`;
       this.#firstIndex ??= index;
     }
     this.#last = { index, nextOffset: baseOffset + view.getUint32(header.offsetsAt, true), digest };
@@ -75,7 +77,7 @@ export class DigestChain {
   }
 }
 
-/** The digest before a first batch: nothing comes before batch 0, and a checkpoint contains it. */
+/** The digest before the first batch, if it is known: zeros for batch 0, or the one that a checkpoint contains. */
 function digestBefore(index: number, head: Uint8Array, payload: Uint8Array): Uint8Array | undefined {
   if (index === 0) return new Uint8Array(32);
   return head[kindAt] === checkpointKind ? copyOf(payload, 8, 40) : undefined;
@@ -87,7 +89,7 @@ function digestOf(head: Uint8Array, payload: Uint8Array, before: Uint8Array): Bu
   return createHash("sha256").update(covered).update(payload).digest();
 }
 
-/** A copy: what a transport gives may be a Buffer, whose own `slice` is a view. */
+/** Not `slice`: a transport may return a Buffer, whose `slice` is a view. */
 function copyOf(bytes: Uint8Array, start: number, end?: number): Uint8Array {
   return Uint8Array.from(bytes.subarray(start, end));
 }

@@ -26,7 +26,7 @@ const expected = [
 const lines = `${receipts.map((receipt) => JSON.stringify(receipt)).join("\n")}\n`;
 const utf16 = Buffer.from(`\ufeff${lines}`, "utf16le");
 
-describe("readReceipts() takes receipts as people save them", () => {
+describe("readReceipts() accepts the usual ways to save receipts", () => {
   const forms: Record<string, string | Uint8Array> = {
     "one on each line": lines,
     "without a last newline": lines.trimEnd(),
@@ -48,7 +48,7 @@ describe("readReceipts() takes receipts as people save them", () => {
   for (const [name, bytes] of Object.entries(forms)) test(name, () => assert.deepEqual(receiptsOf(bytes), expected));
 });
 
-test("readReceipts() names the place of what is not a receipt", () => {
+test("readReceipts() reports the location of an invalid receipt", () => {
   const cases: [string, RegExp][] = [
     [`${lines}appended 1 record\n`, /receipts, line 3, is not a receipt: it is not a JSON object/],
     [

@@ -1,5 +1,5 @@
 /**
- * Receipts: the answers to appends, which prove later that the records are still there.
+ * Parses receipts: the responses to appends, which can prove later that the records are still stored.
  * @module
  */
 import fs from "node:fs";
@@ -7,7 +7,7 @@ import { decodeText } from "../../base/text-file.ts";
 import { cannotRead } from "../append/line-source.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 
-/** The answer to an append. */
+/** The response to an append. */
 export interface Receipt {
   readonly streamId: number;
   readonly index: number;
@@ -20,10 +20,10 @@ export interface Receipt {
 const fileMaxBytes = 256 << 20;
 
 /**
- * Reads receipts: JSON objects one after the other, on one line or on several, or a list of them. Their members are named as
- * `append --json` prints them, as an answer over HTTP has them, or as in the proto. Other members are ignored.
+ * Reads a sequence or an array of JSON objects. Field names may be those of `append --json`, of an HTTP response, or of
+ * the proto. Other fields are ignored.
  * @param path `-` is standard input.
- * @throws {CommandError} One of them is not a receipt.
+ * @throws {CommandError} An object is not a receipt.
  */
 export function readReceipts(path: string): Receipt[] {
   const text = textOf(path);
@@ -55,12 +55,12 @@ function listOf(text: string): unknown[] | undefined {
   return Array.isArray(value) ? value : undefined;
 }
 
-/** JSON strings, whose braces don't count; braces; other text up to the end of its line. */
+/** Matches a JSON string (braces in it don't count), a brace, other text up to the end of its line, or a line break. */
 const jsonParts = /"(?:[^"\\]|\\.)*"|[{}]|[^\s{}"][^\n\r{}"]*|\r\n?|\n/gs;
 
 /**
- * Cuts a text into its JSON objects, each with the line on which it begins. Text outside of the objects is returned in pieces of
- * its own.
+ * Splits a text into its JSON objects, each with the line on which it begins. Text between objects is returned as
+ * separate entries.
  */
 function objectsOf(text: string): { readonly json: string; readonly line: number }[] {
   const objects: { json: string; line: number }[] = [];
@@ -86,7 +86,7 @@ function parsed(json: string): unknown {
   try {
     return JSON.parse(json);
   } catch {
-    return undefined; // As any other JSON that is no object.
+    return undefined; // Reported like JSON that is not an object.
   }
 }
 

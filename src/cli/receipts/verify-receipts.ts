@@ -29,7 +29,7 @@ interface Verdict {
   readonly what: string;
 }
 
-/** A stream as the node tells of it. */
+/** A stream as the node describes it. */
 interface Served {
   readonly id: number;
   readonly logStart: number;
@@ -37,14 +37,14 @@ interface Served {
   readonly nextIndex: number;
 }
 
-/** Runs the command; resolves with the exit code: 0 where all receipts are proven. */
+/** Runs the command. Resolves with the exit code, which is 0 if all receipts are proven. */
 export async function verifyReceipts(stream: string, options: VerifyReceiptsOptions): Promise<number> {
   const receipts = readReceipts(options.receipt);
   exitOnSignals();
   const { client, close } = connectTo(options.server);
   try {
     const verdicts = await judge(client, stream, receipts);
-    await tell(stream, verdicts, options);
+    await printVerdicts(stream, verdicts, options);
     return verdicts.every(({ isProven }) => isProven) ? exitCodes.ok : exitCodes.failed;
   } catch (error) {
     throw requestFailure(error);
@@ -56,13 +56,13 @@ export async function verifyReceipts(stream: string, options: VerifyReceiptsOpti
 async function judge(client: TailraceClient, stream: string, receipts: readonly Receipt[]): Promise<Verdict[]> {
   const served = await describe(client, stream);
   const verdicts: Verdict[] = [];
-  const there: Receipt[] = [];
+  const stored: Receipt[] = [];
   for (const receipt of receipts) {
     const what = whyNotServed(stream, receipt, served);
-    if (what === undefined) there.push(receipt);
+    if (what === undefined) stored.push(receipt);
     else verdicts.push({ receipt, isProven: false, what });
   }
-  if (there.length > 0) verdicts.push(...(await recompute(client, stream, served, there)));
+  if (stored.length > 0) verdicts.push(...(await recompute(client, stream, served, stored)));
   return verdicts.sort((a, b) => a.receipt.index - b.receipt.index);
 }
 
@@ -77,7 +77,7 @@ async function describe(client: TailraceClient, name: string): Promise<Served> {
   };
 }
 
-/** Why a receipt's batch can't be asked for. */
+/** Why a receipt's batch can't be read from the node; `undefined` if it can. */
 function whyNotServed(stream: string, receipt: Receipt, served: Served): string | undefined {
   const { streamId, index, nextOffset } = receipt;
   if (streamId !== served.id) {
@@ -95,7 +95,7 @@ function whyNotServed(stream: string, receipt: Receipt, served: Served): string 
   return undefined;
 }
 
-/** Reads from the first batch that is served to the last receipt's, and compares on the way. */
+/** Reads from the log start to the last receipt's batch, and compares each receipt with the recomputed chain. */
 async function recompute(
   client: TailraceClient,
   stream: string,
@@ -127,13 +127,13 @@ function compare(receipt: Receipt, { last, firstIndex }: DigestChain): Verdict {
     return {
       receipt,
       isProven: false,
-      what: `the batch can no longer be read: the first one that can has index ${last?.index}`,
+      what: `the batch can no longer be read: the first readable batch has index ${last?.index}`,
     };
   }
   const differs = last.nextOffset !== nextOffset;
   if (differs || !Buffer.from(last.digest).equals(digest)) {
-    const there = `offset ${last.nextOffset} and digest ${hex(last.digest)}`;
-    const what = `the log differs: batch ${index} ends with ${there}, but the receipt says ${nextOffset} and ${hex(digest)}`;
+    const stored = `offset ${last.nextOffset} and digest ${hex(last.digest)}`;
+    const what = `the log differs: batch ${index} ends with ${stored}, but the receipt says ${nextOffset} and ${hex(digest)}`;
     return { receipt, isProven: false, what };
   }
   if (firstIndex === undefined || firstIndex > index) {
@@ -144,7 +144,7 @@ function compare(receipt: Receipt, { last, firstIndex }: DigestChain): Verdict {
   return { receipt, isProven: true, what: `batches ${firstIndex} to ${index} recomputed${from}: the digest matches` };
 }
 
-/** All batches below an offset from the first that is served on, control batches too. */
+/** All batches from the log start up to an offset, including control batches. */
 async function* storedBatches(
   client: TailraceClient,
   stream: string,
@@ -161,7 +161,11 @@ async function* storedBatches(
   }
 }
 
-async function tell(stream: string, verdicts: readonly Verdict[], options: VerifyReceiptsOptions): Promise<void> {
+async function printVerdicts(
+  stream: string,
+  verdicts: readonly Verdict[],
+  options: VerifyReceiptsOptions,
+): Promise<void> {
   const shown = options.quiet ? verdicts.filter(({ isProven }) => !isProven) : verdicts;
   const lines = shown.map(({ receipt, isProven, what }) => {
     const { streamId, index, nextOffset, digest } = receipt;

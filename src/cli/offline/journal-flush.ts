@@ -1,5 +1,6 @@
 /**
- * Moves what is kept of logs' tails to their segments, for a journal that is written anew.
+ * Flushes journaled batches to their segments before the journal is replaced. The log's own flush can't do this: it
+ * needs an open journal, and this one may be corrupt.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -16,13 +17,13 @@ import type { JournaledBatch } from "./known-log.ts";
 import type { LogPlan } from "./repair-plan.ts";
 
 /** Bytes that are written by one call. */
-const roundBytes = 1 << 20;
+const writeBytes = 1 << 20;
 
 /**
- * Appends the batches that only the journal has to the segments that a plan keeps, durably. An interrupted repair may have
- * written some of them: they are overwritten with the same bytes. Returns where the segments end now.
+ * Appends the kept batches that only the journal has to the log's segments, and syncs them. If an interrupted repair
+ * has written some, they are overwritten with the same bytes. Returns the new end of the segments.
  */
-export async function flushTail(
+export async function flushJournaled(
   disk: Disk,
   path: string,
   hash: Hash,
@@ -61,7 +62,7 @@ export async function flushTail(
     parts.push(batch.header, batch.payload);
     const position = place.position + batchBytes(batch);
     place = { end: positionAfter(batch), segment: place.segment, position, commitIndex: index + 1 };
-    if (parts.reduce((sum, part) => sum + part.length, 0) >= roundBytes) await write();
+    if (parts.reduce((sum, part) => sum + part.length, 0) >= writeBytes) await write();
   }
   await seal();
   await syncNames(disk, folder);
@@ -70,10 +71,10 @@ export async function flushTail(
 
 function followingOf(copies: readonly JournaledBatch[], { end }: SegmentPosition, hash: Hash): JournaledBatch {
   const next = copies.find(({ batch }) => whyNotAfter(end, batch, hash) === undefined);
-  return present(next, `batch ${end.index} was in the journal a moment ago`);
+  return present(next, `batch ${end.index} has disappeared from the journal`);
 }
 
 async function openSegment(disk: Disk, folder: string, first: number): Promise<DiskFile> {
   const path = `${folder}/${segmentName(first)}`;
-  return present(await disk.open(path, { create: true }), `${path} could not be made`);
+  return present(await disk.open(path, { create: true }), `${path} could not be created`);
 }

@@ -1,5 +1,5 @@
 /**
- * Repair of a folder whose journal is whole: through the log itself, by its own records.
+ * Truncates corrupt logs and files. If the journal is intact, the log records each truncation in it as usual.
  * @module
  */
 import type { Disk } from "../../host/disk.ts";
@@ -7,13 +7,13 @@ import type { RepairableFolder } from "../../log/data-folder.ts";
 import type { Excess } from "./log-findings.ts";
 import { isChanged, type LogPlan } from "./repair-plan.ts";
 
-/** Cuts off what stands behind the last batch of a sealed segment; it was copied aside. */
-export async function cutExcess(disk: Disk, path: string, excess: readonly Excess[]): Promise<void> {
-  for (const { file: name, position } of excess) await cutFile(disk, `${path}/${name}`, position);
+/** Truncates the bytes after the last batch of sealed segments. They must be in quarantine already. */
+export async function truncateExcess(disk: Disk, path: string, excess: readonly Excess[]): Promise<void> {
+  for (const { file: name, position } of excess) await truncateFile(disk, `${path}/${name}`, position);
 }
 
-/** Cuts a file to a size, if it is longer. */
-export async function cutFile(disk: Disk, path: string, sizeBytes: number): Promise<void> {
+/** Truncates a file, if it is longer than `sizeBytes`. */
+export async function truncateFile(disk: Disk, path: string, sizeBytes: number): Promise<void> {
   const file = await disk.open(path, { create: false });
   if (!file) return;
   if ((await file.size()) > sizeBytes) {
@@ -23,8 +23,8 @@ export async function cutFile(disk: Disk, path: string, sizeBytes: number): Prom
   await file.close();
 }
 
-/** Ends each changed log where its plan says; what is not kept is aside. */
-export async function cutLogs(folder: RepairableFolder, plans: readonly LogPlan[]): Promise<void> {
+/** Truncates or removes each changed log according to its plan. The dropped data must be in quarantine already. */
+export async function truncateLogs(folder: RepairableFolder, plans: readonly LogPlan[]): Promise<void> {
   for (const plan of plans) {
     const { log, end, inSegments, lost } = plan;
     const { group } = log.known;

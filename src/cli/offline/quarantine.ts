@@ -1,6 +1,6 @@
 /**
- * Moves what a repair does not keep out of the way: nothing is deleted. All of it goes to a folder of its own below
- * `aside/`, at the same paths as before.
+ * The quarantine of a repair. A repair deletes nothing: it moves the data that it doesn't keep to a new folder below
+ * `aside/`, at the same relative paths.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -14,11 +14,11 @@ import type { JournaledBatches } from "./known-log.ts";
 import type { CheckedLog } from "./log-check.ts";
 import type { LogPlan } from "./repair-plan.ts";
 
-/** Files are copied in pieces of this. */
+/** Bytes that are copied at once. */
 const pieceBytes = 1 << 20;
 
-/** The folder of one repair below `aside/`. */
-export class Aside {
+/** The quarantine folder of one repair. */
+export class Quarantine {
   readonly #disk: Disk;
   readonly #path: string;
   /** Path within the data folder, such as `aside/1`. */
@@ -30,17 +30,20 @@ export class Aside {
     this.name = name;
   }
 
-  /** Makes the next one. @param path The data folder. */
-  static async make(disk: Disk, path: string): Promise<Aside> {
+  /**
+   * Creates a folder with the next free number.
+   * @param path The data folder.
+   */
+  static async make(disk: Disk, path: string): Promise<Quarantine> {
     const there = ((await disk.list(`${path}/aside`)) ?? []).map(Number).filter(Number.isInteger);
     const name = `aside/${Math.max(0, ...there) + 1}`;
     await disk.makeFolder(`${path}/${name}`);
     await disk.syncFolder(`${path}/aside`);
     await disk.syncFolder(path);
-    return new Aside(disk, path, name);
+    return new Quarantine(disk, path, name);
   }
 
-  /** Writes a file of its own. */
+  /** Writes a new file, and syncs it. */
   async write(name: string, parts: readonly Uint8Array[]): Promise<void> {
     const file = await this.#create(name);
     await file.write(parts, 0);
@@ -49,7 +52,10 @@ export class Aside {
     await this.#syncFolderOf(name);
   }
 
-  /** Moves a file or folder, if it is there. @param name Path within the data folder. */
+  /**
+   * Moves a file or folder, if it exists.
+   * @param name Path within the data folder.
+   */
   async move(name: string): Promise<void> {
     const [from, to] = [`${this.#path}/${name}`, `${this.#path}/${this.name}/${name}`];
     const folder = parentOf(from);
@@ -60,7 +66,9 @@ export class Aside {
     await this.#disk.syncFolder(folder);
   }
 
-  /** Copies what stands in a file from a position on, to a name that says so, if anything does. */
+  /**
+   * Copies a file's bytes from `position` on, if there are any. The name of a partial copy ends in `.from-POSITION`.
+   */
   async copyFrom(name: string, position: number): Promise<void> {
     const file = await this.#disk.open(`${this.#path}/${name}`, { create: false });
     if (!file) return;
@@ -80,12 +88,12 @@ export class Aside {
     await file.close();
   }
 
-  /** Puts aside all of a log that its plan does not keep. Its last segment is copied from there on, and not yet cut. */
-  async takeRest({ log, end, inSegments }: LogPlan): Promise<void> {
+  /** Quarantines the part of a log that its plan drops. The last kept segment is only copied, and truncated later. */
+  async takeDropped({ log, end, inSegments }: LogPlan): Promise<void> {
     const { group, logNumber, base, journaled } = log.known;
     const folder = `groups/${group}/${logNumber}`;
     for (const { file, position } of log.excess) {
-      // An empty file in its place would pass for a segment.
+      // Truncating it would leave an empty file, which would pass for a segment.
       if (position === 0) await this.move(file);
       else await this.copyFrom(file, position);
     }
@@ -93,12 +101,12 @@ export class Aside {
     if (inSegments) await this.copyFrom(`${folder}/${segmentName(inSegments.segment)}`, inSegments.position);
     for (const name of (await this.#disk.list(`${this.#path}/${folder}`)) ?? []) {
       if (!isSegmentFile(name)) continue;
-      const first = present(parseSegmentName(name.replace(/index$/, "log")), "a segment's file is named by an index");
+      const first = present(parseSegmentName(name.replace(/index$/, "log")), "a segment file's name is not an index");
       if (inSegments === undefined || first > inSegments.segment) await this.move(`${folder}/${name}`);
     }
   }
 
-  /** Copies all of a log, and leaves it where it is. */
+  /** Copies a whole log, and leaves the original in place. */
   async copyLog({ known: { group, logNumber, base, journaled } }: CheckedLog): Promise<void> {
     const folder = `groups/${group}/${logNumber}`;
     for (const name of (await this.#disk.list(`${this.#path}/${folder}`)) ?? []) {
@@ -118,17 +126,20 @@ export class Aside {
   async #create(name: string): Promise<DiskFile> {
     const path = `${this.#path}/${this.name}/${name}`;
     await this.#disk.makeFolder(parentOf(path));
-    return present(await this.#disk.open(path, { create: true }), `${path} could not be made`);
+    return present(await this.#disk.open(path, { create: true }), `${path} could not be created`);
   }
 
-  /** Makes the names above a file of it durable. */
+  /** Syncs the parent folders of a quarantined file. */
   async #syncFolderOf(name: string): Promise<void> {
     let folder = parentOf(`${this.#path}/${this.name}/${name}`);
     for (; folder.length > this.#path.length; folder = parentOf(folder)) await this.#disk.syncFolder(folder);
   }
 }
 
-/** Disk ids that a folder had before earlier repairs. A copy that became a node of its own has another node id than its original. */
+/**
+ * Disk ids that a folder had before earlier repairs. Those of other node ids are left out: they belong to the original
+ * of a copied folder.
+ */
 export async function formerDisks(
   disk: DiskReads,
   path: string,

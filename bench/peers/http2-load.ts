@@ -26,6 +26,7 @@ const endStream = 1;
 const endHeaders = 4;
 const acknowledgement = 1;
 const headerBytes = 9;
+const frameMaxBytes = 16_384;
 const settingIds = { headerTableSize: 1, maxConcurrentStreams: 3, initialWindowSize: 4 } as const;
 const defaultWindowBytes = 65_535;
 const windowMaxBytes = 2 ** 31 - 1;
@@ -57,7 +58,11 @@ class Connection implements Http2Load {
   #sendableBytes = defaultWindowBytes;
   #receivedBytes = 0;
   #serverIndexes = true;
-  #unread: Buffer = Buffer.alloc(0);
+  /** The frame that is arriving, and how much of it is there. */
+  readonly #frame = Buffer.alloc(headerBytes + frameMaxBytes);
+  #frameBytes = 0;
+  /** Bytes of a DATA frame that have yet to arrive. */
+  #skippedBytes = 0;
   #unsent: Uint8Array[] = [];
   #opened: () => void = () => {};
   #closed: Error | undefined;
@@ -127,17 +132,29 @@ class Connection implements Http2Load {
     this.#unsent.push(bytes);
   }
 
+  /** The payloads of DATA frames are only counted: copying them would take more CPU than the server needs to send them. */
   #receive(chunk: Buffer): void {
-    const bytes = this.#unread.length === 0 ? chunk : Buffer.concat([this.#unread, chunk]);
     let at = 0;
-    while (bytes.length >= at + headerBytes) {
-      const end = at + headerBytes + bytes.readUIntBE(at, 3);
-      if (bytes.length < end) break;
-      const [type = 0, flags = 0] = bytes.subarray(at + 3, at + 5);
-      this.#take(type, flags, bytes.readUInt32BE(at + 5), bytes.subarray(at + headerBytes, end));
-      at = end;
+    while (at < chunk.length) {
+      if (this.#skippedBytes > 0) {
+        const count = Math.min(this.#skippedBytes, chunk.length - at);
+        this.#skippedBytes -= count;
+        at += count;
+      } else {
+        const wantedBytes = this.#frameBytes < headerBytes ? headerBytes : headerBytes + this.#frame.readUIntBE(0, 3);
+        const count = chunk.copy(this.#frame, this.#frameBytes, at, at + wantedBytes - this.#frameBytes);
+        this.#frameBytes += count;
+        at += count;
+        if (this.#frameBytes < headerBytes) return;
+        if (this.#frame[3] === frameTypes.data) this.#skippedBytes = this.#frame.readUIntBE(0, 3);
+        else if (this.#frameBytes < headerBytes + this.#frame.readUIntBE(0, 3)) continue;
+      }
+      if (this.#skippedBytes > 0) continue;
+      const frame = this.#frame;
+      const payload = frame.subarray(headerBytes, headerBytes + frame.readUIntBE(0, 3));
+      this.#frameBytes = 0;
+      this.#take(frame[3] ?? 0, frame[4] ?? 0, frame.readUInt32BE(5), payload);
     }
-    this.#unread = bytes.subarray(at);
   }
 
   #take(type: number, flags: number, id: number, payload: Buffer): void {

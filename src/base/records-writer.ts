@@ -19,6 +19,10 @@ const headerValueTag = 0x12;
 /** Up to here a loop copies faster than making a view for `set` does. */
 const loopCopyMaxBytes = 80;
 
+const newline = 0x0a;
+/** Two tags and two lengths. */
+const lineOverheadMaxBytes = 12;
+
 const noBytes = new Uint8Array(0);
 
 /** Gathers records. Allocates nothing for a record, and keeps its buffer from one payload to the next. */
@@ -26,11 +30,6 @@ export class RecordsWriter {
   #bytes: Uint8Array;
   #at = 0;
   #count = 0;
-  /** Its range up to `#stagedEnd` has a copy at the end of `#bytes`, `#stagedShift` further on, as far as no record is over it. */
-  #staged: Uint8Array | undefined;
-  #stagedStart = 0;
-  #stagedEnd = 0;
-  #stagedShift = 0;
 
   /** @param capacity Bytes to begin with; it grows when more is needed. */
   constructor(capacity = 64 << 10) {
@@ -54,22 +53,37 @@ export class RecordsWriter {
   }
 
   /**
-   * Announces that values are added from `source[start, end)`, until `unstage`. They are then moved within the buffer, because a copy
-   * between two arrays allocates a view for each value.
+   * Adds a record for each complete line from `source[start]` on, without its newline, until the payload has reached one of
+   * the limits. May stop earlier, before a line that would reach the limit of bytes. Returns where it stopped.
    */
-  stage(source: Uint8Array, start: number, end: number): void {
-    const at = this.#bytes.length - (end - start);
-    this.#staged = at < this.#at ? undefined : source;
-    if (this.#staged === undefined) return;
-    this.#bytes.set(source.subarray(start, end), at);
-    this.#stagedStart = start;
-    this.#stagedEnd = end;
-    this.#stagedShift = at - start;
-  }
-
-  /** The staged source may change from now on. */
-  unstage(): void {
-    this.#staged = undefined;
+  addLines(source: Uint8Array, start: number, limits: { readonly bytes: number; readonly records: number }): number {
+    const text = source.subarray(start, start + Math.max(0, limits.bytes - this.#at));
+    // A copy between two arrays allocates a view. So the text is copied once, ahead of the records, and each line moves back.
+    const gapBytes = lineOverheadMaxBytes * Math.max(0, limits.records - this.#count);
+    this.#reserve(gapBytes + text.length);
+    const bytes = this.#bytes;
+    const textAt = this.#at + gapBytes;
+    bytes.set(text, textAt);
+    let at = this.#at;
+    let count = this.#count;
+    let from = 0;
+    for (; at < limits.bytes && count < limits.records; count++) {
+      const end = text.indexOf(newline, from);
+      if (end < 0) break;
+      const length = end - from;
+      bytes[at] = recordsTag;
+      at = writeVarint(valueFieldBytes(length), bytes, at + 1);
+      if (length > 0) {
+        bytes[at] = valueTag;
+        at = writeVarint(length, bytes, at + 1);
+        bytes.copyWithin(at, textAt + from, textAt + end);
+        at += length;
+      }
+      from = end + 1;
+    }
+    this.#at = at;
+    this.#count = count;
+    return start + from;
   }
 
   /**
@@ -90,11 +104,7 @@ export class RecordsWriter {
     if (valueLength > 0) {
       bytes[at++] = valueTag;
       at = writeVarint(valueLength, bytes, at);
-      const from = start + this.#stagedShift;
-      if (source === this.#staged && start >= this.#stagedStart && end <= this.#stagedEnd && from >= at) {
-        bytes.copyWithin(at, from, from + valueLength);
-        at += valueLength;
-      } else if (valueLength === source.length) {
+      if (valueLength === source.length) {
         bytes.set(source, at);
         at += valueLength;
       } else if (valueLength <= loopCopyMaxBytes) {
@@ -113,13 +123,12 @@ export class RecordsWriter {
     return this.#bytes.subarray(0, this.#at);
   }
 
-  /** A copy of all that was added, a serialized Records; the writer is empty then. */
-  take(): Uint8Array {
-    const payload = this.#bytes.slice(0, this.#at);
+  /** Returns a copy of the payload, and empties the writer. @param into Receives the copy; must have `byteLength` bytes. */
+  take(into: Uint8Array = new Uint8Array(this.#at)): Uint8Array {
+    into.set(this.view);
     this.#at = 0;
     this.#count = 0;
-    this.unstage();
-    return payload;
+    return into;
   }
 
   #reserve(room: number): void {
@@ -128,7 +137,6 @@ export class RecordsWriter {
     const grown = new Uint8Array(Math.max(needed, 2 * this.#bytes.length));
     grown.set(this.#bytes.subarray(0, this.#at));
     this.#bytes = grown;
-    this.unstage();
   }
 }
 

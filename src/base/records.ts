@@ -85,6 +85,12 @@ export function eachRecord(payload: Uint8Array, visit: (start: number, end: numb
   }
 }
 
+/** The bounds of the record whose tag is at `at`, as `eachRecord` reports them. The payload must have been checked. */
+export function recordAt(payload: Uint8Array, at: number): { start: number; end: number } {
+  const end = recordEndAt(payload, at);
+  return { start: skipLength(payload, at + 1, end), end };
+}
+
 /** The value of the record in `payload[start, end)`, as a view. The payload must have been checked. */
 export function recordValue(payload: Uint8Array, start: number, end: number): Uint8Array {
   let value = payload.subarray(start, start);

@@ -1,38 +1,38 @@
 import * as fs from "node:fs";
-import { type Client, createClient as createServiceClient, type Interceptor } from "@connectrpc/connect";
-import { createConnectTransport } from "@connectrpc/connect-node";
-import { NotReachedError } from "../base/http2-errors.ts";
+import { checkServerIdentity } from "node:tls";
+import { type Client, createClient as createServiceClient } from "@connectrpc/connect";
 import type { TlsPaths } from "../base/tls-options.ts";
-import { createClient, type NodeClient, NotConnectedError, toRequestError } from "../client/index.ts";
-import { Http2Session } from "../host/http2-session.ts";
+import { createFetchTransport, type Post } from "../client/fetch-transport.ts";
+import { connectionWindowBytes, postOver } from "../client/http2-post.ts";
+import { createClient, type NodeClient, toRequestError } from "../client/index.ts";
+import { systemClock } from "../host/clock.ts";
 import { readAuthorities, readKeys, type TlsKeys } from "../host/tls-files.ts";
-import { ConsumerService } from "../wire/gen/tailrace/v1/consumer_pb.ts";
+import { type ClientTls, Http2Client, type SecuredConnection } from "../http/http2-client.ts";
 import { DebugService } from "../wire/gen/tailrace/v1/debug_pb.ts";
-import { type BearerToken, checkMayHaveToken } from "./bearer-token.ts";
+import { checkMayHaveToken } from "./bearer-token.ts";
 import { givenCredentials } from "./credentials.ts";
 import { CommandError, OutputClosedError } from "./exit.ts";
 
 /** The services that commands call. */
 export interface CommandClient extends NodeClient {
-  readonly consumers: Client<typeof ConsumerService>;
   readonly debug: Client<typeof DebugService>;
 }
 
-/** A client, and how to hang up. */
+/** A client of one node. */
 export interface Connection {
   readonly client: CommandClient;
-  /** Whether the next call would show a newer token than the last one, or a newer certificate. */
+  /** Whether the next call would present a newer token or certificate than the last one. */
   hasNewCredential(): boolean;
   close(): void;
 }
 
 export interface ConnectOptions {
-  /** For a call that makes the node pause: how long it may answer no ping. */
+  /** How long pings may go unanswered (10 s). Raise it for a call that makes the node pause. */
   readonly silenceMaxMs?: number;
 }
 
-/** Largest message to take: a read's answer of one batch of 8 MiB, with room for the fields beside it. */
-const messageMaxBytes = 16 << 20;
+/** After a renewal, open calls stay on their connection until they end. This is the longest delay of a timer. */
+const renewalGraceMs = 2 ** 31 - 1;
 
 /**
  * Reads the files of a client's certificate and of the authorities that it trusts.
@@ -46,70 +46,86 @@ export async function readCertificates({ ca, cert, key }: Partial<TlsPaths>): Pr
 }
 
 /**
- * Connects at the first request. Speaks Connect, which costs both sides less than gRPC, over HTTP/2, without packing.
- * @throws {CommandError} The connection is not encrypted, and there is a token to show.
+ * Connects at the first request. Speaks uncompressed Connect over HTTP/2, which costs both sides less than gRPC.
+ * @throws {CommandError} The connection is not encrypted, and there is a token to send.
  */
-export function connectTo(server: string, { silenceMaxMs }: ConnectOptions = {}): Connection {
+export function connectTo(server: string, { silenceMaxMs = 10_000 }: ConnectOptions = {}): Connection {
   const credentials = givenCredentials();
   const { token } = credentials;
   if (token !== undefined) checkMayHaveToken(server);
-  const session = new Http2Session(
-    new URL(server).origin,
-    (message, isRefused, cause) =>
-      new NotConnectedError(message, { cause: new NotReachedError(message, isRefused, cause) }),
-    () => readCertificates(credentials),
-    silenceMaxMs,
-  );
-  let shown = versionOf(credentials);
-  const hasNewCertificate = () => versionOf(credentials, shown) !== shown;
-  const renewing: Interceptor = (next) => async (request) => {
-    if (hasNewCertificate()) {
-      shown = versionOf(credentials);
-      session.renew();
-    }
-    return await next(request);
+  const tls = new RenewingTls(credentials);
+  const options = { clock: systemClock, tls, connectionWindowBytes, pingIntervalMs: silenceMaxMs / 2 };
+  const http2 = new Http2Client(new URL(server).origin, options);
+  const post: Post = async (url, request) => {
+    await tls.load();
+    if (token !== undefined) request.headers.set("authorization", `Bearer ${token.forCall()}`);
+    return await postOver(http2, url, request);
   };
-  const transport = createConnectTransport({
-    httpVersion: "2",
-    baseUrl: server,
-    sessionManager: session,
-    acceptCompression: [],
-    interceptors: [renewing, ...(token === undefined ? [] : [authorizing(token)])],
-    readMaxBytes: messageMaxBytes,
-  });
+  const transport = createFetchTransport({ baseUrl: server, post });
   return {
-    client: {
-      ...createClient(transport),
-      consumers: createServiceClient(ConsumerService, transport),
-      debug: createServiceClient(DebugService, transport),
-    },
-    hasNewCredential: () => token?.hasNew() === true || hasNewCertificate(),
-    close: () => session.close(),
+    client: { ...createClient(transport), debug: createServiceClient(DebugService, transport) },
+    hasNewCredential: () => token?.hasNew() === true || tls.hasNewCertificate(),
+    close: () => http2.close(),
   };
 }
 
+/** Follows the certificate files: after they change, the next call opens a new connection. */
+class RenewingTls implements ClientTls {
+  readonly isRequired = true;
+  readonly checkServer = checkServerIdentity;
+  readonly connections = new Set<SecuredConnection>();
+  readonly files: { keys: Partial<TlsKeys> } = { keys: {} };
+  readonly #paths: Partial<TlsPaths>;
+  #certificateVersion: string;
+  #authorityVersion: string;
+  #loaded: Promise<void> | undefined;
+
+  constructor(paths: Partial<TlsPaths>) {
+    this.#paths = paths;
+    this.#certificateVersion = versionOf([paths.cert, paths.key]);
+    this.#authorityVersion = versionOf([paths.ca]);
+  }
+
+  hasNewCertificate(): boolean {
+    const { cert, key } = this.#paths;
+    return versionOf([cert, key], this.#certificateVersion) !== this.#certificateVersion;
+  }
+
+  /** Reads the files for the first call, and again when they have changed. */
+  load(): Promise<void> {
+    const { ca, cert, key } = this.#paths;
+    const authorityVersion = versionOf([ca], this.#authorityVersion);
+    if (this.#loaded === undefined) this.#loaded = this.#read();
+    else if (authorityVersion !== this.#authorityVersion || this.hasNewCertificate()) {
+      this.#authorityVersion = authorityVersion;
+      this.#certificateVersion = versionOf([cert, key], this.#certificateVersion);
+      const previous = this.#loaded;
+      // Files that are being replaced don't match for a moment.
+      this.#loaded = this.#read().catch(() => previous);
+    }
+    return this.#loaded;
+  }
+
+  async #read(): Promise<void> {
+    this.files.keys = await readCertificates(this.#paths);
+    for (const connection of this.connections) connection.close(renewalGraceMs);
+  }
+}
+
 /**
- * Changes with the files of the certificate, which may be pipes that can be read once.
+ * A text that changes when one of the files does. They are not read: they may be pipes, which can be read only once.
  * @param otherwise Returned if a file is missing.
  */
-function versionOf({ cert, key }: Partial<TlsPaths>, otherwise = ""): string {
-  if (cert === undefined || key === undefined) return "";
+function versionOf(paths: readonly (string | undefined)[], otherwise = ""): string {
   try {
-    const files = [cert, key].map((file) => fs.statSync(file));
+    const files = paths.flatMap((path) => (path === undefined ? [] : fs.statSync(path)));
     return files.map(({ ino, size, mtimeMs }) => `${ino} ${size} ${mtimeMs}`).join();
   } catch {
     return otherwise;
   }
 }
 
-function authorizing(shown: BearerToken): Interceptor {
-  return (next) => async (request) => {
-    request.header.set("authorization", `Bearer ${shown.forCall()}`);
-    return await next(request);
-  };
-}
-
-/** A failure of a request as a RequestError. One of the command's own, such as an output that was closed, stays as it is. */
+/** Converts the failure of a request to a RequestError. The command's own errors, such as a closed output, stay as they are. */
 export function requestFailure(error: unknown): unknown {
   return error instanceof CommandError || error instanceof OutputClosedError ? error : toRequestError(error);
 }

@@ -178,6 +178,7 @@ async function open(call: Call, post: Post, token: Token | undefined): Promise<A
   const fallback = new ConnectError(
     `${new URL(url).origin} answered ${answer}, not as a node`,
     codeFromHttpStatus(status),
+    response.headers,
   );
   throw errorFromJsonBytes(new Uint8Array(await response.arrayBuffer()), response.headers, fallback);
 }
@@ -237,7 +238,7 @@ function serialized<I extends DescMessage>(schema: I, input: MessageInitShape<I>
   return [toBinary(schema, { ...message, batch: new Uint8Array(0) }), head, batch];
 }
 
-export async function joined(body: AsyncIterable<Uint8Array>): Promise<Uint8Array<ArrayBuffer>> {
+async function joined(body: AsyncIterable<Uint8Array>): Promise<Uint8Array<ArrayBuffer>> {
   const parts: Uint8Array[] = [];
   for await (const part of body) parts.push(part);
   return joinBytes(parts);

@@ -5,12 +5,11 @@
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { checkServerIdentity, createSecureContext } from "node:tls";
-import { NotReachedError } from "../base/http2-errors.ts";
 import { systemClock, type Timer } from "../host/clock.ts";
-import { type ClientRequest, type ClientTls, Http2Client } from "../http/http2-client.ts";
+import { type ClientTls, Http2Client } from "../http/http2-client.ts";
 import type { Http } from "./connect.ts";
-import { NotConnectedError } from "./errors.ts";
-import { type Answer, joined, type Post, type PostRequest } from "./fetch-transport.ts";
+import type { Post } from "./fetch-transport.ts";
+import { connectionWindowBytes, postOver } from "./http2-post.ts";
 import { sendPipelined } from "./pipeline.ts";
 
 /** Contents of PEM files. */
@@ -25,10 +24,6 @@ export interface Certificates {
 
 /** Connections without a call are closed after this time, before a node or proxy would. */
 const idleMaxMs = 30_000;
-/** A smaller part of a request waits for the end of the turn, and leaves with others. */
-const flushedMinBytes = 16 << 10;
-/** Each answer has a window of its own. This one is so large that readers which pause don't hold up other calls. */
-const connectionWindowBytes = 2 ** 31 - 1;
 
 /**
  * For the option `http` of `connect()`. Import it from `tailrace/client/http2`.
@@ -85,96 +80,10 @@ function postTo(address: string, tls: ClientTls): Post {
       idle?.cancel();
       busy = setInterval(() => {}, idleMaxMs);
     }
-    return post(client, url, request, () => {
+    return postOver(client, url, request, () => {
       if (--openCalls > 0) return;
       clearInterval(busy);
       idle = systemClock.after(idleMaxMs, () => client.close());
     });
   };
-}
-
-/** @param onOver Called once, when the call has ended in any way. */
-function post(client: Http2Client, url: string, { headers, body, signal }: PostRequest, onOver: () => void) {
-  return new Promise<Answer>((resolve, reject) => {
-    let request: ClientRequest | undefined;
-    let answer: ReadableStreamDefaultController<Uint8Array> | undefined;
-    let unreadBytes = 0;
-    let isOver = false;
-    let onWritable = () => {};
-    const writable = () =>
-      new Promise<void>((wake) => {
-        onWritable = wake;
-      });
-    const end = () => {
-      if (isOver) return;
-      isOver = true;
-      request?.cancel();
-      signal.removeEventListener("abort", abort);
-      onWritable();
-      onOver();
-    };
-    const fail = (error: unknown) => {
-      if (isOver) return;
-      end();
-      answer?.error(error);
-      reject(error instanceof NotReachedError ? new NotConnectedError(error.message, { cause: error }) : error);
-    };
-    const abort = () => fail(signal.reason);
-    const source: UnderlyingDefaultSource<Uint8Array> = {
-      start(controller) {
-        answer = controller;
-      },
-      // The caller has read all that has arrived.
-      pull() {
-        request?.consumed(unreadBytes);
-        unreadBytes = 0;
-      },
-      cancel: end,
-    };
-    const send = async () => {
-      signal.throwIfAborted();
-      signal.addEventListener("abort", abort);
-      const isWhole = body instanceof Uint8Array;
-      const opened = client.request(
-        "POST",
-        new URL(url).pathname,
-        [...headers],
-        {
-          onResponse(status, fields) {
-            try {
-              const headers = new Headers(fields.map(({ name, value }): [string, string] => [name, value]));
-              const body = new ReadableStream(source, { highWaterMark: 0 });
-              resolve({ status, headers, body, arrayBuffer: async () => (await joined(body)).buffer });
-            } catch (error) {
-              fail(error);
-            }
-          },
-          onData(bytes) {
-            unreadBytes += bytes.length;
-            answer?.enqueue(bytes);
-          },
-          onEnd() {
-            end();
-            answer?.close();
-          },
-          onWritable: () => onWritable(),
-          onFailure: fail,
-        },
-        isWhole ? body : undefined,
-      );
-      request = opened;
-      // A reader asks for its next records, then handles those that it has without a break in which the request would leave.
-      if (isWhole) return opened.flush();
-      await writable();
-      for await (const part of body) {
-        if (isOver) return;
-        const room = opened.write(part) ? undefined : writable();
-        // The node can work on a batch while the next one is encoded.
-        if (part.length >= flushedMinBytes) opened.flush();
-        await room;
-      }
-      opened.end();
-    };
-    send().catch(fail);
-  });
 }

@@ -79,6 +79,8 @@ export abstract class Exchange {
   abstract readonly headers: RequestHeaders;
   /** Address of the other end of the connection. Empty if the runtime doesn't know it. */
   abstract readonly remoteAddress: string;
+  /** Whether the exchange no longer reads a chunk once there is room for the next one, or once it is closed. */
+  readonly copiesChunks: boolean = false;
   /** Undefined if the client showed none, or was not asked for one. */
   readonly certificate: ClientCertificate | undefined;
   /** Closes the connection when its open calls have ended. */

@@ -10,7 +10,13 @@ import * as dns from "node:dns";
 import * as net from "node:net";
 import * as tls from "node:tls";
 import { assert } from "../base/assert.ts";
-import { NotReachedError, NotTakenError, notConnected, TlsRequiredError } from "../base/http2-errors.ts";
+import {
+  ClosedAfterTlsError,
+  NotReachedError,
+  NotTakenError,
+  notConnected,
+  TlsRequiredError,
+} from "../base/http2-errors.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TlsKeys } from "../host/tls-files.ts";
 import {
@@ -398,6 +404,8 @@ class ClientSocket implements ClientEvents {
     });
     socket.on("error", (error) => {
       this.#failure ??= error;
+      // On Node 20, an alert after the TLS handshake doesn't close the socket.
+      socket.destroy();
     });
     socket.once(tls === undefined ? "connect" : "secureConnect", () => {
       this.#isHandshaking = false;
@@ -496,7 +504,10 @@ class ClientSocket implements ClientEvents {
   #notReached(): NotReachedError {
     const { farewell, farewellCode } = this.connection;
     const isTlsMissing = farewellCode === ErrorCode.inadequateSecurity;
-    const failure = isTlsMissing ? new TlsRequiredError(farewell) : this.#failure;
+    let failure = isTlsMissing ? new TlsRequiredError(farewell) : this.#failure;
+    // In TLS 1.3 a server rejects the client's certificate after the handshake, and its alert may be lost.
+    const hasTls = this.#options.tls !== undefined && !this.#isHandshaking;
+    if (hasTls && !this.#isReady && isClosedByPeer(failure)) failure = new ClosedAfterTlsError();
     if (this.#isReady && !isTlsMissing)
       return new NotReachedError(`${this.#authority} takes no requests now`, false, failure);
     // A `ConnectionError` means that the server's answer was no HTTP/2.
@@ -529,8 +540,16 @@ function placeOf(authority: string, defaultPort: number): { host: string; port: 
   return { host: hostname.replace(/^\[(.*)\]$/, "$1"), port: Number(port || defaultPort) };
 }
 
+function isClosedByPeer(failure: Error | undefined): boolean {
+  return failure === undefined || codeOf(failure) === "ECONNRESET" || codeOf(failure) === "EPIPE";
+}
+
 /** Whether a failed handshake shows that the server doesn't use TLS. A server that rejects a certificate does. */
 function isNoTls(failure: Error | undefined): boolean {
-  const code = failure !== undefined && "code" in failure ? String(failure.code) : "";
+  const code = codeOf(failure);
   return code === "EPROTO" || code.includes("WRONG_VERSION") || code === "ERR_SSL_PACKET_LENGTH_TOO_LONG";
+}
+
+function codeOf(failure: Error | undefined): string {
+  return failure !== undefined && "code" in failure ? String(failure.code) : "";
 }

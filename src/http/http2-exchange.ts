@@ -30,6 +30,7 @@ export interface Http2ExchangeOptions extends ExchangeOptions {
 
 export class Http2Exchange extends Exchange implements CallEvents {
   readonly httpVersion = "2.0";
+  override readonly copiesChunks = true;
   readonly method: string;
   readonly url: string;
   readonly remoteAddress: string;

@@ -8,6 +8,7 @@
 import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
+import { scratchBytes } from "../base/scratch-bytes.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import { batchBytes, readBatch, readHeader, whyMisnamed, whyNoHeader } from "./batch-reader.ts";
@@ -451,7 +452,7 @@ export class Segment {
 
   async #chunk(file: DiskFile, position: number, wantedBytes: number): Promise<Uint8Array> {
     const atLeast = Math.max(wantedBytes, batchHeader.bytes);
-    const bytes = new Uint8Array(Math.min(atLeast, this.#sizeBytes - position));
+    const bytes = scratchBytes(Math.min(atLeast, this.#sizeBytes - position));
     const read = await file.read(bytes, position);
     return bytes.subarray(0, read);
   }

@@ -120,7 +120,8 @@ for (const { runtime, program } of runtimePrograms)
       },
       "a server that wants a certificate": {
         ask: () => run(proxies.strict, authority),
-        says: /serves only clients with a certificate \(\w+\)\. Give yours with --cert and --key/,
+        // The server's alert is lost if its reset arrives before the client's first write.
+        says: /(serves|may serve) only clients with a certificate( \(\w+\)\. G|: g)ive yours with --cert and --key/,
       },
       "a node that requires TLS": {
         ask: () => run(secured.url.replace("https:", "http:"), authority),

@@ -87,7 +87,13 @@ const layers: readonly Layer[] = [
     packages: ["@bufbuild/protobuf", "@connectrpc/connect"],
     touchesWorld: true,
   },
-  { part: "client/http2.ts", imports: ["client", "http", "host", "base"], packages: ["node:*"], touchesWorld: true },
+  { part: "client/http2-post.ts", imports: ["client", "base"], typesOf: ["http"] },
+  {
+    part: "client/http2.ts",
+    imports: ["client/http2-post.ts", "client", "http", "host", "base"],
+    packages: ["node:*"],
+    touchesWorld: true,
+  },
   {
     part: "cli",
     imports: [
@@ -100,6 +106,8 @@ const layers: readonly Layer[] = [
       "cli/top",
       "access",
       "client",
+      "client/http2-post.ts",
+      "http",
       "certs",
       "certs/identity",
       "host",

@@ -12,6 +12,7 @@ import { joinBytes } from "../../base/bytes.ts";
 import { defaultLimits } from "../../base/limits.ts";
 import type { RecordFields } from "../../base/record-fields.ts";
 import { encodeHeader, RecordsWriter } from "../../base/records-writer.ts";
+import { scratchBytes } from "../../base/scratch-bytes.ts";
 import { varintBytes } from "../../base/varint.ts";
 import type { AppendBatch } from "../../client/index.ts";
 import { LongLineError } from "./long-line.ts";
@@ -19,6 +20,7 @@ import { LongLineError } from "./long-line.ts";
 /** A batch is full at this many bytes; a longer record makes it larger. Neither number changes: see above. */
 export const batchFullBytes = 256 << 10;
 const batchFullRecords = 10_000;
+const fullBatch = { bytes: batchFullBytes, records: batchFullRecords };
 
 /** Header of a record whose line ended with the input, without a newline. */
 export const newlineHeaderName = "tailrace-newline";
@@ -75,6 +77,8 @@ export class LineBatcher {
   readonly #records = new RecordsWriter(2 * batchFullBytes + (64 << 10));
   readonly #isWhole: boolean;
   readonly #fields: RecordFields | undefined;
+  /** Each record is a line, and has only a value. */
+  readonly #isPlain: boolean;
   #source = "";
   /** Number of the line that comes next, from 1. */
   #line = 1;
@@ -93,6 +97,7 @@ export class LineBatcher {
   constructor({ isWhole = false, fields }: RecordFormat = {}) {
     this.#isWhole = isWhole;
     this.#fields = fields;
+    this.#isPlain = !isWhole && fields === undefined;
   }
 
   /** Another input begins, of this name. */
@@ -130,17 +135,14 @@ export class LineBatcher {
    * @throws {LongLineError} for a line that no node takes; the lines before it are in the batch.
    */
   take(chunk: Uint8Array, start: number): number {
-    this.#records.stage(chunk, start, Math.min(chunk.length, start + batchFullBytes));
-    try {
-      return this.#takeLines(chunk, start);
-    } finally {
-      this.#records.unstage();
-    }
-  }
-
-  #takeLines(chunk: Uint8Array, start: number): number {
     let at = start;
-    while (at < chunk.length && !this.isFull) {
+    for (let hasTriedBulk = false; at < chunk.length && !this.isFull; ) {
+      // The first line of a batch or of an input has an origin, and may have headers.
+      if (!hasTriedBulk && this.#isPlain && this.#restBytes === 0 && !this.isEmpty && this.#line > 1) {
+        hasTriedBulk = true;
+        at = this.#takeInBulk(chunk, at);
+        continue;
+      }
       const end = this.#isWhole ? -1 : chunk.indexOf(newline, at);
       if (end < 0) {
         this.#keep(new Uint8Array(chunk.subarray(at)));
@@ -154,6 +156,15 @@ export class LineBatcher {
     return at;
   }
 
+  /** The hot path. These lines are shorter than a full batch, so none is too long for a record. */
+  #takeInBulk(chunk: Uint8Array, start: number): number {
+    const countBefore = this.#records.count;
+    const end = this.#records.addLines(chunk, start, fullBatch);
+    this.#line += this.#records.count - countBefore;
+    this.#inputBytes += end - start;
+    return end;
+  }
+
   /** The input has ended: what has no newline is its last line. The batch must not be full. */
   end(): void {
     if (this.#restBytes === 0 && !this.#isWhole) return;
@@ -164,7 +175,8 @@ export class LineBatcher {
   /** Returns the gathered lines, and keeps only an unfinished one. */
   takeBatch(): LineBatch {
     const records = this.#records.count;
-    const batch = { records, payload: this.#records.take(), inputBytes: this.#inputBytes, origins: this.#origins };
+    const payload = this.#records.take(scratchBytes(this.#records.byteLength));
+    const batch = { records, payload, inputBytes: this.#inputBytes, origins: this.#origins };
     this.#origins = [];
     this.#start = { bytes: this.#start.bytes + this.#inputBytes, records: this.#start.records + records };
     this.#inputBytes = 0;

@@ -6,6 +6,7 @@
  * @module
  */
 
+import { freeScratch } from "../../base/scratch-bytes.ts";
 import { wideEncoding } from "../../base/text-file.ts";
 import { Appender, type AppenderOptions, type TailraceClient } from "../../client/index.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
@@ -95,6 +96,7 @@ export class LineFeed {
       onAppended: (batch: LineBatch, appended, wasThere) => {
         this.#sent.shift();
         onAppended(batch, appended, wasThere);
+        freeScratch(batch.payload);
         if (this.#isDue) this.#sendDue();
       },
     });

@@ -27,8 +27,7 @@ export class JsonPrinter implements RecordPrinter {
   }
 
   add(batch: Batch, skip: number, take: number): void {
-    const bytes = Buffer.from(jsonLines(batch, skip, take));
-    this.#out.add(bytes, 0, bytes.length);
+    this.#out.add(Buffer.from(jsonLines(batch, skip, take)));
   }
 
   takeAll(): Uint8Array[] {

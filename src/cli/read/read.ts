@@ -3,10 +3,10 @@
  * @module
  */
 import { present } from "../../base/assert.ts";
+import { freeScratch } from "../../base/scratch-bytes.ts";
 import { checkSameLog } from "../../client/follower.ts";
 import { atOffset, type ReadPart, RequestError, recordsOf } from "../../client/index.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
-import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { type Connection, connectTo, requestFailure } from "../connection.ts";
 import { CommandError, exitCodes } from "../exit.ts";
@@ -207,18 +207,22 @@ async function print(
   const { untilMicros, untilOffset = Number.POSITIVE_INFINITY } = range;
   let left = range.maxRecords ?? Number.POSITIVE_INFINITY;
   let { nextOffset = 0, records = 0 } = earlier ?? {};
-  let last: Batch | undefined;
+  let lastDigest: Uint8Array | undefined;
   const progress = (): ReadProgress => {
-    const digest = last === undefined ? earlier?.digest : Buffer.from(last.digest).toString("hex");
+    const digest = lastDigest === undefined ? earlier?.digest : Buffer.from(lastDigest).toString("hex");
     return { nextOffset, records, untilMicros, owesNewline: printer.owesNewline, digest };
+  };
+  const flush = async () => {
+    const pieces = printer.takeAll();
+    await destination.write(pieces, progress());
+    for (const piece of pieces) freeScratch(piece);
   };
   if (earlier !== undefined && nextOffset >= untilOffset) return;
   try {
     for (let isFirst = true; left > 0; isFirst = false) {
       const next = parts.next();
       next.catch(() => {}); // It is thrown where it is awaited, unless writing fails before.
-      if (printer.byteLength >= writeBytes || !(await isThere(next)))
-        await destination.write(printer.takeAll(), progress());
+      if (printer.byteLength >= writeBytes || !(await isThere(next))) await flush();
       const { done, value: part } = await next;
       if (done) break;
       if (isFirst) {
@@ -233,7 +237,7 @@ async function print(
         const isEarly = micros < range.notBeforeMicros;
         const take = Math.min(recordsOf(batch), isEarly ? untilOffset - nextOffset : left);
         if (take <= 0) continue;
-        last = batch;
+        lastDigest = batch.digest.slice();
         nextOffset += take;
         if (isEarly) {
           left = Math.min(left, untilOffset - nextOffset);
@@ -243,9 +247,10 @@ async function print(
         left -= take;
         records += take;
       }
+      for (const { payload } of part.batches) freeScratch(payload);
     }
   } finally {
-    await destination.write(printer.takeAll(), progress());
+    await flush();
   }
 }
 

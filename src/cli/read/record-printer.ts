@@ -1,8 +1,9 @@
+import { cutRecords } from "../../base/records.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 
 /** Turns records into output, and keeps it in memory until it is taken. */
 export interface RecordPrinter {
-  /** Prints `take` records of the batch after the first `skip`. */
+  /** Prints `take` records of the batch after the first `skip`. May overwrite them in the payload. */
   add(batch: Batch, skip: number, take: number): void;
   /** Bytes that wait. */
   readonly byteLength: number;
@@ -10,4 +11,9 @@ export interface RecordPrinter {
   readonly owesNewline?: boolean;
   /** The output so far, in order. The caller owns the pieces. */
   takeAll(): Uint8Array[];
+}
+
+/** The bytes of `take` records after the first `skip`. */
+export function recordsToPrint({ payload, recordCount }: Batch, skip: number, take: number): Uint8Array {
+  return take === recordCount ? payload : cutRecords(payload, skip, take);
 }

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FrameWriter, recycle } from "./frame-writer.ts";
+import { freeScratch } from "../../base/scratch-bytes.ts";
+import { FrameWriter } from "./frame-writer.ts";
 import { FrameType } from "./frames.ts";
 
 /** Writes `count` frames of 1009 bytes and returns how many arrays they are in. */
@@ -37,18 +38,25 @@ test("what was taken is not written over", () => {
   assert.deepEqual(first, before);
 });
 
-test("bulk output uses a block again once its socket has sent it, and not before", () => {
+test("a sent part of bulk output is freed at once, and a block that serves several writes is not", () => {
   const writer = new FrameWriter();
-  const bulk = () => {
-    for (let i = 0; i < 16; i++) writer.begin(FrameType.data, 0, 1, 16_000);
-    return writer.take().at(-1) ?? assert.fail();
+  const partsOf = (frames: number) => {
+    for (let i = 0; i < frames; i++) writer.begin(FrameType.data, 0, 1, 5_000);
+    return writer.take();
   };
-  bulk();
-  const [first, second] = [bulk(), bulk()];
-  assert.notEqual(second.buffer, first.buffer);
-  recycle(first);
-  assert.equal(bulk().buffer, first.buffer);
-  assert.notEqual(bulk().buffer, first.buffer);
+  const few = [...partsOf(1), ...partsOf(1)];
+  for (const part of few) freeScratch(part);
+  assert.deepEqual(
+    few.map(({ length }) => length),
+    [5_009, 5_009],
+  );
+  partsOf(50);
+  const bulk = partsOf(50);
+  for (const part of bulk) freeScratch(part);
+  assert.deepEqual(
+    bulk.map(({ length }) => length),
+    [0],
+  );
 });
 
 test("a large array is not kept", () => {

@@ -3,6 +3,7 @@
  * @module
  */
 import { writeUint32 } from "../../base/big-endian.ts";
+import { scratchBytes } from "../../base/scratch-bytes.ts";
 import { FrameType, frameHeaderBytes, writeFrameHeader } from "./frames.ts";
 
 const blockMinBytes = 4096;
@@ -10,19 +11,8 @@ const blockMaxBytes = 2 << 20;
 /** A larger block is not kept between writes: the connection may be idle for long. */
 const keptMaxBytes = 1 << 16;
 const copiedMaxBytes = 1 << 14;
-/** Size of the blocks for bulk output: a little more than a connection collects for one write. */
-const bulkBytes = 320 << 10;
-const spareBlocksMax = 8;
-/** Bulk blocks that sockets have sent, for all connections. New memory takes longer to get than to fill. */
-const spareBlocks: Uint8Array[] = [];
 const noBytes: Uint8Array = new Uint8Array(0);
 const encoder = new TextEncoder();
-
-/** A socket no longer reads this part of a `take`. */
-export function recycle({ buffer }: Uint8Array): void {
-  // A bulk block is not kept between writes, so it has only this part.
-  if (buffer.byteLength === bulkBytes && spareBlocks.length < spareBlocksMax) spareBlocks.push(new Uint8Array(buffer));
-}
 
 export class FrameWriter {
   /** Where the last frame was begun. */
@@ -74,7 +64,7 @@ export class FrameWriter {
     this.block.set(text, writeUint32(this.block, codeAt, errorCode));
   }
 
-  /** Returns all that was written, in order. */
+  /** Returns all that was written, in order. Call `freeScratch` for a part once it is sent. */
   take(): Uint8Array[] {
     const taken = this.#full;
     if (this.#end > this.#start) taken.push(this.block.subarray(this.#start, this.#end));
@@ -96,10 +86,9 @@ export class FrameWriter {
     const expectedBytes = Math.max(this.bytes, this.#lastBytes);
     // A block that is kept serves several writes. Of a larger one, the rest would be cleared in vain.
     const usualBytes = 4 * expectedBytes <= keptMaxBytes ? 4 * expectedBytes : expectedBytes + keptMaxBytes;
-    const neededBytes = written.length + bytes;
-    const isBulk = expectedBytes >= keptMaxBytes && Math.max(expectedBytes, neededBytes) <= bulkBytes;
-    if (isBulk) this.#begin(spareBlocks.pop() ?? new Uint8Array(bulkBytes));
-    else this.#begin(new Uint8Array(Math.max(neededBytes, blockMinBytes, Math.min(usualBytes, blockMaxBytes))));
+    const blockBytes = Math.max(written.length + bytes, blockMinBytes, Math.min(usualBytes, blockMaxBytes));
+    // Only a block that is not kept has a single part, which its socket can free.
+    this.#begin(blockBytes > keptMaxBytes ? scratchBytes(blockBytes) : new Uint8Array(blockBytes));
     this.block.set(written);
     this.#end = written.length;
   }

@@ -55,13 +55,16 @@ const memoryPerByte = 4;
 /** A heartbeat follows larger batches. Until the next frame, the generators on its way to the client keep the last one in memory. */
 const keptMaxBytes = 16 << 10;
 
-/** What the streams of one tail share. */
+type SentListener = (slices: readonly BatchSlice[]) => void;
+
+/** State that the streams of one tail share. */
 interface TailContext {
   readonly api: ApiContext;
   readonly query: TailQuery;
   readonly call: Call;
   readonly memory: ReadMemory;
   readonly waker: Waker;
+  readonly onSent: SentListener | undefined;
   /** Called when the tail ends. */
   readonly stops: (() => void)[];
 }
@@ -69,8 +72,14 @@ interface TailContext {
 /**
  * Yields frames until all streams have ended, the node stops, or the call ends. Fails with a ConnectError.
  * The first frames are one for each stream, in order.
+ * @param onSent Gets the batches of each read when the caller has taken their last frame and asks for the next.
  */
-export async function* tail(api: ApiContext, request: () => TailQuery, call: Call): AsyncGenerator<TailFrame> {
+export async function* tail(
+  api: ApiContext,
+  request: () => TailQuery,
+  call: Call,
+  onSent?: SentListener,
+): AsyncGenerator<TailFrame> {
   const waker = new Waker();
   const memory = new ReadMemory(api.tailMemory, call, waker);
   const leave = () => {
@@ -82,7 +91,7 @@ export async function* tail(api: ApiContext, request: () => TailQuery, call: Cal
   try {
     const query = request();
     stops.push(api.clients.tailing(call));
-    const context = { api, query, call, memory, waker, stops };
+    const context = { api, query, call, memory, waker, stops, onSent };
     const followed: Followed[] = [];
     for (const [number, stream] of query.streams.entries()) followed.push(await begin(context, number, stream));
     yield* follow(context, followed);
@@ -184,6 +193,7 @@ class FollowedStream {
   readonly #request: TailedStream;
   readonly #query: TailQuery;
   readonly #memory: ReadMemory;
+  readonly #onSent: SentListener | undefined;
   #hasEnded = false;
   #nextOffset: number;
   /** Control batches have no offset, so their index tells which of them were sent. */
@@ -200,6 +210,7 @@ class FollowedStream {
     this.stream = stream;
     this.#nextOffset = startOffset;
     this.#memory = context.memory;
+    this.#onSent = context.onSent;
     context.stops.push(stream.watch(context.waker.wake));
   }
 
@@ -258,6 +269,7 @@ class FollowedStream {
       }
       this.#nextIndex = slice.batch.index + 1;
     }
+    this.#onSent?.(slices);
     this.#memory.release();
     return bytes;
   }

@@ -3,7 +3,8 @@
  * @module
  */
 import { type DescMessage, fromBinary, type MessageShape } from "@bufbuild/protobuf";
-import type { AppendOptions } from "../../stream/types.ts";
+import { freeScratch } from "../../base/scratch-bytes.ts";
+import type { AppendOptions, BatchSlice } from "../../stream/types.ts";
 import { encodeAppendStreamResponse } from "../../wire/append-response.ts";
 import {
   AppendRequestSchema,
@@ -86,6 +87,8 @@ export function hotRead(api: ApiContext): HotHandler {
       return { ...checked, message };
     };
     const answer = await read(api, query, call);
+    const { exchange } = call;
+    if (exchange.copiesChunks && !exchange.isClosed) exchange.whenClosed(() => freeBatches(answer.batches));
     return answer.response ?? readResponseParts(answer, form);
   };
 }
@@ -100,9 +103,15 @@ export function hotTail(api: ApiContext): HotStreamHandler {
         form = checked.form;
         return checked;
       };
-      for await (const frame of tail(api, query, call)) yield tailResponseParts(frame, form);
+      const onSent = call.exchange.copiesChunks ? freeBatches : undefined;
+      for await (const frame of tail(api, query, call, onSent)) yield tailResponseParts(frame, form);
     },
   };
+}
+
+/** Each read of a log has buffers of its own. Batches that several calls share come from other nodes, and are not pooled. */
+function freeBatches(slices: readonly BatchSlice[]): void {
+  for (const { batch } of slices) freeScratch(batch.payload);
 }
 
 function parse<Schema extends DescMessage>(schema: Schema, bytes: Uint8Array): MessageShape<Schema> {

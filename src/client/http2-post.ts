@@ -1,0 +1,113 @@
+/**
+ * Makes the calls of the Connect transport over our own HTTP/2 client, in place of `fetch`.
+ * @module
+ */
+import { joinBytes } from "../base/bytes.ts";
+import { NotReachedError } from "../base/http2-errors.ts";
+import { scratchBytes } from "../base/scratch-bytes.ts";
+import type { ClientRequest, Http2Client } from "../http/http2-client.ts";
+import { NotConnectedError } from "./errors.ts";
+import type { Answer, PostRequest } from "./fetch-transport.ts";
+
+/** Each answer has a window of its own. This one is so large that readers which pause don't hold up other calls. */
+export const connectionWindowBytes = 2 ** 31 - 1;
+/** A smaller part of a request waits for the end of the turn, and leaves with others. */
+const flushedMinBytes = 16 << 10;
+
+/** @param onOver Called once, when the call has ended in any way. */
+export function postOver(
+  client: Http2Client,
+  url: string,
+  { headers, body, signal }: PostRequest,
+  onOver = () => {},
+): Promise<Answer> {
+  return new Promise<Answer>((resolve, reject) => {
+    let request: ClientRequest | undefined;
+    let answer: ReadableStreamDefaultController<Uint8Array> | undefined;
+    let unreadBytes = 0;
+    let isOver = false;
+    let onWritable = () => {};
+    const writable = () =>
+      new Promise<void>((wake) => {
+        onWritable = wake;
+      });
+    const end = () => {
+      if (isOver) return;
+      isOver = true;
+      request?.cancel();
+      signal.removeEventListener("abort", abort);
+      onWritable();
+      onOver();
+    };
+    const fail = (error: unknown) => {
+      if (isOver) return;
+      end();
+      answer?.error(error);
+      reject(error instanceof NotReachedError ? new NotConnectedError(error.message, { cause: error }) : error);
+    };
+    const abort = () => fail(signal.reason);
+    const source: UnderlyingDefaultSource<Uint8Array> = {
+      start(controller) {
+        answer = controller;
+      },
+      // The caller has read all that has arrived.
+      pull() {
+        request?.consumed(unreadBytes);
+        unreadBytes = 0;
+      },
+      cancel: end,
+    };
+    const send = async () => {
+      signal.throwIfAborted();
+      signal.addEventListener("abort", abort);
+      const isWhole = body instanceof Uint8Array;
+      const opened = client.request(
+        "POST",
+        new URL(url).pathname,
+        [...headers],
+        {
+          onResponse(status, fields) {
+            try {
+              const headers = new Headers(fields.map(({ name, value }): [string, string] => [name, value]));
+              const body = new ReadableStream(source, { highWaterMark: 0 });
+              resolve({ status, headers, body, arrayBuffer: () => wholeBody(body) });
+            } catch (error) {
+              fail(error);
+            }
+          },
+          onData(bytes) {
+            unreadBytes += bytes.length;
+            answer?.enqueue(bytes);
+          },
+          onEnd() {
+            end();
+            answer?.close();
+          },
+          onWritable: () => onWritable(),
+          onFailure: fail,
+        },
+        isWhole ? body : undefined,
+      );
+      request = opened;
+      // A reader asks for its next records, then handles those that it has without a break in which the request would leave.
+      if (isWhole) return opened.flush();
+      await writable();
+      for await (const part of body) {
+        if (isOver) return;
+        const room = opened.write(part) ? undefined : writable();
+        // The node can work on a batch while the next one is encoded.
+        if (part.length >= flushedMinBytes) opened.flush();
+        await room;
+      }
+      opened.end();
+    };
+    send().catch(fail);
+  });
+}
+
+/** The caller may free the result with `freeScratch`. */
+async function wholeBody(body: AsyncIterable<Uint8Array>): Promise<ArrayBuffer> {
+  const parts: Uint8Array[] = [];
+  for await (const part of body) parts.push(part);
+  return joinBytes(parts, scratchBytes(parts.reduce((sum, { length }) => sum + length, 0)).buffer).buffer;
+}

@@ -282,7 +282,7 @@ async function startNode(
         version,
         api: { scheme: tls ? ("https" as const) : ("http" as const), host, port },
       };
-      const passedOn = (exchange: Exchange) => api.serve(exchange);
+      const serveForwarded = (exchange: Exchange) => api.serve(exchange);
       const denied = api.peerDenied;
       const isBlocked = (serialNumber: string) => permissions.blocksCertificate(serialNumber);
       const { renewals } = openCalls;
@@ -296,7 +296,7 @@ async function startNode(
         traces,
         limits,
         createOnAppend,
-        passedOn,
+        serveForwarded,
         denied,
       });
     }

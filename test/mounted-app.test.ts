@@ -119,7 +119,7 @@ test("options that need a port say so", async () => {
 test("a node of a cluster needs no port for clients, if it is told its URL", { timeout: 60_000 }, async () => {
   const peerListen = { host: "127.0.0.1", port: 0 };
   const cluster = { peerListen, seeds: [], bootstrapExpect: 1, region: "a", role: "voter", votersWanted: 1 } as const;
-  await assert.rejects(start({ cluster }), /has no port for clients/);
+  await assert.rejects(start({ cluster }), /has no API port/);
   const member = await start({ cluster: { ...cluster, advertiseApi: "http://127.0.0.1:1/log" } });
   await member.ready;
   assert.equal((await member.app.request("/v1/streams/a/records", text("first"))).status, 200);

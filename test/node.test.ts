@@ -91,8 +91,8 @@ describe("createNode()", () => {
   test("refuses a folder that can't be one, and gives the port back", async () => {
     const file = path.join(temporaryFolder(), "file");
     fs.writeFileSync(file, "");
-    await assert.rejects(start(file), hasTodo(/a file has that name/));
-    await assert.rejects(start(path.join(file, "below")), hasTodo(/a file has that name/));
+    await assert.rejects(start(file), hasTodo(/the path is a file/));
+    await assert.rejects(start(path.join(file, "below")), hasTodo(/the path is a file/));
   });
 
   test("refuses options that can't be", async () => {

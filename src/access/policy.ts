@@ -2,7 +2,7 @@
  * The access policy, and the JSON in which people write it. docs/access.md describes both.
  * @module
  */
-import { invalidField, limitPassed } from "../base/errors.ts";
+import { invalidField, limitExceeded } from "../base/errors.ts";
 import { checkStreamPattern } from "../base/stream-pattern.ts";
 import { accessTokenId } from "./access-token.ts";
 import { clusterOperations, isClusterOperation, type Operation, operations, streamOperations } from "./operations.ts";
@@ -292,7 +292,7 @@ function kindOf(value: unknown): string {
 function checkLimit(name: keyof typeof policyLimits, actual: number, field: string): void {
   const value = policyLimits[name];
   if (actual <= value) return;
-  throw limitPassed(
+  throw limitExceeded(
     `Invalid ${field}`,
     { name, value, actual },
     "Shorten the policy, for example with roles and patterns",

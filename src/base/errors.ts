@@ -142,7 +142,7 @@ export function invalidField(field: string, why: string, todo: string): Tailrace
 }
 
 /** A limit was exceeded. Every such rejection must name the limit and its value. */
-export function limitPassed(what: string, limit: LimitFacts, todo: string, facts: ErrorFacts = {}): TailraceError {
+export function limitExceeded(what: string, limit: LimitFacts, todo: string, facts: ErrorFacts = {}): TailraceError {
   const { name, value, actual } = limit;
   const why =
     actual === undefined ? `the limit ${name} is ${value}` : `${actual} is over the limit ${name} of ${value}`;

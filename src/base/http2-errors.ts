@@ -27,7 +27,7 @@ export function isRefused(error: unknown): boolean {
 }
 
 /** Whether an error or one of its causes shows that the request was never sent, or never processed. */
-export function neverLeft(error: unknown): boolean {
+export function wasNotProcessed(error: unknown): boolean {
   return hasNoConnection(error) || wasNotTaken(error);
 }
 

@@ -9,7 +9,7 @@
  * @module
  */
 import { assert } from "./assert.ts";
-import { invalidField, limitPassed, type TailraceError } from "./errors.ts";
+import { invalidField, limitExceeded, type TailraceError } from "./errors.ts";
 import { type Limits, limitName } from "./limits.ts";
 import { varint32, varintEnd, varintSigned64 } from "./varint.ts";
 
@@ -321,5 +321,5 @@ function malformed(field: string, record: number, at: number, why: string): Tail
 function tooMuch(limit: keyof Limits, limits: Limits, field: string, actual?: number): TailraceError {
   const facts = { name: limitName(limit), value: limits[limit], ...(actual === undefined ? {} : { actual }) };
   const todo = limit.startsWith("batch") ? "Send it in several batches" : "Send it in several records";
-  return limitPassed(`Cannot accept ${field}`, facts, todo, { field, fate: "nothing_written" });
+  return limitExceeded(`Cannot accept ${field}`, facts, todo, { field, fate: "nothing_written" });
 }

@@ -10,7 +10,7 @@ export const exitCodes = {
   usage: 2,
   unreachable: 3,
   notFound: 4,
-  fateUnknown: 5,
+  outcomeUnknown: 5,
   interrupted: 130,
   terminated: 143,
 } as const;

@@ -20,7 +20,7 @@ Exit codes:
   ${exitCodes.usage}    invalid command line
   ${exitCodes.unreachable}    cannot connect to the node, or lost the connection
   ${exitCodes.notFound}    no such stream, cursor, group or backup
-  ${exitCodes.fateUnknown}    append lost the connection, and it is not known whether some records were appended
+  ${exitCodes.outcomeUnknown}    append lost the connection, and it is not known whether some records were appended
   ${exitCodes.interrupted}  ended by SIGINT (Ctrl-C); serve and dev exit with 0 after a clean stop
   ${exitCodes.terminated}  ended by SIGTERM; serve and dev exit with 0 after a clean stop
 `;

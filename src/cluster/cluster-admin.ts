@@ -12,7 +12,7 @@ import type {
   LeadershipRequest,
   RecoveredStream,
 } from "../server/api/cluster-view.ts";
-import { LostError, UnreachableError } from "../server/forward/peers.ts";
+import { NoResponseError, UnreachableError } from "../server/forward/peers.ts";
 import type { Client } from "../stream/types.ts";
 import type { StoredPolicy, StoredToken } from "../wire/catalogue.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
@@ -26,7 +26,7 @@ import { addVoter, removeVoter } from "./voter-changes.ts";
 export interface ClusterAdminOptions extends AdminDependencies {
   /**
    * Returns a client for another node, which makes the change itself or answers `not_leader`. Its methods throw
-   * `UnreachableError` if the request was not sent, and `LostError` if no answer came.
+   * `UnreachableError` if the request was not sent, and `NoResponseError` if no answer came.
    */
   readonly at: (node: NodeId) => ClusterChanges;
 }
@@ -126,7 +126,7 @@ export class ClusterAdmin implements ClusterChanges {
         const { address, identity, trace, remainingMs } = client;
         return await remote(this.#at(node), { address, identity, trace, remainingMs, routing: "forwarded" });
       } catch (error) {
-        if (error instanceof LostError) {
+        if (error instanceof NoResponseError) {
           const todo = "Check with tailrace cluster status whether the change was made, then try again";
           throw notReady(what, `node "${node}" did not answer (${error.message})`, todo);
         }

@@ -11,7 +11,7 @@ import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { newClusterId } from "../base/cluster-id.ts";
 import type { ClusterOptions } from "../base/cluster-options.ts";
-import { isRefused, neverLeft } from "../base/http2-errors.ts";
+import { isRefused, wasNotProcessed } from "../base/http2-errors.ts";
 import type { Limits } from "../base/limits.ts";
 import { type Member, mayBeUp } from "../base/member.ts";
 import type { ReplicationTraces } from "../base/trace.ts";
@@ -29,7 +29,7 @@ import type { DataFolder } from "../log/types.ts";
 import { advertisedAddress } from "../membership/advertised-address.ts";
 import { type Membership, openMembership } from "../membership/membership.ts";
 import { clusterOf, createMeta, firstBatchOf } from "../membership/meta-creation.ts";
-import { Strangers } from "../membership/strangers.ts";
+import { ThrottledLog } from "../membership/throttled-log.ts";
 import type { JoinAnswer } from "../membership/types.ts";
 import { place } from "../placement/place.ts";
 import { Reconciler } from "../placement/reconciler.ts";
@@ -38,13 +38,13 @@ import { ClusterReplicas } from "../replica/cluster-replicas.ts";
 import { hexOf } from "../replica/core-batch.ts";
 import { RaftDriver } from "../replica/raft-driver.ts";
 import { sharedLimits } from "../replica/replica.ts";
-import { isDamaged, NotLeaderError } from "../replica/replica-errors.ts";
+import { isCorruption, NotLeaderError } from "../replica/replica-errors.ts";
 import type { ClusterView, ServerHealth } from "../server/api/cluster-view.ts";
 import type { Caller } from "../server/auth/caller.ts";
 import { clusterAt } from "../server/forward/cluster-changes.ts";
 import { ClusterStreams } from "../server/forward/cluster-streams.ts";
 import { type ClusterMetrics, registerClusterMetrics } from "../server/metrics/cluster-metrics.ts";
-import type { LedAudit } from "../server/peer/audit.ts";
+import type { SystemStreams } from "../server/peer/audit.ts";
 import { askCopies, askDisk, type NodeCopies } from "../server/peer/copies.ts";
 import { Forward } from "../server/peer/forward.ts";
 import { askHealth, askWhetherReads } from "../server/peer/health.ts";
@@ -87,7 +87,7 @@ export interface ClusterNodeOptions {
   /** Where the metrics of the cluster are registered. */
   readonly registry: Registry;
   /** Serves a client's request that another node has forwarded. */
-  readonly passedOn: (exchange: Exchange) => void;
+  readonly serveForwarded: (exchange: Exchange) => void;
   /** Audits a request to the peer port that was denied because of its sender. */
   readonly denied: PeerPortOptions["denied"];
   readonly limits: Limits;
@@ -118,7 +118,7 @@ export class ClusterNode {
   #peerAddress = "";
   /** The node id, once the data folder is open. */
   #node: NodeId | undefined;
-  readonly #strangers: Strangers;
+  readonly #throttledLog: ThrottledLog;
   /** Open connections to other nodes, if they use TLS. */
   readonly #outgoingTls = new Set<SecuredConnection>();
   readonly #transports: Transports;
@@ -142,7 +142,7 @@ export class ClusterNode {
   private constructor(options: ClusterNodeOptions) {
     const { logger } = options;
     this.#options = options;
-    this.#strangers = new Strangers(logger, systemClock);
+    this.#throttledLog = new ThrottledLog(logger, systemClock);
     this.#watch = new ReplicationWatch({
       missedAfterMs: missedAfterHeartbeats * lanSettings.heartbeatMs,
       nowMs: () => systemClock.monotonicMs(),
@@ -153,7 +153,7 @@ export class ClusterNode {
     this.#transports = new Transports((url, reached) => this.#connect(url, isSecured ? { reached } : {}));
     this.#net = new MemberNetwork(this.#transports);
     this.#port = createPeerPort({
-      ...{ strangers: this.#strangers, clock: systemClock, logger, tls: options.tls },
+      ...{ throttledLog: this.#throttledLog, clock: systemClock, logger, tls: options.tls },
       isBlocked: options.isBlocked,
       latestCallers: options.latestCallers,
       members: () => this.#membership,
@@ -162,7 +162,7 @@ export class ClusterNode {
       copies: (clusterId, nodes) => (clusterId === this.#parts?.clusterId ? this.#copies(nodes) : undefined),
       audit: (clusterId) => (clusterId === this.#parts?.clusterId ? this.#ledAudit() : undefined),
       tokens: (clusterId) => (clusterId === this.#parts?.clusterId ? this.#view : undefined),
-      passedOn: options.passedOn,
+      serveForwarded: options.serveForwarded,
       denied: options.denied,
     });
   }
@@ -202,20 +202,20 @@ export class ClusterNode {
     const isMetaCorrupt = await needsMetaRebuild(folder);
     const known = await clusterOf(folder).catch((error: unknown) => {
       // The cluster id is unreadable. The node joins again, and `checkSameCluster` compares the voters that it knows.
-      if (isMetaCorrupt && isDamaged(error)) return undefined;
+      if (isMetaCorrupt && isCorruption(error)) return undefined;
       throw error;
     });
     const isIdUnreadable = isMetaCorrupt && known === undefined;
     if (isMetaCorrupt) this.#logMetaCorruption(folder);
     const self = replicaId(folder.nodeId, hexOf(folder.diskId), 0);
     let clusterId = known?.clusterId;
-    let birth = known?.birth;
+    let firstBatch = known?.firstBatch;
     const createsCluster =
       known === undefined && !isIdUnreadable && cluster.seeds.length === 0 && (cluster.bootstrapExpect ?? 1) === 1;
     if (createsCluster) {
       clusterId = newClusterId(systemClock.nowMicros(), systemRandom.bytes(16));
-      birth = firstBatchOf(clusterId, [self]);
-      await createMeta(folder, birth);
+      firstBatch = firstBatchOf(clusterId, [self]);
+      await createMeta(folder, firstBatch);
       logger.info({ clusterId }, `Bootstrapped the cluster ${clusterId}`);
     }
     let voters: readonly ReplicaId[] = [self];
@@ -223,20 +223,20 @@ export class ClusterNode {
     const { bootstrapExpect: _, ...joining } = cluster;
     const membership = await this.#openMembership(folder, clusterId, isIdUnreadable ? joining : cluster, () => {
       const latest = this.#parts?.driver.core.group(metaGroup)?.log.voters ?? voters;
-      return birth && clusterId !== undefined ? { birth, voters: latest } : undefined;
+      return firstBatch && clusterId !== undefined ? { firstBatch, voters: latest } : undefined;
     });
     this.#membership = membership;
     void membership.staysOut.then(() => this.#port.close());
     if (clusterId !== undefined) await this.#waitFor(membership.becameActive, membership);
     else {
       const found = await this.#waitFor(membership.found, membership);
-      birth = found.kind === "bootstrapped" ? firstBatchOf(found.clusterId, found.replicas) : found.birth;
+      firstBatch = found.kind === "bootstrapped" ? firstBatchOf(found.clusterId, found.replicas) : found.firstBatch;
       voters = found.kind === "bootstrapped" ? found.replicas : found.voters;
       if (isIdUnreadable) {
         const { note } = present(folder.log(metaGroup), "a corrupt log exists");
         checkSameCluster(note, { clusterId: found.clusterId, voters });
-        await rebuildMetaFrom(folder, birth);
-      } else await createMeta(folder, birth);
+        await rebuildMetaFrom(folder, firstBatch);
+      } else await createMeta(folder, firstBatch);
       clusterId = found.clusterId;
       logger.info(
         { clusterId, voters },
@@ -300,7 +300,7 @@ export class ClusterNode {
       apiUrlOf: (node) => membership.members().find(({ id }) => id === node)?.apiUrl ?? "",
       connect: (url, node) => this.#connect(url, { node }),
       ...{ clock: systemClock, answerMaxMs: limits.forwardMaxMs },
-      neverLeft,
+      wasNotProcessed,
     });
     this.#forward = forward;
     this.#reconciler = new Reconciler({
@@ -429,7 +429,7 @@ export class ClusterNode {
   }
 
   /** Lets other nodes use the audit stream. Undefined until this node has opened its streams. */
-  #ledAudit(): LedAudit | undefined {
+  #ledAudit(): SystemStreams | undefined {
     const streams = this.#streams;
     return (
       streams && {
@@ -578,7 +578,7 @@ export class ClusterNode {
     folder: DataFolder,
     clusterId: string | undefined,
     cluster: ClusterOptions,
-    birth: () => JoinAnswer | undefined,
+    firstBatch: () => JoinAnswer | undefined,
   ): Promise<Membership> {
     const { version, api, logger, dataFolder } = this.#options;
     const apiUrl =
@@ -586,7 +586,7 @@ export class ClusterNode {
     return openMembership({
       ...{ nodeId: folder.nodeId, diskId: hexOf(folder.diskId), options: cluster, version, folder: dataFolder, logger },
       ...(clusterId === undefined ? {} : { clusterId }),
-      ...{ peerAddress: this.#peerAddress, apiUrl, birth, strangers: this.#strangers, clock: systemClock },
+      ...{ peerAddress: this.#peerAddress, apiUrl, firstBatch, throttledLog: this.#throttledLog, clock: systemClock },
       isLost: (node, disk) => this.#isLost(`${node}/${disk}`),
       hasFolder: () => isAtPath(folder, dataFolder),
       mustEnd: (why) => {
@@ -614,10 +614,10 @@ export class ClusterNode {
         traces,
         isLost: (replica) => this.#isLost(diskOf(replica)),
         endLog: (group) => this.#parts?.logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null)),
-        strange: (node, error) => {
+        onProtocolError: (node, error) => {
           const sender = node === "" ? "another node" : `node ${JSON.stringify(node)}`;
           const why = error instanceof Error ? error.message : String(error);
-          this.#strangers.met(sender, `Invalid message from ${sender}: ${why}`);
+          this.#throttledLog.report(sender, `Invalid message from ${sender}: ${why}`);
         },
       },
       () => driver,

@@ -10,11 +10,11 @@ import { DataFolderError } from "../base/disk-errors.ts";
 import type { MemberList } from "../base/member.ts";
 import type { Clock } from "../host/clock.ts";
 import type { DataFolder, GroupLog } from "../log/types.ts";
-import type { ClusterBirth, MemberNet } from "../membership/types.ts";
+import type { FirstMetaBatch, MemberNet } from "../membership/types.ts";
 import { diskOf, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { newGroup } from "../replica/cluster-replicas.ts";
 import { nameOf } from "../replica/core-batch.ts";
-import { isDamaged } from "../replica/replica-errors.ts";
+import { isCorruption } from "../replica/replica-errors.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import { decodeVoters } from "../wire/checkpoint.ts";
 
@@ -51,7 +51,7 @@ async function readStartupBatches(log: GroupLog): Promise<void> {
       next = present(batches.at(-1), `batch ${next} of ${metaName} is not there`).index + 1;
     }
   } catch (error) {
-    if (!isDamaged(error)) throw error;
+    if (!isCorruption(error)) throw error;
   }
 }
 
@@ -59,16 +59,16 @@ async function readStartupBatches(log: GroupLog): Promise<void> {
 export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
   const { folder, clock, isStopped } = options;
   for (;;) {
-    const birth = await fetchFirstBatch(options);
+    const firstBatch = await fetchFirstBatch(options);
     if (isStopped()) return;
-    if (birth) return await rebuildMetaFrom(folder, birth);
+    if (firstBatch) return await rebuildMetaFrom(folder, firstBatch);
     await new Promise<void>((resolve) => clock.after(askIntervalMs, resolve));
   }
 }
 
 /** Replaces the log of `_meta` with one that has only its first batch. */
-export async function rebuildMetaFrom(folder: DataFolder, birth: ClusterBirth): Promise<void> {
-  const { checkpoint, startOffset, appendTimeMicros } = birth;
+export async function rebuildMetaFrom(folder: DataFolder, firstBatch: FirstMetaBatch): Promise<void> {
+  const { checkpoint, startOffset, appendTimeMicros } = firstBatch;
   const creation = { name: metaName, startOffset, checkpoint };
   await folder.rebuild(newGroup({ group: metaGroup, creation, appendTimeMicros }));
 }
@@ -98,11 +98,11 @@ async function fetchFirstBatch({
   net,
   clusterId,
   folder,
-}: MetaRebuildOptions): Promise<ClusterBirth | undefined> {
+}: MetaRebuildOptions): Promise<FirstMetaBatch | undefined> {
   for (const { isSelf, state, peerAddress } of membership.members()) {
     if (isSelf || state !== "alive") continue;
     try {
-      return (await net.join(peerAddress, clusterId, folder.nodeId)).birth;
+      return (await net.join(peerAddress, clusterId, folder.nodeId)).firstBatch;
     } catch {
       // Try the next member. The caller retries if all fail.
     }

@@ -12,12 +12,12 @@ import { hear } from "./hear.ts";
 import { endLeave, leave } from "./leave.ts";
 import { advanceProbe, detectPause, endRelays, onAck, onNack, onPing, onPingRequest, probeDueMs } from "./probe.ts";
 import { announceSelf, contestName, onWho } from "./self.ts";
-import { isValidMessage } from "./sound.ts";
 import { spread } from "./spread.ts";
 import { checkInfoSize, type Gossip } from "./state.ts";
 import { endSuspicions } from "./suspicion.ts";
 import { onSyncAsk, onSyncNext, onSyncPage, onSyncRest, onSyncSame, syncPeriodically } from "./sync.ts";
 import type { Effect, Input, Message } from "./types.ts";
+import { isValidMessage } from "./validate.ts";
 
 /**
  * Advances a member by one input. Mutates only `g`; the driver executes the returned effects in order.

@@ -5,7 +5,7 @@
  */
 import { getHeapSnapshot } from "node:v8";
 import { assert } from "../base/assert.ts";
-import { limitPassed } from "../base/errors.ts";
+import { limitExceeded } from "../base/errors.ts";
 import { heapSummaryMaxBytes } from "../base/profile-limits.ts";
 import { memoryAvailableBytes } from "./process-facts.ts";
 
@@ -38,7 +38,7 @@ export async function summarizeHeap(): Promise<HeapType[]> {
   if (heapUsed > maxBytes) {
     const limit = { name: "heap_summary_max_bytes", value: maxBytes, actual: heapUsed };
     const todo = `The limit is 1/${memoryFactor} of the free memory, at most ${heapSummaryMaxBytes}. Use the metrics of the heap instead`;
-    throw limitPassed("Cannot summarize the heap", limit, todo);
+    throw limitExceeded("Cannot summarize the heap", limit, todo);
   }
   const chunks: Buffer[] = [];
   for await (const chunk of getHeapSnapshot()) chunks.push(typeof chunk === "string" ? Buffer.from(chunk) : chunk);

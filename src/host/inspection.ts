@@ -2,7 +2,7 @@
  * DebugService's access to the node's process.
  * @module
  */
-import { limitPassed } from "../base/errors.ts";
+import { limitExceeded } from "../base/errors.ts";
 import type { HeapType } from "./heap-summary.ts";
 import { type ProcessFacts, processFacts, processUsage, type VolumeFacts, volumeFacts } from "./process-facts.ts";
 
@@ -35,7 +35,9 @@ let isProfiling = false;
 async function exclusively<T>(profile: () => Promise<T>): Promise<T> {
   if (isProfiling) {
     const todo = "Try again when the other profile has ended";
-    throw limitPassed("Cannot take a second profile", { name: "profiles_max", value: 1 }, todo, { retryAfterMs: 1000 });
+    throw limitExceeded("Cannot take a second profile", { name: "profiles_max", value: 1 }, todo, {
+      retryAfterMs: 1000,
+    });
   }
   isProfiling = true;
   try {

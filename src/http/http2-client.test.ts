@@ -8,7 +8,7 @@ import { TestAuthority } from "../../test/support/certificates.ts";
 import { temporaryFolder } from "../../test/support/data-folder.ts";
 import { frame, headers, settings } from "../../test/support/http2-frames.ts";
 import { until } from "../../test/support/until.ts";
-import { NotReachedError, neverLeft } from "../base/http2-errors.ts";
+import { NotReachedError, wasNotProcessed } from "../base/http2-errors.ts";
 import { systemClock } from "../host/clock.ts";
 import { TlsFiles } from "../host/tls-files.ts";
 import type { Exchange } from "./exchange.ts";
@@ -201,7 +201,7 @@ describe("a server that can't be reached", () => {
     const lookup: net.LookupFunction = (host, _, callback) =>
       callback(Object.assign(new Error(`${host}?`), { code: "ENOTFOUND" }), "");
     const { says } = await failure("http://nowhere.test:1", { lookup });
-    assert.equal(says, "has a host name that is not found");
+    assert.equal(says, "has a host name that can't be resolved");
   });
 
   test("says nothing", async () => {
@@ -269,7 +269,7 @@ describe("a connection that ends", () => {
     const errors = await Promise.all(
       ["a".repeat(50), "b".repeat(50)].map((body) => ask(client, body).then(assert.fail, (error: unknown) => error)),
     );
-    assert.deepEqual(errors.map(neverLeft), [false, true]);
+    assert.deepEqual(errors.map(wasNotProcessed), [false, true]);
   });
 
   test("is noticed when pings are not answered", async () => {
@@ -430,5 +430,5 @@ test("a response whose length is not as announced fails", async () => {
       socket.once("data", () => socket.write(Buffer.concat([answer, frame(0, 1, 1, [1, 2])])));
     });
   });
-  await assert.rejects(ask(clientOf(url)), (error: unknown) => !neverLeft(error));
+  await assert.rejects(ask(clientOf(url)), (error: unknown) => !wasNotProcessed(error));
 });

@@ -79,7 +79,7 @@ export interface AnswerReader {
   onEnd(trailers: AnswerFields): void;
   /** The body can begin, or go on after `write` returned false. Not called if it was given with the request. */
   onWritable(): void;
-  /** `neverLeft` tells whether the server may have seen the request. */
+  /** `wasNotProcessed` tells whether the server may have seen the request. */
   onFailure(error: Error): void;
 }
 

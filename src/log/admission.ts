@@ -1,4 +1,4 @@
-import { limitPassed, TailraceError } from "../base/errors.ts";
+import { limitExceeded, TailraceError } from "../base/errors.ts";
 import type { LogContext } from "./context.ts";
 import { batchMaxBytes, frameHeader, markBody, noteBody, noteMaxBytes, voteBody } from "./format.ts";
 import { recordBytes } from "./frame-writer.ts";
@@ -16,12 +16,12 @@ export function appendRejection(
   if (state.corruption !== undefined) return corruptLog(state, "append to", state.corruption);
   if (bytes > batchMaxBytes) {
     const limit = { name: "stored_batch_max_bytes", value: batchMaxBytes, actual: bytes };
-    return limitPassed("Cannot append the batch", limit, "Append fewer or smaller records at once");
+    return limitExceeded("Cannot append the batch", limit, "Append fewer or smaller records at once");
   }
   const journaledMaxBytes = batch.journaled ? frameRoom(settings) : batchMaxBytes;
   if (bytes > journaledMaxBytes) {
     const limit = { name: "journaled_batch_max_bytes", value: journaledMaxBytes, actual: bytes };
-    return limitPassed(
+    return limitExceeded(
       "Cannot append the batch",
       limit,
       "Make the batch smaller, or raise the node's journal_file_bytes",
@@ -31,7 +31,7 @@ export function appendRejection(
     const limit = { name: "append_queue_max_bytes", value: settings.appendQueueMaxBytes };
     // A batch that is larger than the limit never fits.
     const retry = bytes > limit.value ? {} : { retryAfterMs: 100 };
-    return limitPassed("Cannot append now", limit, "Append again in a moment", retry);
+    return limitExceeded("Cannot append now", limit, "Append again in a moment", retry);
   }
   return context.rejection(batch.reserveUsable);
 }

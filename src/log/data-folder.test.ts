@@ -253,18 +253,18 @@ describe("a data folder with missing or corrupt files (C008)", () => {
     {
       name: "its id, emptied",
       spoil: (data: string) => fs.truncateSync(path.join(data, "id")),
-      says: /\/id is damaged/,
+      says: /\/id is corrupt/,
     },
-    { name: "its id, one bit", spoil: (data: string) => flip(path.join(data, "id"), 20), says: /\/id is damaged/ },
+    { name: "its id, one bit", spoil: (data: string) => flip(path.join(data, "id"), 20), says: /\/id is corrupt/ },
     {
       name: "its journal",
       spoil: (data: string) => fs.rmSync(path.join(data, "journal"), { recursive: true }),
-      says: /The journal is damaged: .*holds no whole frame/,
+      says: /The journal is corrupt: .*holds no valid frame/,
     },
     {
       name: "its journal, emptied",
       spoil: (data: string) => fs.truncateSync(path.join(data, "journal", "0")),
-      says: /The journal is damaged: .*holds no whole frame/,
+      says: /The journal is corrupt: .*holds no valid frame/,
     },
     {
       name: "its journal, a bit of an early frame, without the journal's index",
@@ -272,7 +272,7 @@ describe("a data folder with missing or corrupt files (C008)", () => {
         flip(path.join(data, "journal", "0"), 4096 + 200);
         fs.rmSync(path.join(data, "journal", "unflushed.index"));
       },
-      says: /The journal is damaged: .*\/journal\/0, from byte 4096: .* is whole/,
+      says: /The journal is corrupt: .*\/journal\/0, from byte 4096: .* is valid/,
     },
     {
       name: "its journal, replaced by another folder's",
@@ -280,7 +280,7 @@ describe("a data folder with missing or corrupt files (C008)", () => {
         const other = await stopped();
         fs.cpSync(path.join(other.data, "journal"), path.join(data, "journal"), { recursive: true });
       },
-      says: /The journal is damaged: .*holds no whole frame/,
+      says: /The journal is corrupt: .*holds no valid frame/,
     },
   ];
   for (const { name, spoil, says } of cases) {

@@ -9,7 +9,7 @@
 import { assert, present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
 import { DataFolderError, DiskError, NoRoomError } from "../base/disk-errors.ts";
-import { limitPassed, TailraceError } from "../base/errors.ts";
+import { limitExceeded, TailraceError } from "../base/errors.ts";
 import { Slots } from "../base/slots.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Disk, FolderLock } from "../host/disk.ts";
@@ -384,7 +384,11 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const actual = this.#snapshotBytes + bytes;
     if (actual <= value) return;
     const limit = { name: "journal_snapshot_max_bytes", value, actual };
-    throw limitPassed("Cannot create another stream", limit, "Delete streams, or raise the node's journal_file_bytes");
+    throw limitExceeded(
+      "Cannot create another stream",
+      limit,
+      "Delete streams, or raise the node's journal_file_bytes",
+    );
   }
 
   /**

@@ -1,4 +1,4 @@
-/** Memory of an idle stream's log. (For that of an unflushed batch, see test/sim, "journal-why 15".) */
+/** Memory of an idle stream's log. (For that of an unflushed batch, see test/sim, "an unflushed batch takes 16 bytes of memory".) */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as os from "node:os";

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { pino } from "pino";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { Discovery } from "./discovery.ts";
-import { Strangers } from "./strangers.ts";
+import { ThrottledLog } from "./throttled-log.ts";
 import type { Greeting } from "./types.ts";
 
 /** Nodes with their peer ports at `NAME:1`. */
@@ -31,7 +31,7 @@ class World {
     });
     const isSearching = () => state.clusterId === "";
     const discovery = new Discovery({
-      ...{ clock, logger, own, isSearching, strangers: new Strangers(logger, clock) },
+      ...{ clock, logger, own, isSearching, throttledLog: new ThrottledLog(logger, clock) },
       ...{ seeds: seeds.map((seed) => `${seed}:1`), resolve: async (host) => [host] },
       ...{ presentMs: 5_000, clusterPresentMs: 60_000, intervalMs: () => (isSearching() ? 1_000 : 30_000) },
       ...{ liveAddressOf: () => undefined, isActive: () => !isSearching(), ownsNodeId: () => !isSearching() },

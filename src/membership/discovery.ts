@@ -10,7 +10,7 @@ import { KnownPeers } from "./known-peers.ts";
 import { Prober } from "./prober.ts";
 import { type Reachability, ReachabilityChecks, type Rival, rivalIn } from "./reachability.ts";
 import { addressesOf, type Resolve, Seeds } from "./seeds.ts";
-import { Strangers } from "./strangers.ts";
+import { ThrottledLog } from "./throttled-log.ts";
 import {
   type Callback,
   ClientPortError,
@@ -25,7 +25,7 @@ export interface DiscoveryOptions {
   readonly net: MemberNet;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly strangers: Strangers;
+  readonly throttledLog: ThrottledLog;
   readonly seeds: readonly string[];
   readonly resolve: Resolve;
   /** A node that was reached within this time counts as present. */
@@ -85,7 +85,7 @@ export class Discovery {
   readonly #prober: Prober;
   readonly #reach: ReachabilityChecks;
   /** Throttles the warnings about clock skew. */
-  readonly #skewLog: Strangers;
+  readonly #skewLog: ThrottledLog;
   /** Addresses at which this process itself answers. */
   readonly #ownAddresses = new Set<string>();
   /** The latest rejection of this node by a peer. */
@@ -104,15 +104,15 @@ export class Discovery {
 
   /** @throws {RangeError} A seed is not `HOST:PORT`. */
   constructor(options: DiscoveryOptions) {
-    const { clock, logger, strangers, intervalMs, onRound } = options;
+    const { clock, logger, throttledLog, intervalMs, onRound } = options;
     this.#options = options;
     this.#logSilenceFromMs = clock.monotonicMs() + startGraceMs;
-    this.#skewLog = new Strangers(logger, clock);
+    this.#skewLog = new ThrottledLog(logger, clock);
     this.#reach = new ReachabilityChecks(clock, (greeting) =>
       this.#handshake(greeting.peerAddress, { claim: claimOf(greeting) }),
     );
     const seeds = new Seeds(options.seeds, options.resolve, (seed, error) => {
-      strangers.met(`seed ${seed}`, `Cannot resolve the seed ${seed}: ${messageOf(error)}`);
+      throttledLog.report(`seed ${seed}`, `Cannot resolve the seed ${seed}: ${messageOf(error)}`);
     });
     this.#prober = new Prober({ seeds, clock, intervalMs, onRound, probe: (address) => this.#probe(address) });
   }
@@ -226,8 +226,8 @@ export class Discovery {
 
   /** Logs contact with a node of another cluster. */
   logOtherCluster(node: NodeId, address: string, clusterId: string): void {
-    const { strangers, own } = this.#options;
-    strangers.met(
+    const { throttledLog, own } = this.#options;
+    throttledLog.report(
       address,
       `Node "${node}" at ${address} belongs to cluster ${clusterId}, this node to ${own().clusterId}: they don't exchange data. ` +
         "Correct --seeds. To move a node to another cluster, start it with an empty data folder",
@@ -235,7 +235,7 @@ export class Discovery {
   }
 
   async #probe(address: string): Promise<boolean> {
-    const { own, strangers, clock, changed, isActive, ownsNodeId, foundOriginal, foundLost } = this.#options;
+    const { own, throttledLog, clock, changed, isActive, ownsNodeId, foundOriginal, foundLost } = this.#options;
     // Another node may be listening at this node's advertised address, so only an answer identifies an address as its
     // own.
     if (this.#ownAddresses.has(address)) return false;
@@ -268,11 +268,11 @@ export class Discovery {
       else this.#late.delete(address);
       if (error instanceof ClientPortError) {
         this.#wrongPort = error.message;
-        strangers.met(address, capitalized(error.message), "error");
+        throttledLog.report(address, capitalized(error.message), "error");
         return false;
       }
       if (clock.monotonicMs() < this.#logSilenceFromMs) return false;
-      strangers.met(address, `No node answers at ${address}: ${messageOf(error)}`);
+      throttledLog.report(address, `No node answers at ${address}: ${messageOf(error)}`);
       return false;
     }
   }
@@ -291,7 +291,7 @@ export class Discovery {
 
   /** Records that the peer at `address` can't reach this node. */
   #notReachedFrom(node: NodeId, address: string, why: string): void {
-    const { own, clock, strangers } = this.#options;
+    const { own, clock, throttledLog } = this.#options;
     const nowMs = clock.monotonicMs();
     const sinceMs = this.#unreachableFrom.get(address)?.sinceMs ?? nowMs;
     const isReported = nowMs - sinceMs >= unreachableMaxMs;
@@ -301,7 +301,7 @@ export class Discovery {
     if (!isReported) return;
     const hint = "Set --advertise-peer to an address that they can reach";
     const what = `Other nodes can't reach this node at ${own().peerAddress}. ${hint} (node "${node}" at ${address}: ${why})`;
-    strangers.met("own address", what, "error");
+    throttledLog.report("own address", what, "error");
   }
 
   /** Sends a handshake and records the peer that answers. @throws {Error} No peer answers. */
@@ -329,7 +329,7 @@ export class Discovery {
    * @param reach Whether the peer was reached at its advertised address, or a running check of that address.
    */
   async #record(greeting: Greeting, reach: "reached" | Promise<Reachability> | undefined): Promise<Rival | undefined> {
-    const { own, clock, strangers, changed, isActive, ownsNodeId, confirm } = this.#options;
+    const { own, clock, throttledLog, changed, isActive, ownsNodeId, confirm } = this.#options;
     const { node, peerAddress, clusterId } = greeting;
     const self = own();
     const isReached = reach === "reached";
@@ -350,7 +350,7 @@ export class Discovery {
     if (this.#peers.record(greeting, clock.monotonicMs(), isReached)) {
       if (differs(greeting.bootstrapExpect, self.bootstrapExpect)) {
         const what = `Node "${node}" was started with --bootstrap-expect ${greeting.bootstrapExpect}, this one with ${self.bootstrapExpect}`;
-        strangers.met(`expect ${node}`, `${what}. Use the same number for all nodes`);
+        throttledLog.report(`expect ${node}`, `${what}. Use the same number for all nodes`);
       }
       changed();
     }
@@ -361,7 +361,7 @@ export class Discovery {
 
   #onRejected(why: string): void {
     this.#rejected = { why, atMs: this.#options.clock.monotonicMs() };
-    this.#options.strangers.met("own name", `Staying out of the cluster for now: ${why}`, "error");
+    this.#options.throttledLog.report("own name", `Staying out of the cluster for now: ${why}`, "error");
   }
 
   /** Finds another live process with the peer's node id. Prefers the one that has the original data folder. */
@@ -386,10 +386,10 @@ export class Discovery {
 
   /** Logs that two processes have one node id. Returns the reason for the rejection. */
   #reportDuplicate({ node, peerAddress }: Greeting, { address, isOriginal }: Rival): string {
-    const { strangers, clock } = this.#options;
+    const { throttledLog, clock } = this.#options;
     if (isOriginal) {
       const what = `the node at ${peerAddress} was started on a copy of the data folder of node "${node}", which runs at ${address}`;
-      strangers.met(`name ${node}`, `${capitalized(what)}. The copy stays out of the cluster`, "error");
+      throttledLog.report(`name ${node}`, `${capitalized(what)}. The copy stays out of the cluster`, "error");
       this.#copies.delete(node);
       this.#copies.set(node, { address: peerAddress, atMs: clock.monotonicMs() });
       const [oldest] = this.#copies.keys();
@@ -398,7 +398,7 @@ export class Discovery {
     }
     const what = `two processes run as node "${node}": one at ${address}, another at ${peerAddress}`;
     const hint = "Stop one of them, or start it with another --node-id and an empty data folder";
-    strangers.met(`name ${node}`, `${capitalized(what)}. ${hint}`, "error");
+    throttledLog.report(`name ${node}`, `${capitalized(what)}. ${hint}`, "error");
     return what;
   }
 
@@ -411,7 +411,7 @@ export class Discovery {
     if (Math.abs(aheadMicros) <= clockSkewMaxMicros) return;
     const seconds = (Math.abs(aheadMicros) / 1e6).toFixed(1);
     const how = aheadMicros > 0 ? "ahead of" : "behind";
-    this.#skewLog.met(
+    this.#skewLog.report(
       node,
       `The clock of node "${node}" at ${peerAddress} is ${seconds} s ${how} this node's. Synchronize both with a time server`,
     );

@@ -12,7 +12,7 @@ import type { Hash } from "../host/hash.ts";
 import type { Random } from "../host/random.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { Resolve } from "./seeds.ts";
-import type { Strangers } from "./strangers.ts";
+import type { ThrottledLog } from "./throttled-log.ts";
 import type { JoinAnswer, MemberNet } from "./types.ts";
 
 export interface MembershipSettings {
@@ -46,10 +46,10 @@ export interface MembershipOptions {
   /** Whether an operator declared the disk of a node lost; the disk's id is hexadecimal. */
   readonly isLost: (node: NodeId, diskId: string) => boolean;
   /** Returns the response to a join request, or undefined while this node has no cluster. */
-  readonly birth: () => JoinAnswer | undefined;
+  readonly firstBatch: () => JoinAnswer | undefined;
   readonly net: MemberNet;
   readonly resolve: Resolve;
-  readonly strangers: Strangers;
+  readonly throttledLog: ThrottledLog;
   readonly clock: Clock;
   readonly random: Random;
   readonly disk: Disk;

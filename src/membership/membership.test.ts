@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { assertRefused } from "../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { openMembership } from "./membership.ts";
 import type { MembershipOptions } from "./membership-options.ts";
 
@@ -17,7 +17,7 @@ describe("openMembership()", () => {
   }
 
   test("rejects addresses that are too long for gossip, and names the flags", async () => {
-    await assertRefused(open("x".repeat(250)), {
+    await assertRejectsWith(open("x".repeat(250)), {
       reason: "invalid_field",
       message: /bytes too long for a gossip message/,
     });

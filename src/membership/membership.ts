@@ -1,5 +1,5 @@
 /**
- * Tracks the members of the cluster, and gets a node into one. docs/cluster.md describes the behaviour.
+ * Tracks the members of the cluster, and gets a node into one. docs/cluster-reference.md describes the behaviour.
  * - Every node probes its seeds (`discovery.ts`): every second until it knows another member, and rarely after that.
  * - A node without a cluster joins the one it finds, or bootstraps one with other new nodes (`bootstrap.ts`). An
  *   accepted bootstrap proposal takes precedence: the node joins no other cluster until that proposal is rejected.
@@ -116,7 +116,7 @@ export class Membership implements MemberList, MemberService {
       );
     }
     this.#discovery = new Discovery({
-      ...{ net, clock, logger, seeds, resolve: options.resolve, strangers: options.strangers },
+      ...{ net, clock, logger, seeds, resolve: options.resolve, throttledLog: options.throttledLog },
       presentMs: 5 * this.#settings.probeIntervalMs,
       clusterPresentMs: 60 * this.#settings.probeIntervalMs,
       own: () => this.#greeting(),
@@ -225,7 +225,7 @@ export class Membership implements MemberList, MemberService {
         "Repeat the handshake",
       );
     }
-    const answer = this.#options.birth();
+    const answer = this.#options.firstBatch();
     if (answer) {
       this.#options.logger.info({ node }, `Node "${node}" joins the cluster`);
       return answer;
@@ -371,7 +371,7 @@ export class Membership implements MemberList, MemberService {
     }
     const [first, second] = clusters;
     if (first && second) {
-      this.#options.strangers.met("clusters", severalClustersMessage([first, second]), "error");
+      this.#options.throttledLog.report("clusters", severalClustersMessage([first, second]), "error");
       this.#bootstrap.setCandidates([]);
       return;
     }
@@ -407,7 +407,7 @@ export class Membership implements MemberList, MemberService {
   async #join(clusterId: string, nodes: readonly Greeting[]): Promise<void> {
     if (this.#isJoining) return;
     this.#isJoining = true;
-    const { net, nodeId, strangers } = this.#options;
+    const { net, nodeId, throttledLog } = this.#options;
     for (const { node, peerAddress } of nodes) {
       try {
         const answer = await net.join(peerAddress, clusterId, nodeId);
@@ -420,7 +420,7 @@ export class Membership implements MemberList, MemberService {
         break;
       } catch (error) {
         const why = error instanceof Error ? error.message : String(error);
-        strangers.met(
+        throttledLog.report(
           `join ${peerAddress}`,
           `Cannot join cluster ${clusterId} at node "${node}" (${peerAddress}) yet: ${why}`,
         );

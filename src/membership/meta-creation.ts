@@ -15,7 +15,7 @@ import { emptyState } from "../replica/types.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
 import { builtInSettings } from "../stream/settings.ts";
 import { noneChosen } from "../wire/catalogue.ts";
-import type { ClusterBirth } from "./types.ts";
+import type { FirstMetaBatch } from "./types.ts";
 
 /** The cluster that a data folder belongs to. */
 export interface FolderCluster {
@@ -25,11 +25,11 @@ export interface FolderCluster {
    * The first batch of `_meta` for a joining node. `_meta` is never trimmed, but after an offline repair it starts
    * above index 0 on every node. Then this is a placeholder batch 0, which the leader's first checkpoint replaces.
    */
-  readonly birth: ClusterBirth;
+  readonly firstBatch: FirstMetaBatch;
 }
 
 /** The first batch of `_meta` in a new cluster. */
-export function firstBatchOf(clusterId: string, voters: readonly ReplicaId[]): ClusterBirth {
+export function firstBatchOf(clusterId: string, voters: readonly ReplicaId[]): FirstMetaBatch {
   const part = {
     ...{ name: metaName, settings: { version: 1, ...builtInSettings }, ...emptyState },
     catalogue: { clusterId: bytesOf(clusterId), streams: [], chosen: noneChosen },
@@ -39,8 +39,8 @@ export function firstBatchOf(clusterId: string, voters: readonly ReplicaId[]): C
 }
 
 /** Creates `_meta`, and resolves when it is durable. @throws {NoRoomError} Nothing was created. */
-export async function createMeta(folder: DataFolder, birth: ClusterBirth): Promise<void> {
-  const { checkpoint, startOffset, appendTimeMicros } = birth;
+export async function createMeta(folder: DataFolder, firstBatch: FirstMetaBatch): Promise<void> {
+  const { checkpoint, startOffset, appendTimeMicros } = firstBatch;
   const creation = { name: metaName, startOffset, checkpoint };
   await folder.create(newGroup({ group: metaGroup, creation, appendTimeMicros })).made;
 }
@@ -62,8 +62,8 @@ export async function clusterOf(folder: DataFolder): Promise<FolderCluster | und
   const { catalogue, voters } = decodeStoredCheckpoint(base);
   const clusterId = hexOf(present(catalogue, "a checkpoint of _meta has the catalogue").clusterId);
   const { baseOffset: startOffset, appendTimeMicros, payload } = base;
-  if (index > 0) return { clusterId, birth: { ...firstBatchOf(clusterId, voters.map(nameOf)), appendTimeMicros } };
-  return { clusterId, birth: { checkpoint: payload.slice(), startOffset, appendTimeMicros } };
+  if (index > 0) return { clusterId, firstBatch: { ...firstBatchOf(clusterId, voters.map(nameOf)), appendTimeMicros } };
+  return { clusterId, firstBatch: { checkpoint: payload.slice(), startOffset, appendTimeMicros } };
 }
 
 function unreadable(why: string): DataFolderError {

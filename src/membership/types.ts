@@ -15,12 +15,12 @@ export type Found =
   | {
       readonly kind: "joined";
       readonly clusterId: string;
-      readonly birth: ClusterBirth;
+      readonly firstBatch: FirstMetaBatch;
       readonly voters: readonly ReplicaId[];
     };
 
 /** Batch 0 of `_meta` (group 0). A joining node gets it from a member and creates its own log from it. */
-export interface ClusterBirth {
+export interface FirstMetaBatch {
   readonly checkpoint: Uint8Array;
   readonly startOffset: number;
   readonly appendTimeMicros: number;
@@ -28,7 +28,7 @@ export interface ClusterBirth {
 
 /** The response to a join request. */
 export interface JoinAnswer {
-  readonly birth: ClusterBirth;
+  readonly firstBatch: FirstMetaBatch;
   readonly voters: readonly ReplicaId[];
 }
 

@@ -10,7 +10,7 @@ import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
 /** Pause between two hints for a replica that already has an upstream. */
 const pauseMs = 2_000;
 
-export class Hints {
+export class LeaderHints {
   readonly #node: NodeId;
   /** By group, when the next hint is due and how many were given. */
   readonly #given = new Map<number, { readonly nextMs: number; readonly count: number }>();

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { type Group, openGroup, type Upstream } from "../raft/group.ts";
-import { hasMovedAway, mayGo, saidCommit } from "./moved-away.ts";
+import { hasMovedAway, mayLeave, upstreamCommit } from "./moved-away.ts";
 
 const [a, b, c, d] = ["a/01/0", "b/02/0", "c/03/0", "d/04/0"];
 
@@ -95,10 +95,10 @@ describe("its replica may leave", () => {
     return g;
   };
 
-  test("when it has everything that was committed", () => assert.ok(mayGo(following(), 3)));
+  test("when it has everything that was committed", () => assert.ok(mayLeave(following(), 3)));
 
   test("even while new batches keep coming", () =>
-    assert.ok(mayGo(following({ reportedCommit: 9, behindSinceMs: 5 }), 3)));
+    assert.ok(mayLeave(following({ reportedCommit: 9, behindSinceMs: 5 }), 3)));
 
   const cases: readonly { readonly name: string; readonly group: () => Group; readonly commit?: number }[] = [
     { name: "but not before it has the committed batches", group: () => following({ reportedCommit: 4 }), commit: 4 },
@@ -108,11 +108,11 @@ describe("its replica may leave", () => {
     { name: "nor with a save under way", group: () => Object.assign(following(), { pendingSaves: 1 }) },
     { name: "nor while it is being repaired", group: () => Object.assign(following(), { repairing: true }) },
   ];
-  for (const { name, group, commit = 3 } of cases) test(name, () => assert.equal(mayGo(group(), commit), false));
+  for (const { name, group, commit = 3 } of cases) test(name, () => assert.equal(mayLeave(group(), commit), false));
 
   test("the commit index is that of the upstream, if that is higher", () => {
-    assert.equal(saidCommit(following({ reportedCommit: 9 })), 9);
-    assert.equal(saidCommit(following({ reportedCommit: 0 })), 3);
-    assert.equal(saidCommit(following({ isAccepted: false })), undefined);
+    assert.equal(upstreamCommit(following({ reportedCommit: 9 })), 9);
+    assert.equal(upstreamCommit(following({ reportedCommit: 0 })), 3);
+    assert.equal(upstreamCommit(following({ isAccepted: false })), undefined);
   });
 });

@@ -24,18 +24,18 @@ export function hasMovedAway({ self, log }: Group, placement: readonly NodeId[])
 }
 
 /** The group's commit index according to the upstream node. Undefined if the replica has no upstream. */
-export function saidCommit(g: Group): number | undefined {
+export function upstreamCommit(g: Group): number | undefined {
   const upstream = upstreamOf(g);
   return upstream?.isAccepted === true ? Math.max(upstream.reportedCommit, g.log.commit) : undefined;
 }
 
-/** Whether the replica has asked the leader for permission to leave. If `mayGo` holds too, the leader has agreed. */
+/** Whether the replica has asked the leader for permission to leave. If `mayLeave` holds too, the leader has agreed. */
 export function isLeaving(g: Group): boolean {
   return upstreamOf(g)?.isLeaving === true;
 }
 
 /** Whether the local replica is following, has committed up to `commit`, and has no save or repair under way. */
-export function mayGo(g: Group, commit: number): boolean {
+export function mayLeave(g: Group, commit: number): boolean {
   const { log, role, pendingSaves, repairing } = g;
   const upstream = upstreamOf(g);
   const isFollowing = role.kind === "follower" && upstream?.isAccepted === true && upstream.restartAt === undefined;

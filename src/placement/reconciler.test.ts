@@ -53,7 +53,7 @@ describe("Reconciler", () => {
       const reconciler = new Reconciler({
         ...{ driver, clock, logger: pino({ enabled: false }), isObserver: false, hasSeeds: true, votersWanted: 3 },
         streams: {
-          ...{ stored: () => [], reconcile, place: never, continueAlone: never, leave: never, delete: never },
+          ...{ stored: () => [], reconcile, place: never, forceSoleVoter: never, leave: never, delete: never },
           caughtUp: never,
           chosenVoters: { added: [], removed: [], lostDisks: [] },
         },
@@ -91,7 +91,7 @@ describe("a replica of a stream that was moved away", () => {
         votersWanted: 3,
       },
       streams: {
-        ...{ stored: () => [stream], place: never, continueAlone: never, delete: never, reconcile: async () => {} },
+        ...{ stored: () => [stream], place: never, forceSoleVoter: never, delete: never, reconcile: async () => {} },
         caughtUp: never,
         leave: async (id) => void left.push(id),
         chosenVoters: { added: [], removed: [], lostDisks: [] },
@@ -167,7 +167,7 @@ test("a replica continues alone only after the catalogue has caught up: the deci
     },
     streams: {
       ...{ stored: () => [stream], place: never, leave: never, delete: never, reconcile: async () => {} },
-      continueAlone: async (id) => void alone.push(id),
+      forceSoleVoter: async (id) => void alone.push(id),
       caughtUp: async () => {},
       chosenVoters: { added: [], removed: [], lostDisks: [] },
     },
@@ -210,7 +210,7 @@ describe("a replica of the catalogue without a leader", () => {
       },
       streams: {
         ...{ stored: () => [], place: never, leave: never, delete: never, reconcile: async () => {} },
-        ...{ continueAlone: never, caughtUp: never },
+        ...{ forceSoleVoter: never, caughtUp: never },
         chosenVoters: { added: [], removed: [], lostDisks: [] },
       },
       membership: { members: () => members, onChange: () => () => {} },
@@ -257,7 +257,7 @@ describe("a stream whose only copy is on c, which was removed", () => {
       votersWanted: 3,
       streams: {
         ...{ stored: () => [stream], place: never, leave: never, delete: never, reconcile: async () => {} },
-        ...{ continueAlone: never, caughtUp: never },
+        ...{ forceSoleVoter: never, caughtUp: never },
         chosenVoters: { added: [], removed: ["c", "gone"], lostDisks: [] },
       },
       membership: { members: () => members, onChange: () => () => {} },
@@ -310,7 +310,7 @@ describe("leadership goes to the preferred leader", () => {
       },
       streams: {
         ...{ stored: () => [stream], place: never, leave: never, delete: never, reconcile: async () => {} },
-        ...{ continueAlone: never, caughtUp: never },
+        ...{ forceSoleVoter: never, caughtUp: never },
         chosenVoters: { added: [], removed: [], lostDisks: [] },
       },
       membership: { members: () => members, onChange: () => () => {} },
@@ -363,7 +363,7 @@ test("a stream of a former standalone node gets its other replicas, though anoth
         leave: never,
         delete: never,
       },
-      ...{ continueAlone: never, caughtUp: async () => {}, reconcile: async () => {} },
+      ...{ forceSoleVoter: never, caughtUp: async () => {}, reconcile: async () => {} },
       place: async (placements) => void placed.push(...placements),
       chosenVoters: { added: [], removed: [], lostDisks: [] },
     },
@@ -406,7 +406,7 @@ test("deletions that can't finish leave room for other steps, and each is tried"
       votersWanted: 1,
     },
     streams: {
-      ...{ stored: () => streams, place: never, leave: never, reconcile: async () => {}, continueAlone: never },
+      ...{ stored: () => streams, place: never, leave: never, reconcile: async () => {}, forceSoleVoter: never },
       delete: (_name, id) => {
         tried.add(id);
         return new Promise((_, reject) => void clock.after(5_000, () => reject(new NotLeaderError(id ?? 0, null))));
@@ -449,7 +449,7 @@ test("a node without seeds names the others once, as soon as its cluster has oth
     ...{ driver: driver as never, clock, logger, isObserver: false, hasSeeds: false, votersWanted: 3 },
     streams: {
       ...{ stored: () => [], place: never, leave: never, delete: never, reconcile: async () => {} },
-      ...{ continueAlone: never, caughtUp: never },
+      ...{ forceSoleVoter: never, caughtUp: never },
       chosenVoters: { added: [], removed: [], lostDisks: [] },
     },
     membership: { members: () => members as never, onChange: () => () => {} },

@@ -27,9 +27,9 @@ import type { StoredStream } from "../wire/catalogue.ts";
 import { replicaCount } from "./candidates.ts";
 import { EvenVotersWarning } from "./even-voters.ts";
 import { GroupViews } from "./group-views.ts";
-import { Hints } from "./leader-hints.ts";
+import { LeaderHints } from "./leader-hints.ts";
 import { metaPlacement } from "./meta-placement.ts";
-import { hasMovedAway, isLeaving, mayGo, saidCommit } from "./moved-away.ts";
+import { hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "./moved-away.ts";
 import { nextStep, type Step } from "./next-step.ts";
 import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
 import { ReplicationFactors } from "./replication-factors.ts";
@@ -38,7 +38,7 @@ export interface ReconcilerOptions {
   readonly driver: RaftDriver;
   readonly streams: Pick<
     LocalStreams,
-    "stored" | "reconcile" | "place" | "leave" | "continueAlone" | "delete" | "chosenVoters" | "caughtUp"
+    "stored" | "reconcile" | "place" | "leave" | "forceSoleVoter" | "delete" | "chosenVoters" | "caughtUp"
   >;
   readonly membership: MemberList;
   readonly votersWanted: number;
@@ -92,7 +92,7 @@ export class Reconciler {
   readonly #deletions = new Set<number>();
   /** The stream whose deletion began last. Deletions take turns in the order of their ids. */
   #lastDeletion = 0;
-  readonly #hints: Hints;
+  readonly #hints: LeaderHints;
   /** Local groups whose streams have moved away: since when, and the commit index at that time. */
   readonly #away = new Map<number, { readonly sinceMs: number; readonly commit: number }>();
   /** Nodes that were up in the last round. */
@@ -109,7 +109,7 @@ export class Reconciler {
 
   constructor(options: ReconcilerOptions) {
     this.#options = options;
-    this.#hints = new Hints(options.driver.options.node);
+    this.#hints = new LeaderHints(options.driver.options.node);
     this.#views = new GroupViews(options.driver.options.settings.catchUpMaxBatches);
     this.#evenVoters = new EvenVotersWarning(options.logger);
     this.#factors = new ReplicationFactors({ clock: options.clock, ask: (stream) => this.#settingsOf(stream) });
@@ -224,7 +224,7 @@ export class Reconciler {
     // In a restored folder, the decision may be one that was carried out long ago.
     if (isQuiet && this.#hasCaughtUp) {
       this.#start(id, async () => {
-        await streams.continueAlone(id);
+        await streams.forceSoleVoter(id);
         const what = `The stream "${creation.name}" continues with the copy on this node: most of the others were declared lost`;
         logger.warn({ streamId: id, endIndex: log.end }, what);
       });
@@ -244,12 +244,12 @@ export class Reconciler {
     const nowMs = clock.monotonicMs();
     const away = this.#away.get(group);
     if (away === undefined) {
-      const commit = saidCommit(g);
+      const commit = upstreamCommit(g);
       if (commit !== undefined) this.#away.set(group, { sinceMs: nowMs, commit });
       return;
     }
     if (nowMs < away.sinceMs + keepMovedForMs || this.#busy.size >= stepsMax) return;
-    if (driver.group(group)?.changing !== 0 || !mayGo(g, away.commit)) return;
+    if (driver.group(group)?.changing !== 0 || !mayLeave(g, away.commit)) return;
     if (isLeaving(g)) this.#start(group, () => streams.leave(group));
     else driver.feed({ kind: "group", group, input: { kind: "leave" } });
   }

@@ -101,7 +101,7 @@ describe("ClusterReplicas", () => {
     const { logs, driver, stream } = await logsOf(() => ({}));
     assert.ok(logs.open(stream, idleMachine));
     await until(() => driver.core.group(group) !== undefined);
-    await logs.continueAlone(stream);
+    await logs.forceSoleVoter(stream);
     const log = present(driver.options.folder.log(group), "it is here");
     assert.deepEqual([decodeVoters(log.note).length, log.durableEnd.term], [1, 1]);
     driver.stop();

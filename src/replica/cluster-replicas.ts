@@ -19,7 +19,7 @@ import { hexOf, replicaOf } from "./core-batch.ts";
 import type { FailedRepair } from "./log-repair.ts";
 import type { RaftDriver } from "./raft-driver.ts";
 import { Replica, type ReplicaOptions, type SharedLimits } from "./replica.ts";
-import { isDamaged } from "./replica-errors.ts";
+import { isCorruption } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
 import { becomeSoleVoter } from "./sole-voter.ts";
 import type { GroupMachine, GroupState, NewLog, NewStream, Replicas } from "./types.ts";
@@ -111,7 +111,7 @@ export class ClusterReplicas implements Replicas {
     }
     const { group, replica } = this.#add(log, machine, { isComplete: false });
     this.#start(group, Promise.resolve()).catch((error: unknown) => {
-      if (isDamaged(error) && this.#replicas.get(stream.id) === replica && this.#needsRebuild(stream)) {
+      if (isCorruption(error) && this.#replicas.get(stream.id) === replica && this.#needsRebuild(stream)) {
         this.#awaitRebuild(replica);
         machine.logClosed?.();
       } else this.#unexpected(error);
@@ -182,7 +182,7 @@ export class ClusterReplicas implements Replicas {
     await this.#whileClosed(stream.id, "the stream was moved away", () => this.#leave(stream));
   }
 
-  async continueAlone({ id }: StoredStream): Promise<void> {
+  async forceSoleVoter({ id }: StoredStream): Promise<void> {
     const { driver, folder } = this.#options;
     const log = present(folder.log(id), `group ${id} is here`);
     const term = driver.core.group(id)?.term;

@@ -19,7 +19,7 @@ import { ControlProposal } from "./control-proposal.ts";
 import { coreBatch, infoOf, isReceived, type ReceivedBatch, replicaOf } from "./core-batch.ts";
 import { repairFromOthers } from "./log-repair.ts";
 import type { RaftDriver } from "./raft-driver.ts";
-import { isDamaged, NotLeaderError } from "./replica-errors.ts";
+import { isCorruption, NotLeaderError } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
 
 type PromisedState = Pick<Extract<Effect, { kind: "save" }>, "term" | "votedFor" | "floor">;
@@ -170,7 +170,7 @@ function write(driver: RaftDriver, replica: ReplicaGroup, effect: Extract<LogEff
 function batchRejected(driver: RaftDriver, group: number, error: unknown, rejection: GroupInput): void {
   if (isRejection(error)) driver.feed({ kind: "group", group, input: rejection });
   else if (!(error instanceof DiskError)) driver.broken(error);
-  if (isDamaged(error)) driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
+  if (isCorruption(error)) driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
 }
 
 /** Truncates or replaces the log. If that finds corruption, it is retried while the log is repaired. */
@@ -180,7 +180,7 @@ function change(driver: RaftDriver, replica: ReplicaGroup, work: () => Promise<v
     work().then(
       () => driver.changed(replica),
       (error: unknown) => {
-        if (!isDamaged(error)) return retryOrFail(driver, error, run);
+        if (!isCorruption(error)) return retryOrFail(driver, error, run);
         driver.feed({ kind: "group", group: replica.group, input: { kind: "corruptionFound" } });
         driver.options.clock.after(retryMs, () => {
           if (driver.isOpen(replica)) run();
@@ -203,7 +203,7 @@ function read(driver: RaftDriver, replica: ReplicaGroup, effect: Extract<LogEffe
       // The batches were truncated or trimmed. The core knows what to send instead.
       else report([]);
       if (isBug(error)) driver.broken(error);
-      if (isDamaged(error)) driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
+      if (isCorruption(error)) driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
     },
   );
 }
@@ -255,7 +255,7 @@ async function digestsOf(driver: RaftDriver, group: number, log: GroupLog) {
   try {
     for await (const header of log.headers(from)) digests.push(header.digest.slice());
   } catch (error) {
-    if (!isDamaged(error)) throw error;
+    if (!isCorruption(error)) throw error;
     log.ignoreCorruption();
     return { from: state?.end ?? from, digests: [] };
   }

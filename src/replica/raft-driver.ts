@@ -27,7 +27,7 @@ import type {
 import { loadGroup } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
 import type { PeerNet, StoredRange } from "./peer-net.ts";
-import { isDamaged } from "./replica-errors.ts";
+import { isCorruption } from "./replica-errors.ts";
 import { ReplicaGroup } from "./replica-group.ts";
 
 export interface RaftDriverOptions {
@@ -312,7 +312,7 @@ export class RaftDriver {
     const baseIndex = replica.takeDueBase();
     if (baseIndex <= replica.log.base.index) return;
     replica.truncatePrefix(baseIndex).catch((error: unknown) => {
-      if (error instanceof NoRoomError || isDamaged(error)) replica.retryTrim(baseIndex);
+      if (error instanceof NoRoomError || isCorruption(error)) replica.retryTrim(baseIndex);
       else if (!(error instanceof DiskError) && !(error instanceof TailraceError)) this.broken(error);
     });
   }

@@ -6,7 +6,7 @@ import { TailraceError } from "../base/errors.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
 /** Whether the log is corrupt. */
-export function isDamaged(error: unknown): boolean {
+export function isCorruption(error: unknown): boolean {
   return error instanceof TailraceError && error.reason === "damaged";
 }
 

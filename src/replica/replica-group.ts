@@ -7,7 +7,7 @@ import { present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { NoRoomError } from "../base/disk-errors.ts";
-import { limitPassed } from "../base/errors.ts";
+import { limitExceeded } from "../base/errors.ts";
 import { noteMaxBytes } from "../log/format.ts";
 import { RolledBackError } from "../log/rolled-back.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/types.ts";
@@ -27,7 +27,7 @@ import { decodeTrim, decodeVoters, encodeCheckpoint, encodeVoters } from "../wir
 import { ControlProposal } from "./control-proposal.ts";
 import { beforeOf, nameOf, replicaOf } from "./core-batch.ts";
 import type { FailedRepair } from "./log-repair.ts";
-import { isDamaged, NotLeaderError, OutcomeUnknownError, RejectedError } from "./replica-errors.ts";
+import { isCorruption, NotLeaderError, OutcomeUnknownError, RejectedError } from "./replica-errors.ts";
 import type { Consensus, Leadership, ReplicaMachine } from "./types.ts";
 
 /** The Raft core of one group. */
@@ -308,7 +308,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /** Called when an operation on the log failed. Starts a repair if the log is corrupt. */
   logFailed(error: unknown): void {
-    if (isDamaged(error)) this.#core.feedLater({ kind: "corruptionFound" });
+    if (isCorruption(error)) this.#core.feedLater({ kind: "corruptionFound" });
   }
 
   // Effects of the core.
@@ -440,7 +440,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const limit = { name: "uncommitted_max_batches", value };
     const todo = "Wait until a majority of the voters has stored the earlier batches, then append again";
     const facts = { retryAfterMs: 100, fate: "nothing_written" } as const;
-    return limitPassed(`Cannot append to group ${this.group}`, limit, todo, facts);
+    return limitExceeded(`Cannot append to group ${this.group}`, limit, todo, facts);
   }
 
   /** Compares an append with the committed batch at its index: another leader may have replaced it. */

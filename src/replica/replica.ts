@@ -9,7 +9,7 @@
 
 import { assert } from "../base/assert.ts";
 import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
-import { limitPassed } from "../base/errors.ts";
+import { limitExceeded } from "../base/errors.ts";
 import { type Limits, limitName } from "../base/limits.ts";
 import { Listeners } from "../base/listeners.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
@@ -19,7 +19,7 @@ import type { AppendedBatch, GroupLog, LogPosition, LogReadRequest, Proposal, Se
 import { type CheckpointState, decodeTrim } from "../wire/checkpoint.ts";
 import { decodeStoredCheckpoint, segmentLimitsOf } from "./checkpoints.ts";
 import { MachineLoader } from "./machine-loader.ts";
-import { ClosedError, isDamaged, RejectedError } from "./replica-errors.ts";
+import { ClosedError, isCorruption, RejectedError } from "./replica-errors.ts";
 import type { Consensus, GroupMachine, Leadership, ReplicaMachine } from "./types.ts";
 
 /** Shared by the replicas of a node. */
@@ -137,7 +137,7 @@ export class Replica implements ReplicaMachine {
   }
 
   /** Whether the log is corrupt. It then rejects appends, and reads stop at the corruption. */
-  get isDamaged(): boolean {
+  get isCorrupt(): boolean {
     return this.#log.corruption !== undefined;
   }
 
@@ -336,7 +336,7 @@ export class Replica implements ReplicaMachine {
       await this.#consensus.loaded(this.#machine.logStart);
     } catch (error) {
       this.#consensus.logFailed(error);
-      if (!isDamaged(error) || this.#consensus.canRepair) throw error;
+      if (!isCorruption(error) || this.#consensus.canRepair) throw error;
       this.#isPartlyLoaded = true;
     }
   }
@@ -349,7 +349,7 @@ export class Replica implements ReplicaMachine {
       const hint = "Wait until earlier appends are answered, then send it again";
       // A batch that is larger than the limit never fits.
       const retry = length > shared.waitingMaxBytes ? {} : { retryAfterMs: 100 };
-      append.reject(limitPassed("Cannot accept the append now", limit, hint, { ...retry, fate: "nothing_written" }));
+      append.reject(limitExceeded("Cannot accept the append now", limit, hint, { ...retry, fate: "nothing_written" }));
       return;
     }
     shared.waitingBytes += length;

@@ -93,7 +93,7 @@ export class StandaloneReplicas implements Replicas {
     return Promise.reject(new Error(`a standalone node can't give up group ${id}`));
   }
 
-  continueAlone({ id }: Pick<StoredStream, "id">): Promise<void> {
+  forceSoleVoter({ id }: Pick<StoredStream, "id">): Promise<void> {
     return Promise.reject(new Error(`this node is already the only voter of group ${id}`));
   }
 

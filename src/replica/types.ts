@@ -162,7 +162,7 @@ export interface Replicas {
    * Resolves when the change is durable and the log may be opened again.
    * @throws {NoRoomError} The log is unchanged, and may be opened again.
    */
-  continueAlone(stream: StoredStream): Promise<void>;
+  forceSoleVoter(stream: StoredStream): Promise<void>;
   /**
    * The catalogue is known below this index of `_meta`: a group with a lower id that has no log on this node will never
    * get one.

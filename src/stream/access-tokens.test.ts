@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
-import { assertRefused } from "../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { streamsOf } from "../../test/support/streams.ts";
 import { BatchKind } from "../base/batch.ts";
 import type { StoredToken } from "../wire/catalogue.ts";
@@ -36,7 +36,7 @@ describe("access tokens of the catalogue", () => {
     assert.deepEqual([...(again.tokens.all?.values() ?? [])], [first, second]);
     await again.tokens.revoke("1");
     assert.deepEqual(idsOf(again), ["2"]);
-    await assertRefused(again.tokens.revoke("1"), { reason: "invalid_field", facts: { field: "id" } });
+    await assertRejectsWith(again.tokens.revoke("1"), { reason: "invalid_field", facts: { field: "id" } });
   });
 
   test("are removed by the first creation after they expire", async () => {
@@ -80,7 +80,7 @@ describe("access tokens of the catalogue", () => {
   test("are limited in size, for each creator and together; expired ones don't count", async () => {
     const streams = await streamsOf(new MemoryFolder());
     const rejected = async (token: StoredToken, name: string) => {
-      await assertRefused(streams.tokens.create(token), { reason: "limit", message: new RegExp(name) });
+      await assertRejectsWith(streams.tokens.create(token), { reason: "limit", message: new RegExp(name) });
     };
     const long = (length: number) => [`${"x".repeat(length)}*`];
     await rejected(tokenOf("0", { streams: long(tokenLimits.token_max_bytes) }), "token_max_bytes");

@@ -2,7 +2,7 @@
  * The access tokens in the catalogue, and their creation and revocation.
  * @module
  */
-import { limitPassed, TailraceError } from "../base/errors.ts";
+import { limitExceeded, TailraceError } from "../base/errors.ts";
 import { type StoredToken, type StoredTokens, tokenBytes } from "../wire/catalogue.ts";
 import type { MetaLog } from "./meta-log.ts";
 import { explainNoRoom } from "./stream-errors.ts";
@@ -99,7 +99,7 @@ function sizeOf(token: StoredToken): number {
 
 function check(name: keyof typeof tokenLimits, actual: number, todo: string): void {
   const value = tokenLimits[name];
-  if (actual > value) throw limitPassed(creating, { name, value, actual }, todo);
+  if (actual > value) throw limitExceeded(creating, { name, value, actual }, todo);
 }
 
 /** Also used for a token that exists but that the caller is not allowed to see. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
-import { assertRefused } from "../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { auditName, auditRetentionAgeS } from "./audit-settings.ts";
 
@@ -28,9 +28,9 @@ describe("the audit stream", () => {
 
   test("accepts records only from the system", async () => {
     const stream = await (await streamsOf(new MemoryFolder())).audit();
-    await assertRefused(stream.append(payloadOf("x")), { reason: "invalid_field" });
-    await assertRefused(stream.trim(0), { reason: "invalid_field" });
-    await assertRefused(stream.fence(new Uint8Array(1)), { reason: "invalid_field" });
+    await assertRejectsWith(stream.append(payloadOf("x")), { reason: "invalid_field" });
+    await assertRejectsWith(stream.trim(0), { reason: "invalid_field" });
+    await assertRejectsWith(stream.fence(new Uint8Array(1)), { reason: "invalid_field" });
     assert.equal((await stream.append(payloadOf("x"), bySystem)).startOffset, 0);
   });
 

@@ -4,7 +4,7 @@
  * See also: cursors (`cursors.ts`), groups (`groups.ts`).
  * @module
  */
-import { invalidField, limitPassed } from "../base/errors.ts";
+import { invalidField, limitExceeded } from "../base/errors.ts";
 import type { Limits } from "../base/limits.ts";
 import type { Clock } from "../host/clock.ts";
 import { KeyedLog, type KeyedValues } from "./keyed-log.ts";
@@ -107,7 +107,7 @@ export class ConsumerLog {
     const reached = own >= limits.ofStream.value ? limits.ofStream : all >= limits.all.value ? limits.all : undefined;
     if (reached === undefined) return;
     const what = `Cannot create ${kind} "${name}" of stream "${stream}"`;
-    throw limitPassed(what, reached, `Delete ${kind}s that are not needed`, { stream });
+    throw limitExceeded(what, reached, `Delete ${kind}s that are not needed`, { stream });
   }
 
   /** Keys whose streams exist. */

@@ -1,6 +1,6 @@
 import { describe, test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
-import { assertRefuses } from "../../test/support/refusal.ts";
+import { assertThrowsWith } from "../../test/support/rejection.ts";
 import { CreationRate } from "./creation-rate.ts";
 
 function take(rate: CreationRate, client: string, times: number): void {
@@ -22,22 +22,22 @@ describe("CreationRate", () => {
         fate: "nothing_written",
       },
     } as const;
-    assertRefuses(() => rate.take("a", "s"), refusal);
+    assertThrowsWith(() => rate.take("a", "s"), refusal);
     await clock.pass(100);
-    assertRefuses(() => rate.take("a", "s"), { ...refusal, facts: { ...refusal.facts, retryAfterMs: 150 } });
+    assertThrowsWith(() => rate.take("a", "s"), { ...refusal, facts: { ...refusal.facts, retryAfterMs: 150 } });
     await clock.pass(150);
     take(rate, "a", 1);
-    assertRefuses(() => rate.take("a", "s"), refusal);
+    assertThrowsWith(() => rate.take("a", "s"), refusal);
     await clock.pass(10_000);
     take(rate, "a", 4);
-    assertRefuses(() => rate.take("a", "s"), refusal);
+    assertThrowsWith(() => rate.take("a", "s"), refusal);
   });
 
   test("counts each client separately", () => {
     const rate = new CreationRate(2, new ManualClock());
     take(rate, "a", 2);
     take(rate, "b", 2);
-    assertRefuses(() => rate.take("a", "s"), { reason: "limit" });
+    assertThrowsWith(() => rate.take("a", "s"), { reason: "limit" });
   });
 
   test("has no limit if the rate is 0", () => {

@@ -3,7 +3,7 @@
  * decides what counts as one client.
  * @module
  */
-import { limitPassed } from "../base/errors.ts";
+import { limitExceeded } from "../base/errors.ts";
 import { limitName } from "../base/limits.ts";
 import { RecentValues } from "../base/recent-values.ts";
 import { TokenBucket } from "../base/token-bucket.ts";
@@ -38,7 +38,7 @@ export class CreationRate {
     if (retryAfterMs === 0) return;
     const limit = { name: limitName("streamCreationsMaxPerS"), value: perSecond };
     const todo = `Try again in ${retryAfterMs} ms. Existing streams still accept appends`;
-    throw limitPassed(`Cannot create stream "${stream}"`, limit, todo, {
+    throw limitExceeded(`Cannot create stream "${stream}"`, limit, todo, {
       stream,
       retryAfterMs,
       fate: "nothing_written",

@@ -10,7 +10,7 @@
  * @module
  */
 import { assert } from "../base/assert.ts";
-import { limitPassed, TailraceError } from "../base/errors.ts";
+import { limitExceeded, TailraceError } from "../base/errors.ts";
 import type { Limits } from "../base/limits.ts";
 import type { Clock } from "../host/clock.ts";
 import { isLeadershipError, RejectedError } from "../replica/replica-errors.ts";
@@ -94,7 +94,7 @@ export class KeyedLog {
   transact<T>(decide: (values: KeyedValues) => T): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       if (this.#waiting.length >= waitingMax.value) {
-        reject(limitPassed("Cannot serve this consumer now", waitingMax, "Try again in a moment", { retryAfterMs }));
+        reject(limitExceeded("Cannot serve this consumer now", waitingMax, "Try again in a moment", { retryAfterMs }));
         return;
       }
       this.#waiting.push({

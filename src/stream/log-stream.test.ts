@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
-import { assertRefused } from "../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { RecordsSchema } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { LogStream } from "./log-stream.ts";
@@ -87,7 +87,7 @@ describe("LogStream", () => {
     test("the read is rejected with the new log start", async () => {
       const { stream, logStart } = await trimmedWithin();
       const read = stream.read({ startOffset: 0, maxBytes: 1000, controlBatches: false });
-      await assertRefused(read, { reason: "below_log_start", facts: { logStart, nextOffset: 9 } });
+      await assertRejectsWith(read, { reason: "below_log_start", facts: { logStart, nextOffset: 9 } });
     });
 
     test("describe() returns the new log start", async () => {
@@ -102,8 +102,8 @@ describe("LogStream", () => {
   test("a payload that is not a Records message is rejected with the name of its field", async () => {
     const stream = await newStream();
     const invalid = new Uint8Array([0xff]);
-    await assertRefused(stream.append(invalid), { reason: "invalid_field", facts: { field: "batch" } });
-    await assertRefused(stream.append(new Uint8Array(0), { field: "records" }), {
+    await assertRejectsWith(stream.append(invalid), { reason: "invalid_field", facts: { field: "batch" } });
+    await assertRejectsWith(stream.append(new Uint8Array(0), { field: "records" }), {
       reason: "invalid_field",
       facts: { field: "records" },
     });
@@ -115,7 +115,7 @@ describe("LogStream", () => {
     const stream = await newStream(folder);
     await stream.append(payloadOf("1"));
     folder.refuse = 1;
-    await assertRefused(stream.append(payloadOf("2")), {
+    await assertRejectsWith(stream.append(payloadOf("2")), {
       reason: "disk_full",
       message: /Cannot append to stream "a"/,
       facts: { stream: "a", fate: "nothing_written" },
@@ -128,10 +128,10 @@ describe("LogStream", () => {
     const stream = await newStream();
     await stream.append(payloadOf("1", "2"));
     const past = { reason: "past_end", facts: { stream: "a", logStart: 0, nextOffset: 2 } } as const;
-    await assertRefused(stream.read({ startOffset: 3, maxBytes: 1, controlBatches: false }), past);
-    await assertRefused(stream.resolve({ at: "offset", offset: 3 }), past);
+    await assertRejectsWith(stream.read({ startOffset: 3, maxBytes: 1, controlBatches: false }), past);
+    await assertRejectsWith(stream.resolve({ at: "offset", offset: 3 }), past);
     const below = { reason: "below_log_start", facts: { stream: "a", logStart: 0, nextOffset: 2 } } as const;
-    await assertRefused(stream.resolve({ at: "offset", offset: -1 }), below);
+    await assertRejectsWith(stream.resolve({ at: "offset", offset: -1 }), below);
   });
 
   test("resolve() returns the offset of each kind of start", async () => {
@@ -218,7 +218,7 @@ describe("LogStream", () => {
     const streams = await streamsOf(new MemoryFolder());
     const { stream } = await streams.create("a", {});
     streams.stop();
-    await assertRefused(stream.append(payloadOf("1")), { reason: "not_ready", facts: { fate: "nothing_written" } });
-    await assertRefused(streams.create("b", {}), { reason: "not_ready" });
+    await assertRejectsWith(stream.append(payloadOf("1")), { reason: "not_ready", facts: { fate: "nothing_written" } });
+    await assertRejectsWith(streams.create("b", {}), { reason: "not_ready" });
   });
 });

@@ -214,7 +214,7 @@ export class LogStream implements Stream, RetainedStream {
 
   #state(): StreamDescription["state"] {
     if (this.log.isDeleting || this.log.isDeleted) return "deleting";
-    return this.log.replica?.isDamaged ? "read_only" : "normal";
+    return this.log.replica?.isCorrupt ? "read_only" : "normal";
   }
 
   /** @param baseIndex The log's base before the log start was loaded. */

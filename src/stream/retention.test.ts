@@ -4,7 +4,7 @@ import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
-import { assertRefused } from "../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
 import { LogStream } from "./log-stream.ts";
@@ -113,7 +113,7 @@ describe("retention by bytes", () => {
     assert.ok(storedBytes >= 1 << 20, `${storedBytes} bytes`);
     assert.equal(logStart, 2);
     const below = stream.read({ startOffset: 1, maxBytes: 1, controlBatches: false });
-    await assertRefused(below, { reason: "below_log_start", facts: { logStart: 2, nextOffset: 6 } });
+    await assertRejectsWith(below, { reason: "below_log_start", facts: { logStart: 2, nextOffset: 6 } });
     await check(stream, folder.nowMicros);
     assert.equal(await check(stream, folder.nowMicros), false, "nothing can be removed");
   });
@@ -233,7 +233,7 @@ describe("retention by age", () => {
     assert.deepEqual(folder.frames, []);
     assert.equal((await stream.append(payloadOf("y"))).startOffset, 5);
     const below = stream.read({ startOffset: 4, maxBytes: 1, controlBatches: false });
-    await assertRefused(below, { reason: "below_log_start", facts: { logStart: 5, nextOffset: 6 } });
+    await assertRejectsWith(below, { reason: "below_log_start", facts: { logStart: 5, nextOffset: 6 } });
   });
 
   test("keeps a record that is appended while the stream is emptied", async () => {
@@ -280,7 +280,7 @@ describe("retention by age", () => {
         while (stream.logStart === 0) await new Promise((resolve) => setImmediate(resolve));
         folder.refuse = 1;
       }
-      await assertRefused(first, { reason: "disk_full" });
+      await assertRejectsWith(first, { reason: "disk_full" });
       assert.equal(stream.logStart, step === 1 ? 0 : 5);
       folder = folder.reopen();
       stream = await openStream(folder);

@@ -58,7 +58,7 @@ export class StreamRetention {
   /** Whether a check may find something to remove. Reads nothing. The state machine must be loaded. */
   isDue(nowMicros: number): boolean {
     const { replica, isDeleted, isDeleting, isCatalogue, machine, context } = this.#log;
-    if (replica === undefined || isDeleted || isDeleting || replica.isDamaged) return false;
+    if (replica === undefined || isDeleted || isDeleting || replica.isCorrupt) return false;
     // A cluster never trims the catalogue: a joining node could get a first batch that a leader with the original one
     // treats as a conflict.
     if (isCatalogue) return context.logs.isStandalone && replica.segmentSizes().length > catalogueSegments;

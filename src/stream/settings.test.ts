@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
-import { assertRefused } from "../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { BatchKind } from "../base/batch.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
@@ -59,7 +59,7 @@ describe("update()", () => {
     const stream = await streamOf(new MemoryFolder());
     await stream.update({ retentionAgeS: 60 }, 1);
     const settings = { ...first, version: 2, retentionAgeS: 60 };
-    await assertRefused(stream.update({ retentionAgeS: 61 }, 1), {
+    await assertRejectsWith(stream.update({ retentionAgeS: 61 }, 1), {
       reason: "settings_changed",
       message: /the version of the settings is 2, not 1/,
       facts: { stream: "a", settings },
@@ -93,19 +93,19 @@ describe("update()", () => {
       ["settings.record_max_bytes", { recordMaxBytes: 1001 }],
       ["settings.batch_max_bytes", { batchMaxBytes: 2001 }],
     ] as const) {
-      await assertRefused(stream.update(settings), { reason: "invalid_field", facts: { field } });
+      await assertRejectsWith(stream.update(settings), { reason: "invalid_field", facts: { field } });
     }
     assert.equal(stream.settings.version, 1);
     // Lower limits of the node don't invalidate the stream's settings.
     const narrow = await streamsOf(folder.reopen(), { limits: { recordMaxBytes: 10, batchMaxBytes: 20 } });
     await narrow.get("a").update({ retentionAgeS: 1 });
-    await assertRefused(narrow.get("a").append(payloadOf("x".repeat(20))), { reason: "limit" });
+    await assertRejectsWith(narrow.get("a").append(payloadOf("x".repeat(20))), { reason: "limit" });
   });
 
   test("accepts 4 MiB for batch_max_bytes, the earlier default of the node", async () => {
     const { stream } = await (await streamsOf(new MemoryFolder())).create("a", { batchMaxBytes: 4 << 20 });
     assert.equal(stream.settings.batchMaxBytes, 4 << 20);
-    await assertRefused(stream.update({ batchMaxBytes: (4 << 20) + 1 }), { reason: "invalid_field" });
+    await assertRejectsWith(stream.update({ batchMaxBytes: (4 << 20) + 1 }), { reason: "invalid_field" });
   });
 
   test("changes nothing on a full disk, not even in later checkpoints", async () => {
@@ -114,7 +114,7 @@ describe("update()", () => {
     const stream = await streamOf(folder);
     await stream.append(payloadOf("x"));
     folder.refuse = 1;
-    await assertRefused(stream.update({ recordMaxBytes: 5 }), {
+    await assertRejectsWith(stream.update({ recordMaxBytes: 5 }), {
       reason: "disk_full",
       facts: { stream: "a", fate: "nothing_written" },
     });
@@ -126,9 +126,9 @@ describe("update()", () => {
   test("rejects changes of _meta and of deleted streams", async () => {
     const streams = await streamsOf(new MemoryFolder());
     const { stream } = await streams.create("a", {});
-    await assertRefused(streams.get("_meta").update({ retentionAgeS: 60 }), { reason: "invalid_field" });
+    await assertRejectsWith(streams.get("_meta").update({ retentionAgeS: 60 }), { reason: "invalid_field" });
     await streams.delete("a");
-    await assertRefused(stream.update({ retentionAgeS: 60 }), { reason: "stream_not_found" });
+    await assertRejectsWith(stream.update({ retentionAgeS: 60 }), { reason: "stream_not_found" });
   });
 
   test("creates the log of a stream that has none yet", async () => {
@@ -145,7 +145,7 @@ describe("update()", () => {
     await stream.update({ retentionAgeS: 60 });
     const streams = await streamsOf(folder.reopen());
     assert.equal((await streams.create("a", { retentionAgeS: 60 })).created, false);
-    await assertRefused(streams.create("a", {}), {
+    await assertRejectsWith(streams.create("a", {}), {
       reason: "stream_exists",
       message: /retention_age_s is 60, not 0$/,
     });
@@ -188,7 +188,7 @@ describe("update()", () => {
             case "refused":
               if (step.age === expected.segmentMaxAgeS) break;
               folder.refuse = 1;
-              await assertRefused(stream.update({ segmentMaxAgeS: step.age }), { reason: "disk_full" });
+              await assertRejectsWith(stream.update({ segmentMaxAgeS: step.age }), { reason: "disk_full" });
               break;
             case "start":
               folder = folder.reopen();
@@ -213,12 +213,12 @@ describe("settings in force", () => {
     const stream = await streamOf(new MemoryFolder());
     await stream.update({ recordMaxBytes: 8 });
     await stream.append(small);
-    await assertRefused(stream.append(large), {
+    await assertRejectsWith(stream.append(large), {
       reason: "limit",
       facts: { limit: { name: "record_max_bytes", value: 8, actual: 11 } },
     });
     await stream.update({ recordMaxBytes: 0, batchMaxBytes: 9 });
-    await assertRefused(stream.append(large), {
+    await assertRejectsWith(stream.append(large), {
       reason: "limit",
       facts: { limit: { name: "batch_max_bytes", value: 9, actual: large.length } },
     });
@@ -233,7 +233,7 @@ describe("settings in force", () => {
     folder.hold = true;
     const change = stream.update({ recordMaxBytes: 8 });
     for (let turn = 0; turn < 10; turn++) await new Promise((resolve) => setImmediate(resolve));
-    const behind = assertRefused(stream.append(large), { reason: "limit" });
+    const behind = assertRejectsWith(stream.append(large), { reason: "limit" });
     const fits = stream.append(small);
     folder.release();
     await Promise.all([change, behind, fits]);
@@ -252,7 +252,7 @@ describe("settings in force", () => {
     assert.ok(one.status === "fulfilled" && two.status === "fulfilled");
     assert.deepEqual([one.value.startOffset, two.value.startOffset], [0, 1]);
     assert.ok(refused.status === "rejected");
-    await assertRefused(Promise.reject(refused.reason), { reason: "limit" });
+    await assertRejectsWith(Promise.reject(refused.reason), { reason: "limit" });
   });
 
   test("segments roll by the new settings from the next append on", async () => {
@@ -269,7 +269,7 @@ describe("settings in force", () => {
     await stream.append(half);
     assert.equal(segments(), 3);
     folder.refuse = 1;
-    await assertRefused(stream.update({ segmentMaxBytes: 1 << 30 }), { reason: "disk_full" });
+    await assertRejectsWith(stream.update({ segmentMaxBytes: 1 << 30 }), { reason: "disk_full" });
     for (let at = 0; at < 2; at++) await stream.append(half);
     assert.equal(segments(), 4, "a change that was refused is not in force");
   });

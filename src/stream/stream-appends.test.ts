@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { openFolder, temporaryFolder } from "../../test/support/data-folder.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
-import { assertRefused } from "../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { defaultLimits } from "../base/limits.ts";
 import type { AppendAnswer, AppendOptions, Stream } from "./types.ts";
@@ -56,7 +56,7 @@ describe("appends of a producer", () => {
     await send(stream, 0);
     folder.refuse = 1;
     const both = [send(stream, 1), send(stream, 1)];
-    await Promise.all(both.map((refused) => assertRefused(refused, { reason: "disk_full" })));
+    await Promise.all(both.map((refused) => assertRejectsWith(refused, { reason: "disk_full" })));
     assert.equal((await send(stream, 1)).startOffset, 1);
   });
 
@@ -66,7 +66,7 @@ describe("appends of a producer", () => {
     const changes = [() => stream.fence(token), () => stream.trim(1), () => stream.update({ retentionAgeS: 3600 })];
     for (const [at, change] of changes.entries()) {
       folder.refuse = 1;
-      await assertRefused(send(stream, at + 1, { fence: at === 0 ? new Uint8Array(0) : token }), {
+      await assertRejectsWith(send(stream, at + 1, { fence: at === 0 ? new Uint8Array(0) : token }), {
         reason: "disk_full",
       });
       await change();
@@ -81,14 +81,14 @@ describe("appends of a producer", () => {
     const first = await send(stream, 0);
     folder.isFull = true;
     assert.deepEqual(await send(stream, 0), { ...first, duplicate: true });
-    await assertRefused(send(stream, 1), { reason: "disk_full" });
+    await assertRejectsWith(send(stream, 1), { reason: "disk_full" });
   });
 
   test("a retry is answered even if the disk rejects the batch before it", async () => {
     const { folder, stream } = await newStream();
     const first = await send(stream, 0);
     folder.refuse = 1;
-    const refused = assertRefused(stream.append(payloadOf("a")), { reason: "disk_full" });
+    const refused = assertRejectsWith(stream.append(payloadOf("a")), { reason: "disk_full" });
     assert.deepEqual(await send(stream, 0), { ...first, duplicate: true });
     await refused;
   });
@@ -104,7 +104,7 @@ describe("appends of a producer", () => {
       const again = (await streamsOf(folder.reopen(), { limits })).get("a");
       const pipeline = { isBroken: false };
       const answers = [0, 1].map((sequence) => send(again, sequence, { pipeline }));
-      const behind = assertRefused(send(again, 2, { pipeline }), {
+      const behind = assertRejectsWith(send(again, 2, { pipeline }), {
         reason: "limit",
         facts: { fate: "nothing_written" },
       });
@@ -125,7 +125,7 @@ describe("appends of a producer", () => {
     const producer = { id, epoch: 0, sequence: 1 };
     const [first, again] = await Promise.all([1, 2].map(() => stream.append(large, { producer })));
     assert.deepEqual(again, { ...first, duplicate: true });
-    await assertRefused(stream.append(large), { reason: "limit" });
+    await assertRejectsWith(stream.append(large), { reason: "limit" });
   });
 
   test("a retry of an old batch is answered even if the disk is full", async () => {
@@ -139,13 +139,13 @@ describe("appends of a producer", () => {
     const { stream } = await newStream();
     await send(stream, 0);
     const expected = (epoch: number, sequence: number) => ({ facts: { producer: { id, epoch, sequence } } });
-    await assertRefused(send(stream, 2), { reason: "sequence_gap", ...expected(0, 1) });
+    await assertRejectsWith(send(stream, 2), { reason: "sequence_gap", ...expected(0, 1) });
     await send(stream, 0, {}, 3);
-    await assertRefused(send(stream, 1), { reason: "stale_epoch", ...expected(3, 1) });
-    await assertRefused(send(stream, 1, {}, 4), { reason: "sequence_gap", ...expected(4, 0) });
+    await assertRejectsWith(send(stream, 1), { reason: "stale_epoch", ...expected(3, 1) });
+    await assertRejectsWith(send(stream, 1, {}, 4), { reason: "sequence_gap", ...expected(4, 0) });
     const stranger = stream.append(payloadOf("x"), { producer: { id: other, epoch: 1, sequence: 2 } });
     const facts = { producer: { id: other, epoch: 1, sequence: 0 } };
-    await assertRefused(stranger, { reason: "unknown_producer", facts });
+    await assertRejectsWith(stranger, { reason: "unknown_producer", facts });
     assert.equal(stream.highWatermark, 2);
   });
 
@@ -160,7 +160,7 @@ describe("appends of a producer", () => {
     assert.deepEqual(await send(again, 0), { streamId: stream.id, duplicate: true });
     for (const sequence of [5, 6])
       assert.deepEqual(await send(again, sequence), { ...receipts[sequence], duplicate: true });
-    await assertRefused(send(again, 8), { reason: "sequence_gap" });
+    await assertRejectsWith(send(again, 8), { reason: "sequence_gap" });
     assert.equal((await send(again, 7)).startOffset, 7);
   });
 
@@ -169,7 +169,7 @@ describe("appends of a producer", () => {
     await send(stream, 0);
     folder.refuse = 1;
     const refused = [1, 2, 3].map((sequence) => send(stream, sequence));
-    for (const append of refused) await assertRefused(append, { reason: "disk_full" });
+    for (const append of refused) await assertRejectsWith(append, { reason: "disk_full" });
     const offsets = await Promise.all([1, 2, 3].map((sequence) => send(stream, sequence)));
     assert.deepEqual(
       offsets.map(({ startOffset, duplicate }) => [startOffset, duplicate]),
@@ -191,7 +191,7 @@ describe("appends of a producer", () => {
       const { folder, stream } = await newStream();
       await send(stream, 0);
       folder.refuse = 1;
-      await assertRefused(send(stream, 1), { reason: "disk_full" });
+      await assertRejectsWith(send(stream, 1), { reason: "disk_full" });
       await change(stream);
       const { startOffset, duplicate } = await send(stream, 1);
       assert.deepEqual([startOffset, duplicate], [1, undefined]);
@@ -204,8 +204,8 @@ describe("a conditional append", () => {
     const { stream } = await newStream();
     await stream.append(payloadOf("a"), { expectedOffset: 0 });
     const refusal = { reason: "offset_taken", facts: { nextOffset: 1, fate: "nothing_written" } } as const;
-    await assertRefused(stream.append(payloadOf("b"), { expectedOffset: 0 }), refusal);
-    await assertRefused(stream.append(payloadOf("b"), { expectedOffset: 2 }), refusal);
+    await assertRejectsWith(stream.append(payloadOf("b"), { expectedOffset: 0 }), refusal);
+    await assertRejectsWith(stream.append(payloadOf("b"), { expectedOffset: 2 }), refusal);
     await stream.append(payloadOf("b", "c"), { expectedOffset: 1 });
     assert.equal(stream.highWatermark, 3);
   });
@@ -234,7 +234,7 @@ describe("a conditional append", () => {
     await stream.append(payloadOf("a"));
     folder.refuse = 1;
     const both = [0, 1].map((at) => stream.append(payloadOf(`${at}`), { expectedOffset: 1 }));
-    for (const append of both) await assertRefused(append, { reason: "disk_full" });
+    for (const append of both) await assertRejectsWith(append, { reason: "disk_full" });
     await stream.append(payloadOf("b"), { expectedOffset: 1 });
   });
 });
@@ -246,12 +246,12 @@ describe("a fence", () => {
     const fence = stream.fence(token);
     await before;
     assert.equal(await fence, 1);
-    await assertRefused(stream.append(payloadOf("a")), { reason: "fenced", facts: { fence: token } });
+    await assertRejectsWith(stream.append(payloadOf("a")), { reason: "fenced", facts: { fence: token } });
     const wrong = stream.append(payloadOf("a"), { fence: new Uint8Array([9]) });
-    await assertRefused(wrong, { reason: "fenced", facts: { fence: token } });
+    await assertRejectsWith(wrong, { reason: "fenced", facts: { fence: token } });
     await stream.append(payloadOf("a"), { fence: token });
     await stream.fence(new Uint8Array(0));
-    await assertRefused(stream.append(payloadOf("b"), { fence: token }), { reason: "fenced" });
+    await assertRejectsWith(stream.append(payloadOf("b"), { fence: token }), { reason: "fenced" });
     await stream.append(payloadOf("b"));
     assert.equal(stream.highWatermark, 3);
   });
@@ -265,7 +265,7 @@ describe("a fence", () => {
       for (let at = 0; at < 5; at++) await stream.append(payloadOf("a"), { fence: token });
       const again = (await streamsOf(folder.reopen())).get("a");
       assert.deepEqual((await again.describe()).fence, token);
-      await assertRefused(again.append(payloadOf("b")), { reason: "fenced", facts: { fence: token } });
+      await assertRejectsWith(again.append(payloadOf("b")), { reason: "fenced", facts: { fence: token } });
       await again.append(payloadOf("b"), { fence: token });
     }
   });
@@ -278,9 +278,9 @@ describe("the conditions of an append", () => {
     await stream.append(payloadOf("else"));
     await stream.fence(token);
     assert.deepEqual(await send(stream, 0, { expectedOffset: 0 }), { ...first, duplicate: true });
-    await assertRefused(send(stream, 2, { expectedOffset: 9 }), { reason: "sequence_gap" });
-    await assertRefused(send(stream, 1, { expectedOffset: 9 }), { reason: "fenced" });
-    await assertRefused(send(stream, 1, { fence: token, expectedOffset: 9 }), { reason: "offset_taken" });
+    await assertRejectsWith(send(stream, 2, { expectedOffset: 9 }), { reason: "sequence_gap" });
+    await assertRejectsWith(send(stream, 1, { expectedOffset: 9 }), { reason: "fenced" });
+    await assertRejectsWith(send(stream, 1, { fence: token, expectedOffset: 9 }), { reason: "offset_taken" });
     assert.equal((await send(stream, 1, { fence: token, expectedOffset: 2 })).startOffset, 2);
   });
 
@@ -296,8 +296,8 @@ describe("the conditions of an append", () => {
     const second = stream.append(payloadOf("second"), { pipeline });
     const third = stream.append(payloadOf("of another"));
     folder.release();
-    await assertRefused(first, { reason: "disk_full" });
-    await assertRefused(second, { reason: "not_ready", facts: { fate: "nothing_written" } });
+    await assertRejectsWith(first, { reason: "disk_full" });
+    await assertRejectsWith(second, { reason: "not_ready", facts: { fate: "nothing_written" } });
     assert.equal((await third).startOffset, 1);
   });
 
@@ -345,10 +345,10 @@ describe("the conditions of an append", () => {
     const first = stream.append(payloadOf("first"), { pipeline });
     const tooLarge = stream.append(payloadOf("x".repeat(5 << 20)), { pipeline });
     const third = stream.append(payloadOf("third"), { pipeline });
-    await assertRefused(tooLarge, { reason: "limit" });
+    await assertRejectsWith(tooLarge, { reason: "limit" });
     folder.release();
     assert.deepEqual([(await ahead).startOffset, (await first).startOffset], [1, 2]);
-    await assertRefused(third, { reason: "not_ready" });
+    await assertRejectsWith(third, { reason: "not_ready" });
   });
 
   test("a full disk breaks a pipeline, even if there is space again for later appends", async () => {
@@ -356,8 +356,8 @@ describe("the conditions of an append", () => {
     await send(stream, 0);
     folder.refuse = 1;
     const pipeline = { isBroken: false };
-    await assertRefused(stream.append(payloadOf("a"), { pipeline }), { reason: "disk_full" });
-    await assertRefused(stream.append(payloadOf("b"), { pipeline }), { reason: "not_ready" });
+    await assertRejectsWith(stream.append(payloadOf("a"), { pipeline }), { reason: "disk_full" });
+    await assertRejectsWith(stream.append(payloadOf("b"), { pipeline }), { reason: "not_ready" });
     await stream.append(payloadOf("c"));
     assert.equal(stream.highWatermark, 2);
   });
@@ -368,8 +368,8 @@ describe("the conditions of an append", () => {
     folder.refuse = 1;
     const pipeline = { isBroken: false };
     const both = [send(stream, 1), send(stream, 1, { pipeline })];
-    await Promise.all(both.map((refused) => assertRefused(refused, { reason: "disk_full" })));
-    await assertRefused(stream.append(payloadOf("b"), { pipeline }), { reason: "not_ready" });
+    await Promise.all(both.map((refused) => assertRejectsWith(refused, { reason: "disk_full" })));
+    await assertRejectsWith(stream.append(payloadOf("b"), { pipeline }), { reason: "not_ready" });
     assert.equal(stream.highWatermark, 1);
   });
 });

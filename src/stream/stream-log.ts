@@ -153,7 +153,7 @@ export class StreamLog implements GroupMachine, CountedLog {
 
   admit(proposal: Proposal, at: LogPosition): Error | undefined {
     if (!(proposal instanceof RecordsProposal)) return undefined;
-    const denial = this.machine.judge(proposal, at);
+    const denial = this.machine.check(proposal, at);
     if (denial === undefined) return undefined;
     // A duplicate depends on its first append only, not on later batches.
     const first = denial.kind === "duplicate" ? denial.first : undefined;
@@ -222,8 +222,8 @@ export class StreamLog implements GroupMachine, CountedLog {
    * Makes the local replica the only voter, because the others are permanently lost.
    * @throws {NoRoomError} As `leave`.
    */
-  continueAlone(): Promise<void> {
-    return this.#detached((logs) => logs.continueAlone(this.stored));
+  forceSoleVoter(): Promise<void> {
+    return this.#detached((logs) => logs.forceSoleVoter(this.stored));
   }
 
   /** Detaches the replica, and runs `work` on its log. */

@@ -108,7 +108,7 @@ export class StreamMachine {
    * Returns why the records may not be appended at `at`, or undefined if they may. A duplicate takes precedence over
    * every rejection. The other checks run in this order: pipeline, producer, fence, expected offset, limits.
    */
-  judge({ payload, conditions, number, limits, rejection }: RecordsProposal, at: LogPosition): Denial | undefined {
+  check({ payload, conditions, number, limits, rejection }: RecordsProposal, at: LogPosition): Denial | undefined {
     const { producer, fence = noToken, expectedOffset, pipeline, field = "batch" } = conditions;
     const verdict: Verdict | undefined =
       producer && this.#producers?.mayHaveForgotten(producer, at.appendTimeMicros)

@@ -4,13 +4,13 @@ import { fromBinary } from "@bufbuild/protobuf";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
-import { assertRefused, assertRefuses } from "../../test/support/refusal.ts";
+import { assertRejectsWith, assertThrowsWith } from "../../test/support/rejection.ts";
 import { idleMachine } from "../../test/support/replica-node.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { policyLimits } from "../access/policy.ts";
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { DataFolderError, NoRoomError } from "../base/disk-errors.ts";
-import { limitPassed } from "../base/errors.ts";
+import { limitExceeded } from "../base/errors.ts";
 import { defaultLimits } from "../base/limits.ts";
 import { streamNameMaxBytes } from "../base/stream-name.ts";
 import { batchHeader, batchMaxBytes } from "../log/format.ts";
@@ -54,13 +54,13 @@ describe("a first start", () => {
     const { create } = folder;
     folder.create = (group) => {
       if (group.group === 0) return create.call(folder, group);
-      throw limitPassed(
+      throw limitExceeded(
         "Cannot create another stream",
         { name: "journal_snapshot_max_bytes", value: 1 },
         "Delete some",
       );
     };
-    await assertRefused(streams.create("b", {}), { reason: "limit" });
+    await assertRejectsWith(streams.create("b", {}), { reason: "limit" });
     const after = folder.reopen();
     after.create = folder.create;
     const started = await streamsOf(after);
@@ -118,7 +118,7 @@ describe("create()", () => {
     const first = await streams.create("a", { segmentMaxAgeS: 60 });
     const again = await streams.create("a", { segmentMaxAgeS: 60 });
     assert.deepEqual(again, { stream: first.stream, created: false });
-    await assertRefused(streams.create("a", {}), { reason: "stream_exists", facts: { stream: "a" } });
+    await assertRejectsWith(streams.create("a", {}), { reason: "stream_exists", facts: { stream: "a" } });
   });
 
   test("writes one record for concurrent creations of one name", async () => {
@@ -141,7 +141,7 @@ describe("create()", () => {
     const folder = new MemoryFolder();
     const streams = await streamsOf(folder);
     const first = streams.create("a", {});
-    await assertRefused(streams.create("a", { retentionAgeS: 5 }), { reason: "stream_exists" });
+    await assertRejectsWith(streams.create("a", { retentionAgeS: 5 }), { reason: "stream_exists" });
     assert.equal(streams.get("a").settings.retentionAgeS, 0);
     assert.equal((await first).created, true);
   });
@@ -157,17 +157,17 @@ describe("create()", () => {
 
   test("rejects invalid names and settings, and more streams than streams_max", async () => {
     const streams = await streamsOf(new MemoryFolder(), { limits: { streamsMax: 2 } });
-    await assertRefused(streams.create("a//b", {}), { reason: "invalid_field", facts: { field: "name" } });
-    await assertRefused(streams.create(token, {}), { reason: "invalid_field", facts: { field: "name" } });
-    await assertRefused(streams.create("_meta", {}), { reason: "invalid_field", facts: { field: "name" } });
-    await assertRefused(streams.create("_mine", {}), { reason: "invalid_field", facts: { field: "name" } });
+    await assertRejectsWith(streams.create("a//b", {}), { reason: "invalid_field", facts: { field: "name" } });
+    await assertRejectsWith(streams.create(token, {}), { reason: "invalid_field", facts: { field: "name" } });
+    await assertRejectsWith(streams.create("_meta", {}), { reason: "invalid_field", facts: { field: "name" } });
+    await assertRejectsWith(streams.create("_mine", {}), { reason: "invalid_field", facts: { field: "name" } });
     for (const segmentMaxBytes of [(1 << 20) - 1, (1 << 30) + 1, 0, -1, 1.5e6 + 0.5]) {
       const facts = { field: "settings.segment_max_bytes" };
-      await assertRefused(streams.create("a", { segmentMaxBytes }), { reason: "invalid_field", facts });
+      await assertRejectsWith(streams.create("a", { segmentMaxBytes }), { reason: "invalid_field", facts });
     }
     for (const segmentMaxAgeS of [59, 31_622_401]) {
       const facts = { field: "settings.segment_max_age_s" };
-      await assertRefused(streams.create("a", { segmentMaxAgeS }), { reason: "invalid_field", facts });
+      await assertRejectsWith(streams.create("a", { segmentMaxAgeS }), { reason: "invalid_field", facts });
     }
     await streams.create("a", { segmentMaxBytes: 1 << 20, segmentMaxAgeS: 31_622_400 });
     const creations = await Promise.allSettled([streams.create("b", {}), streams.create("c", {})]);
@@ -175,7 +175,7 @@ describe("create()", () => {
       creations.map(({ status }) => status),
       ["fulfilled", "rejected"],
     );
-    await assertRefused(streams.create("c", {}), {
+    await assertRejectsWith(streams.create("c", {}), {
       reason: "limit",
       message: /streams_max is 2/,
       facts: { limit: { name: "streams_max", value: 2 } },
@@ -195,8 +195,8 @@ describe("create()", () => {
       reason: "limit",
       facts: { stream: "d", limit: { name: "stream_creations_max_per_s", value: 3 }, retryAfterMs: 334 },
     } as const;
-    await assertRefused(streams.create("d", {}, client), refusal);
-    await assertRefused(streams.getForAppend("d", undefined, client), refusal);
+    await assertRejectsWith(streams.create("d", {}, client), refusal);
+    await assertRejectsWith(streams.getForAppend("d", undefined, client), refusal);
     assert.deepEqual(names(streams), ["a", "b", "c"]);
     assert.equal((await streams.create("c", {}, client)).created, false);
     await streams.getForAppend("c", undefined, client);
@@ -207,7 +207,7 @@ describe("create()", () => {
     const folder = new MemoryFolder();
     const streams = await streamsOf(folder);
     folder.refuse = 1;
-    await assertRefused(streams.create("a", {}), {
+    await assertRejectsWith(streams.create("a", {}), {
       reason: "disk_full",
       facts: { stream: "a", fate: "nothing_written" },
     });
@@ -224,7 +224,7 @@ describe("create()", () => {
       const creation = streams.create("a", {});
       while (folder.log(3) === undefined) await new Promise((resolve) => setImmediate(resolve));
       folder.refuse = 1;
-      await assertRefused(creation, { reason: "disk_full" });
+      await assertRejectsWith(creation, { reason: "disk_full" });
       const stream = streams.get("a");
       assert.deepEqual(await stream.read({ startOffset: 0, maxBytes: 1, controlBatches: true }), {
         batches: [],
@@ -258,13 +258,13 @@ describe("getForAppend()", () => {
 
   test("creates no stream for an id, an invalid name, or if createOnAppend is off", async () => {
     const streams = await streamsOf(new MemoryFolder(), { createOnAppend: false });
-    await assertRefused(streams.getForAppend("a"), { reason: "stream_not_found", facts: { stream: "a" } });
+    await assertRejectsWith(streams.getForAppend("a"), { reason: "stream_not_found", facts: { stream: "a" } });
     const creating = await streamsOf(new MemoryFolder());
-    await assertRefused(creating.getForAppend("a", 5), { reason: "stream_not_found" });
-    await assertRefused(creating.getForAppend("a/../b"), { reason: "invalid_field", facts: { field: "stream" } });
-    await assertRefused(creating.getForAppend(token), { reason: "invalid_field", facts: { field: "stream" } });
-    await assertRefused(creating.getForAppend("_meta"), { reason: "invalid_field", facts: { field: "stream" } });
-    await assertRefused(creating.getForAppend("_other"), { reason: "invalid_field", facts: { field: "stream" } });
+    await assertRejectsWith(creating.getForAppend("a", 5), { reason: "stream_not_found" });
+    await assertRejectsWith(creating.getForAppend("a/../b"), { reason: "invalid_field", facts: { field: "stream" } });
+    await assertRejectsWith(creating.getForAppend(token), { reason: "invalid_field", facts: { field: "stream" } });
+    await assertRejectsWith(creating.getForAppend("_meta"), { reason: "invalid_field", facts: { field: "stream" } });
+    await assertRejectsWith(creating.getForAppend("_other"), { reason: "invalid_field", facts: { field: "stream" } });
     assert.deepEqual(names(creating), []);
   });
 
@@ -273,7 +273,7 @@ describe("getForAppend()", () => {
     const streams = await streamsOf(folder);
     const stream = await streams.getForAppend("a");
     folder.refuse = 1;
-    await assertRefused(stream.append(payloadOf("1")), { reason: "disk_full", facts: { fate: "nothing_written" } });
+    await assertRejectsWith(stream.append(payloadOf("1")), { reason: "disk_full", facts: { fate: "nothing_written" } });
     const receipt = await (await streams.getForAppend("a")).append(payloadOf("1"));
     assert.deepEqual([receipt.streamId, receipt.startOffset, receipt.index], [2, 0, 2]);
   });
@@ -314,12 +314,12 @@ describe("delete()", () => {
     assert.deepEqual([...folder.groups()], [0]);
     assert.deepEqual(names(streams), []);
     const gone = { reason: "stream_not_found", facts: { stream: "a" } } as const;
-    await assertRefused(stream.append(payloadOf("x")), gone);
-    await assertRefused(stream.read({ startOffset: 0, maxBytes: 1, controlBatches: false }), gone);
-    await assertRefused(stream.resolve({ at: "latest" }), gone);
-    await assertRefused(stream.describe(), gone);
-    assertRefuses(() => streams.get("a"), gone);
-    await assertRefused(streams.delete("a"), gone);
+    await assertRejectsWith(stream.append(payloadOf("x")), gone);
+    await assertRejectsWith(stream.read({ startOffset: 0, maxBytes: 1, controlBatches: false }), gone);
+    await assertRejectsWith(stream.resolve({ at: "latest" }), gone);
+    await assertRejectsWith(stream.describe(), gone);
+    assertThrowsWith(() => streams.get("a"), gone);
+    await assertRejectsWith(streams.delete("a"), gone);
   });
 
   test("allows a new stream of the same name, and requests with the old id are rejected", async () => {
@@ -331,10 +331,10 @@ describe("delete()", () => {
     assert.equal(stream.id, 4);
     assert.equal(stream.highWatermark, 0);
     const replaced = { reason: "stream_replaced", facts: { stream: "a", streamId: 4 } } as const;
-    assertRefuses(() => streams.get("a", old.id), replaced);
-    await assertRefused(streams.getForAppend("a", old.id), replaced);
-    await assertRefused(streams.delete("a", old.id), replaced);
-    await assertRefused(old.append(payloadOf("x")), replaced);
+    assertThrowsWith(() => streams.get("a", old.id), replaced);
+    await assertRejectsWith(streams.getForAppend("a", old.id), replaced);
+    await assertRejectsWith(streams.delete("a", old.id), replaced);
+    await assertRejectsWith(old.append(payloadOf("x")), replaced);
     assert.equal(streams.get("a", 4), stream);
     assert.equal(await streams.getForAppend("a", 4), stream);
   });
@@ -361,15 +361,15 @@ describe("delete()", () => {
     folder = folder.reopen();
     const streams = await streamsOf(folder);
     folder.isFull = true;
-    await assertRefused(streams.create("b", {}), { reason: "disk_full", message: /free_space_reserve/ });
-    await assertRefused(streams.get("a").append(payloadOf("x")), { reason: "disk_full" });
+    await assertRejectsWith(streams.create("b", {}), { reason: "disk_full", message: /free_space_reserve/ });
+    await assertRejectsWith(streams.get("a").append(payloadOf("x")), { reason: "disk_full" });
     assert.equal(await streams.delete("a"), 2);
     assert.deepEqual([...folder.groups()], [0]);
   });
 
   test("rejects system streams", async () => {
     const streams = await streamsOf(new MemoryFolder());
-    await assertRefused(streams.delete("_meta"), { reason: "invalid_field", facts: { field: "name" } });
+    await assertRejectsWith(streams.delete("_meta"), { reason: "invalid_field", facts: { field: "name" } });
   });
 });
 
@@ -386,7 +386,7 @@ describe("_meta", () => {
     assert.equal(nextOffset, 1);
     const described = await meta.describe();
     assert.deepEqual([described.id, described.createdMicros, described.nextIndex], [0, 5_000_000, 3]);
-    await assertRefused(meta.append(payloadOf("x")), { reason: "invalid_field" });
+    await assertRejectsWith(meta.append(payloadOf("x")), { reason: "invalid_field" });
     assert.deepEqual(names(streams), ["a"]);
     assert.deepEqual(names(streams, "_"), ["_meta"]);
     assert.deepEqual(names(streams, "_metal"), []);
@@ -410,10 +410,10 @@ describe("setPolicy()", () => {
 
   test("rejects any other version than the next one", async () => {
     const streams = await streamsOf(new MemoryFolder());
-    await assertRefused(streams.setPolicy(second), { reason: "policy_changed" });
+    await assertRejectsWith(streams.setPolicy(second), { reason: "policy_changed" });
     await streams.setPolicy(first);
-    await assertRefused(streams.setPolicy({ version: 1, text: "other" }), { reason: "policy_changed" });
-    await assertRefused(streams.setPolicy({ version: 3, text: "other" }), { reason: "policy_changed" });
+    await assertRejectsWith(streams.setPolicy({ version: 1, text: "other" }), { reason: "policy_changed" });
+    await assertRejectsWith(streams.setPolicy({ version: 3, text: "other" }), { reason: "policy_changed" });
     assert.deepEqual(streams.policy, first);
   });
 
@@ -487,7 +487,7 @@ describe("setPolicy()", () => {
       limit: { name: "catalogue_max_bytes", value: catalogueMaxBytes },
       fate: "nothing_written",
     } as const;
-    await assertRefused(full.create("a", {}), { reason: "limit", facts });
+    await assertRejectsWith(full.create("a", {}), { reason: "limit", facts });
     for (const name of ["s0", "s1"]) await full.delete(name);
     await full.create("a", {});
     full.stop();

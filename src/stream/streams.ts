@@ -7,7 +7,7 @@
  */
 import { present } from "../base/assert.ts";
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
-import { limitPassed, TailraceError } from "../base/errors.ts";
+import { limitExceeded, TailraceError } from "../base/errors.ts";
 import { type Limits, limitName } from "../base/limits.ts";
 import { checkNoSecret, checkStreamName, isSystemName } from "../base/stream-name.ts";
 import type { StreamSettings } from "../base/stream-settings.ts";
@@ -88,7 +88,7 @@ export interface LocalStreams extends Streams<LogStream> {
    * Makes this node's replica the only voter of a stream that lost the others.
    * @throws {NoRoomError} Nothing was done.
    */
-  continueAlone(group: number): Promise<void>;
+  forceSoleVoter(group: number): Promise<void>;
   /**
    * Completes the deletion of a stream that no node can lead any more. Runs only on the catalogue's leader.
    * @throws {NotLeaderError}
@@ -217,8 +217,8 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     await this.byId(group)?.log.leave();
   }
 
-  async continueAlone(group: number): Promise<void> {
-    await this.byId(group)?.log.continueAlone();
+  async forceSoleVoter(group: number): Promise<void> {
+    await this.byId(group)?.log.forceSoleVoter();
   }
 
   async endDeletion(id: number): Promise<void> {
@@ -443,12 +443,12 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     if (this.count + this.#creations.size >= streamsMax) {
       const todo = "Delete streams that you don't need, or raise the node's limit";
       const limit = { name: limitName("streamsMax"), value: streamsMax };
-      throw limitPassed(`Cannot create stream "${name}"`, limit, todo, { stream: name, fate: "nothing_written" });
+      throw limitExceeded(`Cannot create stream "${name}"`, limit, todo, { stream: name, fate: "nothing_written" });
     }
     if (this.#meta.catalogue.streamBytes >= catalogueMaxBytes) {
       const todo = "Delete streams that you don't need. Shorter names of streams and nodes leave room for more streams";
       const limit = { name: "catalogue_max_bytes", value: catalogueMaxBytes };
-      throw limitPassed(`Cannot create stream "${name}"`, limit, todo, { stream: name, fate: "nothing_written" });
+      throw limitExceeded(`Cannot create stream "${name}"`, limit, todo, { stream: name, fate: "nothing_written" });
     }
     this.#context.usage.check(0, `Cannot create stream "${name}"`, name);
     if (client !== undefined) this.#creationRate.take(client.subject ?? client.address, name);

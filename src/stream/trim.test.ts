@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
-import { assertRefused } from "../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, streamsOf } from "../../test/support/streams.ts";
 import { BatchKind } from "../base/batch.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, decodeTrim } from "../wire/checkpoint.ts";
@@ -34,7 +34,7 @@ describe("trim()", () => {
     assert.equal(await stream.trim(0), 0);
     assert.equal(await stream.trim(3), 3);
     assert.equal(await stream.trim(2), 3);
-    await assertRefused(stream.trim(6), { reason: "past_end", facts: { logStart: 3, nextOffset: 5, stream: "a" } });
+    await assertRejectsWith(stream.trim(6), { reason: "past_end", facts: { logStart: 3, nextOffset: 5, stream: "a" } });
     assert.equal(await stream.trim(5), 5);
     assert.deepEqual([stream.logStart, stream.highWatermark], [5, 5]);
     const { firstAppendTimeMicros, lastAppendTimeMicros } = await stream.describe();
@@ -46,12 +46,12 @@ describe("trim()", () => {
     await appendMany(stream, 5);
     await stream.trim(3);
     const read = { maxBytes: 1000, controlBatches: false };
-    await assertRefused(stream.read({ startOffset: 2, ...read }), {
+    await assertRejectsWith(stream.read({ startOffset: 2, ...read }), {
       reason: "below_log_start",
       facts: { logStart: 3 },
     });
     assert.equal((await stream.read({ startOffset: 3, ...read })).nextOffset, 5);
-    await assertRefused(stream.resolve({ at: "offset", offset: 2 }), { reason: "below_log_start" });
+    await assertRejectsWith(stream.resolve({ at: "offset", offset: 2 }), { reason: "below_log_start" });
     assert.equal(await stream.resolve({ at: "earliest" }), 3);
     assert.equal(await stream.resolve({ at: "time", micros: 0 }), 3);
     assert.equal(await stream.resolve({ at: "before_end", count: 100 }), 3);
@@ -101,7 +101,7 @@ describe("trim()", () => {
     const stream = await streamOf(folder);
     await appendMany(stream, 5);
     folder.refuse = 1;
-    await assertRefused(stream.trim(4), { reason: "disk_full", facts: { stream: "a", fate: "nothing_written" } });
+    await assertRejectsWith(stream.trim(4), { reason: "disk_full", facts: { stream: "a", fate: "nothing_written" } });
     assert.equal(stream.logStart, 0);
     await appendMany(stream, 5);
     assert.ok(checkpoints(folder, stream.id).every(({ said }) => said === 0));
@@ -112,7 +112,7 @@ describe("trim()", () => {
     const stream = await streamOf(folder);
     await appendMany(stream, 3);
     folder.isFull = true;
-    await assertRefused(stream.append(payloadOf("x")), { reason: "disk_full" });
+    await assertRejectsWith(stream.append(payloadOf("x")), { reason: "disk_full" });
     assert.equal(await stream.trim(2), 2);
   });
 
@@ -166,7 +166,7 @@ describe("trim()", () => {
     const trimmed = stream.trim(2);
     while (stream.logStart === 0) await new Promise((resolve) => setImmediate(resolve));
     folder.refuse = 1;
-    await assertRefused(trimmed, { reason: "disk_full" });
+    await assertRejectsWith(trimmed, { reason: "disk_full" });
     assert.equal(await stream.trim(2), 2);
     assert.ok((await stream.describe()).storedBytes < 1000);
   });
@@ -174,9 +174,9 @@ describe("trim()", () => {
   test("rejects _meta and deleted streams", async () => {
     const streams = await streamsOf(new MemoryFolder());
     const { stream } = await streams.create("a", {});
-    await assertRefused(streams.get("_meta").trim(1), { reason: "invalid_field", facts: { field: "name" } });
+    await assertRejectsWith(streams.get("_meta").trim(1), { reason: "invalid_field", facts: { field: "name" } });
     await streams.delete("a");
-    await assertRefused(stream.trim(0), { reason: "stream_not_found" });
+    await assertRejectsWith(stream.trim(0), { reason: "stream_not_found" });
   });
 
   test("log start follows from the trims, at every checkpoint and after every restart", async () => {

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { MemoryFolder } from "../../test/support/memory-folder.ts";
 import fc from "../../test/support/properties.ts";
-import { assertRefused } from "../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../test/support/rejection.ts";
 import { payloadOf, type StreamsTestOptions, streamsOf } from "../../test/support/streams.ts";
 import type { LocalStreams } from "./streams.ts";
 
@@ -104,7 +104,7 @@ describe("stored_max_bytes", () => {
     const { streams } = await filled();
     const stream = streams.get("a");
     const before = stream.highWatermark;
-    await assertRefused(stream.append(payload), full);
+    await assertRejectsWith(stream.append(payload), full);
     assert.equal(stream.highWatermark, before);
     assert.equal((await stream.read({ startOffset: 0, maxBytes: 1, controlBatches: false })).nextOffset, 1);
     await stream.append(payloadOf("small"));
@@ -118,8 +118,8 @@ describe("stored_max_bytes", () => {
     const { streams } = await filled();
     const stream = streams.get("a");
     while (streams.storedBytes + 140 <= 10_000) await stream.append(payloadOf("x"));
-    await assertRefused(streams.create("b", {}), { ...full, facts: { stream: "b" } });
-    await assertRefused(streams.getForAppend("b"), { ...full, facts: { stream: "b" } });
+    await assertRejectsWith(streams.create("b", {}), { ...full, facts: { stream: "b" } });
+    await assertRejectsWith(streams.getForAppend("b"), { ...full, facts: { stream: "b" } });
     await streams.delete("a");
     await streams.create("b", {});
     streams.stop();
@@ -129,7 +129,7 @@ describe("stored_max_bytes", () => {
     const { folder, streams } = await filled();
     streams.stop();
     const again = await streamsOf(folder.reopen(), { limits: { storedMaxBytes: 10_000 } });
-    await assertRefused(again.get("a").append(payload), full);
+    await assertRejectsWith(again.get("a").append(payload), full);
     again.stop();
   });
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { batchHeaderBytes } from "../base/batch.ts";
-import { limitPassed } from "../base/errors.ts";
+import { limitExceeded } from "../base/errors.ts";
 import { limitName } from "../base/limits.ts";
 
 /** Share of the limit at which the operator is warned. Another warning follows only after usage has dropped. */
@@ -55,7 +55,7 @@ export class Usage {
     if (maxBytes === 0 || this.usedBytes + batchHeaderBytes + payloadBytes <= maxBytes) return;
     const limit = { name: limitName("storedMaxBytes"), value: maxBytes };
     const todo = "Trim or delete streams, shorten their retention, or raise the node's limit. Reads still work";
-    throw limitPassed(what, limit, todo, { stream, fate: "nothing_written" });
+    throw limitExceeded(what, limit, todo, { stream, fate: "nothing_written" });
   }
 
   /** Counts an append that is in flight. */

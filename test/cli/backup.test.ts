@@ -154,7 +154,7 @@ test("a follower that has read beyond the backup fails at the restored node, ins
   const failure = reader.next().catch((error) => error);
   await node.end("SIGKILL");
   await start(data, ["--listen", new URL(node.url).host]);
-  assert.match((await failure).message, /has another record at offset 1 than before/);
+  assert.match((await failure).message, /has a different record at offset 1 than before/);
 });
 
 test("a wrong place is an error, and a corrupt manifest hides no other backup", async () => {

@@ -131,7 +131,7 @@ describe("a cluster", () => {
     assert.deepEqual({ code, stderr }, { code: 0, stderr: "" });
     assert.deepEqual(stdout.split("\n"), [
       "cluster 0123456789abcdef, 3 nodes, 3 voters, leader a, 2 streams",
-      'warning: Voter c is down: dead for 3 h. Start it again. If it is gone for good, run "tailrace cluster remove c" and add another node.',
+      'warning: Voter c is down: dead for 3 h. Start it again. If it is permanently gone, run "tailrace cluster remove c" and add another node.',
       "warning: Node a is 4,000 batches, 65 s behind in users: its disk or its network is slower than the appends. " +
         "Check that node's disk and network.",
       "",
@@ -220,9 +220,9 @@ describe("a cluster", () => {
         code: 0,
         said:
           "STREAM  COPY LEFT  MAY BE LOST                  LOST COPIES  STATE\n" +
-          "orders  a          records from offset 1234 on  b, c         takes appends\n\n" +
-          "Streams with several replicas are copied to other nodes now. See tailrace cluster status for how far they are.\n" +
-          "Consumers that were further would skip new records: set their cursors and groups back. " +
+          "orders  a          records from offset 1234 on  b, c         accepts appends\n\n" +
+          "Streams with several replicas are now being copied to other nodes. See tailrace cluster status for the progress.\n" +
+          "Consumers that had read past the new end would skip new records: reset their cursors and groups. " +
           "See tailrace cursors ls and tailrace groups ls.\n",
       },
       json: { stream: "orders", copy: { node: "a", endOffset: 1234 }, lost: ["b", "c"], missing: [], recovered: true },
@@ -234,9 +234,9 @@ describe("a cluster", () => {
         code: 0,
         said:
           "STREAM    COPY LEFT  MAY BE LOST  LOST COPIES  STATE\n" +
-          "payments  none       all records  b            takes no appends\n\n" +
-          "A stream without a copy would begin again, empty.\n" +
-          "Nothing was changed. If the disks of b are lost for good, run this again with --accept-loss.\n" +
+          "payments  none       all records  b            accepts no appends\n\n" +
+          "A stream without a copy would start again, empty.\n" +
+          "Nothing was changed. If the disks of b are permanently lost, run this again with --accept-loss.\n" +
           "If a disk still exists, start its node with it instead: nothing is lost then.\n",
       },
       json: { stream: "payments", copy: null, lost: ["b"], missing: [], recovered: false },
@@ -244,18 +244,18 @@ describe("a cluster", () => {
     {
       args: ["transfer", "orders", "--to", "b"],
       asked: ["transfer", { kind: "stream", name: "orders", to: "b" }, "a"],
-      ...{ code: 0, said: "1 stream has another leader\n", json: { moved: 1, failed: 0 } },
+      ...{ code: 0, said: "1 stream has a new leader\n", json: { moved: 1, failed: 0 } },
     },
     {
       args: ["transfer", "--from", "a"],
       asked: ["transfer", { kind: "node", id: "a", to: undefined }, "a"],
-      ...{ code: 1, said: "4 streams have another leader; 1 has not: node c does not hold it.\n" },
+      ...{ code: 1, said: "4 streams have a new leader; 1 was not transferred: node c does not hold it.\n" },
       json: { moved: 4, failed: 1, failure: "node c does not hold it" },
     },
     {
       args: ["transfer", "--spread"],
       asked: ["transfer", { kind: "spread" }, "a"],
-      ...{ code: 1, said: "4 streams have another leader; 1 has not: node c does not hold it.\n" },
+      ...{ code: 1, said: "4 streams have a new leader; 1 was not transferred: node c does not hold it.\n" },
       json: { moved: 4, failed: 1, failure: "node c does not hold it" },
     },
   ];

@@ -59,7 +59,7 @@ test("a level with a time limit reverts automatically", { timeout }, async () =>
   const { stdout } = await runCli(node.url, ["debug", "log-level", "trace", "--for", "1s", "--json"]);
   const { until: end, ...rest } = JSON.parse(stdout.toString());
   assert.deepEqual([rest, typeof end], [{ node: "n1", level: "trace", returnsTo: "error" }, "string"]);
-  await logs("The log level is error: the time is over");
+  await logs("The log level is error: the time limit has expired");
   assert.equal(await level(), "error");
 });
 

@@ -123,7 +123,7 @@ describe("on a volume with ext4", unless(typeof ext4 !== "string", `ext4 can't b
     execFileSync("mount", ["-o", "remount,nobarrier", volume]);
     assert.match((await doctor(data)).of("file-system"), /^problem: .*Mount it without nobarrier/);
     execFileSync("mount", ["-o", "remount,ro", volume]);
-    assert.match((await doctor(data)).of("data-folder"), /^problem: .*Mount it for writing/);
+    assert.match((await doctor(data)).of("data-folder"), /^problem: .*Remount it read-write/);
   });
 });
 
@@ -219,7 +219,7 @@ test("an authority's certificate is found in --tls-cert, with its own key and wi
   for (const key of ["server.key", "ca.key"]) {
     assert.match(
       await withKey(key),
-      /^problem: .* That is the certificate of an authority\. Name one that it has issued/,
+      /^problem: .* That is the certificate of an authority\. Use a certificate that it issued/,
     );
   }
 });

@@ -63,7 +63,10 @@ test("restore and repair print one object", { timeout }, async () => {
   const [{ copiedBytes, removed, ...backup }] = await json("backup", place);
   assert.deepEqual(await json("restore", place, restored), [{ ...backup, folder: restored }]);
   const [{ needsRepair, check, report }] = await json("repair", restored);
-  assert.deepEqual([needsRepair, check.findings, report], [false, [], ["no damage found: there is nothing to repair"]]);
+  assert.deepEqual(
+    [needsRepair, check.findings, report],
+    [false, [], ["no corruption found: there is nothing to repair"]],
+  );
 });
 
 test("with --json, an error is a line of JSON on stderr", { timeout }, async () => {

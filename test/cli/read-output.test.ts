@@ -140,7 +140,7 @@ describe("--output", () => {
     await assertRejected("a\nm", /after byte 2 it has other bytes than the stream/);
     const checkpoint = textOf(`${file}.tailrace`);
     fs.writeFileSync(`${file}.tailrace`, checkpoint.replace(/"digest":"../, '"digest":"0000'));
-    await assertRejected("a\n", /has another record at offset 0 than before/);
+    await assertRejected("a\n", /has a different record at offset 0 than before/);
     fs.writeFileSync(`${file}.tailrace`, checkpoint);
     await node.client().streams.trimStream({ name: "kept", logStart: 2n });
     await assertRejected("a\n", /at offset 1: the records below 2 were trimmed/);

@@ -184,12 +184,12 @@ const certificateCases: Readonly<Record<string, CertificateCase>> = {
   "a certificate of another authority": {
     files: async () => other.write("other", await other.make(client)),
     code: 1,
-    says: /certificate is not trusted \(\w+\)\. Put any .* or use one that an authority in --client-ca .* showed \S+other\.crt/,
+    says: /certificate is not trusted \(\w+\)\. Append any .* or use one signed by an authority in this node's --client-ca.* showed \S+other\.crt/,
   },
   "a certificate without its intermediate one": {
     files: async () => intermediate.write("leaf", await intermediate.make(client)),
     code: 1,
-    says: /certificate is not trusted \(\w+\)\. Put any intermediate certificates behind it in its file, .*leaf\.crt/,
+    says: /certificate is not trusted \(\w+\)\. Append any intermediate certificates to its file, .*leaf\.crt/,
   },
   "a certificate for servers": {
     files: () => authority.server("misused"),

@@ -76,7 +76,7 @@ test("a token reads what it was created for, until it is revoked", { timeout }, 
   assert.deepEqual(await run({ token }, ["read", "orders/eu"]), { code: 0, stdout: "hello\n", stderr: "" });
   const denied = await run({ token }, ["read", "news"]);
   assert.equal(denied.code, 1);
-  assert.match(denied.stderr, new RegExp(`the access token "token:${id}" was not created for it`));
+  assert.match(denied.stderr, new RegExp(`the access token "token:${id}" was not created for this operation`));
 
   const listed = await run(admin, ["tokens", "ls"]);
   const [head = "", row = ""] = listed.stdout.split("\n");
@@ -131,7 +131,7 @@ test("a certificate grants only what it may do, for no longer than it is valid",
   assert.deepEqual([denied.code, denied.stdout], [1, ""]);
   assert.match(
     denied.stderr,
-    /"cert:billing" may not do all of it: read "orders\/\*", read "news", append "orders\/\*"/,
+    /"cert:billing" lacks these permissions: read "orders\/\*", read "news", append "orders\/\*"/,
   );
   assert.equal((await run(admin, ["acl", "allow", "cert:billing", "read,append", "orders/*", "news"])).code, 0);
   const { code, stdout, stderr } = await run(billing, [...create, "--json"]);

@@ -24,7 +24,7 @@ test("a node with a flipped byte in its journal says what to do, and recovers ev
     await until(() => !node.isUp);
     assert.match(node.output, /\[ended: 1\]\n$/);
     const [said = ""] = node.output.match(/^tailrace: .*$/m) ?? [];
-    assert.match(said, /The journal is damaged: \S+journal.0, from byte 4096: .* is whole\. /);
+    assert.match(said, /The journal is corrupt: \S+journal.0, from byte 4096: .* is valid\. /);
     assert.match(
       said,
       /In a cluster with enough healthy nodes, move the data folder away and start the node with an empty one and the same --node-id and --seeds: /,

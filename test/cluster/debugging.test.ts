@@ -133,7 +133,7 @@ async function bundle(url: string, ...args: string[]) {
   assert.equal(code, 0, stderr);
   const files = unpackBundle(file);
   const readme = files.get("README.txt") ?? "";
-  assert.ok(stdout.toString().startsWith(readme.slice(readme.indexOf("The bundle holds"))), "it prints the README");
+  assert.ok(stdout.toString().startsWith(readme.slice(readme.indexOf("The bundle contains"))), "it prints the README");
   assert.deepEqual(
     [...files.keys()].filter((name) => !readme.includes(`  ${name} `)),
     ["README.txt"],
@@ -285,7 +285,7 @@ test("with a dead node, top shows its lag, and the bundle and log-level name it"
   );
   assert.match(view?.nodes.find(({ id }) => id === "n2")?.error ?? "", /cannot connect/);
   const { files, readme } = await bundle(urlOf(2), ...asAdmin);
-  assert.match(readme, /It lacks:\n {2}nodes\/n2\/: cannot connect/);
+  assert.match(readme, /Missing:\n {2}nodes\/n2\/: cannot connect/);
   assert.ok(files.has("nodes/n3/log.ndjson"));
   const { code, stdout } = await runCli(urlOf(2), ["debug", "log-level", "info", ...asAdmin]);
   assert.deepEqual(

@@ -5,8 +5,8 @@ import * as net from "node:net";
 import { afterEach, beforeEach, describe, test } from "node:test";
 import { Code, createClient } from "@connectrpc/connect";
 import { createConnectTransport } from "@connectrpc/connect-node";
-import { Http2Session } from "../../src/host/http2-session.ts";
 import { PeerService } from "../../src/wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { Http2Session } from "../support/http2-session.ts";
 import { unless } from "../support/skip.ts";
 import { until } from "../support/until.ts";
 import { DyingDisk } from "./support/dying-disk.ts";
@@ -106,7 +106,7 @@ describe("nodes that find each other", () => {
       assert.deepEqual(found, {
         ...{ kind: "joined", clusterId: made.clusterId },
         ...{ voters: made.kind === "bootstrapped" && made.replicas },
-        birth: {
+        firstBatch: {
           checkpoint: new TextEncoder().encode(`cluster ${made.clusterId}`),
           ...{ startOffset: 0, appendTimeMicros: 7 },
         },

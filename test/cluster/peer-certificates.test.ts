@@ -73,7 +73,7 @@ describe("requests to the peer port", () => {
   const strangers = {
     "without a certificate": { files: async () => undefined, why: /it has no certificate/ },
     "with a certificate of another authority": { files: () => other.peer("n2"), why: /its certificate is not trusted/ },
-    "with a client's certificate": { files: () => authority.client("admin"), why: /not that of a node/ },
+    "with a client's certificate": { files: () => authority.client("admin"), why: /not a node certificate/ },
     "with a server's certificate": { files: () => authority.server(), why: /its certificate is not trusted/ },
   };
   const rpcs = [PeerService, GossipService].flatMap(({ typeName, methods }) =>
@@ -99,7 +99,7 @@ describe("requests to the peer port", () => {
       "PeerService/Join": toBinary(JoinRequestSchema, create(JoinRequestSchema, sender)),
     };
     const says = ({ body }: RawAnswer) =>
-      assert.match(body.toString(), /certificate of node n2 does not speak for (node )?n3/);
+      assert.match(body.toString(), /certificate of node n2 is not valid for (node )?n3/);
     for (const [rpc, message] of Object.entries(messages))
       says(await ask(`/tailrace.peer.v1.${rpc}`, files, {}, message));
     const hello = toBinary(
@@ -153,7 +153,7 @@ test("the audit counts requests from non-nodes, and from nodes that use another 
       subject: "cert:billing",
       serial: numberOf(client),
       outcome: "unauthenticated",
-      why: "its certificate is not that of a node",
+      why: "its certificate is not a node certificate",
     },
     { subject: "cert:n5", serial: numberOf(other), outcome: "permission_denied", why: "" },
   ];
@@ -211,7 +211,7 @@ test("a node keeps its certificate when the files change to that of another node
   const before = ["crt", "key"].map((kind) => readFileSync(`${own}.${kind}`));
   const { certificate, key } = await authority.make({ kind: "peer", nodeId: "n3", hosts: [] });
   authority.write("peer-n1", { certificate, key });
-  const why = /Ignoring the changed certificate files: .* is that of node n3, but this is node n1\. Make one with/;
+  const why = /Ignoring the changed certificate files: .* belongs to node n3, but this is node n1\. Create one with/;
   await node.until("it said why", () => why.test(node.output()) || undefined);
   const session = http2.connect(peerUrl, { ca: authority.pem });
   await once(session, "connect");
@@ -327,7 +327,7 @@ describe("a node does not join", () => {
     assert.equal(await stranger.ended, 1);
     assert.match(
       stranger.output(),
-      /is that of node n3, but this is node n2\. Make one with "tailrace certs issue peer n2"/,
+      /belongs to node n3, but this is node n2\. Create one with "tailrace certs issue peer n2"/,
     );
   });
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { neverLeft } from "../../src/base/http2-errors.ts";
+import { wasNotProcessed } from "../../src/base/http2-errors.ts";
 import { appendBatch } from "../../src/client/append.ts";
 import { toRequestError } from "../../src/client/errors.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
@@ -115,7 +115,7 @@ async function appendAt(node: ClusterNode, protocol: Protocol, sent: Sent[]): Pr
 
 function toldBy(error: unknown): Told {
   const { kind, nothingWritten } = toRequestError(error);
-  if (neverLeft(error) || isRefused(error)) return { kind: "surely failed" };
+  if (wasNotProcessed(error) || isRefused(error)) return { kind: "surely failed" };
   if (kind === "lost") return { kind: "not answered" };
   return { kind: nothingWritten ? "surely failed" : "fate unknown" };
 }

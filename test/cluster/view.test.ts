@@ -22,7 +22,7 @@ import { replicaOf } from "../../src/replica/core-batch.ts";
 import { NotLeaderError } from "../../src/replica/replica-errors.ts";
 import type { ClusterChanges, ServerHealth, ServerStatus } from "../../src/server/api/cluster-view.ts";
 import { clusterAt } from "../../src/server/forward/cluster-changes.ts";
-import { type Patience, type Peers, UnreachableError } from "../../src/server/forward/peers.ts";
+import { type PeerCallOptions, type Peers, UnreachableError } from "../../src/server/forward/peers.ts";
 import { registerClusterMetrics } from "../../src/server/metrics/cluster-metrics.ts";
 import { builtInSettings } from "../../src/stream/settings.ts";
 import type { Client } from "../../src/stream/types.ts";
@@ -620,10 +620,10 @@ describe("a cluster of three", () => {
   });
 
   test("the node that makes a change gets the client's trace and remaining time", { timeout }, async () => {
-    const calls: Patience[] = [];
+    const calls: PeerCallOptions[] = [];
     const never = () => assert.fail("no test asks for it");
     peers = {
-      ...{ self: "", clusterId: "c1", addressOf: never, openSeries: never },
+      ...{ self: "", clusterId: "c1", addressOf: never, openAppendStream: never },
       call: async (_node, _path, _message, patience) => {
         calls.push(patience);
         throw new TailraceError("cluster_refused", { what: "Cannot change the cluster", why: "", todo: "" });

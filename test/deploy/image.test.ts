@@ -119,7 +119,7 @@ describe("a container of the image", unless(canRun, "containers need Linux, root
       assert.notEqual(await append(url, "rejected"), 200);
       const ready = await page("readyz");
       assert.deepEqual([(await page("healthz")).status, ready.status], [200, 200]);
-      assert.match(await ready.text(), /^\{"ready":true,"degraded":"it takes no appends: .*free_space_reserve/);
+      assert.match(await ready.text(), /^\{"ready":true,"degraded":"it accepts no appends: .*free_space_reserve/);
       assert.equal(await read(url), "first\nsecond\n");
     };
     await checkFull();

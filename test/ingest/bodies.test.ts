@@ -183,7 +183,7 @@ test("a rejected body that fits into a batch stores nothing, and the error says 
     ["split=array", '[1,"2]', /without a closing \]/],
     ["split=array", "[1,2,]", /an element is missing at byte 5/],
     ["split=array", "[1,2}]", /closes nothing/],
-    ["split=array", "[1][2]", /more after its closing \]/],
+    ["split=array", "[1][2]", /data after its closing \]/],
   ];
   for (const [query, body, why, ...args] of cases) {
     const { message, detail } = await post(at("rejected", query), body, ...args);

@@ -9,7 +9,6 @@ import { create, type DescMethod, type JsonObject, toBinary } from "@bufbuild/pr
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { formatPolicy, type Policy, parsePolicy } from "../../src/access/policy.ts";
 import { createClient } from "../../src/client/client.ts";
-import { Http2Session } from "../../src/host/http2-session.ts";
 import { Permissions } from "../../src/server/auth/permissions.ts";
 import { AccessService } from "../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
@@ -17,6 +16,7 @@ import { Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { AppendRequestSchema, LogService } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../src/wire/gen/tailrace/v1/stream_pb.ts";
 import { temporaryFolder } from "../support/data-folder.ts";
+import { Http2Session } from "../support/http2-session.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { MemoryFolder } from "../support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";

@@ -4,11 +4,11 @@ import { after, before, beforeEach, describe, test } from "node:test";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { createConnectTransport, createGrpcTransport } from "@connectrpc/connect-node";
-import { limitPassed, TailraceError } from "../../src/base/errors.ts";
+import { limitExceeded, TailraceError } from "../../src/base/errors.ts";
 import { createClient, type TailraceClient } from "../../src/client/index.ts";
-import { Http2Session } from "../../src/host/http2-session.ts";
 import { type ErrorDetail, ErrorDetailSchema, Fate, Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import type { AppendStreamRequestSchema } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { Http2Session } from "../support/http2-session.ts";
 import { type Gate, gated, passed } from "./support/slow-streams.ts";
 import { startTestNode, type TestNode } from "./support/test-node.ts";
 
@@ -113,7 +113,7 @@ for (const [number, name] of ["gRPC", "Connect"].entries())
       gate.beforeAppend = () => {
         if (count++ !== 2) return Promise.resolve();
         const limit = { name: "append_queue_max_bytes", value: 1 };
-        return Promise.reject(limitPassed("Cannot take the batch", limit, "Send it later"));
+        return Promise.reject(limitExceeded("Cannot take the batch", limit, "Send it later"));
       };
       const all = requests(8);
       const { offsets, detail, code } = await send(client(), all);

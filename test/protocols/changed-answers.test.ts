@@ -15,8 +15,8 @@ import {
   readParts,
   type TailraceClient,
 } from "../../src/client/index.ts";
-import { Http2Session } from "../../src/host/http2-session.ts";
 import { Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { Http2Session } from "../support/http2-session.ts";
 import { type Answer, type ChangingProxy, startChangingProxy } from "./support/changing-proxy.ts";
 import { type RealNode, startRealNode } from "./support/real-node.ts";
 

@@ -5,7 +5,6 @@ import { fromJson, type JsonObject, toJson } from "@bufbuild/protobuf";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { TailraceError } from "../../src/base/errors.ts";
 import { createClient } from "../../src/client/index.ts";
-import { Http2Session } from "../../src/host/http2-session.ts";
 import type {
   ClusterStatus,
   ClusterView,
@@ -16,6 +15,7 @@ import type {
 } from "../../src/server/api/cluster-view.ts";
 import { GetServersResponseSchema, type WatchServersResponse } from "../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
+import { Http2Session } from "../support/http2-session.ts";
 import { noTokens } from "../support/no-tokens.ts";
 import { until } from "../support/until.ts";
 import { allCallers, type Caller, callerKinds } from "./support/callers.ts";

@@ -5,13 +5,13 @@ import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from "@connectrpc/connect-node";
 import { createClient, type TailraceClient } from "../../src/client/index.ts";
-import { Http2Session } from "../../src/host/http2-session.ts";
 import {
   Form,
   TailEndReasonSchema,
   TailRequestSchema,
   type TailResponse,
 } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
+import { Http2Session } from "../support/http2-session.ts";
 import { payloadOf } from "../support/streams.ts";
 import { envelope, rawRequest } from "./support/raw-call.ts";
 import { passed } from "./support/slow-streams.ts";

@@ -63,7 +63,7 @@ describe("a run of a cluster that fails", () => {
       [1, 2, 3, 4].map(async (seed) => (await runCluster(seed, { profile: "calm", breakDisk })).failure?.message),
     );
     console.log(failures.join("\n"));
-    assert.ok(failures.some((message) => /^invariant 13: |^The journal is damaged/.test(message ?? "")));
+    assert.ok(failures.some((message) => /^invariant 13: |^The journal is corrupt/.test(message ?? "")));
   });
 
   test("passes on disks that honor syncs", options, async () => {

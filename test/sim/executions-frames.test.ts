@@ -124,7 +124,7 @@ describe("corruption of the journal", () => {
     const [, second] = disk.calls.filter(calls("write", journal(0))).slice(-3);
     machine.kill();
     await flip(machine, journal(0), (second?.at ?? 0) + 100);
-    await assert.rejects(machine.open(), refused(/^The journal is damaged: .*journal\/0, from byte \d+: .* is whole$/));
+    await assert.rejects(machine.open(), refused(/^The journal is corrupt: .*journal\/0, from byte \d+: .* is valid$/));
   });
 
   execution("an emptied journal is not mistaken for a new node", async (machine) => {
@@ -133,7 +133,7 @@ describe("corruption of the journal", () => {
     await folder.close();
     const process = machine.disk.attach();
     await process.remove(journal(0));
-    await assert.rejects(machine.open(), refused(/^The journal is damaged: .*it holds no whole frame/));
+    await assert.rejects(machine.open(), refused(/^The journal is corrupt: .*it holds no valid frame/));
   });
 
   execution("a missing journal file fails the start", async (machine) => {
@@ -143,7 +143,7 @@ describe("corruption of the journal", () => {
     for (const slot of [0, 1, 2]) {
       const process = machine.disk.attach();
       await process.rename(journal(slot), "/aside");
-      await assert.rejects(machine.open(), refused(/^The journal is damaged/));
+      await assert.rejects(machine.open(), refused(/^The journal is corrupt/));
       await process.rename("/aside", journal(slot));
       process.kill();
     }
@@ -158,7 +158,7 @@ describe("corruption of the journal", () => {
     machine.kill();
     for (const slot of [0, 1, 2]) {
       await flip(machine, journal(slot), frameHeader.numberAt);
-      await assert.rejects(machine.open(), refused(/^The journal is damaged: .* (missing|whole)$/));
+      await assert.rejects(machine.open(), refused(/^The journal is corrupt: .* (missing|valid)$/));
       await flip(machine, journal(slot), frameHeader.numberAt);
     }
     await machine.open();
@@ -176,7 +176,7 @@ describe("corruption of the journal", () => {
       const file = await process.open(journal(slot), { create: false });
       await file?.write([new Uint8Array(64 * kibibyte)], 0);
       process.kill();
-      await assert.rejects(machine.open(), refused(/^The journal is damaged: .* (missing|whole)$/));
+      await assert.rejects(machine.open(), refused(/^The journal is corrupt: .* (missing|valid)$/));
     },
     // The newest file is exempt: nothing shows that it ever held data.
     { variants: [0, 1] },
@@ -191,6 +191,6 @@ describe("corruption of the journal", () => {
     const file = await process.open(`${dataFolder}/id`, { create: false });
     await file?.write([writeId({ ...id, diskId: new Uint8Array(16).fill(3) }, systemHash)], 0);
     process.kill();
-    await assert.rejects(machine.open(), refused(/^The journal is damaged: .*it holds no whole frame/));
+    await assert.rejects(machine.open(), refused(/^The journal is corrupt: .*it holds no valid frame/));
   });
 });

@@ -161,7 +161,7 @@ describe("after a clean stop", () => {
       await busy(log, 30).done;
       machine.powerCut(nothingSurvives);
       await overwrite(machine, journal(0), before.subarray(at, at + journalIndexFile.behindBytes), at);
-      await assert.rejects(machine.open(), /The journal is damaged/);
+      await assert.rejects(machine.open(), /The journal is corrupt/);
     },
     { settings: { journalUnitBytes: 256 * kibibyte, journalFileBytes: 256 * kibibyte } },
   );
@@ -179,7 +179,7 @@ describe("a flipped bit in an unflushed batch, after a clean stop", () => {
       await assert.rejects(read(2), /journal\/0 is damaged at byte \d+/);
       await assert.rejects(append(log, "d"), /journal\/0 is damaged/);
       await folder.close();
-      await assert.rejects(machine.open(), /The journal is damaged/);
+      await assert.rejects(machine.open(), /The journal is corrupt/);
     },
     { variants: [0, batchHeader.payloadBytesAt, batchHeader.appendTimeAt, batchHeader.digestAt, 130, 327] },
   );
@@ -191,7 +191,7 @@ describe("a flipped bit in an unflushed batch, after a clean stop", () => {
     await assert.rejects(append(log, "d", large), DiskError);
     assert.deepEqual(disk.calls.filter(calls("write", `${dataFolder}/groups/`)), []);
     machine.kill();
-    await assert.rejects(machine.open(), /The journal is damaged/);
+    await assert.rejects(machine.open(), /The journal is corrupt/);
   });
 
   execution("a corrupt payload is found in the segment after a flush", async (machine) => {

@@ -80,7 +80,7 @@ describe("torn writes and corruption", () => {
     machine.kill();
     await flip(machine, store(), (positions[0] ?? 0) + 20);
     const again = await machine.open();
-    assert.match(again.log.corruption ?? "", /is bad at byte \d+, and a whole batch stands at byte \d+$/);
+    assert.match(again.log.corruption ?? "", /is bad at byte \d+, and a valid batch follows at byte \d+$/);
     await assert.rejects(
       append(again.log, "f"),
       (error) => error instanceof TailraceError && error.reason === "damaged",

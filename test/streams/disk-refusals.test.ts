@@ -57,7 +57,7 @@ describe("a volume that rejects writes", () => {
       const data = path.join(small.folder, "data");
       const { code, stderr } = await runCli(nowhere, ["serve", "--data", data, "--listen", "127.0.0.1:0"]);
       assert.equal(code, 1);
-      assert.match(stderr, /\(EROFS\).* Mount it for writing/s);
+      assert.match(stderr, /\(EROFS\).* Remount it read-write/s);
     } finally {
       execFileSync("mount", ["-o", "remount,rw", small.folder]);
     }

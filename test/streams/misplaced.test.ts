@@ -154,7 +154,7 @@ describe("misplaced files of streams", () => {
             assert.ok(appended instanceof ConnectError, name);
             assert.equal(appended.code, Code.DataLoss, name);
             const told = output().filter(({ msg }) =>
-              msg.startsWith(`Stream "${name}" (id ${ids.get(name)}) is damaged`),
+              msg.startsWith(`Stream "${name}" (id ${ids.get(name)}) is corrupt`),
             );
             assert.equal(told.length, 1, name);
             assert.match(told[0]?.msg ?? "", says);

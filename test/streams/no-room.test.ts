@@ -14,7 +14,7 @@ import type { LocalStreams } from "../../src/stream/streams.ts";
 import type { Receipt } from "../../src/stream/types.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
-import { assertRefused } from "../support/refusal.ts";
+import { assertRejectsWith } from "../support/rejection.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 
@@ -163,7 +163,10 @@ describe("a node with too many open files", () => {
       () => stream.trim(1),
     ];
     for (const attempt of tries) {
-      await assertRefused(attempt(), { reason: "disk_full", message: /the node has too many files open \(EMFILE\)/ });
+      await assertRejectsWith(attempt(), {
+        reason: "disk_full",
+        message: /the node has too many files open \(EMFILE\)/,
+      });
     }
     areTooMany = false;
     for (const attempt of tries) await attempt();

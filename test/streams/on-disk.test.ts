@@ -12,7 +12,7 @@ import type { Receipt, Stream } from "../../src/stream/types.ts";
 import { checkpointPrefixBytes, decodeCheckpoint } from "../../src/wire/checkpoint.ts";
 import { RecordsSchema } from "../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
-import { assertRefused } from "../support/refusal.ts";
+import { assertRejectsWith } from "../support/rejection.ts";
 import { chooseSeed, seeded } from "../support/seeded.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 
@@ -121,7 +121,7 @@ describe("streams on a folder", () => {
       (await readAll(streams.get("a"))).map((value) => new TextDecoder().decode(value)),
       ["new"],
     );
-    await assertRefused(streams.getForAppend("a", first.streamId), { reason: "stream_replaced" });
+    await assertRejectsWith(streams.getForAppend("a", first.streamId), { reason: "stream_replaced" });
     assert.deepEqual([...folder.groups()].sort(), [0, second.streamId]);
     await folder.close();
   });

@@ -36,7 +36,7 @@ test("a stream written with a wrong clock causes a warning, and its records stil
   try {
     await until(() => /Streams .*aged.*kept.* have records with times ahead of this node's clock/.test(node.output()));
     const { stdout } = await runCli(node.url, ["streams", "describe", "kept"]);
-    assert.match(stdout.toString(), /last append .*ahead of the clock/);
+    assert.match(stdout.toString(), /last append .*in the future/);
     assert.deepEqual(await node.ends("aged"), [0n, 1n]);
     await until(async () => (await node.ends("aged"))[0] === 1n);
     assert.deepEqual(await node.ends("kept"), [0n, 1n]);

@@ -9,7 +9,7 @@ import { Reason } from "../../src/wire/gen/tailrace/v1/error_pb.ts";
 import type { TailResponse } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { runCli } from "../support/cli.ts";
 import { openFolder, temporaryFolder } from "../support/data-folder.ts";
-import { assertRefused } from "../support/refusal.ts";
+import { assertRejectsWith } from "../support/rejection.ts";
 import { assertBelow, largeBytes, RestartedNode, recordOf, refusal, valuesOf } from "../support/restarted-node.ts";
 import { payloadOf, streamsOf } from "../support/streams.ts";
 
@@ -176,7 +176,7 @@ test("a reader gets all records in order, or an error, while segments are remove
         await stream.describe();
         if (batches.length === 0) next = stream.logStart;
       } catch (error) {
-        await assertRefused(Promise.reject(error), { reason: "below_log_start" });
+        await assertRejectsWith(Promise.reject(error), { reason: "below_log_start" });
         counts.refused += 1;
         next = stream.logStart;
       }

@@ -51,7 +51,7 @@ describe("behind nginx", unless(hasNginx, "nginx is not installed"), () => {
       const answers = client.log.appendStream(requests());
       const first = answers[Symbol.asyncIterator]().next();
       const error = await first.then(() => assert.fail("it was served"), toRequestError);
-      assert.match(error.message, /^Streaming requests needs HTTP\/2$/);
+      assert.match(error.message, /^Request streaming needs HTTP\/2$/);
       assert.match(error.todo, /in nginx, use grpc_pass/);
       assert.ok(error.nothingWritten);
     });
@@ -68,10 +68,7 @@ describe("behind nginx", unless(hasNginx, "nginx is not installed"), () => {
 
   test("the command line says that nothing was appended", { timeout: 20_000 }, async () => {
     const { code, stderr } = await runCli(nginx2.url, ["append", "s"], Buffer.from("a\n"));
-    assert.match(
-      stderr,
-      /^tailrace: Streaming requests needs HTTP\/2\. .* use grpc_pass .*\. Nothing was appended\.$/m,
-    );
+    assert.match(stderr, /^tailrace: Request streaming needs HTTP\/2\. .* use grpc_pass .*\. Nothing was appended\.$/m);
     assert.equal(code, 1);
   });
 });

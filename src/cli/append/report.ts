@@ -137,7 +137,7 @@ export function cutShort(error: AppendError, place: string | undefined, tally: T
   const byRunning = "Run the same command again: it appends only what is missing";
   const hint = byCause ?? (tally.hasProducer ? byRunning : byReading);
   const soFar = tally.records === 0 ? "" : tally.soFar();
-  return new CommandError(sentences(whatFailed(cause), soFar, outcome, hint), exitCodes.fateUnknown);
+  return new CommandError(sentences(whatFailed(cause), soFar, outcome, hint), exitCodes.outcomeUnknown);
 }
 
 /** A request's failure, with a hint for this command line. */

@@ -10,7 +10,7 @@ import { exitCodes } from "../exit.ts";
 import { sentences } from "../failure.ts";
 import { standardOutput } from "../output.ts";
 import { exitOnSignals } from "../stop-signal.ts";
-import { assemble, namesMax, type Picture, picture } from "./overview.ts";
+import { assemble, namesMax, type Overview, overview } from "./overview.ts";
 import { hasProblem, membersText, serverJson, statusJson, statusText } from "./printer.ts";
 import { recoveryJson, recoveryText } from "./recovery.ts";
 import { watchCluster } from "./watch.ts";
@@ -44,10 +44,10 @@ export interface RecoverOptions extends ClusterOptions {
 export async function clusterStatus(options: StatusOptions): Promise<number> {
   exitOnSignals();
   const output = standardOutput();
-  const text = (seen: Picture) => (options.json ? statusJson : statusText)(seen, Date.now());
+  const text = (seen: Overview) => (options.json ? statusJson : statusText)(seen, Date.now());
   if (options.watch) return await watchCluster(options.server, output, text);
   const seen = await withClient(options.server, async (client) =>
-    picture(await client.cluster.getServers({ namesMax })),
+    overview(await client.cluster.getServers({ namesMax })),
   );
   await output.write(text(seen));
   return hasProblem(seen, Date.now()) ? exitCodes.failed : exitCodes.ok;

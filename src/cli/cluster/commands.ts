@@ -122,14 +122,11 @@ ${exitCodeHelp}`,
     .action(async (stream: string | undefined, options: TransferOptions) => {
       const given = [stream !== undefined, options.from !== undefined, options.spread === true];
       if (given.filter(Boolean).length !== 1) {
-        const message = "give exactly one of a stream, --from and --spread. Add --help to see what there is.";
+        const message = "give exactly one of a stream, --from and --spread. Add --help for usage.";
         throw new CommandError(message, exitCodes.usage);
       }
       if (options.spread && options.to !== undefined) {
-        throw new CommandError(
-          "--to can't be combined with --spread. Add --help to see what there is.",
-          exitCodes.usage,
-        );
+        throw new CommandError("--to can't be combined with --spread. Add --help for usage.", exitCodes.usage);
       }
       const { transferLeadership } = await import("./cluster.ts");
       ended(await transferLeadership({ ...options, ...(stream === undefined ? {} : { stream }) }));

@@ -17,7 +17,7 @@ import {
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
 import { findingsOf } from "./findings.ts";
-import type { Picture, Unreached } from "./overview.ts";
+import type { Overview, Unreached } from "./overview.ts";
 
 const nowMs = 1_000_000_000;
 const ago = (seconds: number) => fromMicros((nowMs - seconds * 1000) * 1000);
@@ -46,7 +46,7 @@ const refusing = (id: string): Unreached => {
 };
 const startOrRepair =
   "Start them with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
-  '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster.md';
+  '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster-recovery.md';
 
 const cases: readonly Case[] = [
   { name: "all is well", said: [] },
@@ -379,11 +379,11 @@ const cases: readonly Case[] = [
       c: { exposures: [Exposure.PEERS_WITHOUT_CERTIFICATES, 99 as Exposure] },
     },
     said: [
-      "warning: On node a, clients may connect without TLS | Remove --tls-mode optional when all have certificates. " +
-        "If this is meant, add --insecure-no-tls",
-      "warning: On nodes a, c, everybody who can reach the peer port can act as a node of the cluster | " +
+      "warning: On node a, clients may connect without TLS | Remove --tls-mode optional once all clients and nodes have certificates. " +
+        "If this is intended, add --insecure-no-tls",
+      "warning: On nodes a, c, anyone who can reach the peer port can act as a node of the cluster | " +
         'Run "tailrace certs init": it prints how to start a node with certificates. ' +
-        "If this is meant, add --insecure-no-tls and --insecure-no-authentication",
+        "If this is intended, add --insecure-no-tls and --insecure-no-authentication",
     ],
   },
   {
@@ -418,7 +418,7 @@ function pictureOf({
   nodes = {},
   answered = [],
   unreached = [],
-}: Partial<Case>): Picture {
+}: Partial<Case>): Overview {
   const ids = [...new Set(["a", "b", "c", ...Object.keys(nodes)])].filter((id) => voters.length > 1 || id === "a");
   const usual = { role: ServerRole.VOTER, state: ServerState.ALIVE, version: "1.0.0", holds: 9n };
   const servers = ids.map((id) => create(ServerSchema, { ...usual, id, isVoter: voters.includes(id), ...nodes[id] }));

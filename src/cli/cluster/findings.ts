@@ -14,7 +14,7 @@ import {
 import { toNotices } from "../../wire/notice.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { formatBytes, formatCount, formatDuration } from "../units.ts";
-import type { Picture } from "./overview.ts";
+import type { Overview } from "./overview.ts";
 
 /** A `problem` affects clients now; a `warning` may do so later. The texts contain no control characters. */
 export interface Finding {
@@ -35,7 +35,7 @@ const metaName = "_meta";
 const namesMax = 5;
 
 /** Returns all findings, problems first. @param nowMs Milliseconds since 1970. */
-export function findingsOf(overview: Picture, nowMs: number): readonly Finding[] {
+export function findingsOf(overview: Overview, nowMs: number): readonly Finding[] {
   const found = [
     ...quorum(overview, nowMs),
     ...leaderless(overview),
@@ -64,7 +64,7 @@ export function findingsOf(overview: Picture, nowMs: number): readonly Finding[]
  * node refuses this command's connection but has just reported its health to its peers, it is up, and only its URL is
  * wrong.
  */
-export function isUp({ answered, unreached }: Picture, { id, state, health: known }: Server): boolean {
+export function isUp({ answered, unreached }: Overview, { id, state, health: known }: Server): boolean {
   if (answered.has(id)) return true;
   const failure = unreached.find((node) => node.id === id);
   if (state === ServerState.SUSPECT) return failure === undefined;
@@ -72,7 +72,7 @@ export function isUp({ answered, unreached }: Picture, { id, state, health: know
 }
 
 /** Describes a node's state according to gossip and to the direct request. */
-export function standingWords(overview: Picture, server: Server, nowMs: number): string {
+export function standingWords(overview: Overview, server: Server, nowMs: number): string {
   const isUpByGossip = server.state === ServerState.ALIVE || server.state === ServerState.SUSPECT;
   return isUpByGossip && !isUp(overview, server) ? "no answer" : stateWords(server, nowMs);
 }
@@ -101,7 +101,7 @@ export function stateName(state: ServerState): string {
   }
 }
 
-function quorum(overview: Picture, nowMs: number): Finding[] {
+function quorum(overview: Overview, nowMs: number): Finding[] {
   const { voters } = overview.cluster;
   const missing = missingVoters(overview);
   const up = voters.length - missing.length;
@@ -119,7 +119,7 @@ function quorum(overview: Picture, nowMs: number): Finding[] {
           `Missing: ${which.join(", ")}`,
         todo:
           "Start them with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
-          '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster.md',
+          '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster-recovery.md',
       },
     ];
   }
@@ -134,12 +134,12 @@ function quorum(overview: Picture, nowMs: number): Finding[] {
   ];
 }
 
-function missingVoters(overview: Picture): readonly string[] {
+function missingVoters(overview: Overview): readonly string[] {
   const up = new Set(overview.servers.filter((server) => isUp(overview, server)).map(({ id }) => id));
   return overview.cluster.voters.filter((id) => !up.has(id));
 }
 
-function hasMajority(overview: Picture): boolean {
+function hasMajority(overview: Overview): boolean {
   const { voters } = overview.cluster;
   return voters.length === 0 || 2 * missingVoters(overview).length < voters.length;
 }
@@ -148,11 +148,11 @@ function hasMajority(overview: Picture): boolean {
  * Whether the cluster has a leader, which changes and recoveries need. `cluster.leader` isn't enough: an observer may
  * follow another follower without knowing the leader.
  */
-function hasLeader(overview: Picture): boolean {
+function hasLeader(overview: Overview): boolean {
   return hasMajority(overview) && !overview.cluster.leaderlessStreams.some(({ name }) => name === metaName);
 }
 
-function leaderless(overview: Picture): Finding[] {
+function leaderless(overview: Overview): Finding[] {
   const { leaderless: all, leaderlessStreams } = overview.cluster;
   const streams = leaderlessStreams.filter(({ name }) => !name.startsWith("_"));
   // The total includes system streams such as `_meta`, which aren't reported here.
@@ -213,7 +213,7 @@ function health({ id, health: kind, healthReason: why, stateSince }: Server, now
 
 const startAgain = "Start it again. If its disk is lost, start it with an empty data folder";
 
-function dead(overview: Picture, server: Server, nowMs: number): Finding[] {
+function dead(overview: Overview, server: Server, nowMs: number): Finding[] {
   const { id, isVoter, stateSince, blockedSerialNumber } = server;
   if (blockedSerialNumber !== "") {
     const what = `Other nodes reject node ${id}, because the access policy blocks its certificate (serial:${blockedSerialNumber})`;
@@ -238,14 +238,14 @@ function dead(overview: Picture, server: Server, nowMs: number): Finding[] {
 }
 
 /** Reports voters that no running node has heard of. */
-function unknownVoters(overview: Picture): Finding[] {
+function unknownVoters(overview: Overview): Finding[] {
   // Without a majority, `quorum` has already named them.
   if (!hasMajority(overview)) return [];
   const unknown = overview.cluster.voters.filter((id) => !overview.servers.some((server) => server.id === id));
   return unknown.map((id) => ({ severity: "warning", what: `Voter ${id} is down: not heard of`, todo: startAgain }));
 }
 
-function lagging(overview: Picture, { id, lag }: Server): Finding[] {
+function lagging(overview: Overview, { id, lag }: Server): Finding[] {
   if (lag === undefined) return [];
   const server = overview.servers.find((found) => found.id === id);
   // A node that is down or blocked has its own finding.
@@ -286,7 +286,7 @@ function lagging(overview: Picture, { id, lag }: Server): Finding[] {
   }
 }
 
-function underReplicated({ cluster }: Picture): Finding[] {
+function underReplicated({ cluster }: Overview): Finding[] {
   const { underReplicated: count, underReplicatedStreams: names } = cluster;
   if (count === 0n) return [];
   const lack = count === 1n ? "has fewer replicas than it should" : "have fewer replicas than they should";
@@ -299,7 +299,7 @@ function underReplicated({ cluster }: Picture): Finding[] {
   ];
 }
 
-function voterCount(overview: Picture): Finding[] {
+function voterCount(overview: Overview): Finding[] {
   const { voters, votersWanted } = overview.cluster;
   if (!hasLeader(overview)) return [];
   const spare = overview.servers.filter(
@@ -321,7 +321,7 @@ function voterCount(overview: Picture): Finding[] {
 }
 
 /** A voter keeps its vote when it restarts with `--role observer`, as when the voters move to another region. */
-function votingObservers(overview: Picture): Finding[] {
+function votingObservers(overview: Overview): Finding[] {
   const voting = overview.servers.filter(({ role, isVoter }) => role === ServerRole.OBSERVER && isVoter);
   const [first] = voting;
   if (first === undefined) return [];
@@ -340,7 +340,7 @@ function votingObservers(overview: Picture): Finding[] {
   ];
 }
 
-function idle(overview: Picture, server: Server): Finding[] {
+function idle(overview: Overview, server: Server): Finding[] {
   const isIdle = server.isVoter && isUp(overview, server) && server.holds === 0n;
   const enough = BigInt(overview.cluster.voters.length);
   if (!isIdle || overview.cluster.streams < enough || enough === 1n) return [];
@@ -348,14 +348,14 @@ function idle(overview: Picture, server: Server): Finding[] {
   return [{ severity: "warning", what, todo: "Check again in a few seconds: streams are moved there automatically" }];
 }
 
-function copied({ servers }: Picture, { id, copyAddress }: Server): Finding[] {
+function copied({ servers }: Overview, { id, copyAddress }: Server): Finding[] {
   // With a new disk id, the copy has become a separate node.
   if (copyAddress === "" || servers.some((server) => server.peerAddress === copyAddress && server.id !== id)) return [];
   const what = `The node at ${copyAddress} was started on a copy of the data folder of node ${id}, and stays out of the cluster`;
   return [{ severity: "warning", what, todo: "See its log or its /readyz for what to do" }];
 }
 
-function unreached(overview: Picture): Finding[] {
+function unreached(overview: Overview): Finding[] {
   return overview.unreached.flatMap(({ id, url, why, isRefused, hint }) => {
     const server = overview.servers.find((found) => found.id === id);
     // A node that is starting, stopping or degraded has its own finding.
@@ -378,7 +378,7 @@ function isKnownUnhealthy({ health: kind }: Server): boolean {
   return kind === ServerHealth.DEGRADED || kind === ServerHealth.STARTING || kind === ServerHealth.STOPPING;
 }
 
-function versions(overview: Picture): Finding[] {
+function versions(overview: Overview): Finding[] {
   const up = overview.servers.filter((server) => isUp(overview, server));
   const found = [...new Set(up.map(({ version }) => version))].sort();
   if (found.length < 2) return [];
@@ -392,7 +392,7 @@ function versions(overview: Picture): Finding[] {
 }
 
 /** Reports nodes that are open to unauthenticated callers. Nodes with the same exposure share a finding. */
-function exposed({ servers }: Picture): Finding[] {
+function exposed({ servers }: Overview): Finding[] {
   const known = servers.map(({ id, exposures }) => ({ id, exposures: toExposures(exposures) }));
   return [...new Set(known.flatMap(({ exposures }) => exposures))].map((exposure) => {
     const ids = known.filter(({ exposures }) => exposures.includes(exposure)).map(({ id }) => id);
@@ -402,7 +402,7 @@ function exposed({ servers }: Picture): Finding[] {
 }
 
 /** Reports other security notices. Nodes with the same notice share a finding. */
-function noticed({ servers }: Picture): Finding[] {
+function noticed({ servers }: Overview): Finding[] {
   const known = servers.flatMap(({ id, notices }) => toNotices(notices).map((notice) => ({ id, notice })));
   const firsts = known.filter(({ notice }, at) => known.findIndex((one) => one.notice.what === notice.what) === at);
   return firsts.map(({ notice: { severity, what, todo } }) => {

@@ -35,7 +35,7 @@ export interface Unreached {
 }
 
 /** The combined answers of a cluster's nodes. */
-export interface Picture {
+export interface Overview {
   readonly cluster: Cluster;
   /** Ordered by id. Gossip states come from the first answer that names the node. */
   readonly servers: readonly Server[];
@@ -52,7 +52,7 @@ const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired"
 const askTimeoutMs = 2000;
 
 /** Asks all other nodes named in the first answer, and combines the answers. */
-export async function picture(first: Answer): Promise<Picture> {
+export async function overview(first: Answer): Promise<Overview> {
   const others = first.servers.filter(
     ({ isSelf, apiUrl, state }) => !isSelf && URL.canParse(apiUrl) && state !== ServerState.LEFT,
   );
@@ -63,7 +63,7 @@ export async function picture(first: Answer): Promise<Picture> {
 }
 
 /** Combines the answers of nodes. The first answer is that of the node that was asked first. */
-export function assemble(answers: readonly Answer[], unreached: readonly Unreached[]): Picture {
+export function assemble(answers: readonly Answer[], unreached: readonly Unreached[]): Overview {
   const own = new Map(
     answers.flatMap(({ servers }) => servers.filter(({ isSelf }) => isSelf)).map((row) => [row.id, row]),
   );

@@ -17,10 +17,10 @@ import { onOneLine } from "../one-line.ts";
 import { isoOf } from "../read/json-printer.ts";
 import { formatCount, formatDuration } from "../units.ts";
 import { type Finding, findingsOf, standingWords, stateName, stateWords } from "./findings.ts";
-import type { Picture } from "./overview.ts";
+import type { Overview } from "./overview.ts";
 
 /** The findings, then a table of the nodes with their load and lag. */
-export function statusText(overview: Picture, nowMs: number): string {
+export function statusText(overview: Overview, nowMs: number): string {
   const { cluster, servers } = overview;
   const findings = findingsOf(overview, nowMs);
   const head = [
@@ -59,7 +59,7 @@ function downgradeWords({ version, blockedBy }: Downgrade): string {
 }
 
 /** A table of the nodes and their addresses. */
-export function membersText({ servers }: Picture, nowMs: number): string {
+export function membersText({ servers }: Overview, nowMs: number): string {
   const rows = servers.map((server) => [
     server.id,
     server.region === "" ? "-" : server.region,
@@ -73,7 +73,7 @@ export function membersText({ servers }: Picture, nowMs: number): string {
 }
 
 /** The whole status as one line of JSON. */
-export function statusJson(overview: Picture, nowMs: number): string {
+export function statusJson(overview: Overview, nowMs: number): string {
   const { cluster, servers, unreached } = overview;
   const { downgrade } = cluster;
   return `${JSON.stringify({
@@ -99,7 +99,7 @@ export function statusJson(overview: Picture, nowMs: number): string {
 }
 
 /** Whether any finding is a problem, not just a warning. */
-export function hasProblem(overview: Picture, nowMs: number): boolean {
+export function hasProblem(overview: Overview, nowMs: number): boolean {
   return findingsOf(overview, nowMs).some(({ severity }: Finding) => severity === "problem");
 }
 

@@ -8,7 +8,7 @@ import { withClient } from "../connection.ts";
 import { whatFailed } from "../failure.ts";
 import type { Output } from "../output.ts";
 import { isTerminal, redrawn } from "../terminal.ts";
-import { namesMax, type Picture, picture } from "./overview.ts";
+import { namesMax, type Overview, overview } from "./overview.ts";
 
 const intervalMs = 2000;
 /** Pause before the next node is asked. */
@@ -18,7 +18,7 @@ const pauseMs = 200;
  * Prints the status on each update until the process ends. On a terminal it redraws in place.
  * @throws {RequestError} No node ever answered.
  */
-export async function watchCluster(server: string, output: Output, text: (seen: Picture) => string): Promise<never> {
+export async function watchCluster(server: string, output: Output, text: (seen: Overview) => string): Promise<never> {
   const isLive = isTerminal();
   const show = (shown: string) => output.write(isLive ? redrawn(shown) : shown);
   let urls: readonly string[] = [server];
@@ -28,7 +28,7 @@ export async function watchCluster(server: string, output: Output, text: (seen: 
     try {
       await withClient(url, async (client) => {
         for await (const answer of client.cluster.watchServers({ namesMax, intervalMs })) {
-          const seen = await picture(answer);
+          const seen = await overview(answer);
           const known = seen.servers.map(({ apiUrl }) => apiUrl).filter((found) => URL.canParse(found));
           urls = [...new Set([url, ...known, server])];
           at = 0;

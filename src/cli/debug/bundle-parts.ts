@@ -9,7 +9,7 @@ import { ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { CursorSchema, GroupSchema } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
 import { GetDiagnosticsResponseSchema } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { type Stream, StreamSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { type Answer, picture } from "../cluster/overview.ts";
+import { type Answer, overview } from "../cluster/overview.ts";
 import { columns, statusJson, statusText } from "../cluster/printer.ts";
 import { type CommandClient, withClient } from "../connection.ts";
 import { formatCount } from "../units.ts";
@@ -114,7 +114,7 @@ function folderOf({ id }: Pick<Target, "id">): string {
 }
 
 async function addCluster(parts: Parts, answer: Answer): Promise<void> {
-  const seen = await picture(answer);
+  const seen = await overview(answer);
   const json = `${redactedJson(JSON.parse(statusJson(seen, Date.now())), 2)}\n`;
   parts.files.push(
     { path: "cluster.txt", about: "tailrace cluster status", text: redacted(statusText(seen, Date.now())) },

@@ -4,14 +4,14 @@
  */
 import { RequestError } from "../../client/index.ts";
 import type { GetActivityResponse } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { type Answer, namesMax, type Picture, picture } from "../cluster/overview.ts";
+import { type Answer, namesMax, type Overview, overview } from "../cluster/overview.ts";
 import { withClient } from "../connection.ts";
 import { callMaxMs, callNode, type Outcome, outcomeOf, targetsOf } from "../debug/nodes.ts";
 
 export interface Sample {
   /** Milliseconds since 1970. */
   readonly atMs: number;
-  readonly picture: Picture;
+  readonly overview: Overview;
   /** By the id of the node. */
   readonly activities: ReadonlyMap<string, Outcome<GetActivityResponse>>;
 }
@@ -39,8 +39,8 @@ export class Sampler {
       );
       return [target.id, await outcomeOf(activity)] as const;
     });
-    const [seen, activities] = await Promise.all([picture(answer), Promise.all(asked)]);
-    return { atMs: Date.now(), picture: seen, activities: new Map(activities) };
+    const [seen, activities] = await Promise.all([overview(answer), Promise.all(asked)]);
+    return { atMs: Date.now(), overview: seen, activities: new Map(activities) };
   }
 
   async #firstAnswer(): Promise<{ url: string; answer: Answer }> {

@@ -84,15 +84,15 @@ export interface LaggingConsumer {
 const listedMax = 20;
 
 export function viewOf(sample: Sample, previous: Sample | undefined): View {
-  const { atMs, picture } = sample;
-  const { id, leader, streams } = picture.cluster;
+  const { atMs, overview } = sample;
+  const { id, leader, streams } = overview.cluster;
   const activities = [...sample.activities].flatMap(([node, asked]) => (asked.ok ? [{ node, ...asked.value }] : []));
   const slow = activities.flatMap(({ node, slowStreams }) =>
     slowStreams.map(({ stream, longestAppendMicros }) => {
       return { stream, node, longestAppendMs: Number(longestAppendMicros) / 1000 };
     }),
   );
-  const followers = picture.servers.flatMap(laggingFollower);
+  const followers = overview.servers.flatMap(laggingFollower);
   const consumers = activities.flatMap(({ laggingConsumers }) =>
     laggingConsumers.map(({ stream, isGroup, name, records }): LaggingConsumer => {
       return { stream, kind: isGroup ? "group" : "cursor", name, records: Number(records) };
@@ -101,8 +101,8 @@ export function viewOf(sample: Sample, previous: Sample | undefined): View {
   return {
     time: new Date(atMs).toISOString(),
     cluster: { id, leader: leader === "" ? null : leader, streams: Number(streams) },
-    findings: findingsOf(picture, atMs),
-    nodes: picture.servers.map((server) => nodeView(server, sample, previous)),
+    findings: findingsOf(overview, atMs),
+    nodes: overview.servers.map((server) => nodeView(server, sample, previous)),
     slowStreams: largest(slow, (row) => [row.stream, row.longestAppendMs]),
     laggingFollowers: largest(followers, (row) => [row.node, row.ms ?? Number.MAX_SAFE_INTEGER]),
     laggingConsumers: largest(consumers, (row) => [`${row.stream} ${row.kind} ${row.name}`, row.records]),
@@ -124,7 +124,7 @@ function nodeView(server: Server, sample: Sample, previous: Sample | undefined):
   const known = {
     id,
     role: roleWords(server),
-    state: standingWords(sample.picture, server, sample.atMs),
+    state: standingWords(sample.overview, server, sample.atMs),
     version,
     leads: Number(server.leads),
     holds: Number(server.holds),

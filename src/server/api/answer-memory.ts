@@ -1,6 +1,6 @@
 import { present } from "../../base/assert.ts";
 import type { ClientUse } from "../../base/client-use.ts";
-import { limitPassed, type TailraceError } from "../../base/errors.ts";
+import { limitExceeded, type TailraceError } from "../../base/errors.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { Call } from "./call.ts";
@@ -146,6 +146,6 @@ export class AnswerMemory {
   #full(): TailraceError {
     const limit = { name: "answers_max_bytes", value: this.#maxBytes };
     const todo = "Try again in a moment: clients are taking too many large answers at once";
-    return limitPassed("Cannot read now", limit, todo, { retryAfterMs });
+    return limitExceeded("Cannot read now", limit, todo, { retryAfterMs });
   }
 }

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { fromBinary } from "@bufbuild/protobuf";
 import { pino } from "pino";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
-import { limitPassed, TailraceError } from "../../base/errors.ts";
+import { limitExceeded, TailraceError } from "../../base/errors.ts";
 import { defaultLimits, type Limits } from "../../base/limits.ts";
 import { checkRecords } from "../../base/records.ts";
 import { RecordsSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
@@ -117,7 +117,7 @@ describe("the audit stream", () => {
     let isFull = true;
     const stored: string[] = [];
     const { clock, stream } = streamOf(async (payload) => {
-      if (isFull) throw limitPassed("Cannot append", { name: "stored_max_bytes", value: 1 }, "");
+      if (isFull) throw limitExceeded("Cannot append", { name: "stored_max_bytes", value: 1 }, "");
       stored.push(...entriesIn(payload));
     });
     for (const entry of entries) stream.add(entry);

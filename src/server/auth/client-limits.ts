@@ -7,7 +7,7 @@
 import { anonymous, clientOf } from "../../access/subject.ts";
 import { networkOf } from "../../base/client-address.ts";
 import { ClientUse } from "../../base/client-use.ts";
-import { limitPassed, TailraceError } from "../../base/errors.ts";
+import { limitExceeded, TailraceError } from "../../base/errors.ts";
 import { type Limits, limitName } from "../../base/limits.ts";
 import { RecentValues } from "../../base/recent-values.ts";
 import type { Clock } from "../../host/clock.ts";
@@ -208,6 +208,6 @@ export class ClientLimits {
   #error(limit: keyof typeof hints, waitMs: number): TailraceError {
     const facts = { name: limitName(limit), value: this.#limits[limit] };
     const todo = `Try again in ${waitMs} ms. ${hints[limit]}`;
-    return limitPassed("Cannot serve the client", facts, todo, { retryAfterMs: waitMs });
+    return limitExceeded("Cannot serve the client", facts, todo, { retryAfterMs: waitMs });
   }
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { assertRefused } from "../../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../../test/support/rejection.ts";
 import { payloadOf } from "../../../test/support/streams.ts";
 import { until } from "../../../test/support/until.ts";
 import { TailraceError } from "../../base/errors.ts";
@@ -49,7 +49,7 @@ function streamOf(
       remove: async () => {},
       leave: async () => {},
       known: never,
-      continueAlone: never,
+      forceSoleVoter: never,
     },
   };
   const usage = new Usage({ maxBytes: 0, nearLimit: () => {} });
@@ -114,10 +114,13 @@ describe("a read on a follower", () => {
     group.commit(3, 2);
     const { stream } = streamOf(group, { confirm: async () => 3 });
     group.follow("a");
-    await assertRefused(stream.resolve({ at: "offset", offset: 5 }), { reason: "past_end", facts: { nextOffset: 2 } });
+    await assertRejectsWith(stream.resolve({ at: "offset", offset: 5 }), {
+      reason: "past_end",
+      facts: { nextOffset: 2 },
+    });
     group.follow(undefined);
-    await assertRefused(stream.resolve({ at: "offset", offset: 5 }), { reason: "not_ready" });
-    await assertRefused(stream.read(readFrom(5)), { reason: "not_ready" });
+    await assertRejectsWith(stream.resolve({ at: "offset", offset: 5 }), { reason: "not_ready" });
+    await assertRejectsWith(stream.read(readFrom(5)), { reason: "not_ready" });
   });
 
   test("times out if the confirmed batches don't arrive", { timeout }, async () => {
@@ -125,7 +128,7 @@ describe("a read on a follower", () => {
     group.follow("a");
     group.commit(3, 2);
     const { stream } = streamOf(group, { confirm: async () => 6 });
-    await assertRefused(stream.confirm(), {
+    await assertRejectsWith(stream.confirm(), {
       reason: "not_ready",
       message: /not yet batch 5/,
       facts: { nextOffset: 2 },
@@ -140,7 +143,7 @@ test("a leader confirms its leadership before it reports that an offset is past 
   const { stream } = streamOf(group, {});
   await stream.read(readFrom(2));
   assert.equal(group.confirmed, 0);
-  await assertRefused(stream.read(readFrom(3)), { reason: "past_end" });
+  await assertRejectsWith(stream.read(readFrom(3)), { reason: "past_end" });
   assert.equal(group.confirmed, 1);
 });
 
@@ -156,7 +159,7 @@ test("a linearizable read detects a deleted stream at once if the leader no long
       throw streamReplaced(name, id, node === "a" && linearizable ? 9 : 0);
     },
   });
-  await assertRefused(stream.confirm(), { reason: "stream_replaced", facts: { streamId: 9 } });
+  await assertRejectsWith(stream.confirm(), { reason: "stream_replaced", facts: { streamId: 9 } });
 });
 
 test("a stream with a closed log is not reported as replaced by itself while the catalogue still has it", {
@@ -167,7 +170,7 @@ test("a stream with a closed log is not reported as replaced by itself while the
   const { stream } = streamOf(group, {});
   group.appending = Promise.reject(new ClosedError(group.id, 4));
   const append = stream.append(payloadOf("0"));
-  await assertRefused(append, { reason: "stream_not_found", facts: { fate: "nothing_written" } });
+  await assertRejectsWith(append, { reason: "stream_not_found", facts: { fate: "nothing_written" } });
 });
 
 for (const [what, change] of [
@@ -187,7 +190,7 @@ for (const [what, change] of [
     await new Promise((settled) => setImmediate(settled));
     await log.end();
     lose();
-    await assertRefused(done, { reason: "stream_not_found", facts: { fate: "unknown" } });
+    await assertRejectsWith(done, { reason: "stream_not_found", facts: { fate: "unknown" } });
   });
 }
 
@@ -221,17 +224,17 @@ describe("a stream without a local copy", () => {
   test("fails a forwarded request at once, so that its sender tries another node", { timeout }, async () => {
     const forwarded = { address: "", routing: "forwarded" } as const;
     const { stream } = streamOf(new ScriptedGroup(false), {}, ["a"], forwarded);
-    await assertRefused(stream.ready(), { reason: "not_ready" });
+    await assertRejectsWith(stream.ready(), { reason: "not_ready" });
   });
 
   test("passes on another node's rejection, and detects its deletion", { timeout }, async () => {
     let refusal = pastEnd("s", 9, { logStart: 0, nextOffset: 4 });
     const read = () => Promise.reject(refusal);
     const { stream } = streamOf(new ScriptedGroup(false), { read }, ["a", "b"]);
-    await assertRefused(stream.read(readFrom(9)), { reason: "past_end", facts: { nextOffset: 4 } });
+    await assertRejectsWith(stream.read(readFrom(9)), { reason: "past_end", facts: { nextOffset: 4 } });
     assert.equal(stream.deleted, false);
     refusal = streamNotFound("s");
-    await assertRefused(stream.read(readFrom(0)), { reason: "stream_not_found" });
+    await assertRejectsWith(stream.read(readFrom(0)), { reason: "stream_not_found" });
     assert.equal(stream.deleted, true);
   });
 
@@ -242,8 +245,8 @@ describe("a stream without a local copy", () => {
     assert.equal((await describedAs(7)).id, 7n);
     // With an older id, the other node doesn't know the requested stream yet. With a newer one, that stream was
     // deleted.
-    await assertRefused(describedAs(3), { reason: "not_ready" });
-    await assertRefused(describedAs(9), { reason: "stream_replaced", facts: { streamId: 9 } });
+    await assertRejectsWith(describedAs(3), { reason: "not_ready" });
+    await assertRejectsWith(describedAs(9), { reason: "stream_replaced", facts: { streamId: 9 } });
   });
 
   test("serves new records to all its tails with a single read", { timeout }, async () => {
@@ -389,7 +392,7 @@ describe("a stream whose log moves away from this node", () => {
     group.commit(7, 6);
     peers.read = () => Promise.reject(new UnreachableError("down"));
     group.isIncomplete = true;
-    await assertRefused(stream.read(readFrom(3)), { reason: "not_ready" });
+    await assertRejectsWith(stream.read(readFrom(3)), { reason: "not_ready" });
     group.isIncomplete = false;
     assert.deepEqual(await stream.read(readFrom(3)), { batches: [], nextOffset: 3 });
   });

@@ -18,7 +18,7 @@ import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { appendMessage, appendPath, readAppendResponse, withStreamId } from "./append-messages.ts";
 import { groupOf, LeaderRoute, type RouteContext } from "./leader-route.ts";
-import { callPeer, type Patience, type ServedRead, type ServedReadResult } from "./peers.ts";
+import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult } from "./peers.ts";
 import { PipelinedAppends } from "./pipelined-appends.ts";
 import { forwardedPipeline, localPipeline } from "./pipelines.ts";
 import { noHolder, noLeader, notHereYet, type RequestLabel } from "./rejections.ts";
@@ -123,7 +123,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   }
 
   /** A node without the group's log doesn't report why. A read by name finds out whether the stream was deleted. */
-  async #confirmedAt(node: string, callOptions: Patience): Promise<number> {
+  async #confirmedAt(node: string, callOptions: PeerCallOptions): Promise<number> {
     try {
       const { peers } = this.#context;
       const request = { clusterId: peers.clusterId, group: fromPosition(this.id) };
@@ -203,7 +203,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   /** Serves a request at a node that has a copy, preferably this one. */
   atHolder<T>({ verb, here, there }: StreamRequest<T>): Promise<T> {
     const label = this.#label(verb);
-    const forward = (node: string, callOptions: Patience) => this.#forward(node, there, callOptions);
+    const forward = (node: string, callOptions: PeerCallOptions) => this.#forward(node, there, callOptions);
     return this.#hereOrThere(
       label,
       () => here(this.#local),
@@ -211,7 +211,11 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     );
   }
 
-  async #forward<T>(node: string, { path, message, answer }: ForwardedRequest<T>, callOptions: Patience): Promise<T> {
+  async #forward<T>(
+    node: string,
+    { path, message, answer }: ForwardedRequest<T>,
+    callOptions: PeerCallOptions,
+  ): Promise<T> {
     return answer(await this.#context.peers.call(node, path, message(this.id), callOptions));
   }
 

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { MemoryFolder } from "../../../test/support/memory-folder.ts";
-import { assertRefused } from "../../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../../test/support/rejection.ts";
 import { unless } from "../../../test/support/skip.ts";
 import { streamsOf } from "../../../test/support/streams.ts";
 import { until } from "../../../test/support/until.ts";
@@ -14,7 +14,7 @@ import { streamExists, streamNotFound, streamReplaced } from "../../stream/strea
 import type { StreamLog } from "../../stream/stream-log.ts";
 import type { LocalStreams } from "../../stream/streams.ts";
 import { ClusterStreams } from "./cluster-streams.ts";
-import { LostError } from "./peers.ts";
+import { NoResponseError } from "./peers.ts";
 import { routeContext, ScriptedGroup, type ScriptedNodes } from "./testdata/scripted-route.ts";
 
 /**
@@ -100,7 +100,7 @@ describe("a stream that another node created just now", () => {
     });
     const id = await streams.delete("a");
     assert.deepEqual([asked, id], [[`leader a ${id}`], (await streams.find("a")).id]);
-    await assertRefused(streams.delete("b"), { reason: "stream_not_found" });
+    await assertRejectsWith(streams.delete("b"), { reason: "stream_not_found" });
   });
 
   test("is deleted once, even if another stream has its name when the deletion is retried", async () => {
@@ -108,7 +108,7 @@ describe("a stream that another node created just now", () => {
     const streams = await lateStreams({
       delete: async (_node, { name, id }) => {
         asked.push(id);
-        throw asked.length === 1 ? new LostError("it was cut off") : streamReplaced(name, id, id + 1);
+        throw asked.length === 1 ? new NoResponseError("it was cut off") : streamReplaced(name, id, id + 1);
       },
     });
     const id = await streams.delete("a");
@@ -131,7 +131,7 @@ describe("a stream that another node created just now", () => {
       await all.create("a", {});
     });
     const { id: old } = await streams.find("a");
-    await assertRefused(streams.delete("a", old), { reason: "stream_replaced" });
+    await assertRejectsWith(streams.delete("a", old), { reason: "stream_replaced" });
     assert.deepEqual(asked.splice(0), [old]);
     const id = await streams.delete("a");
     assert.ok(id > old);
@@ -165,7 +165,7 @@ test("a lookup without a leader names the requested stream", async () => {
   const all = await streamsOf(new MemoryFolder());
   all.get(metaName).log.attach(new ScriptedGroup().replica ?? assert.fail("it is here"));
   const streams = new ClusterStreams({ ...routeContext({}), local: all, createOnAppend: true });
-  await assertRefused(streams.find("unknown"), {
+  await assertRejectsWith(streams.find("unknown"), {
     reason: "not_ready",
     message: /^Cannot find stream "unknown": the cluster had no leader/,
   });

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../../test/support/manual-clock.ts";
-import { assertRefused } from "../../../test/support/refusal.ts";
+import { assertRejectsWith } from "../../../test/support/rejection.ts";
 import { until } from "../../../test/support/until.ts";
 import { TailraceError } from "../../base/errors.ts";
 import { ClosedError, NotLeaderError, OutcomeUnknownError, RejectedError } from "../../replica/replica-errors.ts";
 import { streamNotFound } from "../../stream/stream-errors.ts";
 import type { Routing } from "../../stream/types.ts";
 import { LeaderRoute } from "./leader-route.ts";
-import { LostError, UnreachableError } from "./peers.ts";
+import { NoResponseError, UnreachableError } from "./peers.ts";
 import { notLeader, outcomeUnknown } from "./rejections.ts";
 import { Answers, quickLimits, routeContext, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
 import { Waits } from "./waits.ts";
@@ -135,7 +135,7 @@ describe("a request for a leader", () => {
   test("gives up in time, and reports that nothing was written", { timeout }, async () => {
     const { lead } = wayOf();
     const beginMs = performance.now();
-    await assertRefused(lead(), {
+    await assertRejectsWith(lead(), {
       reason: "not_ready",
       message: /the stream had no leader for 300 ms, the limit leader_max_wait_ms/,
       facts: { fate: "nothing_written", stream: "s", retryAfterMs: 200 },
@@ -152,14 +152,14 @@ describe("a request for a leader", () => {
       { fate: "nothing_written" },
     );
     answers.of("a", fail(limit));
-    await assertRefused(lead(), { reason: "limit", facts: { fate: "nothing_written" } });
+    await assertRejectsWith(lead(), { reason: "limit", facts: { fate: "nothing_written" } });
     assert.deepEqual(answers.asked, ["a"]);
   });
 
   test("reports a closed stream only once that is committed", { timeout }, async () => {
     const { group, lead } = wayOf();
     group.lead();
-    await assertRefused(lead({ here: fail(new ClosedError(7, 4)) }), {
+    await assertRejectsWith(lead({ here: fail(new ClosedError(7, 4)) }), {
       reason: "stream_not_found",
       facts: { fate: "nothing_written" },
     });
@@ -168,7 +168,7 @@ describe("a request for a leader", () => {
 });
 
 describe("a lost response", () => {
-  const losses = [new LostError("cut"), outcomeUnknown(label)];
+  const losses = [new NoResponseError("cut"), outcomeUnknown(label)];
 
   test("leaves a request that is not idempotent with an unknown outcome, and it is not retried", {
     timeout,
@@ -177,7 +177,7 @@ describe("a lost response", () => {
       const { group, answers, lead } = wayOf();
       group.follow("a");
       answers.of("a", fail(loss)).of("a", say("twice"));
-      await assertRefused(lead({ repeats: false }), {
+      await assertRejectsWith(lead({ repeats: false }), {
         reason: "fate_unknown",
         facts: { fate: "unknown", stream: "s" },
       });
@@ -203,8 +203,8 @@ describe("a lost response", () => {
       { what: "Cannot", why: "no", todo: "Stop" },
       { fate: "nothing_written" },
     );
-    answers.of("a", fail(new LostError("cut"))).of("a", fail(fenced));
-    await assertRefused(lead(), { reason: "fenced", message: /^Cannot: no$/, facts: { fate: "unknown" } });
+    answers.of("a", fail(new NoResponseError("cut"))).of("a", fail(fenced));
+    await assertRejectsWith(lead(), { reason: "fenced", message: /^Cannot: no$/, facts: { fate: "unknown" } });
   });
 
   test("leaves no unknown outcome for a read", { timeout }, async () => {
@@ -212,18 +212,18 @@ describe("a lost response", () => {
       const { group, answers, lead } = wayOf();
       if (routing === "forwarded") group.lead();
       else group.follow("a");
-      for (let tries = 0; tries < 100; tries++) answers.of("a", fail(new LostError("cut")));
+      for (let tries = 0; tries < 100; tries++) answers.of("a", fail(new NoResponseError("cut")));
       const here = fail(new OutcomeUnknownError("the node stopped"));
       const facts = { fate: "nothing_written", retryAfterMs: 200 } as const;
-      await assertRefused(lead({ isRead: true, routing, here }), { reason: "not_ready", facts });
+      await assertRejectsWith(lead({ isRead: true, routing, here }), { reason: "not_ready", facts });
     }
   });
 
   test("leaves the outcome unknown if no node responds in time", { timeout }, async () => {
     const { group, answers, lead } = wayOf();
     group.follow("a");
-    answers.of("a", fail(new LostError("cut")));
-    await assertRefused(lead(), { reason: "fate_unknown", facts: { fate: "unknown" } });
+    answers.of("a", fail(new NoResponseError("cut")));
+    await assertRejectsWith(lead(), { reason: "fate_unknown", facts: { fate: "unknown" } });
   });
 
   test("is not awaited once another node leads", { timeout }, async () => {
@@ -234,7 +234,7 @@ describe("a lost response", () => {
     const there = (node: string, { signal }: { signal: AbortSignal }) => {
       if (node !== "a") return answers.ask(node);
       return new Promise<string>((_, reject) => {
-        signal.addEventListener("abort", () => reject(new LostError("given up")));
+        signal.addEventListener("abort", () => reject(new NoResponseError("given up")));
         group.follow("b");
       });
     };
@@ -250,15 +250,15 @@ describe("a lost response", () => {
     const home = routeContext({});
     const there = (_: string, { signal }: { signal: AbortSignal }) =>
       new Promise<string>((_resolve, reject) => {
-        signal.addEventListener("abort", () => reject(new LostError("given up")));
+        signal.addEventListener("abort", () => reject(new NoResponseError("given up")));
         home.waits.end();
       });
     const route = new LeaderRoute(home, group, { address: "" });
     const led = route.lead({ label, here: say("here"), there, repeats: false });
-    await assertRefused(led, { reason: "fate_unknown", facts: { fate: "unknown" } });
+    await assertRejectsWith(led, { reason: "fate_unknown", facts: { fate: "unknown" } });
     group.follow(undefined);
     const later = route.lead({ label, here: say("here"), there: fail(new Error("it is not asked")), repeats: false });
-    await assertRefused(later, { reason: "not_ready", facts: { fate: "nothing_written" } });
+    await assertRejectsWith(later, { reason: "not_ready", facts: { fate: "nothing_written" } });
   });
 
   test("of the local log times out when no leader is known any more", { timeout }, async () => {
@@ -268,14 +268,17 @@ describe("a lost response", () => {
       group.follow(undefined);
       return new Promise<string>(() => {});
     };
-    await assertRefused(lead({ here: never, repeats: false }), { reason: "fate_unknown", facts: { fate: "unknown" } });
+    await assertRejectsWith(lead({ here: never, repeats: false }), {
+      reason: "fate_unknown",
+      facts: { fate: "unknown" },
+    });
   });
 
   test("is handled alike locally: only an append that certainly had no effect is retried", { timeout }, async () => {
     const { group, lead } = wayOf();
     group.lead();
     const lost = fail(new OutcomeUnknownError("the node stopped"));
-    await assertRefused(lead({ here: lost, repeats: false }), { reason: "fate_unknown" });
+    await assertRejectsWith(lead({ here: lost, repeats: false }), { reason: "fate_unknown" });
     let tries = 0;
     const second = () => {
       tries += 1;
@@ -297,7 +300,9 @@ describe("a leader that stops responding", () => {
     const there = (node: string, { signal }: { signal: AbortSignal }) => {
       asked.push(node);
       if (node === "b") return Promise.resolve("done by b");
-      return new Promise<string>((_, reject) => signal.addEventListener("abort", () => reject(new LostError("cut"))));
+      return new Promise<string>((_, reject) =>
+        signal.addEventListener("abort", () => reject(new NoResponseError("cut"))),
+      );
     };
     const route = new LeaderRoute(home, new ScriptedGroup(false), { address: "" });
     return { members, asked, lead: () => route.lead({ label: request, here: say("here"), there, repeats: true }) };
@@ -345,7 +350,7 @@ describe("a request that must not be forwarded", () => {
     const { lead } = wayOf(["b", "c"], false);
     const beginMs = performance.now();
     const facts = { leader: { nodeId: "b", url: "http://b:8400" } };
-    await assertRefused(lead({ routing: "refuse" }), { reason: "not_leader", facts });
+    await assertRejectsWith(lead({ routing: "refuse" }), { reason: "not_leader", facts });
     assert.ok(performance.now() - beginMs < quickLimits.leaderMaxWaitMs / 2);
   });
 
@@ -353,7 +358,7 @@ describe("a request that must not be forwarded", () => {
     const { group, answers, lead } = wayOf();
     group.follow("a");
     for (const routing of ["refuse", "forwarded"] as const) {
-      await assertRefused(lead({ routing }), {
+      await assertRejectsWith(lead({ routing }), {
         reason: "not_leader",
         message: /this node is not the leader, a is/,
         facts: { fate: "nothing_written", leader: { nodeId: "a", url: "http://a:8400" } },
@@ -364,12 +369,12 @@ describe("a request that must not be forwarded", () => {
 
   test("waits for a leader if it comes from a client, but not if it comes from a node", { timeout }, async () => {
     const { group, lead } = wayOf();
-    await assertRefused(lead({ routing: "forwarded" }), { reason: "not_leader" });
+    await assertRejectsWith(lead({ routing: "forwarded" }), { reason: "not_leader" });
     const led = lead({ routing: "refuse", here: say("done") });
     group.lead();
     assert.equal(await led, "done");
     group.follow(undefined);
-    await assertRefused(lead({ routing: "refuse" }), { reason: "not_ready", facts: { fate: "nothing_written" } });
+    await assertRejectsWith(lead({ routing: "refuse" }), { reason: "not_ready", facts: { fate: "nothing_written" } });
   });
 
   test("reports an unknown outcome, and is never retried", { timeout }, async () => {
@@ -380,7 +385,7 @@ describe("a request that must not be forwarded", () => {
       tries += 1;
       return Promise.reject(new OutcomeUnknownError("cut off"));
     };
-    await assertRefused(lead({ routing: "forwarded", here: lost }), {
+    await assertRejectsWith(lead({ routing: "forwarded", here: lost }), {
       reason: "fate_unknown",
       facts: { fate: "unknown" },
     });

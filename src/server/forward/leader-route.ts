@@ -16,7 +16,7 @@ import { ClosedError, NotLeaderError, OutcomeUnknownError, RejectedError } from 
 import type { Leadership } from "../../replica/types.ts";
 import type { LogStream } from "../../stream/log-stream.ts";
 import type { Client } from "../../stream/types.ts";
-import { LostError, type Patience, type Peers, UnreachableError } from "./peers.ts";
+import { NoResponseError, type PeerCallOptions, type Peers, UnreachableError } from "./peers.ts";
 import { afterUnknownOutcome, noLeader, notLeader, outcomeUnknown, type RequestLabel } from "./rejections.ts";
 import type { Events, Waits } from "./waits.ts";
 
@@ -49,7 +49,7 @@ export interface RoutedGroup {
 export interface LeaderWork<T> {
   readonly label: RequestLabel;
   readonly here: () => Promise<T>;
-  readonly there: (node: string, callOptions: Patience) => Promise<T>;
+  readonly there: (node: string, callOptions: PeerCallOptions) => Promise<T>;
   /** Whether the work is idempotent, so that it can be retried after an unknown outcome. */
   readonly repeats: boolean;
 }
@@ -386,7 +386,7 @@ export function failureHere(error: unknown): Failure {
 /** Classifies the error of an attempt on another node. */
 export function failureThere(error: unknown): Failure {
   if (error instanceof UnreachableError) return { kind: "no effect" };
-  if (error instanceof LostError) return { kind: "unknown" };
+  if (error instanceof NoResponseError) return { kind: "unknown" };
   if (!(error instanceof TailraceError)) return { kind: "rejected" };
   const { reason, facts } = error;
   switch (reason) {

@@ -1,6 +1,6 @@
 /**
  * Calls to the other nodes of the cluster. Their errors are thrown as if they came from this node. `UnreachableError`
- * and `LostError` mean that there was no response.
+ * and `NoResponseError` mean that there was no response.
  * @module
  */
 import {
@@ -22,15 +22,15 @@ export class UnreachableError extends Error {
 }
 
 /** No response arrived in time, so the outcome of the request is unknown. */
-export class LostError extends Error {
-  override readonly name = "LostError";
+export class NoResponseError extends Error {
+  override readonly name = "NoResponseError";
 }
 
 /** The client of requests that this node makes itself. They have no deadline. */
 export const itself: Client = { address: "", identity: nodeIdentity };
 
 /** The client of a forwarded request, and how long to wait for the response. */
-export interface Patience {
+export interface PeerCallOptions {
   readonly client: ForwardedClient;
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
@@ -85,7 +85,7 @@ export interface PeerAppendStream {
 
 /**
  * Each call is one request to one node, which never forwards it.
- * @throws {UnreachableError | LostError} if there is no response.
+ * @throws {UnreachableError | NoResponseError} if there is no response.
  * @throws {TailraceError} if that node rejects the request.
  */
 export interface Peers {
@@ -95,9 +95,9 @@ export interface Peers {
   /** The address of a node for clients. */
   addressOf(node: string): NodeAddress;
   /** A unary RPC with a serialized request and response. @param path `/package.Service/Method`. */
-  call(node: string, path: string, message: Uint8Array, callOptions: Patience): Promise<Uint8Array>;
+  call(node: string, path: string, message: Uint8Array, callOptions: PeerCallOptions): Promise<Uint8Array>;
   /** The timeout for each response is `forward_max_ms`. */
-  openSeries(node: string, stream: StreamRef, client: ForwardedClient): PeerAppendStream;
+  openAppendStream(node: string, stream: StreamRef, client: ForwardedClient): PeerAppendStream;
 }
 
 /** A unary method, as generated code describes it. */
@@ -119,7 +119,7 @@ export async function callPeer<I extends DescMessage, O extends DescMessage>(
   node: string,
   method: UnaryMethod<I, O>,
   request: MessageInitShape<I>,
-  callOptions: Patience,
+  callOptions: PeerCallOptions,
 ): Promise<MessageShape<O>> {
   const { input, output } = method;
   const message = toBinary(input, create(input, request));

@@ -6,7 +6,7 @@ import { NotLeaderError } from "../../replica/replica-errors.ts";
 import { offsetTaken, pipelineBroken } from "../../stream/stream-errors.ts";
 import type { AppendAnswer, AppendOptions, PipelineState } from "../../stream/types.ts";
 import { failureHere, failureThere } from "./leader-route.ts";
-import { LostError, UnreachableError } from "./peers.ts";
+import { NoResponseError, UnreachableError } from "./peers.ts";
 import { type Pipeline, PipelinedAppends } from "./pipelined-appends.ts";
 import { notLeader } from "./rejections.ts";
 
@@ -44,13 +44,13 @@ class ScriptedLeaders {
       append: async ([value = -1]) => {
         this.sent.push(value);
         await this.#turn();
-        if (way.isCut) throw new LostError("cut");
+        if (way.isCut) throw new NoResponseError("cut");
         if (way.isBroken)
           throw leader === "here" ? pipelineBroken("s") : new UnreachableError("one before it was refused");
         try {
           const at = this.#place(value, leads());
           await this.#turn();
-          if (way.isCut) throw new LostError("cut");
+          if (way.isCut) throw new NoResponseError("cut");
           return answerAt(at);
         } catch (error) {
           way.isBroken = true;
@@ -59,7 +59,7 @@ class ScriptedLeaders {
         }
       },
       failure: (error) =>
-        (leader === "here" && !(error instanceof LostError) ? failureHere(error) : failureThere(error)).kind,
+        (leader === "here" && !(error instanceof NoResponseError) ? failureHere(error) : failureThere(error)).kind,
       explain: (error) => error,
       end() {},
     };
@@ -219,7 +219,7 @@ describe("pipelined appends across leader changes", () => {
     ways.cut();
     await ways.go(2);
     const reasons = (await said).map((outcome) => outcome.status === "rejected" && outcome.reason);
-    assert.ok(reasons.every((reason) => reason instanceof LostError));
+    assert.ok(reasons.every((reason) => reason instanceof NoResponseError));
     assert.equal(series.isBroken, true);
     await assert.rejects(
       append(2),

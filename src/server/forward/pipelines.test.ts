@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { MemoryFolder } from "../../../test/support/memory-folder.ts";
 import { payloadOf, streamsOf } from "../../../test/support/streams.ts";
 import { LeaderRoute } from "./leader-route.ts";
-import { LostError, type PeerAppendStream } from "./peers.ts";
+import { NoResponseError, type PeerAppendStream } from "./peers.ts";
 import { forwardedPipeline } from "./pipelines.ts";
 import { quickLimits, routeContext, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
 
@@ -14,10 +14,10 @@ test("a node without the stream abandons idempotent appends to a leader that sto
   home.leaders.set(group.id, "a");
   let abandon = () => {};
   const abandoned = new Promise<never>((_, reject) => {
-    abandon = () => reject(new LostError("given up"));
+    abandon = () => reject(new NoResponseError("given up"));
   });
   const series: PeerAppendStream = { isOpen: true, append: () => abandoned, end() {}, abandon: () => abandon() };
-  const context = { ...home, peers: { ...home.peers, openSeries: () => series } };
+  const context = { ...home, peers: { ...home.peers, openAppendStream: () => series } };
   const client = { address: "" };
   const { stream: local } = await (await streamsOf(new MemoryFolder())).create("s", {});
   const label = { what: 'Cannot append to stream "s"', stream: "s" };
@@ -28,6 +28,6 @@ test("a node without the stream abandons idempotent appends to a leader that sto
     producer: { id: new Uint8Array(16).fill(1), epoch: 0, sequence: 0 },
   });
   members.fallSilent("a");
-  await assert.rejects(append, LostError);
+  await assert.rejects(append, NoResponseError);
   assert.ok(!pipeline.isCurrent);
 });

@@ -6,7 +6,7 @@ import { TailraceError } from "../../base/errors.ts";
 import type { LogStream } from "../../stream/log-stream.ts";
 import type { AppendOptions, Client, PipelineState } from "../../stream/types.ts";
 import { failureHere, failureThere, type LeaderRoute, type RouteContext } from "./leader-route.ts";
-import { LostError, UnreachableError } from "./peers.ts";
+import { NoResponseError, UnreachableError } from "./peers.ts";
 import type { Pipeline } from "./pipelined-appends.ts";
 import { noLeader, outcomeUnknown, type RequestLabel } from "./rejections.ts";
 
@@ -34,7 +34,7 @@ export interface ForwardedPipelineOptions {
 
 export function forwardedPipeline(options: ForwardedPipelineOptions): Pipeline {
   const { context, node, local, route, label, client } = options;
-  const call = context.peers.openSeries(node, { name: local.name, id: local.id }, client);
+  const call = context.peers.openAppendStream(node, { name: local.name, id: local.id }, client);
   let unanswered = 0;
   /** Unanswered appends that must not be sent twice. */
   let unrepeatable = 0;
@@ -68,7 +68,7 @@ export function forwardedPipeline(options: ForwardedPipelineOptions): Pipeline {
       return failureThere(error).kind;
     },
     explain(error) {
-      if (error instanceof LostError) return outcomeUnknown(label);
+      if (error instanceof NoResponseError) return outcomeUnknown(label);
       return error instanceof UnreachableError ? noLeader(label, context.limits) : error;
     },
     end: () => call.end(),

@@ -12,7 +12,7 @@ import {
   ReadRequestSchema,
   ReadResponseSchema,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { LostError, type Patience } from "./peers.ts";
+import { NoResponseError, type PeerCallOptions } from "./peers.ts";
 import { RemoteView } from "./remote-view.ts";
 import { quickLimits, routeContext, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
 
@@ -52,10 +52,12 @@ test("a read goes to the next node when the last one stops responding", async ()
   const home = routeContext({}, ["a", "b"], quickLimits, members);
   const asked: string[] = [];
   let isSilent = false;
-  const call = (node: string, _path: string, _message: Uint8Array, { signal }: Patience) => {
+  const call = (node: string, _path: string, _message: Uint8Array, { signal }: PeerCallOptions) => {
     asked.push(node);
     if (node === "b" || !isSilent) return Promise.resolve(responseWith(2));
-    return new Promise<never>((_, reject) => signal.addEventListener("abort", () => reject(new LostError("cut"))));
+    return new Promise<never>((_, reject) =>
+      signal.addEventListener("abort", () => reject(new NoResponseError("cut"))),
+    );
   };
   const context = { ...home, peers: { ...home.peers, call } };
   const view = new RemoteView(context, new ScriptedGroup(false), { name: "s", id: 7 });

@@ -9,8 +9,8 @@ import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { isSilent, othersWith, type RouteContext, type RoutedGroup } from "./leader-route.ts";
 import {
   itself,
-  LostError,
-  type Patience,
+  NoResponseError,
+  type PeerCallOptions,
   type PeerRead,
   type PeerReadAnswer,
   pathOf,
@@ -103,7 +103,7 @@ export class RemoteView {
   }
 
   /** Reads at one node, and records where the stream starts and ends. */
-  async readAt(node: string, read: PeerRead, callOptions: Patience): Promise<PeerReadAnswer> {
+  async readAt(node: string, read: PeerRead, callOptions: PeerCallOptions): Promise<PeerReadAnswer> {
     const response = await this.#context.peers.call(node, readPath, readRequest(this.#stream, read), callOptions);
     const ends = readEnds(response);
     this.#node = node;
@@ -118,7 +118,7 @@ export class RemoteView {
   }
 
   /** Gets the end of the stream from its leader: it includes everything that was acknowledged before the call. */
-  async confirmAt(node: string, callOptions: Patience): Promise<void> {
+  async confirmAt(node: string, callOptions: PeerCallOptions): Promise<void> {
     try {
       await this.readAt(node, { ...nothing, linearizable: true }, callOptions);
       this.#isKnown = true;
@@ -131,7 +131,7 @@ export class RemoteView {
   /** Tries the nodes that have a copy in turn, until one responds. Gives up on a node when gossip reports it down. */
   async ask<T>(
     label: RequestLabel,
-    ask: (node: string, callOptions: Patience) => Promise<T>,
+    ask: (node: string, callOptions: PeerCallOptions) => Promise<T>,
     client: Client,
   ): Promise<T> {
     const { limits, isAlive, onMembers } = this.#context;
@@ -215,6 +215,6 @@ function isAnsweredBy(
 
 /** Whether another node might succeed. */
 function isWorthAnotherNode(error: unknown): boolean {
-  if (error instanceof UnreachableError || error instanceof LostError) return true;
+  if (error instanceof UnreachableError || error instanceof NoResponseError) return true;
   return error instanceof TailraceError && (error.reason === "not_ready" || error.reason === "not_leader");
 }

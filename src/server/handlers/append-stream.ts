@@ -9,14 +9,14 @@
 import { invalidField, TailraceError } from "../../base/errors.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import type { Span } from "../../base/trace.ts";
+import { Waker } from "../../base/waker.ts";
 import type { AppendAnswer, PipelineState } from "../../stream/types.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
-import { renamed } from "./renamed.ts";
 import type { AppendCommand } from "./requests.ts";
+import { findSuccessor } from "./stream-by-name.ts";
 import { streamForAppend } from "./stream-for-append.ts";
-import { Waker } from "./waker.ts";
 
 /**
  * A rejection arrives within this many microtask turns. The next request waits that long, so that a rejection that is
@@ -147,7 +147,7 @@ class Intake {
     const first = this.#first;
     if (stream === undefined || first === undefined || first.streamId !== undefined) return error;
     try {
-      await renamed(this.#api, stream, error, this.#call, () => streamForAppend(this.#api, first, this.#call));
+      await findSuccessor(this.#api, stream, error, this.#call, () => streamForAppend(this.#api, first, this.#call));
     } catch (failure) {
       return failure;
     }

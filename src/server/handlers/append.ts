@@ -5,8 +5,8 @@ import type { ApiContext } from "../api/context.ts";
 import { appendMessage, appendPath, withStreamId } from "../forward/append-messages.ts";
 import { atLeader, type LeaderRequest } from "../forward/served-stream.ts";
 import { appendResponseBytes } from "./answers.ts";
-import { renamed } from "./renamed.ts";
 import type { AppendCommand } from "./requests.ts";
+import { findSuccessor } from "./stream-by-name.ts";
 import { knownStream, streamForAppend } from "./stream-for-append.ts";
 
 /** The result of an append: from the local stream, or a serialized AppendResponse from another node. */
@@ -51,7 +51,7 @@ export async function append(api: ApiContext, request: () => AppendCommand, call
         return isResponse ? appended : appendResponseBytes(appended);
       } catch (error) {
         if (isLast) throw error;
-        stream = await renamed(api, stream, error, call, () => streamForAppend(api, command, call));
+        stream = await findSuccessor(api, stream, error, call, () => streamForAppend(api, command, call));
       } finally {
         api.appendTimes.ended(name, startMs);
       }

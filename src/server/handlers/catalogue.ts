@@ -36,9 +36,9 @@ import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { describe, streamMessage } from "../forward/describe.ts";
 import { atLeader, forwarded, type LeaderRequest, type ServedStream } from "../forward/served-stream.ts";
-import { withStream } from "./renamed.ts";
 import { streamIdOf } from "./requests.ts";
 import { givenSettings, settingsMessage } from "./settings-message.ts";
+import { withStream } from "./stream-by-name.ts";
 
 const pageSizeMax = 1000;
 const pageSizeDefault = 100;

@@ -4,6 +4,7 @@
  */
 import { create } from "@bufbuild/protobuf";
 import { invalidField } from "../../base/errors.ts";
+import { Waker } from "../../base/waker.ts";
 import {
   type AddVoterRequest,
   type AddVoterResponse,
@@ -28,7 +29,6 @@ import type { Call } from "../api/call.ts";
 import type { LeadershipRequest } from "../api/cluster-view.ts";
 import { type ApiContext, openCluster } from "../api/context.ts";
 import { clusterMessage, recoveredMessage, serverMessage } from "./cluster-messages.ts";
-import { Waker } from "./waker.ts";
 
 const namesMaxDefault = 10;
 const namesMaxLimit = 1000;

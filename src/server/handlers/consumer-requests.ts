@@ -17,8 +17,8 @@ import { describeAtLeader } from "../forward/describe.ts";
 import { itself, type UnaryMethod } from "../forward/peers.ts";
 import { atLeader, type ForwardedRequest, forwarded, type ServedStream } from "../forward/served-stream.ts";
 import { describeAll, pageClient, pageSizeOf } from "./catalogue.ts";
-import { withStream } from "./renamed.ts";
 import { streamIdOf } from "./requests.ts";
+import { withStream } from "./stream-by-name.ts";
 
 /** A request about one stream. */
 interface StreamNamed {

@@ -10,8 +10,8 @@ import { fromPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { atLeader, forwarded, type LeaderRequest } from "../forward/served-stream.ts";
-import { withStream } from "./renamed.ts";
 import { fenceToken, streamIdOf } from "./requests.ts";
+import { withStream } from "./stream-by-name.ts";
 
 /** Lets a writer take over a stream. */
 export async function fence(api: ApiContext, request: FenceRequest, call: Call): Promise<FenceResponse> {

@@ -4,6 +4,7 @@
  */
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
+import { Waker } from "../../base/waker.ts";
 import {
   type HealthCheckResponse,
   HealthCheckResponseSchema,
@@ -17,7 +18,6 @@ import { type ApiContext, stopping } from "../api/context.ts";
 import { withDetail } from "../api/errors.ts";
 import { type ReadinessWatch, readinessOf } from "../api/readiness.ts";
 import { apiServices } from "../rpc/public-services.ts";
-import { Waker } from "./waker.ts";
 
 /** The service name that mirrors `/healthz`. */
 const liveness = "liveness";

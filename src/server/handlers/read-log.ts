@@ -18,8 +18,8 @@ import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { atLeader, forwarded } from "../forward/served-stream.ts";
 import { hold } from "./read.ts";
-import { withStream } from "./renamed.ts";
 import { streamIdOf } from "./requests.ts";
+import { withStream } from "./stream-by-name.ts";
 
 /** Soft limit: a larger first batch is returned alone. */
 const answerMaxBytes = 2 << 20;

@@ -1,13 +1,13 @@
 import { TailraceError } from "../../base/errors.ts";
+import { Waker } from "../../base/waker.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedReadResult } from "../forward/peers.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import { answerMaxBytes, fitting } from "./answer-size.ts";
-import { renamed } from "./renamed.ts";
 import type { ReadQuery } from "./requests.ts";
-import { Waker } from "./waker.ts";
+import { findSuccessor } from "./stream-by-name.ts";
 
 /** The result of a read. */
 export interface ReadAnswer {
@@ -46,7 +46,7 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
         startOffset = await call.race(stream.resolve(query.start));
       } catch (error) {
         if (isLast) throw error;
-        stream = await renamed(api, stream, error, call);
+        stream = await findSuccessor(api, stream, error, call);
       }
     }
     await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);

@@ -5,7 +5,7 @@
  */
 import { RecentValues } from "../../base/recent-values.ts";
 import { Slots } from "../../base/slots.ts";
-import { Waker } from "./waker.ts";
+import { Waker } from "../../base/waker.ts";
 
 /** Limit on a group's concurrent lease requests. With more, most workers would read records that others get. */
 const turnsMax = 8;

@@ -4,7 +4,7 @@
  */
 import type { ProducerStamp } from "../../base/batch.ts";
 import { allZero } from "../../base/bytes.ts";
-import { invalidField, limitPassed, TailraceError } from "../../base/errors.ts";
+import { invalidField, limitExceeded, TailraceError } from "../../base/errors.ts";
 import { type Limits, limitName } from "../../base/limits.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import type { AppendOptions, Start } from "../../stream/types.ts";
@@ -285,5 +285,5 @@ export function notBuilt(field: string): TailraceError {
 
 function overLimit(limit: keyof Limits, actual: number, field: string, limits: Limits): TailraceError {
   const facts = { name: limitName(limit), value: limits[limit], actual };
-  return limitPassed(`Cannot accept ${field}`, facts, `Use ${limits[limit]} or less`, { field });
+  return limitExceeded(`Cannot accept ${field}`, facts, `Use ${limits[limit]} or less`, { field });
 }

@@ -68,8 +68,8 @@ function rejectionByNewStream(
   try {
     const recordCount = checkRecords(payload, limits, options.field ?? "batch");
     const proposal = new RecordsProposal(payload, recordCount, { options, number: 0, limits });
-    const judgement = machine.judge(proposal, beginning);
-    return judgement?.kind === "rejected" ? judgement.error : undefined;
+    const denial = machine.check(proposal, beginning);
+    return denial?.kind === "rejected" ? denial.error : undefined;
   } catch (error) {
     if (error instanceof TailraceError) return error;
     throw error;

@@ -8,6 +8,7 @@
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
+import { Waker } from "../../base/waker.ts";
 import type { CatalogueEvent } from "../../stream/catalogue.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import type { AnswerMemory } from "../api/answer-memory.ts";
@@ -15,9 +16,8 @@ import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 import { answerMaxBytes, partsOf } from "./answer-size.ts";
-import { withStream } from "./renamed.ts";
 import type { TailedStream, TailQuery } from "./requests.ts";
-import { Waker } from "./waker.ts";
+import { withStream } from "./stream-by-name.ts";
 
 /** A frame of a tail. `stream` is the stream's number in the request. */
 export type TailFrame =

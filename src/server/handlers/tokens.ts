@@ -7,7 +7,7 @@ import { accessTokenId, createAccessToken } from "../../access/access-token.ts";
 import { isClusterOperation, type Operation } from "../../access/operations.ts";
 import { checkOperation } from "../../access/policy.ts";
 import { anonymous } from "../../access/subject.ts";
-import { invalidField, limitPassed, TailraceError } from "../../base/errors.ts";
+import { invalidField, limitExceeded, TailraceError } from "../../base/errors.ts";
 import { checkStreamPattern } from "../../base/stream-pattern.ts";
 import { noSuchToken, tokenLimits } from "../../stream/access-tokens.ts";
 import type { StoredToken } from "../../wire/catalogue.ts";
@@ -128,7 +128,7 @@ function rightsIn({ allow, streams }: CreateTokenRequest): Rights {
   const value = tokenLimits.token_streams_max;
   if (streams.length > value) {
     const limit = { name: "token_streams_max", value, actual: streams.length };
-    throw limitPassed(creating, limit, "Name fewer streams, for example by a pattern such as orders/*");
+    throw limitExceeded(creating, limit, "Name fewer streams, for example by a pattern such as orders/*");
   }
   for (const [at, pattern] of streams.entries()) checkStreamPattern(pattern, `streams[${at}]`);
   const areOnStreams = !operations.every(isClusterOperation);

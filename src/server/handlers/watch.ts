@@ -8,8 +8,9 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
-import { limitPassed } from "../../base/errors.ts";
+import { limitExceeded } from "../../base/errors.ts";
 import { coversStream } from "../../base/stream-pattern.ts";
+import { Waker } from "../../base/waker.ts";
 import type { CatalogueEvent } from "../../stream/catalogue.ts";
 import {
   type StreamChange,
@@ -22,7 +23,6 @@ import { fromPosition } from "../../wire/position.ts";
 import type { Call } from "../api/call.ts";
 import { type ApiContext, openStreams } from "../api/context.ts";
 import { heartbeatMsOf } from "./requests.ts";
-import { Waker } from "./waker.ts";
 
 /** Limit on the changes that are queued for a client. */
 const watchMaxChanges = 10_000;
@@ -105,7 +105,7 @@ class WatchedStreams {
       if (event.kind === "changed" || !coversStream(`${this.#prefix}*`, event.stream.creation.name)) continue;
       if (this.#queue.length === watchMaxChanges) {
         const limit = { name: "watch_max_changes", value: watchMaxChanges };
-        this.#call.end(limitPassed("Cannot keep more changes for the watch", limit, "Watch again, and read faster"));
+        this.#call.end(limitExceeded("Cannot keep more changes for the watch", limit, "Watch again, and read faster"));
         return;
       }
       this.#queue.push(event);

@@ -13,7 +13,7 @@ import { asLeader } from "./confirm.ts";
 import { notInCluster } from "./peer-call.ts";
 
 /** The operations on system streams that this node serves as a leader. */
-export interface LedAudit {
+export interface SystemStreams {
   /** Creates `_consumers` if it doesn't exist. @throws {NotLeaderError} This node doesn't lead `_meta`. */
   createCursors(): Promise<unknown>;
   /** Creates `_audit` if it doesn't exist. @throws {NotLeaderError} This node doesn't lead `_meta`. */
@@ -24,7 +24,7 @@ export interface LedAudit {
 
 /** @param own Returns undefined unless this node belongs to the given cluster. */
 export function auditService(
-  own: (clusterId: string) => LedAudit | undefined,
+  own: (clusterId: string) => SystemStreams | undefined,
 ): Pick<ServiceImpl<typeof PeerService>, "createAudit" | "createCursors" | "appendAudit"> {
   const of = (clusterId: string) => {
     const audit = own(clusterId);

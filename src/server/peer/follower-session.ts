@@ -29,7 +29,7 @@ export interface FollowerSessionOptions {
   readonly clusterId: string;
   readonly hash: Hash;
   readonly isRefused: (error: unknown) => boolean;
-  readonly strange: (node: NodeId, error: unknown) => void;
+  readonly onProtocolError: (node: NodeId, error: unknown) => void;
   readonly traces?: ReplicationTraces | undefined;
 }
 
@@ -80,8 +80,8 @@ export class FollowerSession implements SessionReader {
   }
 
   onEnd(error: unknown): void {
-    const { to, driver, isRefused, strange } = this.#options;
-    if (isProtocolError(error) && !this.#isEnded) strange(to, error);
+    const { to, driver, isRefused, onProtocolError } = this.#options;
+    if (isProtocolError(error) && !this.#isEnded) onProtocolError(to, error);
     this.#outbox.end();
     driver.sessionClosed(to, this.number, isRefused(error));
   }

@@ -4,8 +4,8 @@ import * as http2 from "node:http2";
 import { after, before, describe, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { errorToJsonBytes } from "@connectrpc/connect/protocol-connect";
-import { assertRefused } from "../../../test/support/refusal.ts";
-import { neverLeft } from "../../base/http2-errors.ts";
+import { assertRejectsWith } from "../../../test/support/rejection.ts";
+import { wasNotProcessed } from "../../base/http2-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import { ErrorDetailSchema, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -33,7 +33,7 @@ describe("a forwarded request", () => {
     const address = server.address();
     assert.ok(typeof address === "object" && address);
     forward = new Forward({
-      ...{ clusterId: "test", node: "here", clock: systemClock, answerMaxMs: 10_000, neverLeft },
+      ...{ clusterId: "test", node: "here", clock: systemClock, answerMaxMs: 10_000, wasNotProcessed },
       addressOf: () => `http://127.0.0.1:${address.port}`,
       apiUrlOf: () => "",
       connect: (url) => new Http2Client(url, { clock: systemClock }),
@@ -68,7 +68,7 @@ describe("a forwarded request", () => {
     await assert.rejects(forward.call("a", appendPath, new Uint8Array(1), { client, timeoutMs: 1000, signal }));
     assert.deepEqual({ ...headers, ...expected, "connect-timeout-ms": "1000" }, { ...headers });
 
-    const series = forward.openSeries("a", { name: "s", id: 1 }, client);
+    const series = forward.openAppendStream("a", { name: "s", id: 1 }, client);
     serve.push((stream) => stream.close());
     const appended = assert.rejects(series.append(new Uint8Array(1), {}));
     series.end();
@@ -85,7 +85,7 @@ describe("a forwarded request", () => {
       stream.end(body);
     };
     serve.push((stream) => stream.session?.destroy(), reject);
-    await assertRefused(append(), { reason: "fate_unknown", facts: { fate: "unknown" } });
+    await assertRejectsWith(append(), { reason: "fate_unknown", facts: { fate: "unknown" } });
     serve.push(reject);
     await assert.rejects(append(), /Internal error in call 1/);
   });

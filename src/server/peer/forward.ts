@@ -18,8 +18,8 @@ import {
 } from "../api/call.ts";
 import {
   type ForwardedClient,
-  type Patience,
   type PeerAppendStream,
+  type PeerCallOptions,
   type Peers,
   pathOf,
   type StreamRef,
@@ -45,7 +45,7 @@ export interface ForwardOptions {
   /** Timeout for each response to pipelined appends. */
   readonly answerMaxMs: number;
   /** Whether a connection error means that no part of the request was sent. */
-  readonly neverLeft: (error: unknown) => boolean;
+  readonly wasNotProcessed: (error: unknown) => boolean;
 }
 
 /** Limit for cached connections, because nodes come and go. The least recently used one is closed first. */
@@ -84,9 +84,9 @@ export class Forward implements Peers {
     node: string,
     path: string,
     message: Uint8Array,
-    { client, timeoutMs, signal }: Patience,
+    { client, timeoutMs, signal }: PeerCallOptions,
   ): Promise<Uint8Array> {
-    const { clock, neverLeft } = this.#options;
+    const { clock, wasNotProcessed } = this.#options;
     const connection = this.#connectionTo(node);
     // A request whose deadline has passed fails like one to an unreachable node.
     if (connection === undefined || timeoutMs <= 0) throw new UnreachableError(`node ${node} has no known address`);
@@ -104,12 +104,12 @@ export class Forward implements Peers {
       return response;
     } catch (error) {
       span?.end(error);
-      throw forwardedError(error, neverLeft);
+      throw forwardedError(error, wasNotProcessed);
     }
   }
 
-  openSeries(node: string, stream: StreamRef, client: ForwardedClient): PeerAppendStream {
-    const { clock, answerMaxMs, neverLeft } = this.#options;
+  openAppendStream(node: string, stream: StreamRef, client: ForwardedClient): PeerAppendStream {
+    const { clock, answerMaxMs, wasNotProcessed } = this.#options;
     const connection = this.#connectionTo(node);
     const { remainingMs = Number.POSITIVE_INFINITY } = client;
     if (connection === undefined || remainingMs <= 0) return unopenedStream;
@@ -122,7 +122,7 @@ export class Forward implements Peers {
       stream: refOf(stream),
       clock,
       answerMaxMs,
-      explain: (error) => forwardedError(error, neverLeft),
+      explain: (error) => forwardedError(error, wasNotProcessed),
     });
   }
 

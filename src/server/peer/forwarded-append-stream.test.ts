@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { Code, type ConnectError } from "@connectrpc/connect";
-import { neverLeft } from "../../base/http2-errors.ts";
+import { wasNotProcessed } from "../../base/http2-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { AnswerReader } from "../../http/http2-client.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -47,7 +47,7 @@ class OtherNode {
         },
       },
       ...{ headers: [], stream: { stream: "s", streamId: 7n }, clock: systemClock, answerMaxMs: 10_000 },
-      explain: (error) => forwardedError(error, neverLeft),
+      explain: (error) => forwardedError(error, wasNotProcessed),
     });
   }
 
@@ -105,17 +105,17 @@ describe("a call that fails", () => {
     {
       name: "in transit",
       fail: (node: OtherNode) => node.reader.onFailure(new Error("the connection ended")),
-      errors: ["LostError", "LostError"],
+      errors: ["NoResponseError", "NoResponseError"],
     },
     {
       name: "by an end without all answers",
       fail: (node: OtherNode) => node.reader.onEnd([{ name: "grpc-status", value: "0" }]),
-      errors: ["LostError", "LostError"],
+      errors: ["NoResponseError", "NoResponseError"],
     },
     {
       name: "by an answer with an invalid position",
       fail: (node: OtherNode) => node.answer({ streamId: tooLarge }),
-      errors: ["LostError", "LostError"],
+      errors: ["NoResponseError", "NoResponseError"],
     },
     {
       name: "by a rejection with an invalid position",
@@ -126,7 +126,7 @@ describe("a call that fails", () => {
             streamId: tooLarge,
           }),
         ),
-      errors: ["LostError", "LostError"],
+      errors: ["NoResponseError", "NoResponseError"],
     },
   ];
   for (const { name, fail, errors } of cases) {
@@ -150,6 +150,6 @@ test("appends that were never sent can go to another node", async () => {
     const node = new OtherNode({ isWaiting });
     const appended = append(node, 1);
     node.series.abandon();
-    await assert.rejects(appended, { name: isWaiting ? "UnreachableError" : "LostError" });
+    await assert.rejects(appended, { name: isWaiting ? "UnreachableError" : "NoResponseError" });
   }
 });

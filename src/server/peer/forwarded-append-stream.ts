@@ -19,7 +19,7 @@ import {
   LogService,
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { appendAnswer, conditions } from "../forward/append-messages.ts";
-import { LostError, type PeerAppendStream, pathOf, UnreachableError } from "../forward/peers.ts";
+import { NoResponseError, type PeerAppendStream, pathOf, UnreachableError } from "../forward/peers.ts";
 import { EnvelopedMessages } from "../rpc/enveloped-messages.ts";
 import { enveloped } from "../rpc/hot-unary.ts";
 import type { PeerConnection } from "./peer-network.ts";
@@ -103,7 +103,7 @@ export class ForwardedAppendStream implements PeerAppendStream, AnswerReader {
   abandon(): void {
     this.#call.cancel();
     const why = "this node stopped waiting for the response";
-    this.#fail(this.#call.isWaiting ? new UnreachableError(why) : new LostError(why));
+    this.#fail(this.#call.isWaiting ? new UnreachableError(why) : new NoResponseError(why));
   }
 
   onWritable(): void {
@@ -123,7 +123,8 @@ export class ForwardedAppendStream implements PeerAppendStream, AnswerReader {
   }
 
   onEnd(trailers: AnswerFields): void {
-    this.#ending ??= errorIn(trailers) ?? new LostError("the node ended the call before it had answered all appends");
+    this.#ending ??=
+      errorIn(trailers) ?? new NoResponseError("the node ended the call before it had answered all appends");
     this.#received.close();
   }
 
@@ -149,14 +150,14 @@ export class ForwardedAppendStream implements PeerAppendStream, AnswerReader {
         const { appended } = fromBinary(AppendStreamResponseSchema, message);
         const answer = appended && appendAnswer(appended);
         const next = this.#unanswered.shift();
-        if (answer === undefined || next === undefined) throw new LostError("a response matches no append");
+        if (answer === undefined || next === undefined) throw new NoResponseError("a response matches no append");
         next.resolve(answer);
         this.#expectAnswer();
       }
       throw this.#ending;
     } catch (error) {
       this.#call.cancel();
-      this.#fail(error instanceof LostError ? error : this.#explained(error));
+      this.#fail(error instanceof NoResponseError ? error : this.#explained(error));
     }
   }
 
@@ -165,7 +166,7 @@ export class ForwardedAppendStream implements PeerAppendStream, AnswerReader {
     try {
       return this.#options.explain(error);
     } catch (failure) {
-      return new LostError(String(failure));
+      return new NoResponseError(String(failure));
     }
   }
 

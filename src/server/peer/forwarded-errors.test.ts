@@ -6,7 +6,7 @@ import { type ErrorFacts, type Reason, TailraceError } from "../../base/errors.t
 import { builtInSettings } from "../../stream/settings.ts";
 import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { CallEndedError, detailOf, errorMapper, reasons, withDetail } from "../api/errors.ts";
-import { LostError, UnreachableError } from "../forward/peers.ts";
+import { NoResponseError, UnreachableError } from "../forward/peers.ts";
 import { forwardedError } from "./forwarded-errors.ts";
 
 const map = errorMapper(pino({ level: "silent" }), 1 << 20);
@@ -58,24 +58,24 @@ describe("a call to another node without a response", () => {
       left: (error: unknown) => error !== cut,
       is: UnreachableError,
     },
-    { name: "broke", error: ConnectError.from(cut), left: () => true, is: LostError },
+    { name: "broke", error: ConnectError.from(cut), left: () => true, is: NoResponseError },
     {
       name: "timed out on this node",
       error: new ConnectError("late", Code.DeadlineExceeded),
       left: () => true,
-      is: LostError,
+      is: NoResponseError,
     },
     {
       name: "timed out on the other node",
       error: map(new CallEndedError("deadline"), { callId: "there", rpc: "r", fate: "unknown" }),
       left: () => true,
-      is: LostError,
+      is: NoResponseError,
     },
     {
       name: "hit a disk failure on the other node",
       error: withDetail(Code.Internal, "The node's disk failed", { fate: Fate.UNKNOWN }),
       left: () => true,
-      is: LostError,
+      is: NoResponseError,
     },
   ];
   for (const { name, error, left, is } of cases) {

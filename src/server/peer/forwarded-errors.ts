@@ -10,27 +10,27 @@ import { builtInSettings } from "../../stream/settings.ts";
 import { type ErrorDetail, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { detailOf, reasonOf } from "../api/errors.ts";
-import { LostError, UnreachableError } from "../forward/peers.ts";
+import { NoResponseError, UnreachableError } from "../forward/peers.ts";
 import { givenSettings } from "../handlers/settings-message.ts";
 
 /**
  * Converts the error of a call to another node.
- * @param neverLeft Whether a transport error means that no part of the request was sent.
+ * @param wasNotProcessed Whether a transport error means that no part of the request was sent.
  */
-export function forwardedError(error: unknown, neverLeft: (error: unknown) => boolean): unknown {
+export function forwardedError(error: unknown, wasNotProcessed: (error: unknown) => boolean): unknown {
   const failure = ConnectError.from(error);
   const detail = detailOf(failure);
   if (detail === undefined) {
     if (failure.code === Code.Unimplemented) return olderNode();
-    return neverLeft(failure.cause ?? error)
+    return wasNotProcessed(failure.cause ?? error)
       ? new UnreachableError(failure.rawMessage)
-      : new LostError(failure.rawMessage);
+      : new NoResponseError(failure.rawMessage);
   }
   const reason = reasonOf(detail);
   if (reason !== undefined) return rejectionFrom(reason, failure.rawMessage, detail);
   // The deadline passed on the other node, or it had an internal error.
   const isOver = failure.code === Code.DeadlineExceeded || failure.code === Code.Canceled;
-  return isOver || detail.fate === Fate.UNKNOWN ? new LostError(failure.rawMessage) : failure;
+  return isOver || detail.fate === Fate.UNKNOWN ? new NoResponseError(failure.rawMessage) : failure;
 }
 
 /** During a rolling upgrade, the leader may be a node that doesn't know the RPC. */

@@ -63,8 +63,8 @@ describe("a round trip preserves", () => {
   }
 
   test("the response to a join", () => {
-    const birth = { checkpoint: new Uint8Array([1, 2]), startOffset: 0, appendTimeMicros: 2 ** 51 };
-    const answer: JoinAnswer = { birth, voters: [replica] };
+    const firstBatch = { checkpoint: new Uint8Array([1, 2]), startOffset: 0, appendTimeMicros: 2 ** 51 };
+    const answer: JoinAnswer = { firstBatch, voters: [replica] };
     assert.deepEqual(readJoinAnswer(sent(JoinResponseSchema, joinAnswerMessage(answer))), answer);
   });
 });

@@ -155,11 +155,11 @@ export function readPropose({ from, kind }: ProposeRequest): BootstrapMessage {
   }
 }
 
-export function joinAnswerMessage({ birth, voters }: JoinAnswer): MessageInitShape<typeof JoinResponseSchema> {
+export function joinAnswerMessage({ firstBatch, voters }: JoinAnswer): MessageInitShape<typeof JoinResponseSchema> {
   return {
-    checkpoint: birth.checkpoint,
-    startOffset: fromPosition(birth.startOffset),
-    appendTimeMicros: fromPosition(birth.appendTimeMicros),
+    checkpoint: firstBatch.checkpoint,
+    startOffset: fromPosition(firstBatch.startOffset),
+    appendTimeMicros: fromPosition(firstBatch.appendTimeMicros),
     voters: [...voters],
   };
 }
@@ -168,7 +168,7 @@ export function joinAnswerMessage({ birth, voters }: JoinAnswer): MessageInitSha
 export function readJoinAnswer({ checkpoint, startOffset, appendTimeMicros, voters }: JoinResponse): JoinAnswer {
   for (const voter of voters) checkReplica(voter, "voters");
   return {
-    birth: {
+    firstBatch: {
       checkpoint,
       startOffset: toPosition(startOffset, "start_offset"),
       appendTimeMicros: toPosition(appendTimeMicros, "append_time_micros"),

@@ -13,14 +13,14 @@ export interface PeerCall {
   /** Whether the message could be parsed. From then on, its handler reports any problem with it. */
   isRead: boolean;
   /** Reports an invalid message. */
-  readonly strange: (why: string) => void;
+  readonly onProtocolError: (why: string) => void;
   /** Reports a message that its sender is not authorized to send. */
   readonly denied: (failure: ConnectError) => void;
   /** Id of the node that the caller's certificate names, or `anyNode`. Undefined on a port without TLS. */
   readonly node?: NodeId | undefined;
 }
 
-export const peerCallKey = createContextKey<PeerCall>({ isRead: true, strange: () => {}, denied: () => {} });
+export const peerCallKey = createContextKey<PeerCall>({ isRead: true, onProtocolError: () => {}, denied: () => {} });
 
 /**
  * Checks that the caller's certificate, if there is one, is valid for the sender that the message names.
@@ -39,7 +39,7 @@ export function readCall<T>(context: HandlerContext, read: () => T): T {
   try {
     return read();
   } catch (error) {
-    if (error instanceof TailraceError) context.values.get(peerCallKey).strange(error.message);
+    if (error instanceof TailraceError) context.values.get(peerCallKey).onProtocolError(error.message);
     throw asPeerError(error);
   }
 }

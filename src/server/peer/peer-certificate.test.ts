@@ -63,7 +63,7 @@ describe("a request to the peer port is accepted as a node's", () => {
 
 test("a node may send only under the node id in its certificate", () => {
   const denied: Error[] = [];
-  const call = { isRead: true, node: "n1", strange() {}, denied: (failure: Error) => denied.push(failure) };
+  const call = { isRead: true, node: "n1", onProtocolError() {}, denied: (failure: Error) => denied.push(failure) };
   checkSender(call, "n1");
   assert.throws(() => checkSender(call, "n2"), /n1 is not valid for node n2/);
   assert.equal(denied.length, 1);

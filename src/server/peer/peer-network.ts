@@ -34,7 +34,7 @@ export interface PeerNetworkOptions {
   /** Whether an error means that nothing listens at the address. */
   readonly isRefused: (error: unknown) => boolean;
   /** Reports an invalid message of a peer. */
-  readonly strange: (node: NodeId, error: unknown) => void;
+  readonly onProtocolError: (node: NodeId, error: unknown) => void;
   /** Closes a log permanently. @throws {NotLeaderError} if this node doesn't lead it. */
   readonly endLog: (group: number) => Promise<void>;
   /** Whether an operator declared a replica's disk lost. */

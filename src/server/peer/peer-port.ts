@@ -13,7 +13,7 @@ import type { Logger } from "pino";
 import type { Clock } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import { type Address, Port, type PortOptions, type PortSettings } from "../../http/port.ts";
-import type { Strangers } from "../../membership/strangers.ts";
+import type { ThrottledLog } from "../../membership/throttled-log.ts";
 import type { MemberService } from "../../membership/types.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { GossipService, LeaseService, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
@@ -23,7 +23,7 @@ import { headersOf } from "../api/web-request.ts";
 import type { Caller } from "../auth/caller.ts";
 import { BodyMemory } from "../rpc/body-memory.ts";
 import { RequestBody } from "../rpc/request-body.ts";
-import { auditService, type LedAudit } from "./audit.ts";
+import { auditService, type SystemStreams } from "./audit.ts";
 import { copiesService, type NodeCopies } from "./copies.ts";
 import { gossipService } from "./gossip-network.ts";
 import { healthService, type NodeHealth } from "./health.ts";
@@ -48,20 +48,20 @@ export interface PeerPortOptions {
    */
   readonly copies: (clusterId: string, nodes: readonly string[]) => NodeCopies | undefined;
   /** The system streams. If absent, other nodes can't create them or append audit entries. */
-  readonly audit?: (clusterId: string) => LedAudit | undefined;
+  readonly audit?: (clusterId: string) => SystemStreams | undefined;
   /** Changes access tokens in this cluster. Undefined until the node serves, or if it belongs to another cluster. */
   readonly tokens?: (clusterId: string) => TokenChanges | undefined;
   /** The callers with these subjects that most recently presented a token to this node. */
   readonly latestCallers?: (subjects: readonly string[]) => readonly Caller[];
   /** Serves client requests that other nodes forward. If absent, they are rejected. */
-  readonly passedOn?: (exchange: Exchange) => void;
+  readonly serveForwarded?: (exchange: Exchange) => void;
   /** Audits a request that was rejected because of its sender. If absent, the request is only logged. */
   readonly denied?: ((exchange: Exchange, failure: ConnectError) => void) | undefined;
   /** If absent, nodes connect without TLS. */
   readonly tls?: PortOptions["tls"] | undefined;
   /** If absent, no certificate is blocked. */
   readonly isBlocked?: IsBlocked;
-  readonly strangers: Strangers;
+  readonly throttledLog: ThrottledLog;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly settings?: Partial<PortSettings>;
@@ -100,7 +100,7 @@ const blockedNodeMaxMs = 60_000;
 export const blockedCallsMaxMs = 500;
 
 export function createPeerPort(options: PeerPortOptions): PeerPort {
-  const { clock, strangers, settings } = options;
+  const { clock, throttledLog, settings } = options;
   const portSettings = { ...defaultSettings, ...settings };
   const { connectionsMax } = portSettings;
   /** Requests in progress that have a certificate. */
@@ -125,12 +125,12 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
     // crash.
     keepsHttp2: true,
     onRefused: () =>
-      strangers.met(
+      throttledLog.report(
         "too many",
         `The peer port rejected a connection: it accepts at most ${connectionsMax} (connectionsMax)`,
       ),
     onGarbage: (remote, why) =>
-      strangers.met(remote, `${remote} sent data that the peer port does not understand: ${why}`),
+      throttledLog.report(remote, `${remote} sent data that the peer port does not understand: ${why}`),
   });
   return {
     listen: ({ host, port: number }) => port.listen(host, number),
@@ -161,7 +161,7 @@ function createListener(
     const handler: SessionHandler = (requests) => openSessions(options.sessions).serve(requests, signal, call);
     return serveSession(exchange, body, handler);
   });
-  const { passedOn, tls, isBlocked = () => false } = options;
+  const { serveForwarded, tls, isBlocked = () => false } = options;
   return (exchange) => {
     const why = tls && whyNoPeer(exchange, tls.isRequired, isBlocked);
     if (why !== undefined) {
@@ -180,23 +180,23 @@ function createListener(
     const isForClient = isLikeNode && clientRpcs.some((prefix) => path.startsWith(prefix));
     const isForwarded = isForClient && exchange.header(forwardedHeader) !== undefined;
     if (handler !== undefined) void serve(exchange, handler, options);
-    else if (isForwarded && passedOn !== undefined) passedOn(exchange);
+    else if (isForwarded && serveForwarded !== undefined) serveForwarded(exchange);
     else rejectClient(exchange, path, options);
   };
 }
 
-function rejectUntrusted(exchange: Exchange, why: string, { strangers, denied }: PeerPortOptions): void {
+function rejectUntrusted(exchange: Exchange, why: string, { throttledLog, denied }: PeerPortOptions): void {
   const remote = remoteOf(exchange);
-  strangers.met(remote, `Rejected a request of ${remote} to the peer port: ${why}`);
+  throttledLog.report(remote, `Rejected a request of ${remote} to the peer port: ${why}`);
   const message = `This is the peer port, for nodes with a certificate of the cluster: ${why}`;
   denied?.(exchange, new ConnectError(message, Code.Unauthenticated));
   void exchange.respond(Response.json({ code: "unauthenticated", message }, { status: 401 }));
 }
 
-function rejectClient(exchange: Exchange, path: string, { strangers }: PeerPortOptions): void {
+function rejectClient(exchange: Exchange, path: string, { throttledLog }: PeerPortOptions): void {
   const remote = remoteOf(exchange);
   const message = "This is the peer port, for other nodes. Clients must use the port of --listen";
-  strangers.met(
+  throttledLog.report(
     remote,
     `${remote} requested ${path.slice(0, 100)} from the peer port. Clients must use the port of --listen`,
   );
@@ -263,15 +263,15 @@ interface PeerRequest {
 type Serve = (exchange: Exchange, request: PeerRequest) => Promise<void>;
 
 async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions): Promise<void> {
-  const { strangers, logger } = options;
+  const { throttledLog, logger } = options;
   const remote = remoteOf(exchange);
   const call: PeerCall = {
     isRead: false,
     node: exchange.certificate && nodeIdOf(exchange.certificate),
-    strange: (why) =>
-      strangers.met(remote, `${remote} sent a request to the peer port that this version can't read: ${why}`),
+    onProtocolError: (why) =>
+      throttledLog.report(remote, `${remote} sent a request to the peer port that this version can't read: ${why}`),
     denied(failure) {
-      strangers.met(remote, `Rejected a request of ${remote} to the peer port: ${failure.rawMessage}`);
+      throttledLog.report(remote, `Rejected a request of ${remote} to the peer port: ${failure.rawMessage}`);
       options.denied?.(exchange, failure);
     },
   };
@@ -306,7 +306,7 @@ function serveByConnect(handler: UniversalHandler): Serve {
     });
     // A truncated message can't be parsed either, but a disconnect doesn't show that the sender is faulty.
     const isMalformed = !call.isRead && response.status >= 400 && !exchange.isClosed;
-    if (isMalformed) call.strange(`the message of ${handler.method.name} is malformed`);
+    if (isMalformed) call.onProtocolError(`the message of ${handler.method.name} is malformed`);
     const { status, header = [], body: answer = [], trailer } = response;
     await exchange.stream(status, Object.fromEntries(header), answer, trailer);
   };

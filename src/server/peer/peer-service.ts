@@ -25,7 +25,7 @@ import { nodeOfReplica } from "./replica-name.ts";
 
 export interface PeerServiceOptions {
   readonly clusterId: string;
-  readonly strange: (node: NodeId, error: unknown) => void;
+  readonly onProtocolError: (node: NodeId, error: unknown) => void;
   /** Closes a log permanently. @throws {NotLeaderError} if this node doesn't lead it. */
   readonly endLog: (group: number) => Promise<void>;
   /** Whether an operator declared a replica's disk lost. Messages of such a replica are rejected. */
@@ -166,7 +166,7 @@ export class PeerSessions {
         driver.fromFollower(hello, messages);
       }
     } catch (error) {
-      if (isProtocolError(error)) this.#options.strange(hello.from, error);
+      if (isProtocolError(error)) this.#options.onProtocolError(hello.from, error);
     }
   }
 
@@ -184,7 +184,7 @@ export class PeerSessions {
       `This node belongs to cluster ${this.#options.clusterId}, not ${clusterId}`,
       Code.FailedPrecondition,
     );
-    this.#options.strange(node, error);
+    this.#options.onProtocolError(node, error);
     throw error;
   }
 }

@@ -5,7 +5,7 @@ import { after, before, describe, test } from "node:test";
 import { Code, ConnectError, createClient, type HandlerContext } from "@connectrpc/connect";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { until } from "../../../test/support/until.ts";
-import { neverLeft } from "../../base/http2-errors.ts";
+import { wasNotProcessed } from "../../base/http2-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
@@ -126,9 +126,9 @@ describe("a Connect client over a peer connection", () => {
     const broken = async () => {
       for (;;) await frames.next();
     };
-    await assert.rejects(broken, (error: unknown) => error instanceof ConnectError && !neverLeft(error));
+    await assert.rejects(broken, (error: unknown) => error instanceof ConnectError && !wasNotProcessed(error));
 
     const nobody = peerTransport(new Http2Client("http://127.0.0.1:1", { clock: systemClock }));
-    await assert.rejects(createClient(LogService, nobody).append({}), (error: unknown) => neverLeft(error));
+    await assert.rejects(createClient(LogService, nobody).append({}), (error: unknown) => wasNotProcessed(error));
   });
 });

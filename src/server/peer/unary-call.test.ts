@@ -6,7 +6,7 @@ import { after, before, describe, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { errorToJsonBytes } from "@connectrpc/connect/protocol-connect";
-import { neverLeft } from "../../base/http2-errors.ts";
+import { wasNotProcessed } from "../../base/http2-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -106,7 +106,7 @@ describe("a unary call to another node", () => {
 
   test("reports that nothing was sent if the connection is refused", async () => {
     const nobody = new Http2Client("http://127.0.0.1:1", { clock: systemClock });
-    await assert.rejects(call({ connection: nobody }), (error: unknown) => neverLeft(error));
+    await assert.rejects(call({ connection: nobody }), (error: unknown) => wasNotProcessed(error));
   });
 
   test("reports that nothing was sent if it times out before connecting", async () => {
@@ -116,16 +116,16 @@ describe("a unary call to another node", () => {
     const address = silent.address();
     assert.ok(typeof address === "object" && address);
     const connection = new Http2Client(`http://127.0.0.1:${address.port}`, { clock: systemClock });
-    await assert.rejects(call({ connection, timeoutMs: 50 }), (error: unknown) => neverLeft(error));
+    await assert.rejects(call({ connection, timeoutMs: 50 }), (error: unknown) => wasNotProcessed(error));
     connection.close();
     silent.close();
   });
 
   test("has an unknown outcome if the connection ends", async () => {
     serve = (stream) => stream.session?.destroy();
-    await assert.rejects(call(), (error: unknown) => !neverLeft(error));
+    await assert.rejects(call(), (error: unknown) => !wasNotProcessed(error));
     serve = (stream) => stream.close(http2.constants.NGHTTP2_INTERNAL_ERROR);
-    await assert.rejects(call(), (error: unknown) => !neverLeft(error));
+    await assert.rejects(call(), (error: unknown) => !wasNotProcessed(error));
   });
 
   test("does not mistake a truncated response for a complete one", async () => {
@@ -140,7 +140,7 @@ describe("a unary call to another node", () => {
       (stream: http2.ServerHttp2Stream) => stream.write(new Uint8Array(10), () => stream.session?.destroy()),
     ]) {
       serve = begun(end);
-      await assert.rejects(call(), (error: unknown) => error instanceof Error && !neverLeft(error));
+      await assert.rejects(call(), (error: unknown) => error instanceof Error && !wasNotProcessed(error));
     }
   });
 

@@ -4,7 +4,7 @@
  * @module
  */
 import { joinBytes } from "../../base/bytes.ts";
-import { invalidField, limitPassed, type TailraceError } from "../../base/errors.ts";
+import { invalidField, limitExceeded, type TailraceError } from "../../base/errors.ts";
 import * as json from "../../base/json-field.ts";
 import { wideEncoding } from "../../base/text-file.ts";
 
@@ -212,6 +212,6 @@ class PartialValue {
     if (length <= this.#maxBytes) return;
     const limit = { name: "record_max_bytes", value: this.#maxBytes };
     const what = `Cannot accept ${this.#noun} ${this.#number} of the body`;
-    throw limitPassed(what, limit, "Shorten it, or send it in several records", { field: "body" });
+    throw limitExceeded(what, limit, "Shorten it, or send it in several records", { field: "body" });
   }
 }

@@ -1,4 +1,4 @@
-import { limitPassed, type TailraceError } from "../../base/errors.ts";
+import { limitExceeded, type TailraceError } from "../../base/errors.ts";
 
 /** When a client should retry a request that was rejected for lack of memory. */
 const retryAfterMs = 1000;
@@ -39,6 +39,6 @@ export class BodyMemory {
   #full(bytes: number): TailraceError {
     const limit = { name: "request_bodies_max_bytes", value: this.#maxBytes, actual: this.#bytes + bytes };
     const todo = "Try again in a moment: the node is receiving too much at once";
-    return limitPassed("Cannot accept the request", limit, todo, { retryAfterMs, fate: "nothing_written" });
+    return limitExceeded("Cannot accept the request", limit, todo, { retryAfterMs, fate: "nothing_written" });
   }
 }

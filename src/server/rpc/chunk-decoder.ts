@@ -5,7 +5,7 @@
 import type { Transform } from "node:stream";
 import type * as zlib from "node:zlib";
 import { plainBytes } from "../../base/bytes.ts";
-import { Waker } from "../handlers/waker.ts";
+import { Waker } from "../../base/waker.ts";
 
 export type Decoder = Transform & zlib.Zlib;
 

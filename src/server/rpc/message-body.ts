@@ -6,7 +6,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { readUint32 } from "../../base/big-endian.ts";
 import { joinBytes } from "../../base/bytes.ts";
-import { limitPassed, type TailraceError } from "../../base/errors.ts";
+import { limitExceeded, type TailraceError } from "../../base/errors.ts";
 
 /** Collects a body. Both methods throw as soon as the body is known to be invalid. */
 export interface MessageBody {
@@ -102,7 +102,7 @@ export class PlainBody implements MessageBody {
 /** Rejects a request that exceeds the limit, compressed or decompressed. */
 export function tooLarge(maxBytes: number, actual?: number): TailraceError {
   const limit = { name: "request_max_bytes", value: maxBytes, ...(actual === undefined ? {} : { actual }) };
-  return limitPassed("Cannot accept the request", limit, "Split the request into smaller ones", {
+  return limitExceeded("Cannot accept the request", limit, "Split the request into smaller ones", {
     fate: "nothing_written",
   });
 }
@@ -113,7 +113,7 @@ export const bodyTimeoutName = "body_timeout_ms";
 /** Rejects a unary request whose body didn't arrive in time. */
 export function tooSlow(timeoutMs: number): TailraceError {
   const limit = { name: bodyTimeoutName, value: timeoutMs };
-  return limitPassed(
+  return limitExceeded(
     "Cannot wait any longer for the request body",
     limit,
     "Send the body faster, or in smaller requests",

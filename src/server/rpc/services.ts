@@ -27,7 +27,7 @@ import {
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { type Record, RecordsSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { StreamService } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { appendMethod, appendStreamMethod, recordsAside } from "../../wire/records-aside.ts";
+import { appendMethod, appendStreamMethod, undecodedRecords } from "../../wire/undecoded-records.ts";
 import { cacheControl } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
@@ -177,7 +177,7 @@ function addProtobufAppends(router: ConnectRouter, api: ApiContext): void {
   const command = (request: Message) => {
     const isAppend = isMessage(request, AppendRequestSchema) || isMessage(request, AppendStreamRequestSchema);
     const known = present(isAppend ? request : undefined, "the request is an append");
-    return appendCommand(known, recordsAside(request));
+    return appendCommand(known, undecodedRecords(request));
   };
   router.rpc(appendMethod, async (request: Message, context: HandlerContext) =>
     fromBinary(AppendResponseSchema, await append(api, () => command(request), callOf(context))),

@@ -4,7 +4,7 @@
  */
 import { NoRoomError } from "../../base/disk-errors.ts";
 import type { GroupLog, NewGroup } from "../../log/types.ts";
-import { hasMovedAway, isLeaving, mayGo, saidCommit } from "../../placement/moved-away.ts";
+import { hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "../../placement/moved-away.ts";
 import { type NodeId, nodeOf, replicaId } from "../../raft/types.ts";
 import { hexOf, replicaOf } from "../../replica/core-batch.ts";
 import { emptyState } from "../../replica/types.ts";
@@ -70,12 +70,12 @@ export class NodeGroups {
     const g = driver.core.group(group);
     const found = driver.group(group);
     if (!process.isAlive || record.isDeleting || !g || found?.log !== log || found.changing > 0) return false;
-    const commit = saidCommit(g);
+    const commit = upstreamCommit(g);
     if (!hasMovedAway(g, g.log.voters.map(nodeOf))) {
       this.stay(process, group);
       return false;
     }
-    if (commit === undefined || !mayGo(g, commit)) return false;
+    if (commit === undefined || !mayLeave(g, commit)) return false;
     if (!isLeaving(g)) {
       driver.feed({ kind: "group", group, input: { kind: "leave" } });
       return false;

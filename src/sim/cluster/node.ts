@@ -6,7 +6,7 @@
 import { defaultLimits } from "../../base/limits.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
 import type { DataFolder } from "../../log/types.ts";
-import { Hints } from "../../placement/leader-hints.ts";
+import { LeaderHints } from "../../placement/leader-hints.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";
@@ -312,12 +312,12 @@ export class SimNode {
     this.#process = process;
     network.peers.set(this.id, process);
     for (const record of groups.values()) if (record.isDeleted && !forgotten.includes(record)) this.learn(record);
-    this.#hint(process, new Hints(this.id));
+    this.#hint(process, new LeaderHints(this.id));
     return process;
   }
 
   /** Periodically sends hints to replicas whose logs name no leader that still exists. */
-  #hint(process: Process, hints: Hints): void {
+  #hint(process: Process, hints: LeaderHints): void {
     const { driver, clock, known } = process;
     clock.after(hintIntervalMs, () => {
       if (this.#process !== process) return;

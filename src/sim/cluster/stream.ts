@@ -244,7 +244,7 @@ const noLogs: Replicas = {
   known: () => {},
   remove: () => Promise.reject(new Error("groups are removed by the node")),
   leave: () => Promise.reject(new Error("replicas are removed by the node")),
-  continueAlone: () => Promise.reject(new Error("runs never continue as a standalone node")),
+  forceSoleVoter: () => Promise.reject(new Error("runs never continue as a standalone node")),
 };
 
 function contextOfOne(segmentStarted: () => void): StreamContext {

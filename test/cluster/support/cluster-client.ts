@@ -9,7 +9,6 @@ import { producerMessage } from "../../../src/client/append.ts";
 import { createClient, type NodeClient } from "../../../src/client/client.ts";
 import { type Conflict, type RequestError, toRequestError } from "../../../src/client/errors.ts";
 import { atOffset } from "../../../src/client/reader.ts";
-import { Http2Session } from "../../../src/host/http2-session.ts";
 import type {
   AppendOperation,
   AppendOutcome,
@@ -24,6 +23,7 @@ import type { AppendResponse, ReadResponse } from "../../../src/wire/gen/tailrac
 import { Form, Consistency as WireConsistency } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { type Batch, RecordsSchema } from "../../../src/wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "../../../src/wire/position.ts";
+import { Http2Session } from "../../support/http2-session.ts";
 import type { ClusterNode } from "./node-process.ts";
 import type { Recorder } from "./recorder.ts";
 

@@ -17,7 +17,7 @@ import { Http2Client } from "../../../src/http/http2-client.ts";
 import { type Membership, openMembership } from "../../../src/membership/membership.ts";
 import type { MembershipSettings } from "../../../src/membership/membership-options.ts";
 import type { Resolve } from "../../../src/membership/seeds.ts";
-import { Strangers } from "../../../src/membership/strangers.ts";
+import { ThrottledLog } from "../../../src/membership/throttled-log.ts";
 import type { Found, JoinAnswer } from "../../../src/membership/types.ts";
 import { MemberNetwork } from "../../../src/server/peer/member-network.ts";
 import { createPeerPort, type PeerPort } from "../../../src/server/peer/peer-port.ts";
@@ -72,11 +72,11 @@ export class MemberNode {
     const log: string[] = [];
     const logger = pino({ base: null }, { write: (line: string) => log.push(JSON.parse(line).msg) });
     const clock: Clock = { ...systemClock, nowMicros: () => systemClock.nowMicros() + aheadSeconds * 1e6 };
-    const strangers = new Strangers(logger, clock);
+    const throttledLog = new ThrottledLog(logger, clock);
     let membership: Membership | undefined;
     const port = createPeerPort({
       ...{
-        strangers,
+        throttledLog,
         clock,
         logger,
         members: () => membership,
@@ -89,9 +89,9 @@ export class MemberNode {
     const address = url.slice("http://".length);
     const kept = await keptIn(folder);
     const diskId = await diskOf(folder);
-    let birth: JoinAnswer | undefined = kept && firstBatchOf(kept);
+    let firstBatch: JoinAnswer | undefined = kept && firstBatchOf(kept);
     membership = await openMembership({
-      ...{ nodeId: id, diskId, version: "test", folder, strangers, clock, logger },
+      ...{ nodeId: id, diskId, version: "test", folder, throttledLog, clock, logger },
       ...(kept ? { clusterId: kept.clusterId } : {}),
       isLost: () => false,
       options: {
@@ -100,7 +100,7 @@ export class MemberNode {
       },
       peerAddress: options.advertisePeer ?? address,
       apiUrl: `http://${host}:1`,
-      birth: () => birth,
+      firstBatch: () => firstBatch,
       hasFolder: async () => (await fs.readFile(`${folder}/disk`, "utf8").catch(() => "")) === diskId,
       mustEnd: (why) => logger.fatal(why.message),
       net: new MemberNetwork(
@@ -113,7 +113,7 @@ export class MemberNode {
     void membership.found.then(async (found) => {
       await fs.writeFile(`${folder}/found`, JSON.stringify(found));
       await options.opensAfter;
-      birth = firstBatchOf(found);
+      firstBatch = firstBatchOf(found);
     });
     return new MemberNode({ id, membership, address, log, port });
   }
@@ -160,5 +160,5 @@ async function keptIn(folder: string): Promise<Found | undefined> {
 function firstBatchOf(found: Found): JoinAnswer {
   const voters = found.kind === "bootstrapped" ? found.replicas : found.voters;
   const checkpoint = new TextEncoder().encode(`cluster ${found.clusterId}`);
-  return { birth: { checkpoint, startOffset: 0, appendTimeMicros: 7 }, voters };
+  return { firstBatch: { checkpoint, startOffset: 0, appendTimeMicros: 7 }, voters };
 }

@@ -64,7 +64,7 @@ export class TestNode {
         connect: (address) => new Http2Client(address, { clock: systemClock }),
         isRefused,
         isLost: () => false,
-        strange: () => {},
+        onProtocolError: () => {},
         endLog: () => Promise.reject(new Error("no test ends a log")),
       },
       () => driver,

@@ -6,7 +6,7 @@
 import { pino } from "pino";
 import { Registry } from "prom-client";
 import { present } from "../../../src/base/assert.ts";
-import { isRefused, neverLeft } from "../../../src/base/http2-errors.ts";
+import { isRefused, wasNotProcessed } from "../../../src/base/http2-errors.ts";
 import { defaultLimits, type Limits } from "../../../src/base/limits.ts";
 import { systemClock } from "../../../src/host/clock.ts";
 import type { Disk } from "../../../src/host/disk.ts";
@@ -142,7 +142,7 @@ export class ServedNode {
     };
     const endLog = (group: number) => logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null));
     const network = new PeerNetwork(
-      { ...way, hash: systemHash, isRefused, isLost: () => false, strange: () => {}, endLog },
+      { ...way, hash: systemHash, isRefused, isLost: () => false, onProtocolError: () => {}, endLog },
       () => driver,
     );
     const driver: RaftDriver = new RaftDriver({
@@ -167,7 +167,7 @@ export class ServedNode {
       broken: (error) => driver.broken(error),
     });
     const forward = new Forward({
-      ...{ ...way, neverLeft, clock: systemClock, answerMaxMs: limits.forwardMaxMs },
+      ...{ ...way, wasNotProcessed, clock: systemClock, answerMaxMs: limits.forwardMaxMs },
       apiUrlOf: (node) => cluster.apiUrls.get(node) ?? "",
     });
     const streams: ClusterStreams = new ClusterStreams({

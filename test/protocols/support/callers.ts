@@ -14,13 +14,13 @@ import {
   createGrpcTransport,
   createGrpcWebTransport,
 } from "@connectrpc/connect-node";
-import { Http2Session } from "../../../src/host/http2-session.ts";
 import { AccessService } from "../../../src/wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService } from "../../../src/wire/gen/tailrace/v1/cluster_pb.ts";
 import { ConsumerService } from "../../../src/wire/gen/tailrace/v1/consumer_pb.ts";
 import { type ErrorDetail, ErrorDetailSchema } from "../../../src/wire/gen/tailrace/v1/error_pb.ts";
 import { LogService } from "../../../src/wire/gen/tailrace/v1/log_pb.ts";
 import { StreamService } from "../../../src/wire/gen/tailrace/v1/stream_pb.ts";
+import { Http2Session } from "../../support/http2-session.ts";
 import { grpcJsCaller } from "./grpc-js-caller.ts";
 import { jsonOverHttp1, jsonOverHttp2 } from "./json-callers.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { DescMethod, JsonObject } from "@bufbuild/protobuf";
-import { Waker } from "../../../src/server/handlers/waker.ts";
+import { Waker } from "../../../src/base/waker.ts";
 import { explain, type RpcCaller } from "./secured-node.ts";
 
 /** A call whose answers are collected until it ends. */

@@ -6,13 +6,13 @@ import type { SecureContextOptions } from "node:tls";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { createClient, type Transport } from "@connectrpc/connect";
 import * as node from "@connectrpc/connect-node";
-import { Http2Session } from "../../../src/host/http2-session.ts";
 import {
   ServerReflection,
   type ServerReflectionRequestSchema,
   type ServerReflectionResponse,
 } from "../../../src/wire/gen/grpc/reflection/v1/reflection_pb.ts";
 import { Health, HealthCheckResponse_ServingStatus } from "../../../src/wire/gen/health/v1/health_pb.ts";
+import { Http2Session } from "../../support/http2-session.ts";
 import { explain } from "./secured-node.ts";
 
 /** The services that reflection lists, sorted. */

@@ -158,7 +158,7 @@ export const cluster: Mutants = {
       broken: "a rebuilt replica has the name of the lost one",
       rule: "new-replica-generation",
       instead: "this.#life = old.life;",
-      fails: "test/sim/executions-renew.test.ts > starts a new generation, and keeps its replica's hard state",
+      fails: "test/sim/executions-rebuild.test.ts > starts a new generation, and keeps its replica's hard state",
       runs: { seeds: 20, profile: "voters", says: /invariant (5|13): / },
     },
     {
@@ -492,7 +492,7 @@ export const cluster: Mutants = {
     {
       broken: "a retry is answered before its first copy is committed",
       rule: "answer-from-committed-state",
-      before: 'if (judgement.kind === "rejected")',
+      before: 'if (denial.kind === "rejected")',
       fails: "src/stream/stream-appends.test.ts > a retry is answered only when the first append is durable",
       runs: { seeds: 20, profile: "uncommitted duplicate", says: /invariant 9: / },
     },

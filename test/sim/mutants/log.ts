@@ -48,28 +48,29 @@ export const log: Mutants = {
       broken: "a truncation is repeated at the next start although it was done",
       rule: "truncate-once",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > destroys no later batches when recovery repeats it",
+      fails: "test/sim/executions-truncation.test.ts > destroys no later batches when recovery repeats it",
       runs: { seeds: 1000, profile: "cuts" },
     },
     {
       broken: "a flush writes to files that have yet to be truncated",
       rule: "truncate-before-flush",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > blocks writes to segments until its completion is synced",
+      fails: "test/sim/executions-truncation.test.ts > blocks writes to segments until its completion is synced",
       runs: { seeds: 1000, profile: "full" },
     },
     {
       broken: "a start does not finish a truncation that a crash interrupted",
       rule: "finish-truncation",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > is repeated if its record was synced, and the truncated batches stay",
+      fails:
+        "test/sim/executions-truncation.test.ts > is repeated if its record was synced, and the truncated batches stay",
       runs: { seeds: 1000, profile: "cuts" },
     },
     {
       broken: "a start acts on the journal's last frame before that is on the disk",
       rule: "rewrite-last-frame",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > is made durable by recovery before the files are truncated",
+      fails: "test/sim/executions-truncation.test.ts > is made durable by recovery before the files are truncated",
       runs: { seeds: 1000 },
     },
     {
@@ -84,7 +85,8 @@ export const log: Mutants = {
             "const rest = new Uint8Array(sizeBytes - read.position);\nawait file.read(rest, read.position);\nif (rest.some((byte) => byte !== 0)) await file.write([rest.fill(0)], read.position);",
         },
       ],
-      fails: "test/sim/executions-cuts.test.ts > is repeated by shortening the file, which the page cache can't hide",
+      fails:
+        "test/sim/executions-truncation.test.ts > is repeated by shortening the file, which the page cache can't hide",
       runs: { seeds: 1000, profile: "cuts" },
     },
     {
@@ -92,7 +94,8 @@ export const log: Mutants = {
       rule: "record-recovered-position",
       instead: "",
       also: [{ rule: "record-truncation-done", instead: "" }],
-      fails: "test/sim/executions-cuts.test.ts > keeps appends made after its repetition through the next recovery",
+      fails:
+        "test/sim/executions-truncation.test.ts > keeps appends made after its repetition through the next recovery",
       runs: { seeds: 1000 },
     },
     {
@@ -100,51 +103,52 @@ export const log: Mutants = {
       rule: "change-idle-log",
       instead: "",
       also: [{ rule: "no-flush-during-change", instead: "" }],
-      fails: "test/sim/executions-cuts.test.ts > voids the part of a flush in flight that lies beyond it",
+      fails: "test/sim/executions-truncation.test.ts > voids the part of a flush in flight that lies beyond it",
       runs: { seeds: 1000 },
     },
     {
       broken: "a checkpoint that was prepared for the end of the log is written at another end",
       rule: "drop-prepared-checkpoint",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > discards a pending checkpoint that was prepared for the old end",
+      fails: "test/sim/executions-truncation.test.ts > discards a pending checkpoint that was prepared for the old end",
       runs: { seeds: 1000 },
     },
     {
       broken: "a truncation leaves the segments beyond it",
       rule: "remove-truncated-segments",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > removes the next segment durably",
+      fails: "test/sim/executions-space.test.ts > removes the next segment durably",
     },
     {
       broken: "files that a read opened just before a truncation removed them stay open for writes",
       rule: "close-truncated-segments",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > loses no later append, even if a read opens one of the segments just",
+      fails:
+        "test/sim/executions-truncation.test.ts > loses no later append, even if a read opens one of the segments just",
     },
     {
       broken: "segments that a truncation removed may come back after a power cut",
       rule: "sync-truncated-folder",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > removes the next segment durably",
+      fails: "test/sim/executions-space.test.ts > removes the next segment durably",
     },
     {
       broken: "a truncated segment may be long again after a power cut",
       rule: "sync-truncated-segment",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > is durable in the files once it completes",
+      fails: "test/sim/executions-truncation.test.ts > is durable in the files once it completes",
     },
     {
       broken: "batches are journaled while the log is truncated",
       rule: "no-appends-during-change",
       instead: "if (this.flusher.holdsJournal || this.#queued.isEmpty) return true;",
-      fails: "test/sim/executions-room.test.ts > blocks appends until it is durable",
+      fails: "test/sim/executions-space.test.ts > blocks appends until it is durable",
     },
     {
       broken: "a snapshot does not name truncations that are under way",
       rule: "snapshot-has-open-truncation",
       instead: "openTruncation: undefined,",
-      fails: "test/sim/executions-room.test.ts > stays pending until its files are truncated, whichever journal file",
+      fails: "test/sim/executions-space.test.ts > stays pending until its files are truncated, whichever journal file",
     },
 
     // The journal.
@@ -261,13 +265,14 @@ export const log: Mutants = {
       broken: "a frame that did not fit on the disk is not rolled back",
       rule: "roll-back-rejected-frame",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a frame that found no space does not reappear if nothing is lost",
+      fails: "test/sim/executions-space.test.ts > a frame that found no space does not reappear if nothing is lost",
     },
     {
       broken: "a frame that was rolled back may be there again after a power cut",
       rule: "sync-rolled-back-frame",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a frame that found no space does not reappear if its rollback is lost",
+      fails:
+        "test/sim/executions-space.test.ts > a frame that found no space does not reappear if its rollback is lost",
     },
 
     // Journal reclamation.
@@ -379,7 +384,7 @@ export const log: Mutants = {
       broken: "a truncation is journaled before the flushed position that it follows",
       rule: "record-after-position",
       instead: "isInFrame = record.fits(frame);",
-      fails: "test/sim/executions-cuts.test.ts > is not overridden by a pending flushed position",
+      fails: "test/sim/executions-truncation.test.ts > is not overridden by a pending flushed position",
       runs: { seeds: 1000 },
     },
     {
@@ -430,26 +435,27 @@ export const log: Mutants = {
       broken: "a flush that did not fit on the disk is not rolled back",
       rule: "roll-back-rejected-flush",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a flush that found no space does not reappear if nothing is lost",
+      fails: "test/sim/executions-space.test.ts > a flush that found no space does not reappear if nothing is lost",
     },
     {
       broken: "a flush that was rolled back may be there again after a power cut",
       rule: "sync-rolled-back-flush",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a flush that found no space does not reappear if its rollback is lost",
+      fails:
+        "test/sim/executions-space.test.ts > a flush that found no space does not reappear if its rollback is lost",
     },
     {
       broken: "a new segment that did not fit on the disk stays",
       rule: "remove-rejected-segment",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > a segment that found no space does not reappear if nothing is lost",
+      fails: "test/sim/executions-space.test.ts > a segment that found no space does not reappear if nothing is lost",
     },
     {
       broken: "a new segment that did not fit on the disk may be there again after a power cut",
       rule: "sync-removed-segment",
       instead: "",
       fails:
-        "test/sim/executions-room.test.ts > a segment that found no space does not reappear if its rollback is lost",
+        "test/sim/executions-space.test.ts > a segment that found no space does not reappear if its rollback is lost",
     },
 
     // Recovery of segments.
@@ -624,7 +630,7 @@ export const log: Mutants = {
     {
       broken: "files are removed before the journal has the new start of the log",
       rule: "record-base-before-removal",
-      before: "await segments.dropBefore(checkpointIndex);",
+      before: "await segments.removeBefore(checkpointIndex);",
       fails: "test/sim/executions-changes.test.ts > syncs its record before it removes files",
     },
     {
@@ -651,7 +657,7 @@ export const log: Mutants = {
       broken: "a rebuilt log has the number of the lost one",
       rule: "new-log-number",
       instead: "this.#logNumber = old.logNumber;",
-      fails: "test/sim/executions-renew.test.ts > starts a new generation, and keeps its replica's hard state",
+      fails: "test/sim/executions-rebuild.test.ts > starts a new generation, and keeps its replica's hard state",
       runs: { seeds: 1000 },
     },
     {
@@ -671,19 +677,19 @@ export const log: Mutants = {
       broken: "a clean stop hides an unfinished truncation",
       rule: "clean-stop-saves-reading",
       instead: "const isKnown = clean || !(hasFolder || state.hasFiles || hasSegments);",
-      fails: "test/sim/executions-room.test.ts > is finished by the next start if the disk rejected it, also after",
+      fails: "test/sim/executions-space.test.ts > is finished by the next start if the disk rejected it, also after",
     },
     {
       broken: "a truncation leaves batches of the old leader in the queue",
       rule: "truncate-queued-batches",
       instead: "",
-      fails: "test/sim/executions-cuts.test.ts > also ends the appends that wait behind a large write",
+      fails: "test/sim/executions-truncation.test.ts > also ends the appends that wait behind a large write",
     },
     {
       broken: "followers reject what their leader has accepted when their disks fill up together",
       rule: "followers-use-reserve",
       instead: "const reserveUsable = batch.freesSpace ? 1 : 0;",
-      fails: "test/sim/executions-room.test.ts > lets replicated batches use half of its reserve, and operations",
+      fails: "test/sim/executions-space.test.ts > lets replicated batches use half of its reserve, and operations",
     },
     {
       broken: "a rebuilt log has the number of an interrupted installation",
@@ -696,7 +702,7 @@ export const log: Mutants = {
       broken: "a rebuilt log inherits the flushed position of the lost one",
       rule: "forget-lost-position",
       instead: "this.flushedPositions.drop(log.group);",
-      fails: "test/sim/executions-renew.test.ts > does not inherit the old flushed position",
+      fails: "test/sim/executions-rebuild.test.ts > does not inherit the old flushed position",
     },
 
     // New data folders, and stops.
@@ -704,37 +710,37 @@ export const log: Mutants = {
       broken: "a folder is valid before the names in it are synced",
       rule: "sync-id-name",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > leaves a complete folder or none after a power cut",
+      fails: "test/sim/executions-space.test.ts > leaves a complete folder or none after a power cut",
     },
     {
       broken: "a folder is valid before its journal is synced",
       rule: "sync-first-journal-file",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > leaves a complete folder or none after a power cut",
+      fails: "test/sim/executions-space.test.ts > leaves a complete folder or none after a power cut",
     },
     {
       broken: "a folder is valid before its id file is synced",
       rule: "sync-id-file",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > leaves a complete folder or none after a power cut",
+      fails: "test/sim/executions-space.test.ts > leaves a complete folder or none after a power cut",
     },
     {
       broken: "a folder is valid before the journal's name is synced",
       rule: "sync-first-journal-name",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > leaves a complete folder or none after a power cut",
+      fails: "test/sim/executions-space.test.ts > leaves a complete folder or none after a power cut",
     },
     {
       broken: "a folder is valid before its own name is synced",
       rule: "sync-names-above",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > leaves a complete folder or none after a power cut",
+      fails: "test/sim/executions-space.test.ts > leaves a complete folder or none after a power cut",
     },
     {
       broken: "a start relies on names that may be in the page cache only",
       rule: "sync-found-names",
       instead: "",
-      fails: "test/sim/executions-room.test.ts > leaves a folder that the next start can rely on after a kill",
+      fails: "test/sim/executions-space.test.ts > leaves a folder that the next start can rely on after a kill",
     },
     {
       broken: "a stop after a failure counts as clean",
@@ -781,7 +787,7 @@ export const log: Mutants = {
       broken: "repair accepts bytes that the next batch does not continue",
       rule: "repair-fits-chain",
       instead: "const isProven = true;",
-      fails: "test/sim/executions-mending.test.ts > rejects a repair with any other bytes",
+      fails: "test/sim/executions-repair.test.ts > rejects a repair with any other bytes",
     },
   ],
 };

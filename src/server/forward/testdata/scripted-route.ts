@@ -25,7 +25,14 @@ import {
   StreamService,
 } from "../../../wire/gen/tailrace/v1/stream_pb.ts";
 import type { RouteContext } from "../leader-route.ts";
-import { type Patience, type PeerReadAnswer, type Peers, pathOf, type StreamRef, UnreachableError } from "../peers.ts";
+import {
+  type PeerCallOptions,
+  type PeerReadAnswer,
+  type Peers,
+  pathOf,
+  type StreamRef,
+  UnreachableError,
+} from "../peers.ts";
 import { Waits } from "../waits.ts";
 
 /** Long enough for expected events, and short enough for tests that wait for a timeout. */
@@ -35,7 +42,7 @@ export const quickLimits: Limits = { ...defaultLimits, leaderMaxWaitMs: 300, for
 export interface ScriptedNodes {
   read?(node: string, stream: StreamRef, read: AskedRead): Promise<PeerReadAnswer>;
   /** The committed end of a log. */
-  confirm?(callOptions: Patience): Promise<number>;
+  confirm?(callOptions: PeerCallOptions): Promise<number>;
   /** Id of the stream with this name. */
   describe?(name: string): Promise<number>;
   create?(name: string): Promise<number>;
@@ -52,7 +59,7 @@ function peersOf(nodes: ScriptedNodes): Peers {
   return {
     ...{ self: "here", clusterId: "test" },
     addressOf: (nodeId) => ({ nodeId, url: `http://${nodeId}:8400` }),
-    openSeries: () => {
+    openAppendStream: () => {
       throw new Error("the test does not expect this call");
     },
     call: async (node, path, message, callOptions) => {
@@ -188,7 +195,7 @@ export class ScriptedGroup {
       get isIncomplete() {
         return isIncomplete();
       },
-      ...{ lagMs: 0, storedBytes: 0, isDamaged: false, isLoaded: true, base: { index: 0, offset: 0 } },
+      ...{ lagMs: 0, storedBytes: 0, isCorrupt: false, isLoaded: true, base: { index: 0, offset: 0 } },
       whenCommitted: async (index) => {
         this.awaitedIndex = index;
       },
@@ -255,7 +262,7 @@ export class Answers {
     return this;
   }
 
-  readonly ask = (node: string, _callOptions?: Patience): Promise<string> => {
+  readonly ask = (node: string, _callOptions?: PeerCallOptions): Promise<string> => {
     this.asked.push(node);
     const next = this.#answers.get(node)?.shift();
     return next === undefined ? Promise.reject(new UnreachableError(`${node} is down`)) : next();

@@ -24,7 +24,7 @@ export async function withStream<T>(
     return await work(stream);
   } catch (error) {
     if (streamId !== undefined) throw error;
-    return await work(await renamed(api, stream, error, call));
+    return await work(await findSuccessor(api, stream, error, call));
   }
 }
 
@@ -34,7 +34,7 @@ export async function withStream<T>(
  * effect, or if no other stream has the name.
  * @param find Finds the stream by its name.
  */
-export async function renamed(
+export async function findSuccessor(
   api: ApiContext,
   gone: Pick<ServedStream, "name" | "id">,
   error: unknown,

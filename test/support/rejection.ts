@@ -2,23 +2,23 @@ import assert from "node:assert/strict";
 import { type ErrorFacts, type Reason, TailraceError } from "../../src/base/errors.ts";
 
 /** The expected fields of an error. Absent ones can have any value. */
-export interface ExpectedRefusal {
+export interface ExpectedRejection {
   readonly reason: Reason;
   readonly message?: RegExp;
   readonly facts?: ErrorFacts;
 }
 
 /** Checks that a promise rejects with the expected error, which must have a message and a hint. */
-export async function assertRefused(work: Promise<unknown>, expected: ExpectedRefusal): Promise<void> {
+export async function assertRejectsWith(work: Promise<unknown>, expected: ExpectedRejection): Promise<void> {
   await assert.rejects(work, (error) => isRefusal(error, expected));
 }
 
 /** Checks that a call throws the expected error, which must have a message and a hint. */
-export function assertRefuses(work: () => unknown, expected: ExpectedRefusal): void {
+export function assertThrowsWith(work: () => unknown, expected: ExpectedRejection): void {
   assert.throws(work, (error) => isRefusal(error, expected));
 }
 
-function isRefusal(error: unknown, { reason, message, facts }: ExpectedRefusal): boolean {
+function isRefusal(error: unknown, { reason, message, facts }: ExpectedRejection): boolean {
   assert.ok(error instanceof TailraceError, `a refusal, not ${String(error)}`);
   assert.equal(error.reason, reason);
   assert.notEqual(error.todo, "");

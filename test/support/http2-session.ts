@@ -10,8 +10,8 @@
 import http2 from "node:http2";
 import type { Socket } from "node:net";
 import type { SecureContextOptions } from "node:tls";
-import { ClosedAfterTlsError, NotReachedError, notConnected, TlsRequiredError } from "../base/http2-errors.ts";
-import { codeOf } from "./system-errors.ts";
+import { ClosedAfterTlsError, NotReachedError, notConnected, TlsRequiredError } from "../../src/base/http2-errors.ts";
+import { codeOf } from "../../src/host/system-errors.ts";
 
 /** Makes the error of a request that could not leave. */
 export type NotReached = (message: string, isRefused: boolean, cause: unknown) => Error;

@@ -3,8 +3,8 @@ import { once } from "node:events";
 import http2 from "node:http2";
 import { describe, test } from "node:test";
 import { ConnectError } from "@connectrpc/connect";
-import { neverLeft } from "../base/http2-errors.ts";
-import { toRequestError } from "../client/errors.ts";
+import { wasNotProcessed } from "../../src/base/http2-errors.ts";
+import { toRequestError } from "../../src/client/errors.ts";
 import { Http2Session } from "./http2-session.ts";
 
 describe("a request that fails", () => {
@@ -30,7 +30,7 @@ describe("a request that fails", () => {
         });
         void request();
       });
-      assert.equal(neverLeft(failure), true);
+      assert.equal(wasNotProcessed(failure), true);
       const { kind, nothingWritten } = toRequestError(ConnectError.from(failure));
       assert.deepEqual({ kind, nothingWritten }, { kind: "unreachable", nothingWritten: true });
     } finally {
@@ -59,7 +59,7 @@ describe("a request that fails", () => {
   ]) {
     test(`with "${message}" ${isSure ? "was surely not" : "may have been"} looked at`, () => {
       const cause = Object.assign(new Error(message), { code });
-      assert.equal(neverLeft(new Error("it failed", { cause })), isSure);
+      assert.equal(wasNotProcessed(new Error("it failed", { cause })), isSure);
     });
   }
 });

@@ -13,7 +13,7 @@ const peersMax = 100;
 const nameMaxLength = 255;
 const messageMaxLength = 2_000;
 
-export class Strangers {
+export class ThrottledLog {
   readonly #logger: Logger;
   readonly #clock: Clock;
   /** When each peer was last logged, oldest first. */
@@ -32,7 +32,7 @@ export class Strangers {
   }
 
   /** @param peer The key for throttling, usually a node id or an address. @param what The message. */
-  met(peer: string, what: string, level: "warn" | "error" = "warn"): void {
+  report(peer: string, what: string, level: "warn" | "error" = "warn"): void {
     this.#count += 1;
     this.#log(peer.slice(0, nameMaxLength), withoutTokenSecrets(what).slice(0, messageMaxLength), level);
   }

@@ -147,11 +147,11 @@ describe("a log with corrupt bytes", () => {
     const other = storedBytes(batch);
     other[200] = (other[200] ?? 0) ^ 8;
     const cases: { what: string; from?: number; bytes: Uint8Array; why: RegExp }[] = [
-      { what: "nothing", bytes: new Uint8Array(0), why: /what comes behind it does not follow/ },
+      { what: "nothing", bytes: new Uint8Array(0), why: /the next stored batch does not follow it/ },
       { what: "another payload", bytes: other, why: /its payload is not what its checksum says/ },
       { what: "the next batch", bytes: storedBytes(next), why: /its index is 3/ },
       { what: "half of it", bytes: storedBytes(batch).subarray(0, 300), why: /its bytes end in its payload/ },
-      { what: "too few", from: index - 1, bytes: storedBytes(before), why: /what comes behind it does not follow/ },
+      { what: "too few", from: index - 1, bytes: storedBytes(before), why: /the next stored batch does not follow it/ },
       {
         what: "an unflushed batch",
         from: known.batches.length - 1,

@@ -28,7 +28,7 @@ export const appendStreamMethod = { ...LogService.method.appendStream, input: me
  * contiguous, as every protobuf library writes them.
  * @throws {TailraceError} `invalid_field` if field 1 has another wire type.
  */
-export function recordsAside(request: Message): Uint8Array {
+export function undecodedRecords(request: Message): Uint8Array {
   const fields = (request.$unknown ?? []).filter(({ no }) => no === recordsField);
   const [first] = fields;
   if (first === undefined) return new Uint8Array(0);

@@ -5,8 +5,8 @@ import fc from "../../test/support/properties.ts";
 import { TailraceError } from "../base/errors.ts";
 import { AppendRequestSchema } from "./gen/tailrace/v1/log_pb.ts";
 import { RecordsSchema } from "./gen/tailrace/v1/record_pb.ts";
-import { appendMethod, recordsAside } from "./records-aside.ts";
 import { splitRecords } from "./split-records.ts";
+import { appendMethod, undecodedRecords } from "./undecoded-records.ts";
 
 /** The serialized fields of an AppendRequest, to be concatenated in any order. */
 const records = fc
@@ -38,7 +38,7 @@ describe("the records of a request", () => {
     fc.assert(
       fc.property(parts, (all) => {
         const request = fromBinary(appendMethod.input, new Uint8Array(join(all)));
-        assert.deepEqual([...recordsAside(request)], [...join(all.filter(({ isRecords }) => isRecords))]);
+        assert.deepEqual([...undecodedRecords(request)], [...join(all.filter(({ isRecords }) => isRecords))]);
       }),
     );
   });
@@ -47,7 +47,7 @@ describe("the records of a request", () => {
     const bytes = Uint8Array.of(0x12, 1, 0x73, 0x0a, 0, 0x0a, 2, 0x1a, 0);
     assert.equal(splitRecords(bytes).records.buffer, bytes.buffer);
     assert.equal(splitRecords(bytes).rest.buffer, bytes.buffer);
-    assert.equal(recordsAside(fromBinary(appendMethod.input, bytes)).buffer, bytes.buffer);
+    assert.equal(undecodedRecords(fromBinary(appendMethod.input, bytes)).buffer, bytes.buffer);
   });
 
   const malformed = [
@@ -67,7 +67,7 @@ describe("the records of a request", () => {
 
   test("of another wire type are rejected, here or by protobuf-es", () => {
     const bytes = Uint8Array.of(0x08, 1);
-    assert.throws(() => recordsAside(fromBinary(appendMethod.input, bytes)), TailraceError);
+    assert.throws(() => undecodedRecords(fromBinary(appendMethod.input, bytes)), TailraceError);
     const split = splitRecords(bytes);
     assert.deepEqual([split.records.length, [...split.rest]], [0, [...bytes]]);
   });

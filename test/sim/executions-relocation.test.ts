@@ -63,10 +63,10 @@ execution(
       })(),
     );
     const failure = await folder.failed;
-    assert.match(failure.message, /^journal\/0 is damaged: batch 2 of group 1/);
+    assert.match(failure.message, /^journal\/0 is corrupt: batch 2 of group 1/);
     await machine.until("appends are rejected", () => writing.outcome === failure);
     machine.kill();
-    await assert.rejects(machine.open(), /The journal is damaged: .*journal\/0/);
+    await assert.rejects(machine.open(), /The journal is corrupt: .*journal\/0/);
   },
   { variants: [128 + 50, 40] },
 );

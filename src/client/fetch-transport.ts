@@ -32,9 +32,10 @@ export interface FetchTransportOptions {
 /** As `fetch` for a POST, but the body may be sent in parts while the answer arrives. */
 export type Post = (url: string, request: PostRequest) => Promise<Answer>;
 
-export type Answer = Pick<Response, "status" | "headers" | "arrayBuffer"> & {
-  readonly body: ReadableStream<Uint8Array> | null;
-};
+export type Answer = Pick<Response, "status" | "headers"> &
+  ({ bytes(): Promise<Uint8Array> } | Pick<Response, "arrayBuffer">) & {
+    readonly body: ReadableStream<Uint8Array> | null;
+  };
 
 export interface PostRequest {
   readonly headers: Headers;
@@ -81,7 +82,7 @@ export function createFetchTransport({ baseUrl, token, post = postByFetch }: Fet
           if (isRenewable(error, token)) return send();
           throw error;
         });
-        const message = fromBinary(method.output, new Uint8Array(await response.arrayBuffer()));
+        const message = fromBinary(method.output, await bytesOf(response));
         limit.end();
         const { headers } = response;
         return { stream: false, service: method.parent, method, header: headers, trailer: new Headers(), message };
@@ -171,7 +172,7 @@ async function open(call: Call, post: Post, token: Token | undefined): Promise<A
   if (status === 401 && shown !== undefined) token?.reject(shown);
   const isFromNode = response.headers.get("content-type")?.startsWith("application/json");
   if (status === 413 && !isFromNode && body instanceof Uint8Array) {
-    await response.arrayBuffer().catch(() => {});
+    await bytesOf(response).catch(() => {});
     throw tooLarge(url, body.length);
   }
   const answer = status === 200 ? `with ${response.headers.get("content-type")}` : `with status ${status}`;
@@ -180,7 +181,11 @@ async function open(call: Call, post: Post, token: Token | undefined): Promise<A
     codeFromHttpStatus(status),
     response.headers,
   );
-  throw errorFromJsonBytes(new Uint8Array(await response.arrayBuffer()), response.headers, fallback);
+  throw errorFromJsonBytes(await bytesOf(response), response.headers, fallback);
+}
+
+async function bytesOf(response: Answer): Promise<Uint8Array> {
+  return "arrayBuffer" in response ? new Uint8Array(await response.arrayBuffer()) : await response.bytes();
 }
 
 /** A proxy has rejected a request for its size, so no node has got all of it. */

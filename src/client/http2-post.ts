@@ -2,9 +2,10 @@
  * Makes the calls of the Connect transport over our own HTTP/2 client, in place of `fetch`.
  * @module
  */
+
+import { borrowBytes } from "../base/buffer-pool.ts";
 import { joinBytes } from "../base/bytes.ts";
 import { NotReachedError } from "../base/http2-errors.ts";
-import { scratchBytes } from "../base/scratch-bytes.ts";
 import type { ClientRequest, Http2Client } from "../http/http2-client.ts";
 import { NotConnectedError } from "./errors.ts";
 import type { Answer, PostRequest } from "./fetch-transport.ts";
@@ -70,7 +71,7 @@ export function postOver(
             try {
               const headers = new Headers(fields.map(({ name, value }): [string, string] => [name, value]));
               const body = new ReadableStream(source, { highWaterMark: 0 });
-              resolve({ status, headers, body, arrayBuffer: () => wholeBody(body) });
+              resolve({ status, headers, body, bytes: () => wholeBody(body) });
             } catch (error) {
               fail(error);
             }
@@ -105,9 +106,9 @@ export function postOver(
   });
 }
 
-/** The caller may free the result with `freeScratch`. */
-async function wholeBody(body: AsyncIterable<Uint8Array>): Promise<ArrayBuffer> {
+/** The caller may recycle the result. */
+async function wholeBody(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
   for await (const part of body) parts.push(part);
-  return joinBytes(parts, scratchBytes(parts.reduce((sum, { length }) => sum + length, 0)).buffer).buffer;
+  return joinBytes(parts, borrowBytes(parts.reduce((sum, { length }) => sum + length, 0)).buffer);
 }

@@ -4,8 +4,8 @@
  * @module
  */
 import type * as net from "node:net";
+import { recycle } from "../base/buffer-pool.ts";
 import { plainBytes } from "../base/bytes.ts";
-import { freeScratch } from "../base/scratch-bytes.ts";
 import type { Http2Connection } from "./http2/connection.ts";
 
 type Connection = Pick<Http2Connection, "receive" | "hasAnswers" | "take" | "ping" | "disconnected">;
@@ -100,7 +100,7 @@ export class Http2Socket {
     while (this.#hasRoom && !this.#socket.destroyed) {
       const parts = this.#connection.take();
       if (parts.length === 0) break;
-      for (const part of parts) this.#hasRoom = this.#socket.write(part, (error) => error || freeScratch(part));
+      for (const part of parts) this.#hasRoom = this.#socket.write(part, (error) => error || recycle(part));
     }
     this.#isBusy = false;
     if (this.#isOver && this.#hasRoom) this.#socket.end();

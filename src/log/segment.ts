@@ -6,9 +6,9 @@
  * @module
  */
 import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
+import { borrowBytes } from "../base/buffer-pool.ts";
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
-import { scratchBytes } from "../base/scratch-bytes.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import { batchBytes, readBatch, readHeader, whyMisnamed, whyNoHeader } from "./batch-reader.ts";
@@ -131,31 +131,34 @@ export class Segment {
     wanted: (header: BatchHeader) => boolean,
     limit: { belowIndex: number; maxBytes: number },
   ): Promise<{ batches: StoredBatch[]; end?: SegmentEnd }> {
-    return await this.#scanFrom(from, async (start) => {
-      const batches: StoredBatch[] = [];
-      try {
-        const end = await this.#withFile((file) => this.#readInto(batches, file, start, { ...limit, wanted }));
-        return end ? { batches, end } : { batches };
-      } catch (error) {
-        if (batches.length === 0 || !isCorruption(error)) throw error;
-        return { batches };
-      }
-    });
+    return await this.#scanFrom(
+      (index) => readStart(index, from),
+      async (start) => {
+        const batches: StoredBatch[] = [];
+        try {
+          const end = await this.#withFile((file) => this.#readInto(batches, file, start, { ...limit, wanted }));
+          return end ? { batches, end } : { batches };
+        } catch (error) {
+          if (batches.length === 0 || !isCorruption(error)) throw error;
+          return { batches };
+        }
+      },
+    );
   }
 
   /**
-   * Scans from the last index entry before a key. The index file may describe other batches than the segment, for
+   * Scans from an entry of the index. The index file may describe other batches than the segment, for
    * example after a restore. So if the scan finds corruption, the index is rebuilt from the segment, and the scan
    * repeated.
    */
   async #scanFrom<T>(
-    { key, value }: { key: IndexKey; value: number },
+    startIn: (index: SegmentIndex) => ScanStart | undefined,
     scan: (start: ScanStart) => Promise<T>,
   ): Promise<T> {
     for (;;) {
       const index = await this.index();
       try {
-        return await scan(index.lastBelow(key, value) ?? { position: 0, index: this.firstIndex });
+        return await scan(startIn(index) ?? { position: 0, index: this.firstIndex });
       } catch (error) {
         if (!isCorruption(error) || !index.isFromFile) throw error;
         this.#ignoresIndexFile = true;
@@ -224,28 +227,29 @@ export class Segment {
 
   /** Headers of some batches in `[index, belowIndex)`, without their payloads. */
   async headers(index: number, belowIndex: number): Promise<BatchHeader[]> {
-    const wanted = { key: "index", value: index + 1 } as const;
-    return await this.#scanFrom(wanted, (start) =>
-      this.#withFile(async (file) => {
-        const headers: BatchHeader[] = [];
-        let { position, index: next } = start;
-        // The batches before `index` may fill a whole chunk.
-        while (headers.length === 0 && position < this.#sizeBytes) {
-          const chunk = await this.#chunk(file, position, scanBytes);
-          let at = 0;
-          while (at + batchHeader.bytes <= chunk.length) {
-            const bytes = chunk.subarray(at, at + batchHeader.bytes);
-            const header = this.#headerIn(bytes, { position: position + at, index: next });
-            if (header.index >= belowIndex) return headers;
-            if (header.index >= index) headers.push(header);
-            at += batchBytes(header);
-            next += 1;
+    return await this.#scanFrom(
+      (entries) => entries.lastBelow("index", index + 1),
+      (start) =>
+        this.#withFile(async (file) => {
+          const headers: BatchHeader[] = [];
+          let { position, index: next } = start;
+          // The batches before `index` may fill a whole chunk.
+          while (headers.length === 0 && position < this.#sizeBytes) {
+            const chunk = await this.#chunk(file, position, scanBytes);
+            let at = 0;
+            while (at + batchHeader.bytes <= chunk.length) {
+              const bytes = chunk.subarray(at, at + batchHeader.bytes);
+              const header = this.#headerIn(bytes, { position: position + at, index: next });
+              if (header.index >= belowIndex) return headers;
+              if (header.index >= index) headers.push(header);
+              at += batchBytes(header);
+              next += 1;
+            }
+            if (at === 0) this.#corrupt(position);
+            position += at;
           }
-          if (at === 0) this.#corrupt(position);
-          position += at;
-        }
-        return headers;
-      }),
+          return headers;
+        }),
     );
   }
 
@@ -287,39 +291,43 @@ export class Segment {
 
   /** Position after the batch at `index`, which must be in this segment. */
   async endOf(index: number): Promise<number> {
-    return await this.#scanFrom({ key: "index", value: index }, (start) =>
-      this.#withFile(async (file) => {
-        let { position, index: next } = start;
-        for (; position < this.#sizeBytes; next++) {
-          const bytes = await this.#chunk(file, position, batchHeader.bytes);
-          position += batchBytes(this.#headerIn(bytes, { position, index: next }));
-          if (next === index) return position;
-        }
-        return this.#corrupt(position);
-      }),
+    return await this.#scanFrom(
+      (entries) => entries.lastBelow("index", index),
+      (start) =>
+        this.#withFile(async (file) => {
+          let { position, index: next } = start;
+          for (; position < this.#sizeBytes; next++) {
+            const bytes = await this.#chunk(file, position, batchHeader.bytes);
+            position += batchBytes(this.#headerIn(bytes, { position, index: next }));
+            if (next === index) return position;
+          }
+          return this.#corrupt(position);
+        }),
     );
   }
 
   /** Header of the batch at `index`; `undefined` beyond the end. */
   async headerAt(index: number): Promise<BatchHeader | undefined> {
     if (index === this.firstIndex) return await this.first();
-    return await this.#scanFrom({ key: "index", value: index + 1 }, (start) =>
-      this.#withFile(async (file) => {
-        let { position, index: next } = start;
-        while (position < this.#sizeBytes) {
-          const chunk = await this.#chunk(file, position, 2 * indexFile.interval);
-          let at = 0;
-          while (at + batchHeader.bytes <= chunk.length) {
-            const header = this.#headerIn(chunk.subarray(at), { position: position + at, index: next });
-            if (next === index) return header;
-            at += batchBytes(header);
-            next += 1;
+    return await this.#scanFrom(
+      (entries) => entries.lastBelow("index", index + 1),
+      (start) =>
+        this.#withFile(async (file) => {
+          let { position, index: next } = start;
+          while (position < this.#sizeBytes) {
+            const chunk = await this.#chunk(file, position, 2 * indexFile.interval);
+            let at = 0;
+            while (at + batchHeader.bytes <= chunk.length) {
+              const header = this.#headerIn(chunk.subarray(at), { position: position + at, index: next });
+              if (next === index) return header;
+              at += batchBytes(header);
+              next += 1;
+            }
+            if (at === 0) this.#corrupt(position);
+            position += at;
           }
-          if (at === 0) this.#corrupt(position);
-          position += at;
-        }
-        return undefined;
-      }),
+          return undefined;
+        }),
     );
   }
 
@@ -452,7 +460,7 @@ export class Segment {
 
   async #chunk(file: DiskFile, position: number, wantedBytes: number): Promise<Uint8Array> {
     const atLeast = Math.max(wantedBytes, batchHeader.bytes);
-    const bytes = scratchBytes(Math.min(atLeast, this.#sizeBytes - position));
+    const bytes = borrowBytes(Math.min(atLeast, this.#sizeBytes - position));
     const read = await file.read(bytes, position);
     return bytes.subarray(0, read);
   }
@@ -487,6 +495,13 @@ export class Segment {
   #corrupt(position: number, why?: string): never {
     throw corruptAt(inDataFolder(this.path), { position, ...(why === undefined ? {} : { why }) }, this.group);
   }
+}
+
+/** The entry at which a read begins. If each batch has an entry, the batch before the wanted one is not read. */
+function readStart(index: SegmentIndex, { key, value }: { key: IndexKey; value: number }): ScanStart | undefined {
+  const before = index.lastBelow(key, value);
+  const at = index.lastBelow(key, value + 1);
+  return before !== undefined && at?.index === before.index + 1 ? at : before;
 }
 
 /** Whether the system rejected a call. An index file is treated as missing then. */

@@ -8,11 +8,12 @@
  * Elsewhere: when a batch is sent (`line-feed.ts`).
  * @module
  */
+
+import { borrowBytes } from "../../base/buffer-pool.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import { defaultLimits } from "../../base/limits.ts";
 import type { RecordFields } from "../../base/record-fields.ts";
 import { encodeHeader, RecordsWriter } from "../../base/records-writer.ts";
-import { scratchBytes } from "../../base/scratch-bytes.ts";
 import { varintBytes } from "../../base/varint.ts";
 import type { AppendBatch } from "../../client/index.ts";
 import { LongLineError } from "./long-line.ts";
@@ -175,7 +176,7 @@ export class LineBatcher {
   /** Returns the gathered lines, and keeps only an unfinished one. */
   takeBatch(): LineBatch {
     const records = this.#records.count;
-    const payload = this.#records.take(scratchBytes(this.#records.byteLength));
+    const payload = this.#records.take(borrowBytes(this.#records.byteLength));
     const batch = { records, payload, inputBytes: this.#inputBytes, origins: this.#origins };
     this.#origins = [];
     this.#start = { bytes: this.#start.bytes + this.#inputBytes, records: this.#start.records + records };

@@ -6,7 +6,7 @@
  * @module
  */
 
-import { freeScratch } from "../../base/scratch-bytes.ts";
+import { recycle } from "../../base/buffer-pool.ts";
 import { wideEncoding } from "../../base/text-file.ts";
 import { Appender, type AppenderOptions, type TailraceClient } from "../../client/index.ts";
 import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
@@ -96,7 +96,7 @@ export class LineFeed {
       onAppended: (batch: LineBatch, appended, wasThere) => {
         this.#sent.shift();
         onAppended(batch, appended, wasThere);
-        freeScratch(batch.payload);
+        recycle(batch.payload);
         if (this.#isDue) this.#sendDue();
       },
     });

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, toBinary } from "@bufbuild/protobuf";
-import { freeScratch } from "../../base/scratch-bytes.ts";
+import { recycle } from "../../base/buffer-pool.ts";
 import { BatchSchema, RecordsSchema } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { LinePrinter } from "./line-printer.ts";
 import { RawPrinter } from "./raw-printer.ts";
@@ -25,7 +25,7 @@ for (const [Printer, separator] of [[LinePrinter, "\n"] as const, [RawPrinter, "
           const pieces = printer.takeAll();
           const expected = values.slice(skip, skip + take).map((value) => value + separator);
           assert.ok(Buffer.concat(pieces).toString() === expected.join(""), `${take} records from ${skip}`);
-          for (const piece of pieces) freeScratch(piece);
+          for (const piece of pieces) recycle(piece);
         }
       }
     }

@@ -1,4 +1,4 @@
-import { scratchBytes } from "../../base/scratch-bytes.ts";
+import { borrowBytes } from "../../base/buffer-pool.ts";
 
 /** Room for the lines of one full batch of `tailrace append`. */
 const pieceBytes = 272 << 10;
@@ -8,7 +8,7 @@ const fewBytes = 16 << 10;
 /** Collects bytes in large pieces, for few and large writes. */
 export class OutputBuffer {
   #full: Uint8Array[] = [];
-  #piece: Uint8Array = scratchBytes(pieceBytes);
+  #piece: Uint8Array = borrowBytes(pieceBytes);
   #at = 0;
   #fullBytes = 0;
 
@@ -28,7 +28,7 @@ export class OutputBuffer {
     this.#piece[this.#at++] = byte;
   }
 
-  /** Returns everything that was added, in order, and empties the buffer. The caller may free the pieces with `freeScratch`. */
+  /** Returns everything that was added, in order, and empties the buffer. The caller may recycle the pieces. */
   takeAll(): Uint8Array[] {
     if (this.#at > fewBytes) this.#next(0);
     const all = this.#full;
@@ -43,7 +43,7 @@ export class OutputBuffer {
   #next(length: number): void {
     if (this.#at > 0) this.#full.push(this.#piece.subarray(0, this.#at));
     this.#fullBytes += this.#at;
-    this.#piece = scratchBytes(Math.max(length, pieceBytes));
+    this.#piece = borrowBytes(Math.max(length, pieceBytes));
     this.#at = 0;
   }
 }

@@ -3,7 +3,7 @@
  * @module
  */
 import { present } from "../../base/assert.ts";
-import { freeScratch } from "../../base/scratch-bytes.ts";
+import { recycle } from "../../base/buffer-pool.ts";
 import { checkSameLog } from "../../client/follower.ts";
 import { atOffset, type ReadPart, RequestError, recordsOf } from "../../client/index.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -215,7 +215,7 @@ async function print(
   const flush = async () => {
     const pieces = printer.takeAll();
     await destination.write(pieces, progress());
-    for (const piece of pieces) freeScratch(piece);
+    for (const piece of pieces) recycle(piece);
   };
   if (earlier !== undefined && nextOffset >= untilOffset) return;
   try {
@@ -247,7 +247,7 @@ async function print(
         left -= take;
         records += take;
       }
-      for (const { payload } of part.batches) freeScratch(payload);
+      for (const { payload } of part.batches) recycle(payload);
     }
   } finally {
     await flush();

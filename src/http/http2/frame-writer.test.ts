@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { freeScratch } from "../../base/scratch-bytes.ts";
+import { recycle } from "../../base/buffer-pool.ts";
 import { FrameWriter } from "./frame-writer.ts";
 import { FrameType } from "./frames.ts";
 
@@ -38,25 +38,19 @@ test("what was taken is not written over", () => {
   assert.deepEqual(first, before);
 });
 
-test("a sent part of bulk output is freed at once, and a block that serves several writes is not", () => {
+test("bulk output uses a block again once its socket has sent it, and not before", () => {
   const writer = new FrameWriter();
-  const partsOf = (frames: number) => {
-    for (let i = 0; i < frames; i++) writer.begin(FrameType.data, 0, 1, 5_000);
-    return writer.take();
+  const bulk = () => {
+    for (let i = 0; i < 16; i++) writer.begin(FrameType.data, 0, 1, 16_384);
+    const [only, ...more] = writer.take();
+    assert.deepEqual(more, [], "one write is enough");
+    return only ?? assert.fail();
   };
-  const few = [...partsOf(1), ...partsOf(1)];
-  for (const part of few) freeScratch(part);
-  assert.deepEqual(
-    few.map(({ length }) => length),
-    [5_009, 5_009],
-  );
-  partsOf(50);
-  const bulk = partsOf(50);
-  for (const part of bulk) freeScratch(part);
-  assert.deepEqual(
-    bulk.map(({ length }) => length),
-    [0],
-  );
+  const [first, second] = [bulk(), bulk()];
+  assert.notEqual(second.buffer, first.buffer);
+  recycle(first);
+  assert.equal(bulk().buffer, first.buffer);
+  assert.notEqual(bulk().buffer, first.buffer);
 });
 
 test("a large array is not kept", () => {

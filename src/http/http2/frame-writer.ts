@@ -3,14 +3,15 @@
  * @module
  */
 import { writeUint32 } from "../../base/big-endian.ts";
-import { scratchBytes } from "../../base/scratch-bytes.ts";
+import { borrowBytes } from "../../base/buffer-pool.ts";
 import { FrameType, frameHeaderBytes, writeFrameHeader } from "./frames.ts";
 
 const blockMinBytes = 4096;
-const blockMaxBytes = 2 << 20;
 /** A larger block is not kept between writes: the connection may be idle for long. */
 const keptMaxBytes = 1 << 16;
 const copiedMaxBytes = 1 << 14;
+/** Size of the blocks for bulk output: a little more than a connection collects for one write. */
+const bulkBytes = 320 << 10;
 const noBytes: Uint8Array = new Uint8Array(0);
 const encoder = new TextEncoder();
 
@@ -64,7 +65,7 @@ export class FrameWriter {
     this.block.set(text, writeUint32(this.block, codeAt, errorCode));
   }
 
-  /** Returns all that was written, in order. Call `freeScratch` for a part once it is sent. */
+  /** Returns all that was written, in order. Call `recycle` for a part once it is sent. */
   take(): Uint8Array[] {
     const taken = this.#full;
     if (this.#end > this.#start) taken.push(this.block.subarray(this.#start, this.#end));
@@ -84,11 +85,11 @@ export class FrameWriter {
       written = noBytes;
     }
     const expectedBytes = Math.max(this.bytes, this.#lastBytes);
-    // A block that is kept serves several writes. Of a larger one, the rest would be cleared in vain.
-    const usualBytes = 4 * expectedBytes <= keptMaxBytes ? 4 * expectedBytes : expectedBytes + keptMaxBytes;
-    const blockBytes = Math.max(written.length + bytes, blockMinBytes, Math.min(usualBytes, blockMaxBytes));
-    // Only a block that is not kept has a single part, which its socket can free.
-    this.#begin(blockBytes > keptMaxBytes ? scratchBytes(blockBytes) : new Uint8Array(blockBytes));
+    const neededBytes = written.length + bytes;
+    const isBulk = bytes > copiedMaxBytes || expectedBytes >= keptMaxBytes;
+    // A bulk block is not kept between writes, so it has only one part, which its socket can recycle.
+    if (isBulk) this.#begin(borrowBytes(Math.max(neededBytes, bulkBytes)));
+    else this.#begin(new Uint8Array(Math.max(neededBytes, blockMinBytes, Math.min(4 * expectedBytes, keptMaxBytes))));
     this.block.set(written);
     this.#end = written.length;
   }

@@ -52,6 +52,9 @@ const lastFramesStallMaxMs = 2_000;
 const readMaxBytes = 256 << 10;
 /** A batch that is being sent takes its size several times: as it is stored, as a message, and encoded. */
 const memoryPerByte = 4;
+/** Large batches that are sent without a copy take their size only once, so the same memory allows a larger read. */
+const bulkReadMaxBytes = memoryPerByte * readMaxBytes;
+const bulkBatchMinBytes = 16 << 10;
 /** A heartbeat follows larger batches. Until the next frame, the generators on its way to the client keep the last one in memory. */
 const keptMaxBytes = 16 << 10;
 
@@ -72,7 +75,8 @@ interface TailContext {
 /**
  * Yields frames until all streams have ended, the node stops, or the call ends. Fails with a ConnectError.
  * The first frames are one for each stream, in order.
- * @param onSent Gets the batches of each read when the caller has taken their last frame and asks for the next.
+ * @param onSent For a caller that sends payloads without encoding them. Gets the batches of each read when the caller has
+ * taken their last frame and asks for the next one.
  */
 export async function* tail(
   api: ApiContext,
@@ -170,9 +174,9 @@ class ReadMemory {
     return this.#state === "held";
   }
 
-  /** Corrects the reservation to the size of what was read. */
-  correct(bytes: number): void {
-    this.#memory.correct(this.#call.exchange, memoryPerByte * bytes);
+  /** Corrects the reservation to the memory that a read really takes. */
+  correct(memoryBytes: number): void {
+    this.#memory.correct(this.#call.exchange, memoryBytes);
   }
 
   release(): void {
@@ -194,6 +198,8 @@ class FollowedStream {
   readonly #query: TailQuery;
   readonly #memory: ReadMemory;
   readonly #onSent: SentListener | undefined;
+  /** Whether the last read had large batches, and they are sent without a copy. */
+  #isBulk = false;
   #hasEnded = false;
   #nextOffset: number;
   /** Control batches have no offset, so their index tells which of them were sent. */
@@ -257,7 +263,8 @@ class FollowedStream {
     }
     if (slices.length === 0) return 0;
     const bytes = slices.reduce((sum, { batch }) => sum + batch.payload.length, 0);
-    this.#memory.correct(bytes);
+    this.#isBulk = this.#onSent !== undefined && bytes >= slices.length * bulkBatchMinBytes;
+    this.#memory.correct(this.#isBulk ? bytes : memoryPerByte * bytes);
     for (const slice of slices) {
       this.#api.metrics.read(call, slice.take, slice.batch.payload.length);
       for (const part of partsOf(slice, this.#query.form, answerMaxBytes(this.#query.maxBytes))) {
@@ -292,7 +299,7 @@ class FollowedStream {
       const read = this.stream.read({
         startOffset,
         ...bound,
-        maxBytes: Math.min(maxBytes, readMaxBytes),
+        maxBytes: Math.min(maxBytes, this.#isBulk ? bulkReadMaxBytes : readMaxBytes),
         controlBatches: isStored,
       });
       const { batches } = await call.race(read);

@@ -3,7 +3,7 @@
  * @module
  */
 import { type DescMessage, fromBinary, type MessageShape } from "@bufbuild/protobuf";
-import { freeScratch } from "../../base/scratch-bytes.ts";
+import { recycle } from "../../base/buffer-pool.ts";
 import type { AppendOptions, BatchSlice } from "../../stream/types.ts";
 import { encodeAppendStreamResponse } from "../../wire/append-response.ts";
 import {
@@ -88,7 +88,7 @@ export function hotRead(api: ApiContext): HotHandler {
     };
     const answer = await read(api, query, call);
     const { exchange } = call;
-    if (exchange.copiesChunks && !exchange.isClosed) exchange.whenClosed(() => freeBatches(answer.batches));
+    if (exchange.copiesChunks && !exchange.isClosed) exchange.whenClosed(() => recycleBatches(answer.batches));
     return answer.response ?? readResponseParts(answer, form);
   };
 }
@@ -103,15 +103,15 @@ export function hotTail(api: ApiContext): HotStreamHandler {
         form = checked.form;
         return checked;
       };
-      const onSent = call.exchange.copiesChunks ? freeBatches : undefined;
+      const onSent = call.exchange.copiesChunks ? recycleBatches : undefined;
       for await (const frame of tail(api, query, call, onSent)) yield tailResponseParts(frame, form);
     },
   };
 }
 
 /** Each read of a log has buffers of its own. Batches that several calls share come from other nodes, and are not pooled. */
-function freeBatches(slices: readonly BatchSlice[]): void {
-  for (const { batch } of slices) freeScratch(batch.payload);
+function recycleBatches(slices: readonly BatchSlice[]): void {
+  for (const { batch } of slices) recycle(batch.payload);
 }
 
 function parse<Schema extends DescMessage>(schema: Schema, bytes: Uint8Array): MessageShape<Schema> {

@@ -1,0 +1,59 @@
+/**
+ * Reuses the large buffers of bulk reads and writes. New ones take longer than reading a file and writing a socket
+ * together: they must be cleared, their pages fault, and each counts toward the next garbage collection.
+ *
+ * Recycling is optional: a buffer that is not recycled is collected like any other. Only code that owns every view of a
+ * buffer may recycle it.
+ * @module
+ */
+
+/** Sizes are rounded up to a multiple of this, and smaller buffers are not pooled. */
+const stepBytes = 64 << 10;
+/** Larger buffers are not pooled. */
+const bufferMaxBytes = 2 << 20;
+const spareMaxBytes = 24 << 20;
+
+interface Spare {
+  readonly bySize: Map<number, ArrayBuffer[]>;
+  bytes: number;
+}
+
+const lent = new WeakSet<ArrayBufferLike>();
+/** Held weakly, so that an idle process doesn't keep the memory. */
+let spare: WeakRef<Spare> | undefined;
+
+/** Returns an array that may still hold old data: expose only the bytes that were written to it. */
+export function borrowBytes(length: number): Uint8Array<ArrayBuffer> {
+  if (length < stepBytes || length > bufferMaxBytes) return new Uint8Array(length);
+  const size = Math.ceil(length / stepBytes) * stepBytes;
+  const buffer = takeSpare(size) ?? new ArrayBuffer(size);
+  lent.add(buffer);
+  return new Uint8Array(buffer, 0, length);
+}
+
+/** Gives back the whole buffer behind a view. Does nothing if it is not from `borrowBytes`, or was recycled already. */
+export function recycle({ buffer }: Uint8Array): void {
+  if (!lent.delete(buffer) || !(buffer instanceof ArrayBuffer)) return;
+  let pool = spare?.deref();
+  if (pool === undefined) {
+    pool = { bySize: new Map(), bytes: 0 };
+    spare = new WeakRef(pool);
+  }
+  const size = buffer.byteLength;
+  // Buffers of sizes that are no longer in use must not keep the others out.
+  if (pool.bytes + size > spareMaxBytes) {
+    pool.bySize.clear();
+    pool.bytes = 0;
+  }
+  const buffers = pool.bySize.get(size) ?? [];
+  pool.bySize.set(size, buffers);
+  buffers.push(buffer);
+  pool.bytes += size;
+}
+
+function takeSpare(size: number): ArrayBuffer | undefined {
+  const pool = spare?.deref();
+  const buffer = pool?.bySize.get(size)?.pop();
+  if (pool !== undefined && buffer !== undefined) pool.bytes -= size;
+  return buffer;
+}

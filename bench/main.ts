@@ -1,7 +1,8 @@
 /**
- * `npm run bench -- [PART...] [--folder FOLDER]`: runs the named benchmarks, or all except `client`, `cluster`, `released` and `peers`. Their
- * files go to a new folder in FOLDER, which is removed afterwards. `--cluster` is the same as `cluster`, and `--peers` as `peers`.
- * Only `peers` has the options `--install` and `--json FILE`, and only `peers`, `client` and `tracing` have `--rounds N` and `--seconds N`.
+ * `npm run bench -- [PART...] [--folder FOLDER]`: runs the named benchmarks, or all that `onRequest` doesn't list. Their
+ * files go to a new folder in FOLDER, which is removed afterwards. `--cluster` is the same as `cluster`, and `--peers` as
+ * `peers`. `peers` and `bulk` take `--install` and `--json FILE`; they, `client` and `tracing` take `--rounds N` and
+ * `--seconds N`.
  * @module
  */
 import os from "node:os";
@@ -32,6 +33,7 @@ const { values, positionals } = parseArgs({
 });
 
 const rounds = { rounds: positive("rounds", values.rounds), seconds: positive("seconds", values.seconds) };
+const peersOptions = { ...rounds, install: values.install, json: values.json };
 
 const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["log", benchLog],
@@ -44,7 +46,8 @@ const parts = new Map<string, (folder: string) => Promise<void> | void>([
   ["cluster", benchCluster],
   ["released", benchReleased],
   ["client", (folder) => benchClient(folder, rounds)],
-  ["peers", (folder) => benchPeers(folder, { install: values.install, json: values.json, ...rounds })],
+  ["peers", (folder) => benchPeers(folder, { ...peersOptions, isBulkOnly: false })],
+  ["bulk", (folder) => benchPeers(folder, { ...peersOptions, isBulkOnly: true })],
 ]);
 
 // Servers that a benchmark started end when this process exits, but a signal alone would not let it exit in order.
@@ -52,7 +55,7 @@ for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.e
 
 const named = [...positionals, ...(["cluster", "peers"] as const).filter((name) => values[name])];
 // These take minutes and the whole machine: they run only on request.
-const onRequest = ["client", "cluster", "released", "peers"];
+const onRequest = ["client", "cluster", "released", "peers", "bulk"];
 const usual = [...parts.keys()].filter((name) => !onRequest.includes(name));
 for (const name of named.length > 0 ? named : usual) {
   const part = parts.get(name);

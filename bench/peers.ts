@@ -21,6 +21,8 @@ import { compareThreeNodes } from "./peers/three-nodes.ts";
 export interface PeersOptions extends Rounds {
   /** Installs peers that are missing. */
   readonly install: boolean;
+  /** Compares only large appends, reads and the command line. */
+  readonly isBulkOnly: boolean;
   /** File for the figures. */
   readonly json: string | undefined;
 }
@@ -36,13 +38,14 @@ export async function benchPeers(parent: string, options: PeersOptions): Promise
   try {
     const machine = await machineFacts(folder, options.seconds);
     const measurements: Measurement[] = [];
-    for (const part of [compareSmall, compareThreeNodes, compareLarge, compareCommandLine]) {
+    const smallParts = options.isBulkOnly ? [] : [compareSmall, compareThreeNodes];
+    for (const part of [...smallParts, compareLarge, compareCommandLine]) {
       const own = fs.mkdtempSync(path.join(folder, "part-"));
       measurements.push(...(await part(own, programs, options)));
       fs.rmSync(own, { recursive: true });
     }
     const report: Report = {
-      command: `npm run bench -- --peers --rounds ${options.rounds} --seconds ${options.seconds}`,
+      command: `npm run bench -- ${options.isBulkOnly ? "bulk" : "--peers"} --rounds ${options.rounds} --seconds ${options.seconds}`,
       machine,
       systems: [
         tailraceItself(),

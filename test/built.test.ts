@@ -1,4 +1,4 @@
-/** The package as `npm run build` makes it, on Node: tests run the sources, which it differs from. */
+/** Runs the output of `npm run build` on Node. All other tests run the sources. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -11,7 +11,7 @@ import { ServerProcess } from "./support/node-process.ts";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 
-test("a node of the built package starts, and takes and gives records", { timeout: 600_000 }, async () => {
+test("a node of the built package starts, and serves appends and reads", { timeout: 600_000 }, async () => {
   const folder = temporaryFolder();
   const built = path.join(folder, "dist");
   for (const name of ["package.json", "bin"])

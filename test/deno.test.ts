@@ -1,4 +1,4 @@
-/** A node on Deno, and the clients of this runtime. Node is the published package's (test/project/package.test.ts). */
+/** A node on Deno, with clients on the test's runtime. test/project/package.test.ts covers Node. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import http2 from "node:http2";
@@ -10,7 +10,7 @@ import { runCli } from "./support/cli.ts";
 import { startNode } from "./support/node-process.ts";
 import { unless } from "./support/skip.ts";
 
-/** Clients that come, call and say goodbye, each with so many calls at once and one after the other. */
+/** Clients that connect, make calls and close gracefully, with this many concurrent and sequential calls each. */
 const clients = { count: 30, callsAtOnce: 16, callsInTurn: 6 };
 
 const root = fileURLToPath(new URL("../", import.meta.url));
@@ -31,7 +31,7 @@ describe("a node on Deno", () => {
     assert.equal(await node.end("SIGTERM"), 0, node.output());
   });
 
-  test("comes back after a kill with what it acknowledged", { ...hasDeno, timeout: 60_000 }, async () => {
+  test("keeps all acknowledged records after a kill", { ...hasDeno, timeout: 60_000 }, async () => {
     const killed = await startNode({ data, program });
     assert.equal((await runCli(killed.url, ["append", "greetings"], Buffer.from("three\n"))).code, 0);
     assert.equal(await killed.end("SIGKILL"), "SIGKILL");
@@ -41,7 +41,7 @@ describe("a node on Deno", () => {
   });
 });
 
-/** One connection with calls of which most are refused, and a graceful end. */
+/** One connection whose calls are mostly rejected, and which closes gracefully. */
 async function comeAndGo(url: string): Promise<void> {
   const session = http2.connect(url);
   let failure: Error | undefined;

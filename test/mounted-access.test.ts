@@ -1,4 +1,4 @@
-/** A secured node's routes in a server of one's own: the same checks hold there. Callers can show only tokens. */
+/** A secured node's routes, mounted in another server, have the same checks. Callers can present only tokens. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import * as http from "node:http";
@@ -83,7 +83,7 @@ for (const { name, app } of mounts) {
     });
 
     for (const [what, request] of Object.entries(requests)) {
-      test(`${what}: only for those who may`, { timeout: 30_000 }, async () => {
+      test(`${what}: only for authorized callers`, { timeout: 30_000 }, async () => {
         const statuses = [];
         for (const headers of Object.values(callers)) {
           const { init } = request;
@@ -95,7 +95,7 @@ for (const { name, app } of mounts) {
       });
     }
 
-    test("the headers of forwarded requests count for nothing", { timeout: 30_000 }, async () => {
+    test("the headers of forwarded requests are ignored", { timeout: 30_000 }, async () => {
       const headers = {
         "tailrace-forwarded": "n1",
         "tailrace-forwarded-caller": "{}",
@@ -115,7 +115,7 @@ for (const { name, app } of mounts) {
       socket.destroy();
     });
 
-    test("a stranger learns only whether the node is ready", { timeout: 30_000 }, async () => {
+    test("an anonymous caller learns only whether the node is ready", { timeout: 30_000 }, async () => {
       assert.deepEqual(await (await fetch(`${url}/readyz`)).json(), { ready: true });
     });
   });
@@ -140,7 +140,7 @@ test("the other server's routes need no token, wherever they are added", async (
   assert.equal((await node.app.request("/v1/users")).status, 401);
 });
 
-test("a server that isn't of @hono/node-server checks tokens, too", { timeout: 30_000 }, async () => {
+test("a server other than @hono/node-server checks tokens too", { timeout: 30_000 }, async () => {
   const statuses = [];
   for (const headers of Object.values(callers)) {
     const request = new Request("http://localhost/v1/streams/open/records", { headers });

@@ -1,4 +1,4 @@
-/** The node's routes, mounted in a server of one's own. */
+/** The node's routes, mounted in another server. */
 import assert from "node:assert/strict";
 import * as http from "node:http";
 import * as http2 from "node:http2";
@@ -98,7 +98,7 @@ test("a server without trailers rejects gRPC, and says what works", async () => 
   assert.match(headers.get("grpc-message") ?? "", /gRPC needs trailers/);
 });
 
-test("a client that reads nothing of a long answer is cut off", { timeout: 30_000 }, async () => {
+test("a client that reads nothing of a long response is disconnected", { timeout: 30_000 }, async () => {
   const strict = await start({ limits: { answerStallMaxMs: 1 } });
   await strict.app.request("/v1/streams/a/records", text("x".repeat(500_000)));
   const answer = await strict.app.request("/tailrace.v1.LogService/Read", json({ stream: "a" }));

@@ -1,5 +1,5 @@
 /**
- * A node in this process: it starts, says how it stands, keeps what it acknowledged, and refuses to start in words.
+ * A node in this process: it starts, reports its status, keeps acknowledged records, and explains a failed start.
  */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
@@ -39,7 +39,7 @@ async function metric(node: TailraceNode, name: string): Promise<number> {
   return Number(line?.slice(name.length + 1));
 }
 
-/** Says what to do, in words and without a stack. */
+/** Checks that the error has a hint and no stack trace. */
 function hasTodo(message: RegExp): (error: unknown) => boolean {
   return (error) => {
     assert.ok(error instanceof Error && "todo" in error && typeof error.todo === "string" && error.todo !== "");
@@ -49,7 +49,7 @@ function hasTodo(message: RegExp): (error: unknown) => boolean {
 }
 
 describe("createNode()", () => {
-  test("serves, stops and serves again with all that it acknowledged", { timeout: 30_000 }, async () => {
+  test("keeps all acknowledged records through a restart", { timeout: 30_000 }, async () => {
     const data = temporaryFolder();
     let node = await start(data);
     assert.equal((await fetch(`${node.url}/readyz`)).status, 200);
@@ -80,7 +80,7 @@ describe("createNode()", () => {
     server.close();
   });
 
-  test("refuses a folder that another node has", { timeout: 30_000 }, async () => {
+  test("rejects a folder that another node uses", { timeout: 30_000 }, async () => {
     const data = temporaryFolder();
     const node = await start(data);
     await assert.rejects(start(data), hasTodo(/in use by another node/));
@@ -88,14 +88,14 @@ describe("createNode()", () => {
     await node.close();
   });
 
-  test("refuses a folder that can't be one, and gives the port back", async () => {
+  test("rejects an unusable folder, and releases the port", async () => {
     const file = path.join(temporaryFolder(), "file");
     fs.writeFileSync(file, "");
     await assert.rejects(start(file), hasTodo(/the path is a file/));
     await assert.rejects(start(path.join(file, "below")), hasTodo(/the path is a file/));
   });
 
-  test("refuses options that can't be", async () => {
+  test("rejects invalid options", async () => {
     const data = path.join(temporaryFolder(), "data");
     await assert.rejects(start(data, { limits: { streamsMax: 10_001 } }), hasTodo(/streams_max can't be 10001/));
     await assert.rejects(start(data, { limits: { readMaxBytes: 0 } }), hasTodo(/read_max_bytes can't be 0/));
@@ -104,7 +104,7 @@ describe("createNode()", () => {
     await assert.rejects(start(data, { log: { journalFiles: 1 } }), hasTodo(/journal/));
   });
 
-  test("creates no stream on append where it was told not to", { timeout: 30_000 }, async () => {
+  test("creates no stream on append if that is turned off", { timeout: 30_000 }, async () => {
     const node = await start(temporaryFolder(), { createOnAppend: false });
     const answer = await fetch(`${node.url}/v1/streams/a/records`, {
       method: "POST",

@@ -15,12 +15,12 @@ import { startNode } from "./support/node-process.ts";
 import { readByRest, textByRest } from "./support/rest-reader.ts";
 import { chooseSeed, seeded } from "./support/seeded.ts";
 
-/** How much real text is taken, and the least that counts as some. */
+/** The most and the least real text that the test uses. */
 const text = { mostBytes: 8 << 20, leastBytes: 2 << 20, logsLeastBytes: 1 << 20 };
 const generatedLines = 20_000;
 /** A line's record may have 1 MiB at most. */
 const lineMaxBytes = 1_000_000;
-/** While following, so many pieces of the text are appended, with a pause after each. */
+/** While following, this many pieces of the text are appended, with a pause after each. */
 const pieces = { count: 40, pauseMs: 25 };
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "tailrace-input-"));
@@ -46,7 +46,7 @@ const inputs = [
   { name: "empty lines at both ends", stream: "one/ends", bytes: Buffer.from("\n\na\r\n\r\n\n") },
 ];
 
-describe("what is appended from a file comes back as it was", () => {
+describe("an appended file is read back unchanged", () => {
   for (const { name, stream, bytes } of inputs) {
     test(`${name} (${bytes.length} bytes)`, { timeout }, async () => {
       const { url } = await starting;
@@ -74,7 +74,7 @@ describe("what is appended from a file comes back as it was", () => {
     });
   }
 
-  test("through a pipe too, and what follows a file without last newline begins a line", { timeout }, async () => {
+  test("through a pipe too, and input after a file without a last newline begins a new line", { timeout }, async () => {
     const { url } = await starting;
     for (const input of ["first\nsecond", "third\n", "fourth"]) {
       const appended = await runCli(url, ["append", "piped"], Buffer.from(input));
@@ -99,7 +99,7 @@ describe("following while it is appended", () => {
     for (let number = 0; number < pieces.count; number++) {
       await writer.write(real.subarray(number * size, (number + 1) * size));
       await new Promise((resolve) => setTimeout(resolve, pieces.pauseMs));
-      // It has to find its way from records that are stored to records that come.
+      // This follower has to switch from stored records to new ones.
       if (number === pieces.count >> 1) {
         assert.ok(early.stdoutBytes() > 0, "what was appended is seen before its writer ends");
         late = startCli(url, ["read", stream, "--follow", "--from", "1", "--count", String(lines)]);
@@ -143,7 +143,7 @@ function withoutLastNewline(bytes: Buffer): Buffer {
   return bytes.subarray(0, -1);
 }
 
-/** Each kind of line that a careless reader spoils, in an order by chance. */
+/** All kinds of lines that a careless reader would mangle, in random order. */
 function oddLines(): Buffer {
   const random = seeded(chooseSeed("real-input"), 4096);
   const kinds = [
@@ -161,7 +161,7 @@ function oddLines(): Buffer {
   return Buffer.concat(lines.flatMap((line) => [Buffer.from(line), Buffer.from("\n")]));
 }
 
-/** The machine's logs, where it has some; else texts that it certainly has: of its packages, then of ours. */
+/** The machine's logs, if it has any. Otherwise, text files of its packages, then of ours. */
 function realText(): Buffer {
   const logs = textsBelow("/var/log", () => true);
   const logBytes = logs.reduce((sum, log) => sum + log.length, 0);
@@ -187,7 +187,7 @@ function realText(): Buffer {
   return Buffer.concat(found);
 }
 
-/** Files below a folder that are text, each ended by a newline; those that can't be read are none. */
+/** The text files below a folder, each ending in a newline. Unreadable ones are skipped. */
 function textsBelow(top: string, wanted: (name: string) => boolean): Buffer[] {
   const texts: Buffer[] = [];
   let size = 0;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { borrowBytes, recycle } from "./buffer-pool.ts";
 
-test("a buffer is lent again after it was recycled, once for any number of views", () => {
+test("a recycled buffer is reused, and only once however many views are recycled", () => {
   const first = borrowBytes(100_000);
   assert.notEqual(borrowBytes(100_000).buffer, first.buffer);
   recycle(first.subarray(10, 20));

@@ -1,6 +1,6 @@
 /**
  * Writes a payload, a serialized `tailrace.v1.Records`, record by record into one growing buffer.
- * Elsewhere: checking and cutting one (`records.ts`).
+ * `records.ts` validates and slices payloads.
  * @module
  */
 import { assert } from "./assert.ts";
@@ -16,7 +16,7 @@ const nanosTag = 0x10;
 const headerNameTag = 0x0a;
 const headerValueTag = 0x12;
 
-/** Up to here a loop copies faster than making a view for `set` does. */
+/** Up to this size, a loop copies faster than `set`, which needs a new view. */
 const loopCopyMaxBytes = 80;
 
 const newline = 0x0a;
@@ -25,40 +25,40 @@ const lineOverheadMaxBytes = 12;
 
 const noBytes = new Uint8Array(0);
 
-/** Gathers records. Allocates nothing for a record, and keeps its buffer from one payload to the next. */
+/** Collects records. Doesn't allocate per record, and reuses its buffer for the next payload. */
 export class RecordsWriter {
   #bytes: Uint8Array;
   #at = 0;
   #count = 0;
 
-  /** @param capacity Bytes to begin with; it grows when more is needed. */
+  /** @param capacity Initial size of the buffer, which grows as needed. */
   constructor(capacity = 64 << 10) {
     this.#bytes = new Uint8Array(capacity);
   }
 
-  /** By how much `add` grows the payload. */
+  /** How many bytes `add` adds to the payload. */
   static addedBytes(valueLength: number, fieldsLength: number): number {
     const recordLength = fieldsLength + valueFieldBytes(valueLength);
     return 1 + varintBytes(recordLength) + recordLength;
   }
 
-  /** Records so far. */
   get count(): number {
     return this.#count;
   }
 
-  /** Bytes so far, as `take` would give them. */
+  /** Size of the payload. */
   get byteLength(): number {
     return this.#at;
   }
 
   /**
-   * Adds a record for each complete line from `source[start]` on, without its newline, until the payload has reached one of
-   * the limits. May stop earlier, before a line that would reach the limit of bytes. Returns where it stopped.
+   * Adds a record for each complete line from `source[start]` on, without its newline, until the payload has reached
+   * one of the limits. May stop earlier, before a line that would reach the limit of bytes. Returns where it stopped.
    */
   addLines(source: Uint8Array, start: number, limits: { readonly bytes: number; readonly records: number }): number {
     const text = source.subarray(start, start + Math.max(0, limits.bytes - this.#at));
-    // A copy between two arrays allocates a view. So the text is copied once, ahead of the records, and each line moves back.
+    // A copy between two arrays allocates a view. So the text is copied once, ahead of the records, and each line moves
+    // back.
     const gapBytes = lineOverheadMaxBytes * Math.max(0, limits.records - this.#count);
     this.#reserve(gapBytes + text.length);
     const bytes = this.#bytes;
@@ -88,7 +88,7 @@ export class RecordsWriter {
 
   /**
    * Adds a record with the value `source[start, end)`.
-   * @param fields Its other fields, serialized: such as headers by `encodeHeader`, joined.
+   * @param fields Its other fields, serialized and concatenated, such as headers from `encodeHeader`.
    */
   add(source: Uint8Array, start = 0, end = source.length, fields: Uint8Array = noBytes): void {
     assert(start <= end && end <= source.length, "the value lies within its source");
@@ -118,12 +118,15 @@ export class RecordsWriter {
     this.#count++;
   }
 
-  /** All that was added, without a copy: valid until the writer is used again. */
+  /** The payload, without a copy. Valid until the writer is used again. */
   get view(): Uint8Array {
     return this.#bytes.subarray(0, this.#at);
   }
 
-  /** Returns a copy of the payload, and empties the writer. @param into Receives the copy; must have `byteLength` bytes. */
+  /**
+   * Returns a copy of the payload, and empties the writer.
+   * @param into Receives the copy; must have `byteLength` bytes.
+   */
   take(into: Uint8Array = new Uint8Array(this.#at)): Uint8Array {
     into.set(this.view);
     this.#at = 0;
@@ -140,7 +143,7 @@ export class RecordsWriter {
   }
 }
 
-/** An empty value is not written, as protobuf has it. */
+/** Protobuf omits an empty value. */
 function valueFieldBytes(valueLength: number): number {
   return valueLength === 0 ? 0 : 1 + varintBytes(valueLength) + valueLength;
 }

@@ -18,7 +18,7 @@ const limits: Limits = {
 const text = (value: string) => new TextEncoder().encode(value);
 const name255 = "n".repeat(255);
 
-/** A Records of one record with these bytes. */
+/** A Records with one record of these bytes. */
 const record = (...bytes: number[]) => Uint8Array.of(0x0a, bytes.length, ...bytes);
 /** The same with one header, or one time, of these bytes. */
 const header = (...bytes: number[]) => record(0x12, bytes.length, ...bytes);
@@ -53,7 +53,7 @@ const taken: { name: string; payload: Uint8Array; count: number }[] = [
   { name: "a length longer than need be", payload: Uint8Array.of(0x0a, 0x82, 0x80, 0, 0x1a, 0), count: 1 },
 ];
 for (const { name, payload, count } of taken)
-  test(`checkRecords() takes ${name}`, () => {
+  test(`checkRecords() accepts ${name}`, () => {
     assert.equal(checkRecords(payload, limits, "batch"), count);
     const decoded = fromBinary(RecordsSchema, payload);
     assert.equal(decoded.records.length, count);
@@ -107,7 +107,7 @@ const refused: { name: string; payload: Uint8Array; why: RegExp }[] = [
   { name: "a negative part of a second", payload: time(0x10, ...new Array(9).fill(0xff), 1), why: /nanos/ },
 ];
 for (const { name, payload, why } of refused)
-  test(`checkRecords() refuses ${name}`, () =>
+  test(`checkRecords() rejects ${name}`, () =>
     assert.throws(() => checkRecords(payload, limits, "batch"), {
       name: "TailraceError",
       reason: "invalid_field",
@@ -156,7 +156,7 @@ const anyRecord = fc.record(
 const anyRecords = fc
   .array(anyRecord, { minLength: 1, maxLength: 5 })
   .map((records) => create(RecordsSchema, { records }));
-/** Well-formed bytes with a few bytes changed, taken away or put in. */
+/** Well-formed bytes with a few bytes changed, removed or inserted. */
 const damagedPayload = fc
   .tuple(
     anyRecords,
@@ -169,7 +169,7 @@ const damagedPayload = fc
     return Uint8Array.from(bytes);
   });
 
-test("checkRecords() takes what protobuf-es writes", { timeout: 60_000 }, () => {
+test("checkRecords() accepts the output of protobuf-es", { timeout: 60_000 }, () => {
   fc.assert(
     fc.property(anyRecords, (records) => {
       assert.equal(checkRecords(toBinary(RecordsSchema, records), defaultLimits, "batch"), records.records.length);
@@ -178,7 +178,7 @@ test("checkRecords() takes what protobuf-es writes", { timeout: 60_000 }, () => 
   );
 });
 
-test("what checkRecords() takes, protobuf-es reads as so many records, in binary and as JSON", {
+test("protobuf-es reads any accepted payload with the same record count, in binary and as JSON", {
   timeout: 60_000,
 }, () => {
   let takenCount = 0;
@@ -197,7 +197,7 @@ test("what checkRecords() takes, protobuf-es reads as so many records, in binary
   assert.ok(takenCount > 100, `only ${takenCount} payloads were taken`);
 });
 
-test("cutRecords() gives the bytes of the records asked for", () => {
+test("cutRecords() returns the bytes of the requested records", () => {
   fc.assert(
     fc.property(anyRecords, fc.nat(5), fc.nat(5), (records, skip, take) => {
       const payload = toBinary(RecordsSchema, records);
@@ -211,7 +211,7 @@ test("cutRecords() gives the bytes of the records asked for", () => {
   );
 });
 
-test("cutRecords() asked for records that are not there is a bug", () => {
+test("cutRecords() asserts that the requested records exist", () => {
   assert.throws(() => cutRecords(record(), 0, 2), { name: "AssertionError" });
 });
 
@@ -230,7 +230,7 @@ test("eachRecord(), recordValue() and recordHeader() agree with protobuf-es", ()
   );
 });
 
-test("RecordsWriter writes what protobuf-es reads, and begins again after take()", () => {
+test("protobuf-es reads the output of RecordsWriter, which is empty after take()", () => {
   const writer = new RecordsWriter(8);
   const source = text(
     "one\n\nthree has a value that is longer than what the writer copies byte by byte, by far, for sure\n",

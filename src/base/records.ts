@@ -1,11 +1,12 @@
 /**
- * The payload of a batch, a serialized `tailrace.v1.Records`, walked without decoding it: a payload is stored and given out as
- * the bytes that came, so this module only validates them, counts the records and finds where one begins.
- * - Every stock protobuf runtime must be able to read accepted records, in binary and as JSON, since one bad record would stop
- *   all readers of its stream for ever. So it is stricter than protobuf asks: no groups, tags of one record after the other in
- *   their one-byte form, header names in valid UTF-8, times that JSON can write.
- * - Fields of a record, header or time that are not known stay as they are.
- * Elsewhere: writing a payload (`records-writer.ts`).
+ * Validates and scans the payload of a batch, a serialized `tailrace.v1.Records`, without decoding it. Payloads are
+ * stored and served byte for byte.
+ * - Every standard protobuf runtime must be able to read accepted records, in binary and as JSON, because one bad
+ *   record would block all readers of its stream forever. So validation is stricter than protobuf requires: no groups,
+ *   known tags in their one-byte form, header names in valid UTF-8, and times that JSON can represent.
+ * - Unknown fields of a record, header or time are preserved.
+ *
+ * `records-writer.ts` writes payloads.
  * @module
  */
 import { assert } from "./assert.ts";
@@ -16,21 +17,20 @@ import { varint32, varintEnd, varintSigned64 } from "./varint.ts";
 /** The tag of field 1, length-delimited: `records` in Records, AppendRequest, AppendStreamRequest and Batch alike. */
 export const recordsTag = 0x0a;
 
-/** Longest name of a header, bytes. */
 const headerNameMaxBytes = 255;
-/** Seconds of 0001-01-01T00:00:00Z and 9999-12-31T23:59:59Z: protobuf's times. */
+/** The range of protobuf's Timestamp: 0001-01-01T00:00:00Z to 9999-12-31T23:59:59Z. */
 export const timeMinSeconds = -62135596800;
 export const timeMaxSeconds = 253402300799;
 
 /**
- * Checks a payload before it is taken: well-formed, at least one record, within the limits.
- * @param field Name of the request's field that it came in, for the refusal: `batch` or `records`.
+ * Checks that a payload is well-formed, has at least one record, and is within the limits.
+ * @param field The request's field with the payload, for errors: `batch` or `records`.
  * @returns The number of records.
- * @throws {TailraceError} `invalid_field` or `limit`; nothing else, whatever the bytes.
+ * @throws {TailraceError} `invalid_field` or `limit`. No input causes any other error.
  */
 export function checkRecords(payload: Uint8Array, limits: Limits, field: string): number {
   const end = payload.length;
-  if (end > limits.batchMaxBytes) throw tooMuch("batchMaxBytes", limits, field, end);
+  if (end > limits.batchMaxBytes) throw overLimit("batchMaxBytes", limits, field, end);
   if (end === 0) throw invalidField(field, "it holds no record", "Send 1 record or more");
   let count = 0;
   let at = 0;
@@ -39,10 +39,10 @@ export function checkRecords(payload: Uint8Array, limits: Limits, field: string)
     const start = skipLength(payload, at + 1, end);
     const recordEnd = start < 0 ? -1 : start + lengthBefore(payload, at + 1, start);
     if (recordEnd < 0 || recordEnd > end) throw malformed(field, count, at, "begins a record that is cut off");
-    if (count === limits.batchMaxRecords) throw tooMuch("batchMaxRecords", limits, field);
-    if (recordEnd - start > limits.recordMaxBytes) throw tooMuch("recordMaxBytes", limits, field, recordEnd - start);
+    if (count === limits.batchMaxRecords) throw overLimit("batchMaxRecords", limits, field);
+    if (recordEnd - start > limits.recordMaxBytes) throw overLimit("recordMaxBytes", limits, field, recordEnd - start);
     const fault = recordFault(payload, start, recordEnd, limits.recordMaxHeaders);
-    if (fault === tooManyHeaders) throw tooMuch("recordMaxHeaders", limits, field);
+    if (fault === tooManyHeaders) throw overLimit("recordMaxHeaders", limits, field);
     if (fault !== undefined) throw malformed(field, count, at, `begins a record whose ${fault}`);
     at = recordEnd;
     count++;
@@ -51,8 +51,8 @@ export function checkRecords(payload: Uint8Array, limits: Limits, field: string)
 }
 
 /**
- * The bytes of `take` records after the first `skip`, as a view: a serialized Records again. The payload must have been
- * checked, and have so many.
+ * Returns `take` records after the first `skip`, as a view that is itself a serialized Records. The payload must have
+ * been checked, and must have enough records.
  */
 export function cutRecords(payload: Uint8Array, skip: number, take: number): Uint8Array {
   let at = 0;
@@ -62,7 +62,7 @@ export function cutRecords(payload: Uint8Array, skip: number, take: number): Uin
   return payload.subarray(start, at);
 }
 
-/** How many of the first records are within `maxBytes`, at least one, and their bytes. The payload must have been checked. */
+/** Number and size of the first records that fit in `maxBytes`; at least one. The payload must have been checked. */
 export function recordsWithin(payload: Uint8Array, maxBytes: number): { records: number; bytes: number } {
   let records = 1;
   let bytes = recordEndAt(payload, 0);
@@ -107,7 +107,10 @@ export function onlyValue(payload: Uint8Array, start: number, end: number): Uint
   return from + lengthBefore(payload, start + 1, from) === end ? payload.subarray(from, end) : undefined;
 }
 
-/** The key of the record in `payload[start, end)`, as a view. Undefined if it has none. The payload must have been checked. */
+/**
+ * The key of the record in `payload[start, end)`, as a view. Undefined if it has none. The payload must have been
+ * checked.
+ */
 export function recordKey(payload: Uint8Array, start: number, end: number): Uint8Array | undefined {
   let key: Uint8Array | undefined;
   eachBytesField(payload, start, end, (tag, from, to) => {
@@ -149,7 +152,7 @@ const headerValueTag = 0x12;
 
 const tooManyHeaders = "headers are too many";
 
-/** What is wrong with the record in `bytes[start, end)`: completes "a record whose ...". */
+/** Describes the fault of the record in `bytes[start, end)`, if any. Completes "a record whose ...". */
 function recordFault(bytes: Uint8Array, start: number, end: number, headersMax: number): string | undefined {
   let headers = 0;
   let at = start;
@@ -177,7 +180,7 @@ function recordFault(bytes: Uint8Array, start: number, end: number, headersMax: 
   return undefined;
 }
 
-/** What is wrong with the header in `bytes[start, end)`: completes "header 0 ...". */
+/** Describes the fault of the header in `bytes[start, end)`, if any. Completes "header 0 ...". */
 function headerFault(bytes: Uint8Array, start: number, end: number): string | undefined {
   let isNamed = false;
   let at = start;
@@ -203,7 +206,7 @@ function headerFault(bytes: Uint8Array, start: number, end: number): string | un
   return isNamed ? undefined : "has no name";
 }
 
-/** What is wrong with the Timestamp in `bytes[start, end)`: completes "time ...". */
+/** Describes the fault of the Timestamp in `bytes[start, end)`, if any. Completes "time ...". */
 function timeFault(bytes: Uint8Array, start: number, end: number): string | undefined {
   let at = start;
   while (at < end) {
@@ -225,8 +228,8 @@ function timeFault(bytes: Uint8Array, start: number, end: number): string | unde
 }
 
 /**
- * Skips a field whose tag is not one of the known fields' own: returns where it ends, or -1 if it is malformed, a group,
- * or a field numbered up to `knownMax` of a type that it does not have (or with a tag longer than need be).
+ * Skips an unknown field, and returns its end. Returns -1 if it is malformed, is a group, or has a known number (up to
+ * `knownMax`): then its wire type is wrong, or its tag is longer than necessary.
  */
 function skipOther(bytes: Uint8Array, at: number, end: number, knownMax: number): number {
   const tagEnd = varintEnd(bytes, at, end);
@@ -250,7 +253,7 @@ function skipOther(bytes: Uint8Array, at: number, end: number, knownMax: number)
   }
 }
 
-/** Where a length that begins at `at` ends, or -1 if it is malformed. Most take a byte or two, so those come first. */
+/** The end of the length prefix at `at`, or -1 if it is malformed. Lengths of one or two bytes take a fast path. */
 function skipLength(bytes: Uint8Array, at: number, end: number): number {
   if (at < end && (bytes[at] ?? 0x80) < 0x80) return at + 1;
   if (at + 1 < end && (bytes[at + 1] ?? 0x80) < 0x80) return at + 2;
@@ -258,14 +261,14 @@ function skipLength(bytes: Uint8Array, at: number, end: number): number {
   return lengthEnd < 0 || varint32(bytes, at, lengthEnd) < 0 ? -1 : lengthEnd;
 }
 
-/** The length in `bytes[at, end)`, as `skipLength` found it. */
+/** Decodes the length prefix in `bytes[at, end)`, which `skipLength` has found. */
 function lengthBefore(bytes: Uint8Array, at: number, end: number): number {
   if (end === at + 1) return bytes[at] ?? 0;
   if (end === at + 2) return ((bytes[at] ?? 0) & 0x7f) | ((bytes[at + 1] ?? 0) << 7);
   return varint32(bytes, at, end);
 }
 
-/** Where the record whose tag is at `at` ends. */
+/** The end of the record whose tag is at `at`. */
 function recordEndAt(payload: Uint8Array, at: number): number {
   const start = payload[at] === recordsTag ? skipLength(payload, at + 1, payload.length) : -1;
   const end = start < 0 ? -1 : start + lengthBefore(payload, at + 1, start);
@@ -318,7 +321,7 @@ function malformed(field: string, record: number, at: number, why: string): Tail
   return invalidField(path, `byte ${at}, record ${record}: it ${why}`, todo);
 }
 
-function tooMuch(limit: keyof Limits, limits: Limits, field: string, actual?: number): TailraceError {
+function overLimit(limit: keyof Limits, limits: Limits, field: string, actual?: number): TailraceError {
   const facts = { name: limitName(limit), value: limits[limit], ...(actual === undefined ? {} : { actual }) };
   const todo = limit.startsWith("batch") ? "Send it in several batches" : "Send it in several records";
   return limitExceeded(`Cannot accept ${field}`, facts, todo, { field, fate: "nothing_written" });

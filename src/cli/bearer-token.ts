@@ -1,6 +1,6 @@
 /**
- * The access token that the command line shows to nodes. It comes from the environment or a file, since other users of the
- * machine can see arguments.
+ * The access token that the command line presents to nodes. It comes from the environment or a file, because other
+ * users of the machine can see arguments.
  * @module
  */
 import * as fs from "node:fs";
@@ -14,23 +14,23 @@ export interface BearerToken {
   readonly source: string;
   /** The token for a new call. */
   forCall(): string;
-  /** Whether there is another one than the last call had. */
+  /** Whether the token has changed since the last call. */
   hasNew(): boolean;
 }
 
 /** Larger than any header that a node accepts. */
 const fileMaxBytes = 64 << 10;
 
-/** @throws {CommandError} It can't be a token. */
+/** @throws {CommandError} The text is not a valid token. */
 export function tokenOf(text: string, source: string): BearerToken {
   const token = tokenIn(text, source);
   return { source, forCall: () => token, hasNew: () => false };
 }
 
 /**
- * Reads the token from a file for each call: programs that renew short-lived tokens replace the file. While it can't be read,
- * the last token stays in use.
- * @throws {CommandError} There is no token in it now.
+ * Reads the token from a file for each call: programs that renew short-lived tokens replace the file. While it can't be
+ * read, the last token stays in use.
+ * @throws {CommandError} The file has no valid token at first.
  */
 export function tokenInFile(file: string): BearerToken {
   const read = () => tokenIn(readStart(file), file);
@@ -54,7 +54,7 @@ export function tokenInFile(file: string): BearerToken {
   };
 }
 
-/** @throws {CommandError} The connection to this URL would show the token to others on the network. */
+/** @throws {CommandError} A connection to this URL would expose the token on the network. */
 export function checkMayHaveToken(server: string): void {
   const { protocol, hostname } = new URL(server);
   if (protocol === "https:" || isLoopback(hostname)) return;
@@ -64,12 +64,12 @@ export function checkMayHaveToken(server: string): void {
   );
 }
 
-/** The messages leave out the text: it may be a secret. */
+/** Errors don't quote the text, because it may be a secret. */
 function tokenIn(text: string, source: string): string {
   const token = text.trim();
   if (token === "") throw new CommandError(`${source} is empty. Put an access token into it.`);
   if (/^[\w\-.~+/]+=*$/.test(token)) return token;
-  throw new CommandError(`${source} has no access token: it must have the token alone, without spaces or quotes.`);
+  throw new CommandError(`${source} has no access token: it must contain only the token, without spaces or quotes.`);
 }
 
 function readStart(file: string): string {

@@ -31,7 +31,7 @@ export interface ConnectOptions {
   readonly silenceMaxMs?: number;
 }
 
-/** After a renewal, open calls stay on their connection until they end. This is the longest delay of a timer. */
+/** After a renewal, open calls keep their connection until they end. This is the longest delay that timers support. */
 const renewalGraceMs = 2 ** 31 - 1;
 
 /**
@@ -113,7 +113,7 @@ class RenewingTls implements ClientTls {
 }
 
 /**
- * A text that changes when one of the files does. They are not read: they may be pipes, which can be read only once.
+ * Returns a string that changes when one of the files does. Doesn't read them: a pipe can be read only once.
  * @param otherwise Returned if a file is missing.
  */
 function versionOf(paths: readonly (string | undefined)[], otherwise = ""): string {
@@ -125,7 +125,10 @@ function versionOf(paths: readonly (string | undefined)[], otherwise = ""): stri
   }
 }
 
-/** Converts the failure of a request to a RequestError. The command's own errors, such as a closed output, stay as they are. */
+/**
+ * Converts the failure of a request to a RequestError. The command's own errors, such as a closed output, stay as they
+ * are.
+ */
 export function requestFailure(error: unknown): unknown {
   return error instanceof CommandError || error instanceof OutputClosedError ? error : toRequestError(error);
 }

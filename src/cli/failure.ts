@@ -1,5 +1,5 @@
 /**
- * What went wrong, as one line for a person and an exit code for a script.
+ * Turns an error into a one-line message and an exit code.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -9,7 +9,7 @@ import { givenCredentials, shownCredential } from "./credentials.ts";
 import { CommandError, exitCodes, OutputClosedError } from "./exit.ts";
 import { onOneLine } from "./one-line.ts";
 
-/** The end of a command: its line on stderr, empty for none, and its exit code. */
+/** How a command ends: its line on stderr (may be empty) and its exit code. */
 export interface Ending {
   readonly message: string;
   readonly exitCode: number;
@@ -28,7 +28,7 @@ export function endingOf(error: unknown): Ending {
   return { message: `this is a bug in tailrace, please report it: ${stack}`, exitCode: exitCodes.failed };
 }
 
-/** Whether a node could not start, and the error has a hint: its data folder or its port can't be used. */
+/** Whether the error has a hint, as when a node can't use its data folder or port. */
 function hasHint(error: unknown): error is Error & { readonly todo: string } {
   return error instanceof Error && "todo" in error && typeof error.todo === "string";
 }
@@ -40,7 +40,7 @@ export function requestMessage(error: RequestError): string {
 
 /** What happened, without a hint. */
 export function whatFailed(error: RequestError): string {
-  if (isStranger(error)) return `the server is not the API port of a tailrace node: ${error.message}`;
+  if (isUnknownServer(error)) return `the server is not the API port of a tailrace node: ${error.message}`;
   if (isWebPage(error)) return `the server answered with a web page (${error.message})`;
   switch (error.kind) {
     case "unreachable":
@@ -54,9 +54,9 @@ export function whatFailed(error: RequestError): string {
 }
 
 function hintOf(error: RequestError): string {
-  if (isStranger(error)) return "Give the address of a node with --server";
+  if (isUnknownServer(error)) return "Give the address of a node with --server";
   if (isWebPage(error)) {
-    return "Check the address that --server gives, and any proxy before the node: it may want another certificate (--cert, --key)";
+    return "Check the address that --server gives, and any proxy in front of the node: it may require another certificate (--cert, --key)";
   }
   switch (error.kind) {
     case "unreachable":
@@ -77,12 +77,12 @@ function credentialHint(todo: string): string {
   return shown === undefined ? todo : sentences(todo, `This command showed ${shown}`);
 }
 
-/** Hint for two sides that can't agree on TLS. */
+/** The hint for a TLS failure. */
 export function tlsHintOf(problem: TlsProblem | undefined): string | undefined {
   const { ca, cert } = givenCredentials();
   switch (problem) {
     case "untrusted":
-      if (ca === undefined) return "Name the file with the authority of the node with --ca";
+      if (ca === undefined) return "Give the file of the node's certificate authority with --ca";
       return `Check that ${ca} (--ca) has the node's authority, and that the certificate has not expired`;
     case "expired":
       return 'Renew it on the node with "tailrace certs renew"';
@@ -99,9 +99,9 @@ export function tlsHintOf(problem: TlsProblem | undefined): string | undefined {
     case "client rejected":
     case "closed":
       if (cert === undefined) return "It may serve only clients with a certificate: give yours with --cert and --key";
-      return `Check with "tailrace certs show ${cert}" whether it is valid, for a client, and of an authority that the server trusts`;
+      return `Check with "tailrace certs show ${cert}" whether it is valid, for a client, and from an authority that the server trusts`;
     case "no agreement":
-      return "Check which versions of TLS the server takes, and whether it wants a certificate (--cert, --key)";
+      return "Check which versions of TLS the server accepts, and whether it requires a certificate (--cert, --key)";
     case "no HTTP/2":
       return 'In nginx, add "http2" to the listen line ("http2 on;" since 1.25.1), and forward with grpc_pass';
     case "server has none":
@@ -113,12 +113,12 @@ export function tlsHintOf(problem: TlsProblem | undefined): string | undefined {
   }
 }
 
-/** Whether the server that answered doesn't know the request: it is the peer port of a node, or no node at all. */
-export function isStranger({ kind, detail, code }: RequestError): boolean {
+/** Whether the server doesn't know the RPC: it is the peer port of a node, or not a node at all. */
+export function isUnknownServer({ kind, detail, code }: RequestError): boolean {
   return kind === "refused" && detail === undefined && code === Code.Unimplemented;
 }
 
-/** Whether a web page came back, from a proxy or from a server that is no node. */
+/** Whether the response is a web page, from a proxy or another server. */
 function isWebPage({ detail, cause }: RequestError): boolean {
   if (detail !== undefined || !(cause instanceof ConnectError)) return false;
   return cause.metadata.get("content-type")?.startsWith("text/html") === true;
@@ -126,12 +126,12 @@ function isWebPage({ detail, cause }: RequestError): boolean {
 
 /** The exit code that goes with a request's failure. */
 export function requestExitCode(error: RequestError): number {
-  if (isStranger(error)) return exitCodes.failed;
+  if (isUnknownServer(error)) return exitCodes.failed;
   if (error.isPassing || error.kind === "unreachable") return exitCodes.unreachable;
   return error.code === Code.NotFound ? exitCodes.notFound : exitCodes.failed;
 }
 
-/** Sentences as one line, each with its full stop. */
+/** Joins sentences into one line, and adds missing full stops. */
 export function sentences(...parts: readonly string[]): string {
   const stopped = parts.filter((part) => part !== "").map((part) => (/[.!?]$/.test(part) ? part : `${part}.`));
   return onOneLine(stopped.join(" "));

@@ -5,8 +5,8 @@ import { terminalSafeJson } from "./one-line.ts";
 /** Where a command writes its result. */
 export interface Output {
   /**
-   * Resolves when the bytes are on their way; wait for it before the next. They must not change afterwards.
-   * @throws {OutputClosedError} The reader has gone.
+   * Resolves when the bytes are handed to the system. Await it before the next write, and don't modify the bytes.
+   * @throws {OutputClosedError} The reader has closed the pipe.
    * @throws {CommandError} The output can't be written.
    */
   write(bytes: Uint8Array | string): Promise<void>;
@@ -14,7 +14,6 @@ export interface Output {
 
 const ignore = () => {};
 
-/** The process's own output. */
 export function standardOutput(): Output {
   const { stdout } = process;
   // Each write reports its own failure. Without a listener the stream would end the process as well.

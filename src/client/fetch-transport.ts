@@ -1,6 +1,7 @@
 /**
- * Speaks Connect with `fetch`, in protobuf: unary calls and streams of a server, on every runtime. Connect's own transport for
- * browsers also speaks JSON, which makes a bundle a third larger. With HTTP/2 in place of `fetch`, it also sends streams of requests.
+ * A Connect transport over `fetch`, in protobuf: unary and server-streaming calls, on every runtime. Connect's own
+ * transport for browsers also supports JSON, which makes a bundle a third larger. With HTTP/2 in place of `fetch`, this
+ * transport supports request streams too.
  * @module
  */
 import {
@@ -29,7 +30,7 @@ export interface FetchTransportOptions {
   readonly post?: Post | undefined;
 }
 
-/** As `fetch` for a POST, but the body may be sent in parts while the answer arrives. */
+/** As `fetch` for a POST, but the body may be sent in parts while the response arrives. */
 export type Post = (url: string, request: PostRequest) => Promise<Answer>;
 
 export type Answer = Pick<Response, "status" | "headers"> &
@@ -113,8 +114,8 @@ export function createFetchTransport({ baseUrl, token, post = postByFetch }: Fet
 }
 
 /**
- * Ends a call with its caller's signal, and at its deadline. `AbortSignal.any()` would do the same, but Node keeps such a signal for ever
- * while it has listeners, and the answer with it.
+ * Aborts a call when the caller's signal aborts, or at its deadline. `AbortSignal.any()` would do the same, but Node
+ * never collects such a signal while it has listeners, and the response would leak with it.
  */
 class CallLimit {
   readonly #abort = new AbortController();
@@ -133,9 +134,9 @@ class CallLimit {
     return this.#abort.signal;
   }
 
-  /** Runs the call, or its beginning. If that fails, the call is over. */
+  /** Runs a unary call, or opens a stream. A failure ends the call. */
   async before<T>(call: () => Promise<T>): Promise<T> {
-    // The function for a token doesn't know the signal.
+    // The token provider doesn't receive the signal.
     const ended = new Promise<never>((_, reject) => {
       const end = () => reject(this.signal.reason);
       this.signal.addEventListener("abort", end);
@@ -149,7 +150,7 @@ class CallLimit {
     }
   }
 
-  /** The call is over. */
+  /** Releases the timer and the listener. */
   end(): void {
     clearTimeout(this.#timer);
     this.#caller?.removeEventListener("abort", this.#follow);
@@ -158,7 +159,7 @@ class CallLimit {
   readonly #follow = (): void => this.#abort.abort(this.#caller?.reason);
 }
 
-/** @throws {ConnectError} The node, or something on the way, has rejected the request. */
+/** @throws {ConnectError} The node or a proxy rejected the request. */
 async function open(call: Call, post: Post, token: Token | undefined): Promise<Answer> {
   const { url, type, body, header, timeoutMs, signal, shown } = call;
   const headers = new Headers(header);
@@ -188,7 +189,7 @@ async function bytesOf(response: Answer): Promise<Uint8Array> {
   return "arrayBuffer" in response ? new Uint8Array(await response.arrayBuffer()) : await response.bytes();
 }
 
-/** A proxy has rejected a request for its size, so no node has got all of it. */
+/** A proxy rejected the request as too large, so no node received all of it. */
 function tooLarge(url: string, bytes: number): ConnectError {
   const todo = "Send less at a time, or raise the proxy's limit (in nginx: client_max_body_size)";
   const value = { reason: Reason.LIMIT, fate: Fate.NOTHING_WRITTEN, todo, limit: { name: "proxy_request_max_bytes" } };
@@ -209,13 +210,15 @@ async function postByFetch(url: string, { headers, body, signal }: PostRequest):
   }
 }
 
-/** Whether to send a request again with a new token: the node has rejected the old one, and the request had no effect. */
+/**
+ * Whether to send a request again with a new token: the node has rejected the old one, and the request had no effect.
+ */
 function isRenewable(error: unknown, token: Token | undefined): boolean {
   if (!(error instanceof ConnectError) || error.code !== Code.Unauthenticated || !token?.isRenewable) return false;
   return error.findDetails(ErrorDetailSchema)[0]?.fate !== Fate.UNKNOWN;
 }
 
-/** The requests of a call, each behind its length. */
+/** The requests of a call, each with its length prefix. */
 async function* enveloped<I extends DescMessage>(
   schema: I,
   input: AsyncIterable<MessageInitShape<I>>,
@@ -291,16 +294,16 @@ async function* messagesOf<O extends DescMessage>(
     throw failureOf(error, limit.signal);
   } finally {
     limit.end();
-    // Ends the call if the caller has taken enough.
+    // Cancels the call if the caller stopped reading.
     cancel();
   }
 }
 
-/** Cuts frames out of the parts of a body. */
+/** Splits the chunks of a body into frames. */
 class Frames {
   #parts: Uint8Array[] = [];
   #bytes = 0;
-  /** Bytes of the next frame, as far as it is known. */
+  /** Size of the next frame, or of its prefix until that has arrived. */
   #due = prefixBytes;
 
   add(part: Uint8Array): void {
@@ -332,7 +335,7 @@ class Frames {
   }
 }
 
-/** Any failure of a call as a ConnectError: it may be the caller's signal or the deadline that has ended it. */
+/** Converts any failure to a ConnectError, including an abort by the caller's signal or the deadline. */
 function failureOf(error: unknown, signal: AbortSignal): ConnectError {
   if (signal.aborted) {
     const isLate = signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
@@ -344,7 +347,10 @@ function failureOf(error: unknown, signal: AbortSignal): ConnectError {
   return new ConnectError(message, Code.Unavailable, undefined, undefined, error);
 }
 
-/** How the runtimes say that there was no connection. Browsers don't tell. Other errors may also end an open connection. */
+/**
+ * How the runtimes report that no connection was made. Browsers give no reason. Other errors may come from an open
+ * connection.
+ */
 const withoutServer = /ECONNREFUSED|Connection ?refused|ENOTFOUND|EAI_AGAIN/i;
 
 function isWithoutServer(error: unknown): boolean {

@@ -10,9 +10,9 @@ import type { ClientRequest, Http2Client } from "../http/http2-client.ts";
 import { NotConnectedError } from "./errors.ts";
 import type { Answer, PostRequest } from "./fetch-transport.ts";
 
-/** Each answer has a window of its own. This one is so large that readers which pause don't hold up other calls. */
+/** Each response has its own window. The connection's is so large that paused readers don't block other calls. */
 export const connectionWindowBytes = 2 ** 31 - 1;
-/** A smaller part of a request waits for the end of the turn, and leaves with others. */
+/** A smaller part of a request is sent at the end of the event loop's turn, together with others. */
 const flushedMinBytes = 16 << 10;
 
 /** @param onOver Called once, when the call has ended in any way. */
@@ -90,7 +90,7 @@ export function postOver(
         isWhole ? body : undefined,
       );
       request = opened;
-      // A reader asks for its next records, then handles those that it has without a break in which the request would leave.
+      // A reader requests its next records, then processes the current ones without yielding to the event loop.
       if (isWhole) return opened.flush();
       await writable();
       for await (const part of body) {

@@ -1,6 +1,6 @@
 /**
- * `tailrace/client/http2`: HTTP/2 for the client on Node, Bun and Deno, by the code with which nodes call each other. Unlike `fetch`, it
- * can send a request in parts while the answer arrives, and show a client certificate.
+ * `tailrace/client/http2`: HTTP/2 for the client on Node, Bun and Deno, with the implementation that nodes use among
+ * themselves. Unlike `fetch`, it can stream a request while the response arrives, and present a client certificate.
  * @module
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
@@ -14,7 +14,7 @@ import { sendPipelined } from "./pipeline.ts";
 
 /** Contents of PEM files. */
 export interface Certificates {
-  /** The authorities that the client trusts. Absent: those of the runtime. */
+  /** The authorities that the client trusts. Default: those of the runtime. */
   readonly ca?: string | Uint8Array | undefined;
   /** The client's certificate. */
   readonly cert?: string | Uint8Array | undefined;
@@ -27,8 +27,8 @@ const idleMaxMs = 30_000;
 
 /**
  * For the option `http` of `connect()`. Import it from `tailrace/client/http2`.
- * @param certificates For `https://`. A function is called for each new connection, so it can read renewed files. While it fails,
- * the last certificates are used.
+ * @param certificates For `https://`. A function is called for each new connection, so it can read renewed files. While
+ * it fails, the last certificates are used.
  * @throws {Error} The certificates can't be used.
  */
 export function http2(certificates: Certificates | (() => Certificates) = {}): Http {
@@ -57,7 +57,7 @@ function checked(certificates: Certificates): ClientTls["files"]["keys"] {
     if (given === undefined) continue;
     keys[name] = Buffer.from(given).toString();
     if (!keys[name].includes("-----BEGIN "))
-      throw new TypeError(`${name} is not in PEM. Give the contents of the file, not its path`);
+      throw new TypeError(`${name} is not in PEM format. Give the contents of the file, not its path`);
   }
   const { cert, key } = keys;
   if ((cert === undefined) !== (key === undefined)) throw new TypeError("A client certificate needs both cert and key");

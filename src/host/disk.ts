@@ -1,13 +1,13 @@
 /**
- * A file system as the log needs it. docs/disk.md says what each call promises and, as important, what none does.
- * Paths are absolute. Every call may throw `DiskError` (final) or, where room can run out, `NoRoomError`
+ * The file system operations that the log needs. docs/disk.md lists what they guarantee, and what they don't. Paths are
+ * absolute. Every call may throw `DiskError`, which is final. Calls that need space may throw `NoRoomError`
  * (base/disk-errors.ts).
  * @module
  */
 
 /** How to open a file. */
 export interface OpenOptions {
-  /** Make it if it is not there; otherwise opening a missing file gives `undefined`. */
+  /** Creates the file if it is missing. Otherwise, opening a missing file returns `undefined`. */
   readonly create: boolean;
 }
 
@@ -19,33 +19,32 @@ export interface DiskSpace {
   readonly freeInodes?: number;
 }
 
-/** A lock on a folder; it ends with the process that holds it at the latest. */
+/** A lock on a folder. It is also released when its process ends. */
 export interface FolderLock {
   release(): Promise<void>;
 }
 
 export interface FolderOptions {
-  /** Only the user of the node may open the folder. Those above it are made as usual. */
+  /** Only the node's user may open the folder. Parent folders get the default mode. */
   readonly isPrivate: boolean;
 }
 
 /** The file system. */
 export interface Disk {
-  /** Opens a file to read and write. `undefined`: not there, and not asked to make it. */
+  /** Opens a file for reading and writing. Returns `undefined` if it is missing and `create` is false. */
   open(path: string, options: OpenOptions): Promise<DiskFile | undefined>;
-  /** Names in a folder, in no order. `undefined`: no such folder. */
+  /** The names in a folder, unordered. Returns `undefined` if the folder is missing. */
   list(path: string): Promise<string[] | undefined>;
-  /** Makes a folder and those above it that are missing; one that is there is fine, and keeps its mode. */
+  /** Creates a folder and any missing parents. An existing folder keeps its mode. */
   makeFolder(path: string, options?: FolderOptions): Promise<void>;
-  /** Moves a file or folder within the volume, over an old file of that name. */
+  /** Moves a file or folder within the volume, replacing an existing file. */
   rename(from: string, to: string): Promise<void>;
-  /** Removes a file, or a folder with all that is in it; one that is not there is fine. */
+  /** Removes a file, or a folder recursively. A missing one is not an error. */
   remove(path: string): Promise<void>;
-  /** Makes durable which names a folder has. */
+  /** Makes the entries of a folder durable. */
   syncFolder(path: string): Promise<void>;
-  /** Room on the volume. */
   space(path: string): Promise<DiskSpace>;
-  /** Takes the lock of a folder. `undefined`: somebody else has it. */
+  /** Locks a folder. Returns `undefined` if it is already locked. */
   lock(path: string): Promise<FolderLock | undefined>;
 }
 
@@ -54,17 +53,19 @@ export type DiskReads = Pick<Disk, "open" | "list">;
 
 /** An open file. */
 export interface DiskFile {
-  /** Its size, bytes. */
+  /** Its size in bytes. */
   size(): Promise<number>;
-  /** Fills `into` from position `at`; gives the number of bytes read, fewer only at the file's end. */
+  /**
+   * Fills `into` from position `at`. Returns the number of bytes read, which is smaller only at the end of the file.
+   */
   read(into: Uint8Array, at: number): Promise<number>;
-  /** The same for bytes that were written a short while ago: they are cached, so waiting costs more than reading. */
+  /** Like `read`, for recently written bytes. They are cached, so a thread hop would cost more than the read. */
   readRecent(into: Uint8Array, at: number): Promise<number>;
-  /** Writes all `parts`, one after the other, from position `at`; all or throws. */
+  /** Writes all `parts` in order from position `at`, or throws. */
   write(parts: readonly Uint8Array[], at: number): Promise<void>;
-  /** Makes all that was written through this file durable, with the size that it needs. Never tried again. */
+  /** Makes all writes through this handle durable, including the file's size. Never retry a failed sync. */
   sync(): Promise<void>;
-  /** Cuts the file to `size` bytes. Durable with the next `sync`. */
+  /** Truncates the file to `size` bytes. Durable after the next `sync`. */
   truncate(size: number): Promise<void>;
   close(): Promise<void>;
 }

@@ -23,7 +23,7 @@ describe("crc32()", () => {
     test(name, () => assert.equal(systemHash.crc32(bytes(text)), crc));
   }
 
-  test("goes on from a start", () => {
+  test("continues from a previous checksum", () => {
     assert.equal(systemHash.crc32(bytes("56789"), systemHash.crc32(bytes("1234"))), 0xcbf43926);
   });
 });
@@ -44,7 +44,7 @@ describe("sha256Into()", () => {
     test(name, () => assert.equal(sha256(...parts), digest));
   }
 
-  test("the digest may land in the bytes that were hashed", () => {
+  test("the digest may overwrite the hashed bytes", () => {
     const block = new Uint8Array(40);
     block.set(bytes("abc"), 4);
     systemHash.sha256Into([block.subarray(4, 7)], block, 4);

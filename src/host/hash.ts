@@ -1,18 +1,18 @@
 import * as crypto from "node:crypto";
 import * as zlib from "node:zlib";
 
-/** The two functions that keep bytes honest. */
+/** Checksums and digests. */
 export interface Hash {
-  /** CRC-32 (IEEE, as zlib) of `bytes`, going on from `start` (0). */
+  /** CRC-32 (IEEE, as in zlib) of `bytes`, continuing from the checksum `start` (0). */
   crc32(bytes: Uint8Array, start?: number): number;
-  /** Writes the SHA-256 of all `parts`, one after the other, into `into` at `at`: 32 bytes. */
+  /** Writes the SHA-256 (32 bytes) of the concatenated `parts` into `into` at `at`. */
   sha256Into(parts: readonly Uint8Array[], into: Uint8Array, at: number): void;
 }
 
 /** zlib's CRC-32 (in Node's zlib from 20.15 on) and the runtime's SHA-256. */
 export const systemHash: Hash = {
   crc32: (bytes, start = 0) => zlib.crc32(bytes, start),
-  // Of 260 bytes, a usual batch, Bun's own takes 0.3 us where its `crypto.hash` takes 0.6; of 64 KiB both take 45.
+  // For a typical batch of 260 bytes, `Bun.SHA256` takes 0.3 us and `crypto.hash` 0.6 us. For 64 KiB, both take 45 us.
   sha256Into: typeof Bun === "undefined" ? nodeSha256Into : bunSha256Into(Bun.SHA256),
 };
 
@@ -27,7 +27,7 @@ function nodeSha256Into(parts: readonly Uint8Array[], into: Uint8Array, at: numb
   into.set(hash.digest(), at);
 }
 
-/** Bun's hash, with which a digest lands in memory that is there already. */
+/** Bun's SHA-256, which can write a digest into existing memory. */
 interface BunSha256 {
   new (): { update(bytes: Uint8Array): unknown; digest(into: Uint8Array): Uint8Array };
   hash(bytes: Uint8Array, into: Uint8Array): Uint8Array;

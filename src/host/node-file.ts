@@ -5,8 +5,8 @@ import type { DiskFile } from "./disk.ts";
 import { diskFailure, syncFailure } from "./system-errors.ts";
 
 /**
- * Writes up to this many bytes are made on the calling thread: copying them to the page cache takes less time than a
- * thread hop does, and cannot queue behind syncs, for which the runtimes have only a few threads.
+ * Writes up to this size run on the calling thread. Copying them to the page cache is faster than a thread hop, and
+ * they can't queue behind syncs in the runtime's small thread pool.
  */
 export const syncWriteMaxBytes = 64 << 10;
 
@@ -14,8 +14,8 @@ export const syncWriteMaxBytes = 64 << 10;
 const partsMax = 1024;
 
 /**
- * Opens a file or folder. The number alone is no `FileHandle`: the runtimes close one of those that nobody refers to,
- * and with it would go its lock.
+ * Opens a file or folder. Returns a plain descriptor, because the runtimes close an unreferenced `FileHandle`, which
+ * would release its lock.
  */
 export function openDescriptor(path: string, flags: number): Promise<number> {
   return new Promise((resolve, reject) => {
@@ -23,14 +23,13 @@ export function openDescriptor(path: string, flags: number): Promise<number> {
   });
 }
 
-/** Called after each sync of a file, with the time until this thread knew that it had returned. */
+/** Called after each sync, with its duration as seen by this thread. */
 export type SyncListener = (ms: number) => void;
 
 /**
- * One open file by its descriptor.
- * - `close` waits for the calls that are on their way: a descriptor's number is given to the next file at once, and a
- *   late write would land there.
- * - A call after `close` is a bug of the caller.
+ * An open file.
+ * - `close` waits for calls in flight: the descriptor is reused at once, so a late write would go to another file.
+ * - A call after `close` is a bug in the caller.
  */
 export class NodeFile implements DiskFile {
   readonly #path: string;
@@ -92,13 +91,13 @@ export class NodeFile implements DiskFile {
     const end = at + total;
     while (position < end) {
       const some = rest.length > partsMax ? rest.slice(0, partsMax) : rest;
-      const written = onThisThread ? this.#writeHere(some, position) : await this.#writeAside(some, position);
-      // A call may write less than it was given, at a limit or in a full volume; the next one says why.
+      const written = onThisThread ? this.#writeInline(some, position) : await this.#writeInPool(some, position);
+      // A write may be short, at a size limit or on a full volume. The next call then fails with the reason.
       if (written === 0) throw new NoRoomError(`Cannot write to ${this.#path}: the system wrote no more bytes`);
       position += written;
       if (position < end) rest = after(rest, written);
     }
-    assert(position === end, `${this.#path}: wrote beyond what was asked`);
+    assert(position === end, `${this.#path}: wrote more bytes than requested`);
   }
 
   async sync(): Promise<void> {
@@ -128,7 +127,7 @@ export class NodeFile implements DiskFile {
     });
   }
 
-  #writeHere(parts: readonly Uint8Array[], at: number): number {
+  #writeInline(parts: readonly Uint8Array[], at: number): number {
     assert(this.#open, `${this.#path} is used after close`);
     try {
       const [only] = parts;
@@ -139,7 +138,7 @@ export class NodeFile implements DiskFile {
     }
   }
 
-  #writeAside(parts: readonly Uint8Array[], at: number): Promise<number> {
+  #writeInPool(parts: readonly Uint8Array[], at: number): Promise<number> {
     return this.#call<number>((done) => fs.writev(this.#fd, parts, at, (error, written) => done(error, written))).catch(
       (error) => {
         throw diskFailure("Cannot write to", this.#path, error);
@@ -147,7 +146,7 @@ export class NodeFile implements DiskFile {
     );
   }
 
-  /** Runs one call of the thread pool, counted as on its way. */
+  /** Runs one call in the thread pool, and counts it as in flight. */
   #call<T>(start: (done: (error: Error | null | undefined, value: T) => void) => void): Promise<T> {
     assert(this.#open, `${this.#path} is used after close`);
     this.#inFlight += 1;
@@ -162,7 +161,7 @@ export class NodeFile implements DiskFile {
   }
 }
 
-/** What remains of `parts` after their first `count` bytes. */
+/** Returns `parts` without their first `count` bytes. */
 function after(parts: readonly Uint8Array[], count: number): readonly Uint8Array[] {
   let left = count;
   const index = parts.findIndex((part) => {

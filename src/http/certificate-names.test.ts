@@ -31,7 +31,7 @@ test("a name with commas or line breaks is one name", async () => {
   });
 });
 
-test("a certificate without names, a part of one, and garbage have none", async () => {
+test("a certificate without names, a truncated one, and garbage have no names", async () => {
   const none = { commonName: "", alternativeNames: [] };
   const certificate = await certificateWith([{ O: ["a"] }]);
   assert.deepEqual(namesIn(certificate), none);

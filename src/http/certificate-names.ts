@@ -1,6 +1,6 @@
 /**
- * The names in a certificate, read from its DER. The runtimes give them as texts with commas and line breaks in between, and Deno doesn't
- * escape those within a name: one name could pass for several, such as a role that nobody granted.
+ * Reads the names in a certificate from its DER. The runtimes return them joined by commas and line breaks, and Deno
+ * doesn't escape those within a name. So one name could pass for several, including a role that was never granted.
  * @module
  */
 import { certificateFields, type DerElement, elementsOf, extensionItems } from "../base/der.ts";
@@ -15,9 +15,9 @@ export interface CertificateNames {
 
 /** Object identifiers. */
 const ids = { commonName: "85,4,3", alternativeNames: "85,29,17" };
-/** The subject's place: serial number, algorithm, issuer and validity come before it. */
+/** Index of the subject: serial number, algorithm, issuer and validity precede it. */
 const subjectAt = 4;
-/** The kinds of alternative names that are texts. */
+/** The kinds of alternative names that are strings. */
 const prefixes: ReadonlyMap<number, string> = new Map([
   [0x81, "email:"],
   [0x82, "DNS:"],

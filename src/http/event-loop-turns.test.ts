@@ -4,7 +4,7 @@ import { EventLoopTurns, freeTurns, turnMaxBytes } from "./event-loop-turns.ts";
 
 const nextTurn = () => new Promise((resolve) => setImmediate(resolve));
 
-/** Has `count` answers begin at once, and returns how many have begun after each turn of the event loop. */
+/** Begins `count` responses at once, and returns how many have begun after each turn of the event loop. */
 async function begunAfterEachTurn(turns: EventLoopTurns, count: number, bytes: number): Promise<number[]> {
   let begun = 0;
   const begin = async () => {

@@ -1,8 +1,8 @@
 /** Most bytes of batches that are encoded in one turn of the event loop. */
 export const turnMaxBytes = 256 << 10;
-/** Turns without such work in between. They cost little, and Node accepts only one connection in each. */
+/** Turns without encoding between two turns with it. They are cheap, and Node accepts only one connection per turn. */
 export const freeTurns = 8;
-/** Each batch counts so many bytes more than it has. */
+/** The fixed cost of a batch, added to its size. */
 const batchBytes = 1 << 10;
 
 interface Waiting {
@@ -11,8 +11,8 @@ interface Waiting {
 }
 
 /**
- * Spreads the work of many answers over turns of the event loop, so that it serves everything else in between. The work
- * counts before it begins: otherwise, all answers that are due at once would begin in the same turn.
+ * Spreads the encoding of many responses over turns of the event loop, so that other work runs in between. Work is
+ * counted before it begins: otherwise all responses that are due together would begin in the same turn.
  */
 export class EventLoopTurns {
   #leftBytes = turnMaxBytes;

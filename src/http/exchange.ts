@@ -1,5 +1,5 @@
 /**
- * One HTTP request and its answer, for any HTTP version. This class decides how an answer is sent: in pieces, to
+ * One HTTP request and its response, for any HTTP version. This class decides how a response is sent: in pieces, to
  * distinguish slow clients from stalled ones, and after a part of a rejected body was read. Subclasses move the bytes.
  * @module
  */
@@ -10,11 +10,14 @@ import type { TrustedProxies } from "../host/trusted-proxies.ts";
 /** Names are in lower case, and include the pseudo-headers of HTTP/2. */
 export type RequestHeaders = Readonly<Record<string, string | string[] | undefined>>;
 /** Names are in lower case. Frozen objects are encoded only once. */
-export type AnswerHeaders = Readonly<Record<string, string>>;
+export type ResponseHeaders = Readonly<Record<string, string>>;
 
 /** Receives the body of a request. */
 export interface BodyReader {
-  /** It calls `Exchange.taken` for what it has processed, and the client sends no faster than that. Left out: it processes all at once. */
+  /**
+   * The reader calls `Exchange.taken` for the bytes that it has processed, which limits the client's rate. By default,
+   * bytes count as processed on delivery.
+   */
   readonly isPaced?: boolean;
   /** @param chunk Its bytes never change afterwards. */
   data(chunk: Uint8Array): void;
@@ -25,12 +28,12 @@ export interface BodyReader {
 }
 
 /**
- * Why an exchange is reset. With "answered", the reset follows the end of the answer. With "unavailable", the client may repeat its
- * request at another node: only for requests without effects.
+ * Why an exchange is reset. With "answered", the reset follows the end of the response. With "unavailable", the client
+ * may repeat its request at another node: only for requests without effects.
  */
 export type ResetReason = "answered" | "canceled" | "internal error" | "unavailable";
 
-/** A certificate that the client showed in the TLS handshake. */
+/** A certificate that the client presented in the TLS handshake. */
 export interface ClientCertificate {
   readonly commonName: string;
   /** Such as `DNS:example.org` or `URI:tailrace://node/n1`. */
@@ -45,28 +48,28 @@ export interface ClientCertificate {
 /** Dependencies of an exchange. */
 export interface ExchangeOptions {
   readonly clock: Clock;
-  /** A client that reads nothing of its answer for this long is disconnected. */
+  /** A client that reads nothing of its response for this long is disconnected. */
   readonly answerStallMaxMs: number;
   readonly certificate?: ClientCertificate | undefined;
-  /** Left out: no proxy is trusted. */
+  /** Default: no proxy is trusted. */
   readonly proxies?: TrustedProxies | undefined;
-  /** Whether connections will close soon: clients are told with their next answer, and send no more. Left out: never. */
+  /** Whether connections will close soon. If so, the next response tells the client to send no more requests. */
   readonly isStopping?: () => boolean;
-  /** Closes the connection when its open calls have ended. Left out: it stays open. */
+  /** Closes the connection when its open calls have ended. Default: does nothing. */
   readonly closeConnection?: () => void;
 }
 
-/** A client that got an early answer may continue to send its request for this long, and pause for this long. */
+/** After an early response, how long the client may keep sending its request, and how long it may pause. */
 const lingerMaxMs = 30_000;
 const lingerIdleMs = 5_000;
 
-/** How often it is checked whether a client that reads nothing may go on pausing. */
+/** How often `mayPause` is checked while a client reads nothing. */
 const pauseCheckMs = 10_000;
 
-/** Large answers are written in pieces, to distinguish a client that reads slowly from one that reads nothing. */
+/** Large responses are written in pieces, to distinguish a client that reads slowly from one that reads nothing. */
 const pieceMaxBytes = 64 << 10;
 
-/** Each answer with status 401 must name a way to authenticate (RFC 9110, section 15.5.2). Certificates have no name there. */
+/** A 401 response must name an authentication scheme (RFC 9110, section 15.5.2). There is none for certificates. */
 export const challenge = 'Bearer realm="tailrace"';
 
 const nobody: BodyReader = { data() {}, end() {} };
@@ -79,30 +82,30 @@ export abstract class Exchange {
   abstract readonly headers: RequestHeaders;
   /** Address of the other end of the connection. Empty if the runtime doesn't know it. */
   abstract readonly remoteAddress: string;
-  /** Whether the exchange no longer reads a chunk once there is room for the next one, or once it is closed. */
+  /** Whether a written chunk may be reused once there is room for the next one, or once the exchange is closed. */
   readonly copiesChunks: boolean = false;
-  /** Undefined if the client showed none, or was not asked for one. */
+  /** Undefined if the client presented none, or was not asked for one. */
   readonly certificate: ClientCertificate | undefined;
   /** Closes the connection when its open calls have ended. */
   readonly closeConnection: () => void;
-  /** Headers for any answer. A header that the answer sets itself takes precedence. */
-  extraHeaders: AnswerHeaders | undefined;
+  /** Headers for any response. A header that the response sets itself takes precedence. */
+  extraHeaders: ResponseHeaders | undefined;
   /** Another node forwarded the request. */
-  isPassedOn = false;
-  /** Whether a client that has read nothing for a while may go on so, until the answer is complete. Left out: it may not. */
+  isForwarded = false;
+  /** Whether a client that has stopped reading may stay connected. By default, it may not. */
   mayPause: (() => boolean) | undefined;
   /** The client has too many connections. */
   isExcess = false;
   /** The client connected without TLS, although only proxies may do so. */
   isPastProxies = false;
-  /** Whose limits the request counts towards. Undefined if it counts towards none. */
+  /** The client whose limits apply to the request. Undefined if none apply. */
   client: ClientUse | undefined;
   readonly #clock: Clock;
   #answerStallMaxMs: number;
   #stallReason: ResetReason = "canceled";
   readonly #proxies: TrustedProxies | undefined;
   readonly #isStopping: () => boolean;
-  /** Disconnects a client that has to read before the answer can go on. */
+  /** Disconnects a client that blocks the response by not reading. */
   #stall: Timer | undefined;
   #isHeadSent = false;
   #isClosed = false;
@@ -121,24 +124,27 @@ export abstract class Exchange {
 
   /** Delivers the body to `reader` from now on, and to no other reader. */
   abstract read(reader: BodyReader): void;
-  /** The present reader, which is paced, has processed `bytes`. */
+  /** Reports that the current reader, which is paced, has processed `bytes`. */
   abstract taken(bytes: number): void;
-  /** The present reader keeps `bytes` within a limit of its own, so the client may send as much in other requests. */
+  /**
+   * Reports that the current reader counts `bytes` against its own limit, so the client may send as much in other
+   * requests.
+   */
   claimed(_bytes: number): void {}
   /** Whether the whole request has arrived. */
   abstract get isReceived(): boolean;
   /** @param extra Headers to add, unless `headers` has the same name. */
-  protected abstract sendHead(status: number, headers: AnswerHeaders, extra: AnswerHeaders | undefined): void;
+  protected abstract sendHead(status: number, headers: ResponseHeaders, extra: ResponseHeaders | undefined): void;
   /** Returns false if the client must read before more can be sent. */
   protected abstract sendPiece(piece: Uint8Array): boolean;
-  protected abstract sendEnd(last: Uint8Array | undefined, trailers: AnswerHeaders | undefined): void;
+  protected abstract sendEnd(last: Uint8Array | undefined, trailers: ResponseHeaders | undefined): void;
   /** Calls `listener` when there is room for more, until the returned function is called. */
   protected abstract onRoom(listener: () => void): () => void;
   protected abstract reset(why: ResetReason): void;
   /** Sends the headers now, because the body may take a while. */
   protected flushHead(): void {}
 
-  /** The handler of the request has ended, whether the request was answered or canceled. */
+  /** Called when the request's handler has ended, with a response or by cancellation. */
   over(): void {}
 
   /** The client's address, also behind trusted proxies. */
@@ -151,7 +157,7 @@ export abstract class Exchange {
     return this.httpVersion.startsWith("2");
   }
 
-  /** True if nothing more can be written: the answer is complete, or the client is gone. */
+  /** True if nothing more can be written: the response is complete, or the client is gone. */
   get isClosed(): boolean {
     return this.#isClosed;
   }
@@ -162,13 +168,15 @@ export abstract class Exchange {
     return Array.isArray(value) ? value[0] : value;
   }
 
-  /** Calls `listener` once: with true if the whole answer was written, with false if the client disconnected before. */
+  /**
+   * Calls `listener` once: with true if the whole response was written, with false if the client disconnected before.
+   */
   whenClosed(listener: (isComplete: boolean) => void): void {
     if (this.#isClosed) listener(false);
     else this.#onClose.push(listener);
   }
 
-  writeHead(status: number, headers: AnswerHeaders): void {
+  writeHead(status: number, headers: ResponseHeaders): void {
     if (this.#isClosed || this.#isHeadSent) return;
     this.#isHeadSent = true;
     const isLast = !this.isHttp2 && (!this.isReceived || this.#isStopping());
@@ -185,21 +193,21 @@ export abstract class Exchange {
     return this.#writePiece(chunk) ? undefined : this.#room();
   }
 
-  /** Ends the answer without waiting for the rest of the request. */
-  end(chunk?: Uint8Array, trailers?: AnswerHeaders): void {
+  /** Ends the response without waiting for the rest of the request. */
+  end(chunk?: Uint8Array, trailers?: ResponseHeaders): void {
     if (chunk === undefined || chunk.length <= pieceMaxBytes) this.#end(chunk, trailers);
     else void this.#writePieces(chunk).then(() => this.#end(undefined, trailers));
   }
 
-  /** Sends a complete answer with its length. */
-  async send(status: number, headers: AnswerHeaders, chunks: readonly Uint8Array[]): Promise<void> {
+  /** Sends a complete response with its length. */
+  async send(status: number, headers: ResponseHeaders, chunks: readonly Uint8Array[]): Promise<void> {
     const length = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
     this.writeHead(status, { ...headers, "content-length": String(length) });
     await this.finish(chunks);
   }
 
-  /** Writes the rest of the answer, and ends it. */
-  async finish(chunks: readonly Uint8Array[], trailers?: AnswerHeaders): Promise<void> {
+  /** Writes the rest of the response, and ends it. */
+  async finish(chunks: readonly Uint8Array[], trailers?: ResponseHeaders): Promise<void> {
     for (const chunk of chunks.slice(0, -1)) {
       const room = this.write(chunk);
       if (room !== undefined) await room;
@@ -208,7 +216,7 @@ export abstract class Exchange {
   }
 
   /**
-   * Sends a response of Hono.
+   * Sends a Hono response.
    * @param taken Called with the number of bytes that the client has read, if the response is produced while it is
    * sent.
    */
@@ -233,20 +241,20 @@ export abstract class Exchange {
     }
   }
 
-  /** Begins an answer whose body may take a while: the headers are sent at once. */
-  startStream(status: number, headers: AnswerHeaders): void {
+  /** Begins a response whose body may take a while: the headers are sent at once. */
+  startStream(status: number, headers: ResponseHeaders): void {
     this.writeHead(status, headers);
     this.flushHead();
   }
 
   /**
-   * Sends an answer while it is produced.
-   * @param trailers Complete once the body is.
+   * Streams a response.
+   * @param trailers Read after the body has ended.
    * @returns False if the client disconnected before.
    */
   async stream(
     status: number,
-    headers: AnswerHeaders,
+    headers: ResponseHeaders,
     body: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
     trailers?: Headers,
   ): Promise<boolean> {
@@ -261,8 +269,8 @@ export abstract class Exchange {
   }
 
   /**
-   * The node stops, and the client can continue at another one: if it reads nothing of the answer for `maxMs`, it is disconnected, even
-   * if it was allowed to pause.
+   * Disconnects the client if it reads nothing for `maxMs`, even if it was allowed to pause. For a stopping node whose
+   * client can continue at another one.
    */
   hurry(maxMs: number): void {
     this.mayPause = undefined;
@@ -318,29 +326,30 @@ export abstract class Exchange {
     });
   }
 
-  #end(chunk: Uint8Array | undefined, trailers: AnswerHeaders | undefined): void {
+  #end(chunk: Uint8Array | undefined, trailers: ResponseHeaders | undefined): void {
     if (this.#isClosed) return;
     const last = this.method === "HEAD" ? undefined : chunk;
     const isBodyLeft = !this.isReceived;
     if (isBodyLeft && !this.isHttp2) {
-      // The connection closes after the answer. If it still had bytes to read, it would be reset, and the answer lost.
+      // The connection closes after the response. If it still had bytes to read, it would be reset, and the response
+      // lost.
       if (last !== undefined) this.sendPiece(last);
       this.closed(true);
-      this.#readOn(() => this.sendEnd(undefined, trailers));
+      this.#discardRest(() => this.sendEnd(undefined, trailers));
       return;
     }
     this.sendEnd(last, trailers);
-    // Usually, the whole answer has left by now.
+    // Usually, the whole response has been sent by now.
     if (!this.#isClosed) this.#limitStall();
     if (isBodyLeft) {
-      this.#readOn(() => {
+      this.#discardRest(() => {
         if (!this.isReceived) this.reset("answered");
       });
     }
   }
 
-  /** Reads and drops the rest of the request, until it is complete or the time is over. */
-  #readOn(done: () => void): void {
+  /** Reads and discards the rest of the request, until it ends or times out. */
+  #discardRest(done: () => void): void {
     const endMs = this.#clock.monotonicMs() + lingerMaxMs;
     let isIdle = true;
     let timer = this.#clock.after(lingerIdleMs, () => sweep());

@@ -1,13 +1,14 @@
 /**
- * Exchanges on servers that take a `Request` and want a `Response`, such as `Bun.serve` and `Deno.serve`. They can't send trailers.
+ * Exchanges on servers that map a `Request` to a `Response`, such as `Bun.serve` and `Deno.serve`. They can't send
+ * trailers.
  * @module
  */
 import { plainBytes } from "../base/bytes.ts";
-import { type AnswerHeaders, type BodyReader, Exchange, type ExchangeOptions, type ResetReason } from "./exchange.ts";
+import { type BodyReader, Exchange, type ExchangeOptions, type ResetReason, type ResponseHeaders } from "./exchange.ts";
 
-/** Most bytes that a paced reader gets ahead of what it has processed. */
+/** Most unprocessed bytes that are delivered to a paced reader. */
 const aheadMaxBytes = 256 << 10;
-/** Most bytes of an answer that wait for the server to take them. */
+/** Most bytes of a response that wait for the server to take them. */
 const queuedMaxBytes = 64 << 10;
 
 export interface FetchExchangeOptions extends ExchangeOptions {
@@ -23,18 +24,18 @@ export class FetchExchange extends Exchange {
   readonly url: string;
   readonly headers: Readonly<Record<string, string>>;
   readonly remoteAddress: string;
-  /** Resolves when the answer begins. Never rejects. */
+  /** Resolves when the response begins. Never rejects. */
   readonly response: Promise<Response>;
   readonly #request: Request;
   #respond: (response: Response) => void = () => {};
   #head: ResponseInit = {};
-  /** Defined once the answer is streamed. */
+  /** Defined once the response is streamed. */
   #body: ReadableStreamDefaultController<Uint8Array> | undefined;
   #isAnswerOver = false;
   readonly #roomListeners = new Set<() => void>();
   #reader: BodyReader | undefined;
   #isReceived: boolean;
-  /** Given to a paced reader that has not processed it yet. */
+  /** Bytes that a paced reader has received but not processed. */
   #heldBytes = 0;
   #resume = () => {};
 
@@ -69,7 +70,7 @@ export class FetchExchange extends Exchange {
     if (this.#heldBytes < aheadMaxBytes) this.#resume();
   }
 
-  protected sendHead(status: number, headers: AnswerHeaders, extra: AnswerHeaders | undefined): void {
+  protected sendHead(status: number, headers: ResponseHeaders, extra: ResponseHeaders | undefined): void {
     // The connection belongs to the server.
     const { connection: _, ...others } = { ...extra, ...headers };
     this.#head = { status, headers: others };
@@ -106,7 +107,7 @@ export class FetchExchange extends Exchange {
 
   protected reset(why: ResetReason): void {
     if (this.#isAnswerOver) return;
-    // An answer that ended normally would look complete.
+    // A response that ended normally would look complete.
     this.#body?.error(new Error(`tailrace cut off an answer: ${why}`));
     this.#abandon(why === "internal error" ? 500 : 503);
   }
@@ -144,7 +145,7 @@ export class FetchExchange extends Exchange {
         start: (controller) => {
           this.#body = controller;
         },
-        pull: () => this.#tellOfRoom(),
+        pull: () => this.#notifyRoom(),
         cancel: () => this.#abandon(),
       },
       { highWaterMark: queuedMaxBytes, size: (piece) => piece.length },
@@ -152,17 +153,17 @@ export class FetchExchange extends Exchange {
     this.#respond(new Response(stream, this.#head));
   }
 
-  /** Nothing more is sent. The server still wants a response, if it has none yet. */
+  /** Stops sending. The server still needs a `Response`, if it has none yet. */
   #abandon(status = 503): void {
     if (this.#isAnswerOver) return;
     this.#isAnswerOver = true;
     this.#respond(new Response(null, { status }));
     this.closed(false);
-    this.#tellOfRoom();
+    this.#notifyRoom();
     if (!this.#isReceived) this.#reader?.gone?.();
   }
 
-  #tellOfRoom(): void {
+  #notifyRoom(): void {
     for (const listener of [...this.#roomListeners]) listener();
   }
 }

@@ -13,10 +13,10 @@ import { systemClock } from "../host/clock.ts";
 import { TlsFiles } from "../host/tls-files.ts";
 import type { Exchange } from "./exchange.ts";
 import {
-  type AnswerReader,
   type ClientRequest,
   Http2Client,
   type Http2ClientOptions,
+  type ResponseReader,
   type SecuredConnection,
 } from "./http2-client.ts";
 import { Port, type PortOptions } from "./port.ts";
@@ -53,7 +53,7 @@ function listenRaw(serve: (socket: net.Socket) => void): Promise<string> {
   );
 }
 
-/** Makes a request, and resolves with the status and body of the answer. */
+/** Makes a request, and resolves with the status and body of the response. */
 function ask(client: Http2Client, body = "", path = "/"): Promise<string> {
   return new Promise((resolve, reject) => {
     let answer = "";
@@ -84,13 +84,13 @@ async function certificates(): Promise<TlsFiles> {
   return files;
 }
 
-const nobody: AnswerReader = { onResponse() {}, onData() {}, onEnd() {}, onWritable() {}, onFailure() {} };
+const nobody: ResponseReader = { onResponse() {}, onData() {}, onEnd() {}, onWritable() {}, onFailure() {} };
 
 /** Servers that return a request's body: ours, and that of node:http2, which nodes of older versions use. */
 const servers = {
   "our server": async (tls?: PortOptions["tls"]) => {
     const port = new Port({
-      ...{ clock: systemClock, answerStallMaxMs: 1000, onRefused: () => {}, tls },
+      ...{ clock: systemClock, answerStallMaxMs: 1000, onRejected: () => {}, tls },
       settings: {
         ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes: 1 << 20 },
         ...{ idleTimeoutMs: 10_000, pingIntervalMs: 10_000 },
@@ -122,7 +122,7 @@ const servers = {
 
 for (const [name, start] of Object.entries(servers))
   describe(`with ${name}`, () => {
-    test("many requests at once are answered, more than the server takes at a time", async () => {
+    test("concurrent requests beyond the server's limit all get responses", async () => {
       const client = clientOf(await start());
       const bodies = Array.from({ length: 500 }, (_, i) => `body ${i}`);
       assert.deepEqual(
@@ -131,7 +131,7 @@ for (const [name, start] of Object.entries(servers))
       );
     });
 
-    test("a client that may do without TLS does so if the server has none", async () => {
+    test("a client that doesn't require TLS falls back to a plain connection", async () => {
       const url = (await start()).replace("http:", "https:");
       const tls = { files: await certificates(), checkServer: () => undefined };
       assert.equal(await ask(clientOf(url, { tls: { ...tls, isRequired: false } }), "plain"), "200 plain");
@@ -146,7 +146,7 @@ for (const [name, start] of Object.entries(servers))
       assert.ok(answers.every((answer) => answer === `200 ${body}`));
     });
 
-    test("data that is kept from an answer is a copy", async () => {
+    test("retained response data is a copy", async () => {
       const client = clientOf(await start());
       const data = await new Promise<Uint8Array>((resolve, reject) => {
         const reader = { ...nobody, onData: resolve, onFailure: reject };
@@ -155,7 +155,7 @@ for (const [name, start] of Object.entries(servers))
       assert.notEqual(data.slice().buffer, data.buffer);
     });
 
-    test("a body can follow in parts, as there is room", async () => {
+    test("a body can be sent in parts, with flow control", async () => {
       const client = clientOf(await start());
       const part = new Uint8Array(100_000);
       let left = 100;
@@ -204,7 +204,7 @@ describe("a server that can't be reached", () => {
     assert.equal(says, "has a host name that can't be resolved");
   });
 
-  test("says nothing", async () => {
+  test("never responds", async () => {
     const { says } = await failure(await listenRaw(() => {}), { connectMaxMs: 50 });
     assert.equal(says, "failed: no answer within 0.05 s");
   });
@@ -220,7 +220,7 @@ describe("a server that can't be reached", () => {
       assert.match((await failure(await listenRaw(serve))).says, /^does not speak HTTP\/2\./);
     });
 
-  test("takes no requests", async () => {
+  test("accepts no requests", async () => {
     const goAway = frame(7, 0, 0, new Uint8Array(8));
     const { says } = await failure(await listenRaw((socket) => void socket.write(Buffer.concat([settings(), goAway]))));
     assert.equal(says, "takes no requests now");
@@ -228,7 +228,7 @@ describe("a server that can't be reached", () => {
 });
 
 describe("a connection that ends", () => {
-  test("is made again with the next request", async () => {
+  test("is reopened by the next request", async () => {
     let last: http2.ServerHttp2Session | undefined;
     let count = 0;
     const server = http2.createServer();
@@ -254,7 +254,7 @@ describe("a connection that ends", () => {
     assert.equal(count, 3);
   });
 
-  test("tells which requests the server did not look at", async () => {
+  test("reports which requests the server did not process", async () => {
     const url = await listenRaw((socket) => {
       socket.write(settings());
       let received = 0;
@@ -284,7 +284,7 @@ describe("a connection that ends", () => {
     assert.ok(isServed);
   });
 
-  test("because its server is not accepted any more, serves its last calls for a while", async () => {
+  test("because its server is no longer trusted finishes its calls within a grace period", async () => {
     const files = await certificates();
     const connections = new Set<SecuredConnection>();
     const tls = { files, isRequired: true, checkServer: () => undefined, connections };
@@ -332,7 +332,7 @@ describe("a connection that ends", () => {
   });
 });
 
-describe("a server that takes no more calls on a connection", () => {
+describe("a server at its limit of calls for a connection", () => {
   /** A server that answers requests for `/held` only when `release` is called, and its client. */
   const start = async (connectionsMax: number) => {
     const held: Exchange[] = [];
@@ -342,7 +342,7 @@ describe("a server that takes no more calls on a connection", () => {
       exchange.over();
     };
     const port = new Port({
-      ...{ clock: systemClock, answerStallMaxMs: 1000, onRefused: () => refused++ },
+      ...{ clock: systemClock, answerStallMaxMs: 1000, onRejected: () => refused++ },
       settings: {
         ...{ connectionsMax, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes: 1 << 20 },
         ...{ idleTimeoutMs: 10_000, pingIntervalMs: 10_000 },
@@ -365,7 +365,7 @@ describe("a server that takes no more calls on a connection", () => {
     await long;
   });
 
-  test("is given the requests when it has room, if it takes no other connection", async () => {
+  test("gets the waiting requests when it has room, if it rejects another connection", async () => {
     const { client, held, hold, refused, release } = await start(1);
     const long = hold(100);
     await until(() => held.length === 100);
@@ -377,7 +377,7 @@ describe("a server that takes no more calls on a connection", () => {
   });
 });
 
-test("a request that is cancelled before there is a connection never leaves", async () => {
+test("a request that is cancelled before there is a connection is never sent", async () => {
   const paths: string[] = [];
   const server = http2.createServer();
   server.on("stream", (stream, { ":path": path }) => {
@@ -402,14 +402,14 @@ test("a client without TLS is told that the server requires it", async () => {
   });
 });
 
-test("headers that can't be sent are an error, and others go on", async () => {
+test("an invalid header throws, and other requests are not affected", async () => {
   const client = clientOf(await servers["our server"]());
   const request = (value: string) => client.request("POST", "/", [["from", value]], nobody, new Uint8Array(0));
   for (const value of ["a\nb", "a\0b", "\u20ac"]) assert.throws(() => request(value), TypeError);
   assert.equal(await ask(client, "hello"), "200 hello");
 });
 
-test("an address of IPv6 is named in brackets", async () => {
+test("an IPv6 address is written in brackets", async () => {
   const server = http2.createServer();
   server.on("stream", (stream, { ":authority": authority }) => {
     stream.respond({ ":status": 200 });

@@ -1,9 +1,9 @@
 /**
- * A client of one server over HTTP/2. A connection is opened with the first request, again when it is gone, and another one
- * when all have as many calls as the server takes.
- * - A request is sent only after the server has shown that it speaks HTTP/2, so a failure before that had no effect.
- * - The windows are 8 MiB: with the usual 64 KiB a link of 40 ms carries 1 MB/s.
- * - A connection that answers no ping is destroyed, and all calls on it fail.
+ * An HTTP/2 client of one server. It connects on the first request, reconnects as needed, and opens another connection
+ * when all are at the server's limit of concurrent calls.
+ * - A request is sent only after the server's settings have arrived, so a request that fails earlier had no effect.
+ * - The windows are 8 MiB: with the usual 64 KiB, a link with 40 ms of latency carries 1 MB/s.
+ * - A connection whose pings go unanswered is destroyed, and all its calls fail.
  * @module
  */
 import * as dns from "node:dns";
@@ -41,7 +41,7 @@ export interface Http2ClientOptions {
   readonly lookup?: net.LookupFunction;
   /** Needed for `https:`. */
   readonly tls?: ClientTls;
-  /** Bytes of all answers on a connection that may be unread (16 MiB). */
+  /** Most unread bytes of all responses on a connection (16 MiB). */
   readonly connectionWindowBytes?: number;
   /** Whether open connections keep the process running (true). */
   readonly holdsProcess?: boolean;
@@ -49,35 +49,35 @@ export interface Http2ClientOptions {
 
 /** How a client uses TLS. */
 export interface ClientTls {
-  /** The client's certificate, and the authorities that it trusts. Each new connection uses the present ones. */
+  /** The client's certificate, and the authorities that it trusts. Each new connection uses the current ones. */
   readonly files: { readonly keys: Partial<TlsKeys> };
   /** Whether a server without TLS is rejected. Otherwise the client falls back to a plain connection. */
   readonly isRequired: boolean;
-  /** Returns an error if the server's certificate, which a trusted authority has issued, belongs to somebody else. */
+  /** Returns an error if the server's certificate is from a trusted authority, but was issued to another server. */
   readonly checkServer: (host: string, certificate: tls.PeerCertificate) => Error | undefined;
-  /** Gets each connection for as long as it is open. */
+  /** The client keeps its open connections in this set. */
   readonly connections?: Set<SecuredConnection>;
 }
 
 /** A connection with TLS to a server. */
 export interface SecuredConnection {
-  /** The server's. */
+  /** The server's certificate. */
   readonly certificate: tls.PeerCertificate;
-  /** Makes the next request on a new connection. This one ends with its last call, at the latest after `graceMs`. */
+  /** Sends further requests on a new connection. This one closes after its last call, or after `graceMs`. */
   close(graceMs: number): void;
 }
 
-/** Headers or trailers of an answer. Names are in lower case; one may come several times. */
-export type AnswerFields = readonly { readonly name: string; readonly value: string }[];
+/** Headers or trailers of a response. Names are in lower case; one may come several times. */
+export type ResponseFields = readonly { readonly name: string; readonly value: string }[];
 
-/** Receives the answer to a request. `onEnd` or `onFailure` is the last event. */
-export interface AnswerReader {
-  onResponse(status: number, headers: AnswerFields): void;
+/** Receives the response to a request. `onEnd` or `onFailure` is the last event. */
+export interface ResponseReader {
+  onResponse(status: number, headers: ResponseFields): void;
   /** Call `ClientRequest.consumed` once the bytes are processed: the server may be waiting for that. */
   onData(bytes: Uint8Array): void;
-  /** The answer is complete: it has the length that the server announced. */
-  onEnd(trailers: AnswerFields): void;
-  /** The body can begin, or go on after `write` returned false. Not called if it was given with the request. */
+  /** The response is complete: it has the length that the server announced. */
+  onEnd(trailers: ResponseFields): void;
+  /** The body can begin, or continue after `write` returned false. Not called if the request came with its body. */
   onWritable(): void;
   /** `wasNotProcessed` tells whether the server may have seen the request. */
   onFailure(error: Error): void;
@@ -85,24 +85,27 @@ export interface AnswerReader {
 
 /** A request in progress. Once it has ended, the methods do nothing. */
 export interface ClientRequest {
-  /** It waits for a connection, or for room on it: the server has seen nothing of it. */
+  /** The request is waiting for a connection or a free stream, so the server has seen none of it. */
   readonly isWaiting: boolean;
-  /** Sends a part of the body, after `onWritable`. @returns Whether more can be sent at once. If not, `onWritable` tells when. */
+  /**
+   * Sends a part of the body, after `onWritable`.
+   * @returns Whether more can be sent at once. If not, `onWritable` tells when.
+   */
   write(chunk: Uint8Array): boolean;
   /** Ends the body. */
   end(): void;
-  /** Writes what there is of the request now. Otherwise it leaves at the end of this turn of the event loop, together with others. */
+  /** Writes the buffered part of the request now, instead of at the end of this turn of the event loop. */
   flush(): void;
-  /** `bytes` of the answer are processed, so the server may send as much again. */
+  /** `bytes` of the response are processed, so the server may send as much again. */
   consumed(bytes: number): void;
   /** Cancels the request: the reader gets no more events, and the server is told to stop. */
   cancel(): void;
 }
 
-/** A call ended without an answer, but the server may have processed it. */
+/** A call ended without a response, but the server may have processed it. */
 export class CallEndedError extends Error {
   override readonly name = "CallEndedError";
-  /** An `ErrorCode`; undefined: the connection ended. */
+  /** An `ErrorCode`, or undefined if the connection ended. */
   readonly errorCode: number | undefined;
 
   constructor(message: string, errorCode: number | undefined, options?: ErrorOptions) {
@@ -115,9 +118,9 @@ type Options = Required<Omit<Http2ClientOptions, "tls">> & { readonly tls?: Clie
 
 /** Most requests that wait for a connection, or for room on it. */
 const waitingRequestsMax = 10_000;
-/** Most connections. Servers of ours take 1,000 calls on each. */
+/** Most connections. A tailrace node accepts 1,000 calls on each. */
 const connectionsMax = 100;
-/** Pause after another connection than the first could not be opened. */
+/** Backoff after an additional connection failed to open. */
 const connectAgainMs = 1_000;
 
 const limits: Partial<ClientOptions> = { concurrentStreamsMax: 10_000, streamWindowBytes: 8 << 20 };
@@ -126,7 +129,7 @@ const defaults = {
   connectMaxMs: 10_000,
   pingIntervalMs: 5_000,
   lookup: dns.lookup,
-  // One unread answer must not stop the others.
+  // One unread response must not stop the others.
   connectionWindowBytes: 16 << 20,
   holdsProcess: true,
 };
@@ -141,13 +144,13 @@ export class Http2Client {
   readonly #scheme: string;
   /** The server has shown that it doesn't use TLS yet. */
   #isPlain = false;
-  /** Connections, those included that close after their last call. */
+  /** All connections, including those that are draining. */
   readonly #sockets = new Set<ClientSocket>();
-  /** One of them that has not taken a request yet. */
+  /** The connection that has not carried a request yet. */
   #opening: ClientSocket | undefined;
-  /** The last one that had room for a request. */
+  /** The last connection that had room for a request. */
   #current: ClientSocket | undefined;
-  /** No further connection is opened before, while there is one. */
+  /** No additional connection is opened before this time. */
   #connectAgainMs = 0;
   readonly #waiting = new Set<Call>();
 
@@ -167,7 +170,13 @@ export class Http2Client {
    * @param body The whole body; it must not change afterwards. If absent, it follows after `onWritable`.
    * @throws {TypeError} A header can't be sent.
    */
-  request(method: string, path: string, headers: HeaderFields, reader: AnswerReader, body?: Uint8Array): ClientRequest {
+  request(
+    method: string,
+    path: string,
+    headers: HeaderFields,
+    reader: ResponseReader,
+    body?: Uint8Array,
+  ): ClientRequest {
     for (const [name, value] of headers) {
       if (!headerValue.test(value)) throw new TypeError(`The header ${name} has a character that HTTP does not allow`);
     }
@@ -215,7 +224,7 @@ export class Http2Client {
     }
   }
 
-  /** A connection on which the server takes another request now. */
+  /** A connection that can carry another request now. */
   #withRoom(): ClientSocket | undefined {
     if (this.#current?.canRequest) return this.#current;
     for (const socket of this.#sockets) {
@@ -227,7 +236,7 @@ export class Http2Client {
     return undefined;
   }
 
-  /** Opens a connection, unless another one is being opened: if that takes no request, this one hardly would. */
+  /** Opens a connection, unless one is already opening: if that one fails, another would probably fail too. */
   #connect(): void {
     if (this.#opening !== undefined) return;
     const count = this.#openCount;
@@ -246,7 +255,7 @@ export class Http2Client {
     this.#opening = socket;
   }
 
-  /** Connections that will take requests again. */
+  /** Connections that are not draining. */
   get #openCount(): number {
     let count = 0;
     for (const socket of this.#sockets) if (!socket.isDraining) count++;
@@ -279,13 +288,13 @@ class Call implements ClientRequest, ResponseEvents {
   /** The queue in which the call waits for a connection. */
   waitsIn: Set<Call> | undefined;
   readonly #fields: HeaderFields;
-  readonly #reader: AnswerReader;
+  readonly #reader: ResponseReader;
   readonly #body: Uint8Array | undefined;
   #socket: ClientSocket | undefined;
   #streamId = 0;
   #isOver = false;
 
-  constructor(fields: HeaderFields, reader: AnswerReader, body: Uint8Array | undefined) {
+  constructor(fields: HeaderFields, reader: ResponseReader, body: Uint8Array | undefined) {
     this.#fields = fields;
     this.#reader = reader;
     this.#body = body;
@@ -348,7 +357,7 @@ class Call implements ClientRequest, ResponseEvents {
     if (!this.#isOver) this.#reader.onData(bytes);
   }
 
-  onEnd(trailers: AnswerFields): void {
+  onEnd(trailers: ResponseFields): void {
     if (this.#isOver) return;
     this.#isOver = true;
     this.#reader.onEnd(trailers);
@@ -364,7 +373,7 @@ class Call implements ClientRequest, ResponseEvents {
   }
 }
 
-/** Pings without a sign of life before the connection counts as dead. */
+/** Unanswered pings after which the connection counts as dead. */
 const silentPingsMax = 2;
 
 interface SocketOwner {
@@ -460,9 +469,9 @@ class ClientSocket implements ClientEvents {
         errorCode,
       );
     }
-    const { farewell } = this.connection;
+    const { goAwayMessage } = this.connection;
     const cause = this.#failure;
-    const why = farewell || cause?.message;
+    const why = goAwayMessage || cause?.message;
     const message = `the connection to ${this.#authority} ended before the answer came`;
     return new CallEndedError(why ? `${message}: ${why}` : message, undefined, { cause });
   }
@@ -502,15 +511,15 @@ class ClientSocket implements ClientEvents {
   }
 
   #notReached(): NotReachedError {
-    const { farewell, farewellCode } = this.connection;
-    const isTlsMissing = farewellCode === ErrorCode.inadequateSecurity;
-    let failure = isTlsMissing ? new TlsRequiredError(farewell) : this.#failure;
+    const { goAwayMessage, goAwayCode } = this.connection;
+    const isTlsMissing = goAwayCode === ErrorCode.inadequateSecurity;
+    let failure = isTlsMissing ? new TlsRequiredError(goAwayMessage) : this.#failure;
     // In TLS 1.3 a server rejects the client's certificate after the handshake, and its alert may be lost.
     const hasTls = this.#options.tls !== undefined && !this.#isHandshaking;
     if (hasTls && !this.#isReady && isClosedByPeer(failure)) failure = new ClosedAfterTlsError();
     if (this.#isReady && !isTlsMissing)
       return new NotReachedError(`${this.#authority} takes no requests now`, false, failure);
-    // A `ConnectionError` means that the server's answer was no HTTP/2.
+    // A `ConnectionError` means that the server doesn't speak HTTP/2.
     const { message, isRefused } = notConnected(
       this.#authority,
       failure instanceof ConnectionError ? undefined : failure,
@@ -544,7 +553,7 @@ function isClosedByPeer(failure: Error | undefined): boolean {
   return failure === undefined || codeOf(failure) === "ECONNRESET" || codeOf(failure) === "EPIPE";
 }
 
-/** Whether a failed handshake shows that the server doesn't use TLS. A server that rejects a certificate does. */
+/** Whether a failed handshake shows that the server doesn't use TLS, as opposed to rejecting a certificate. */
 function isNoTls(failure: Error | undefined): boolean {
   const code = codeOf(failure);
   return code === "EPROTO" || code.includes("WRONG_VERSION") || code === "ERR_SSL_PACKET_LENGTH_TOO_LONG";

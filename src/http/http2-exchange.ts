@@ -4,7 +4,7 @@
  */
 import { joinBytes } from "../base/bytes.ts";
 import type { Clock } from "../host/clock.ts";
-import { type AnswerHeaders, type BodyReader, Exchange, type ExchangeOptions, type ResetReason } from "./exchange.ts";
+import { type BodyReader, Exchange, type ExchangeOptions, type ResetReason, type ResponseHeaders } from "./exchange.ts";
 import { ErrorCode } from "./http2/errors.ts";
 import { type HeaderBlock, responseHeaders, responseTrailers } from "./http2/hpack.ts";
 import type { RequestHead } from "./http2/request-head.ts";
@@ -17,8 +17,8 @@ const codes = {
   unavailable: ErrorCode.refusedStream,
 } as const;
 const nothing = new Uint8Array(0);
-/** Encoded headers, for objects that many answers share. */
-const encoded = new WeakMap<AnswerHeaders, HeaderBlock>();
+/** Encoded headers, for objects that many responses share. */
+const encoded = new WeakMap<ResponseHeaders, HeaderBlock>();
 
 /** Dependencies of an exchange. */
 export interface Http2ExchangeOptions extends ExchangeOptions {
@@ -43,7 +43,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   /** A handler has begun. */
   #isServed = false;
   #reader: BodyReader | undefined;
-  /** Given to a paced reader that has not processed it yet. */
+  /** Bytes that a paced reader has received but not processed. */
   #heldBytes = 0;
   /** Received before there was a reader. The connection's flow-control window limits it. */
   #unread: Uint8Array[] = [];
@@ -81,7 +81,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
     return this.#isReceived;
   }
 
-  /** Has `listener` serve the request, unless the call has ended. */
+  /** Passes the request to `listener`, unless the call has ended. */
   serve(listener: (exchange: Exchange) => void): void {
     if (this.isClosed) return;
     this.#isServed = true;
@@ -95,7 +95,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
       this.#flush();
     }
     this.#reader = reader;
-    // What the last one has left is dropped.
+    // Release the bytes that the previous reader didn't process.
     if (this.#heldBytes > 0) this.taken(this.#heldBytes);
     this.#deliver();
   }
@@ -139,7 +139,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
     this.#connection.handlerEnded(this.#streamId);
   }
 
-  protected sendHead(status: number, headers: AnswerHeaders, extra: AnswerHeaders | undefined): void {
+  protected sendHead(status: number, headers: ResponseHeaders, extra: ResponseHeaders | undefined): void {
     const rest = extra === undefined ? [] : [blockOf(without(extra, headers))];
     this.#head = joinBytes([startBlock(status, this.#clock), ...rest, blockOf(headers)]);
   }
@@ -159,7 +159,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
     return this.#hasRoom;
   }
 
-  protected sendEnd(last: Uint8Array | undefined, trailers: AnswerHeaders | undefined): void {
+  protected sendEnd(last: Uint8Array | undefined, trailers: ResponseHeaders | undefined): void {
     const head = this.#head;
     const tail = trailers && blockOf(trailers);
     if (head === undefined) {
@@ -178,7 +178,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   }
 
   protected reset(why: ResetReason): void {
-    // A reset drops the part of the answer that the client has yet to read.
+    // A reset drops the part of the response that the client has yet to read.
     if (why === "answered" && !this.isClosed) {
       this.whenClosed(() => this.reset(why));
       return;
@@ -218,13 +218,13 @@ function startBlock(status: number, clock: Clock): HeaderBlock {
 }
 
 /** The fields of `headers` whose names aren't in `others`. */
-function without(headers: AnswerHeaders, others: AnswerHeaders): AnswerHeaders {
+function without(headers: ResponseHeaders, others: ResponseHeaders): ResponseHeaders {
   const names = Object.keys(headers);
   if (!names.some((name) => name in others)) return headers;
   return Object.fromEntries(names.filter((name) => !(name in others)).map((name) => [name, headers[name] ?? ""]));
 }
 
-function blockOf(headers: AnswerHeaders): HeaderBlock {
+function blockOf(headers: ResponseHeaders): HeaderBlock {
   const known = encoded.get(headers);
   if (known !== undefined) return known;
   const block = responseTrailers(Object.entries(headers));

@@ -11,11 +11,11 @@ import { ServerConnection, type ServerEvents } from "./http2/server-connection.t
 import { Http2Exchange, type Http2ExchangeOptions } from "./http2-exchange.ts";
 import { Http2Socket } from "./http2-socket.ts";
 
-/** Most answers, or parts of them, in one write. */
+/** Most responses, or parts of them, in one write. */
 const togetherMax = 64;
-/** Most pings without a sign of life. The answer to a ping may wait behind megabytes that a slow client has yet to read. */
+/** Most unanswered pings. A ping may be queued behind megabytes that a slow client has yet to read. */
 const silentPingsMax = 3;
-/** When a client that has closed its side is checked. */
+/** Delay before pinging a client that has half-closed the connection. */
 const endedCheckMs = 1_000;
 
 export interface Http2ServerSocketOptions extends ExchangeOptions {
@@ -34,7 +34,7 @@ export class Http2ServerSocket implements ServerEvents {
   /** Requests to serve once all received data is processed: short ones are complete by then, and need no timers. */
   #begun: Http2Exchange[] = [];
   #hadCall = false;
-  /** Whether a call began since the last question. */
+  /** Whether a call began since the last `wasUsed`. */
   #isUsed = false;
 
   /** @param socket Nothing else may read from it or write to it. */
@@ -61,11 +61,11 @@ export class Http2ServerSocket implements ServerEvents {
   }
 
   /**
-   * Has the client open its next calls on another connection.
-   * @param isOverdue Tells it at once, and not with its next answer.
+   * Asks the client to open its next calls on another connection.
+   * @param isOverdue Sends the GOAWAY at once, instead of with the next response.
    */
   leave(isOverdue: boolean): void {
-    // A port that stops closes its connections itself, when the clients have read their answers.
+    // A stopping port closes its connections itself, once the clients have read their responses.
     this.#connection.leave({ closes: !this.#options.isStopping?.(), isOverdue });
     this.#socket.flushSoon();
   }
@@ -76,19 +76,19 @@ export class Http2ServerSocket implements ServerEvents {
     this.#socket.flushSoon();
   }
 
-  /** The client has yet to read what was sent before `close`. */
+  /** Whether the client has yet to read the data that was sent before `close`. */
   get isBehind(): boolean {
     return this.#connection.isBehind;
   }
 
-  /** Closes a connection without calls. If the client ignored that, it is given up the next time. */
+  /** Drains an idle connection. If the client ignores that, the next call of this method ends the connection. */
   closeIdle(why: string): void {
     if (this.#connection.isDraining) this.#giveUp(why);
     else this.#connection.drain(why);
     this.#socket.flushSoon();
   }
 
-  /** Sends a ping. A client that has shown no sign of life since several is disconnected. */
+  /** Sends a ping. A client that stays silent for several pings is disconnected. */
   ping(): void {
     this.#socket.ping();
   }
@@ -98,7 +98,7 @@ export class Http2ServerSocket implements ServerEvents {
     return this.#hadCall;
   }
 
-  /** Whether a call was open since the last question. */
+  /** Whether a call was open since this method was last called. */
   wasUsed(): boolean {
     const wasUsed = this.#isUsed || this.#connection.callCount > 0;
     this.#hadCall ||= wasUsed;
@@ -125,8 +125,8 @@ export class Http2ServerSocket implements ServerEvents {
   }
 
   /**
-   * The client has closed its side. It may still wait for answers. If it is gone, it rejects what it is sent now, and the
-   * write after that fails.
+   * The client has half-closed the connection, and may still wait for responses. If it is gone, its host rejects the
+   * next write, and the write after that fails.
    */
   #onInputEnd(): void {
     this.#connection.inputEnded();

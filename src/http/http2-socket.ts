@@ -1,6 +1,6 @@
 /**
- * Connects an HTTP/2 connection to its socket, on either side: passes on what was received, and writes the output once
- * in each turn of the event loop.
+ * Connects an HTTP/2 connection to its socket, on either side: passes on received bytes, and writes the output once in
+ * each turn of the event loop.
  * @module
  */
 import type * as net from "node:net";
@@ -15,7 +15,7 @@ export interface Http2SocketOptions {
    * After this many calls of `flushSoon`, output is written at once, so that the other side can begin to process it.
    */
   readonly togetherMax: number;
-  /** Most pings in a row without a sign of life, which is anything that the other side sends, or has taken. */
+  /** Most pings in a row during which the other side neither sends nor reads anything. */
   readonly silentPingsMax: number;
   /** Called after received data was processed. */
   readonly onReceived: () => void;
@@ -53,7 +53,7 @@ export class Http2Socket {
       this.flushSoon();
     });
     socket.on("drain", () => {
-      // An answer to a ping may be far behind: a slow reader first takes what was written before.
+      // Reading counts as a sign of life: a slow reader sees the ping only after all earlier output.
       this.#silentPings = 0;
       this.#hasRoom = true;
       this.#flush();

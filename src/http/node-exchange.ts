@@ -5,12 +5,12 @@
 import type * as http from "node:http";
 import type * as http2 from "node:http2";
 import { plainBytes } from "../base/bytes.ts";
-import { type AnswerHeaders, type BodyReader, Exchange, type ExchangeOptions, type ResetReason } from "./exchange.ts";
+import { type BodyReader, Exchange, type ExchangeOptions, type ResetReason, type ResponseHeaders } from "./exchange.ts";
 
 export type Incoming = http.IncomingMessage | http2.Http2ServerRequest;
 export type Outgoing = http.ServerResponse | http2.Http2ServerResponse;
 
-/** Most bytes that a paced reader gets ahead of what it has processed. */
+/** Most unprocessed bytes that are delivered to a paced reader. */
 const aheadMaxBytes = 256 << 10;
 const http2Codes = { answered: 0, "internal error": 2, unavailable: 7, canceled: 8 } as const;
 
@@ -27,7 +27,7 @@ export class NodeExchange extends Exchange {
   readonly #incoming: Incoming;
   readonly #outgoing: Outgoing;
   #reader: BodyReader | undefined;
-  /** Given to a paced reader that has not processed it yet. */
+  /** Bytes that a paced reader has received but not processed. */
   #heldBytes = 0;
   #isSocketPaused = false;
 
@@ -52,10 +52,11 @@ export class NodeExchange extends Exchange {
     outgoing.on("close", onClose);
     // node:http2 emits no "close" on the response to a HEAD request.
     if (isHttp2Response(outgoing)) outgoing.stream?.on("close", onClose);
-    // Over HTTP/2, "finish" comes before the answer has left, and "close" follows at once. Over HTTP/1.1, "close" may
+    // Over HTTP/2, "finish" comes before the response has left, and "close" follows at once. Over HTTP/1.1, "close" may
     // take a while.
     if (!this.isHttp2) outgoing.on("finish", onClose);
-    // On Node, the answer to a pipelined request has no socket before its turn comes, and emits nothing if the client leaves.
+    // On Node, the response to a pipelined request has no socket before its turn comes, and emits nothing if the client
+    // leaves.
     if (!this.isHttp2 && outgoing.socket === null) {
       const { socket } = incoming;
       // A client may send any number of requests at once.
@@ -71,7 +72,9 @@ export class NodeExchange extends Exchange {
     return this.#incoming.socket?.remoteAddress ?? "";
   }
 
-  /** Of several credentials, `headers` has only the first one. A proxy in front of the node may have checked another. */
+  /**
+   * `headers` keeps only the first of several credentials, but a proxy may have checked another. So all are returned.
+   */
   override header(name: string): string | undefined {
     const first = super.header(name);
     if (name !== "authorization" || first === undefined) return first;
@@ -105,7 +108,7 @@ export class NodeExchange extends Exchange {
     this.#resumeSocket();
   }
 
-  /** On Bun (1.4), a paused request goes on reading its socket, and buffers the whole body. */
+  /** On Bun (1.4), a paused request keeps reading its socket, and buffers the whole body. */
   #pause(): void {
     this.#incoming.pause();
     if (this.isHttp2 || this.isReceived || !("Bun" in globalThis)) return;
@@ -119,7 +122,7 @@ export class NodeExchange extends Exchange {
     this.#incoming.socket.resume();
   }
 
-  protected sendHead(status: number, headers: AnswerHeaders, extra: AnswerHeaders | undefined): void {
+  protected sendHead(status: number, headers: ResponseHeaders, extra: ResponseHeaders | undefined): void {
     if (!this.#outgoing.headersSent) this.#outgoing.writeHead(status, { ...extra, ...headers });
   }
 
@@ -129,7 +132,7 @@ export class NodeExchange extends Exchange {
     return isHttp2Response(outgoing) ? outgoing.write(piece) : outgoing.write(piece);
   }
 
-  protected sendEnd(last: Uint8Array | undefined, trailers: AnswerHeaders | undefined): void {
+  protected sendEnd(last: Uint8Array | undefined, trailers: ResponseHeaders | undefined): void {
     const outgoing = this.#outgoing;
     if (trailers !== undefined) outgoing.addTrailers(trailers);
     if (last === undefined) outgoing.end();

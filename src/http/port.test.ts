@@ -43,7 +43,7 @@ function isRefused(number: number): Promise<boolean> {
   });
 }
 
-/** Returns the status of the answer. */
+/** Returns the status of the response. */
 async function upload(url: string, version: string, body: Uint8Array<ArrayBuffer>): Promise<number> {
   if (version === "1.1") return (await fetch(url, { method: "POST", body })).status;
   const session = http2.connect(url);
@@ -66,7 +66,7 @@ async function withClient(
 ): Promise<void> {
   const port = new Port({
     ...options,
-    ...{ clock, answerStallMaxMs, onRefused: () => {}, listener },
+    ...{ clock, answerStallMaxMs, onRejected: () => {}, listener },
     settings: {
       ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
       ...{ idleTimeoutMs, pingIntervalMs },
@@ -114,7 +114,7 @@ test("calls whose reader is behind do not hold up the others of their connection
   });
 });
 
-test("a client sends no faster than its reader takes, over either version of HTTP", async () => {
+test("a client sends no faster than the reader consumes, over either version of HTTP", async () => {
   const bodyBytes = 4 << 20;
   for (const version of ["1.1", "2.0"]) {
     let [heldBytes, takenBytes, heldMaxBytes] = [0, 0, 0];
@@ -150,7 +150,7 @@ test("a client sends no faster than its reader takes, over either version of HTT
   }
 });
 
-test("a client that is answered early may go on with its request: some lose the answer if they are stopped", async () => {
+test("a client may keep sending after an early response, because some lose the response if they are stopped", async () => {
   const listener = (exchange: Exchange) => void exchange.send(413, {}, []);
   await withClient(listener, async (client) => {
     client.send(headers(1, fields));
@@ -167,7 +167,7 @@ test("a client that is answered early may go on with its request: some lose the 
   });
 });
 
-test("an early answer that waits for the client to read is not cut off", async () => {
+test("an early response that waits for the client to read is not cut off", async () => {
   const clock = new ManualClock();
   const listener = (exchange: Exchange) => void exchange.send(413, {}, [new Uint8Array(1000)]);
   const body = async (client: Http2Socket) => {
@@ -182,7 +182,7 @@ test("an early answer that waits for the client to read is not cut off", async (
   await withClient(listener, body, clock);
 });
 
-test("each answer over HTTP/2 has its own status, and the date of its second", async () => {
+test("each response over HTTP/2 has its own status, and the date of its second", async () => {
   const answers = [
     { status: 200, second: 0 },
     { status: 404, second: 0 },
@@ -207,7 +207,7 @@ test("each answer over HTTP/2 has its own status, and the date of its second", a
   await withClient(listener, body, { ...systemClock, nowMicros: () => second * 1e6 });
 });
 
-test("data that is kept from a request is a copy, over either version of HTTP", async () => {
+test("retained request data is a copy, over either version of HTTP", async () => {
   const areCopies: [version: string, isCopy: boolean][] = [];
   const listener = (exchange: Exchange) =>
     exchange.read({
@@ -225,7 +225,7 @@ test("data that is kept from a request is a copy, over either version of HTTP", 
   ]);
 });
 
-test("many large answers at once leave whole", { timeout: 30_000 }, async () => {
+test("many large concurrent responses arrive whole", { timeout: 30_000 }, async () => {
   const body = new Uint8Array(300_000).fill(1);
   const listener = (exchange: Exchange) => void exchange.send(200, {}, [body.slice(), body.slice()]);
   await withClient(listener, async ({ url }) => {
@@ -258,7 +258,7 @@ test("100,000 calls that are opened and cancelled in one write disturb no others
   });
 });
 
-test("a client that reads may get any number of answers to pings", async () => {
+test("a client that reads may send any number of pings", async () => {
   await withClient(readAll, async (client) => {
     const ping = frame(FrameType.ping, 0, 0, new Uint8Array(8));
     client.send(Buffer.concat([...Array(100_000).fill(ping), headers(1, fields, endStream)]));
@@ -267,7 +267,7 @@ test("a client that reads may get any number of answers to pings", async () => {
   });
 });
 
-test("a client that has closed its side still gets its answers, and one that is gone ends its calls", async () => {
+test("a client that has half-closed still gets its responses, and one that is gone ends its calls", async () => {
   const waiting: Exchange[] = [];
   const ended: boolean[] = [];
   const listener = (exchange: Exchange) => {
@@ -292,7 +292,7 @@ test("a client that has closed its side still gets its answers, and one that is 
   });
 });
 
-test("a client of HTTP/1.1 that leaves ends all calls that it has sent, also those that wait for others", async () => {
+test("an HTTP/1.1 client that disconnects ends all its calls, including pipelined ones", async () => {
   let begun = 0;
   let ended = 0;
   const listener = (exchange: Exchange) => {
@@ -322,7 +322,7 @@ describe("an HTTP/2 client", () => {
         client.send(settings([4, 0x7fff_ffff]), number(FrameType.windowUpdate, 0, 0x7fff_0000));
         client.send(headers(1, fields, endStream));
         await until(() => client.answers.has(1));
-        // No answer to a ping leaves this client.
+        // This client acknowledges no ping.
         client.socket.pause();
         const write = async () => {
           for (;;) {
@@ -430,7 +430,7 @@ describe("an HTTP/2 client", () => {
   });
 });
 
-describe("a client that reads nothing of its answer", () => {
+describe("a client that reads nothing of its response", () => {
   const answers: Record<string, (exchange: Exchange) => unknown> = {
     "a short one": (exchange) => exchange.send(200, {}, [new Uint8Array(1000)]),
     "a long one": (exchange) => exchange.send(200, {}, [new Uint8Array(1 << 20), new Uint8Array(10)]),
@@ -442,7 +442,7 @@ describe("a client that reads nothing of its answer", () => {
       exchange.stream(200, {}, [new Uint8Array(9), new Uint8Array(9)]),
   };
   for (const [name, answer] of Object.entries(answers))
-    test(`is cut off: ${name}`, async () => {
+    test(`is disconnected: ${name}`, async () => {
       const clock = new ManualClock();
       let isComplete: boolean | undefined;
       const listener = (exchange: Exchange) => {
@@ -463,7 +463,7 @@ describe("a client that reads nothing of its answer", () => {
       await withClient(listener, body, clock);
     });
 
-  test("is not, if it may pause", async () => {
+  test("stays connected if it may pause", async () => {
     const clock = new ManualClock();
     const listener = (exchange: Exchange) => {
       exchange.mayPause = () => true;
@@ -481,7 +481,7 @@ describe("a client that reads nothing of its answer", () => {
   });
 });
 
-test("a client of HTTP/1.1 that takes too long for its headers is answered, an idle one is not", async () => {
+test("an HTTP/1.1 client that is too slow with its headers gets a response, but an idle one doesn't", async () => {
   const clock = new ManualClock();
   const listener = (exchange: Exchange) => void exchange.send(204, {}, []);
   await withClient(
@@ -512,7 +512,7 @@ test("a client of HTTP/1.1 that takes too long for its headers is answered, an i
   );
 });
 
-test("a client that waits until it may send its body is told when it is wanted", async () => {
+test("a client that expects 100 Continue gets it when its body is read", async () => {
   const expecting: [string, string][] = [...fields, ["expect", "100-continue"]];
   await withClient(readAll, async (client) => {
     client.send(headers(1, expecting));
@@ -537,7 +537,7 @@ test("a port that closes answers open calls over HTTP/1.1 first", async () => {
     ...{
       clock: systemClock,
       answerStallMaxMs: 1000,
-      onRefused: () => {},
+      onRejected: () => {},
       listener: (exchange) => begun.push(exchange),
     },
     settings: {
@@ -555,11 +555,11 @@ test("a port that closes answers open calls over HTTP/1.1 first", async () => {
   await closed;
 });
 
-test("a port that stops tells clients so with their next answer, or after 2 s", async () => {
+test("a stopping port notifies clients with their next response, or after 2 s", async () => {
   const clock = new ManualClock();
   let isStopping = false;
   const port = new Port({
-    ...{ clock, answerStallMaxMs, onRefused: () => {}, listener: readAll, isStopping: () => isStopping },
+    ...{ clock, answerStallMaxMs, onRejected: () => {}, listener: readAll, isStopping: () => isStopping },
     settings: {
       ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
       ...{ idleTimeoutMs, pingIntervalMs },
@@ -595,7 +595,7 @@ test("a port that stops tells clients so with their next answer, or after 2 s", 
   await closed;
 });
 
-test("connect-node loses no call when it is told to connect again", { timeout: 60_000 }, async () => {
+test("connect-node loses no call when it is told to reconnect", { timeout: 60_000 }, async () => {
   const listener = (exchange: Exchange) =>
     exchange.read({ data() {}, end: () => void exchange.send(200, { "content-type": "application/proto" }, []) });
   const body = async ({ url }: Http2Socket) => {
@@ -605,10 +605,10 @@ test("connect-node loses no call when it is told to connect again", { timeout: 6
   await withClient(listener, body, systemClock, { isStopping: () => true });
 });
 
-test("a port that closes gives HTTP/2 clients time to read what they were sent", async () => {
+test("a closing port gives HTTP/2 clients time to read their responses", async () => {
   const clock = new ManualClock();
   const port = new Port({
-    ...{ clock, answerStallMaxMs, onRefused: () => {}, listener: () => {} },
+    ...{ clock, answerStallMaxMs, onRejected: () => {}, listener: () => {} },
     settings: {
       ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
       ...{ idleTimeoutMs, pingIntervalMs },
@@ -616,7 +616,7 @@ test("a port that closes gives HTTP/2 clients time to read what they were sent",
   });
   const { url } = await port.listen("127.0.0.1", 0);
   const [reader, slow] = [new Http2Socket(url), new Http2Socket(url)];
-  // The answer to the ping behind the GOAWAY shows that the client has read everything before it.
+  // The acknowledgement of the ping after the GOAWAY shows that the client has read everything before it.
   slow.answersPings = false;
   for (const client of [reader, slow]) {
     client.send(headers(1, fields, endStream));
@@ -635,13 +635,13 @@ test("a port that closes gives HTTP/2 clients time to read what they were sent",
   await closed;
 });
 
-test("handshakes that don't end count as connections, and the port serves again when they are gone", async () => {
+test("unfinished handshakes count as connections, and the port serves again when they are gone", async () => {
   const authority = await TestAuthority.create(path.join(temporaryFolder(), "certs"));
   const files = await TlsFiles.open(await authority.server(), { clock: systemClock, onUnusable: () => {} });
   let rejected = 0;
   const port = new Port({
     ...{ clock: systemClock, answerStallMaxMs: 1000, listener: readAll, tls: { files, isRequired: true } },
-    onRefused: () => rejected++,
+    onRejected: () => rejected++,
     settings: {
       ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
       ...{ idleTimeoutMs: 10_000, pingIntervalMs: 10_000 },
@@ -664,7 +664,9 @@ test("handshakes that don't end count as connections, and the port serves again 
   await port.close();
 });
 
-test("a client that resumes its TLS session shows its renewed certificate", { timeout: 60_000 }, async () => {
+test("a client that tries to resume its TLS session presents its renewed certificate", {
+  timeout: 60_000,
+}, async () => {
   const authority = await TestAuthority.create(path.join(temporaryFolder(), "certs"));
   const server = { ...(await authority.server()), ca: authority.ca };
   const files = await TlsFiles.open(server, { clock: systemClock, onUnusable: () => {} });
@@ -674,7 +676,7 @@ test("a client that resumes its TLS session shows its renewed certificate", { ti
     readAll(exchange);
   };
   const port = new Port({
-    ...{ clock: systemClock, answerStallMaxMs, onRefused: () => {}, listener, tls: { files, isRequired: true } },
+    ...{ clock: systemClock, answerStallMaxMs, onRejected: () => {}, listener, tls: { files, isRequired: true } },
     settings: {
       ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
       ...{ idleTimeoutMs, pingIntervalMs },
@@ -711,7 +713,7 @@ describe("a client whose certificate expires soon", () => {
     const files = await TlsFiles.open(server, { clock: systemClock, onUnusable: () => {} });
     const clock = new ManualClock(Date.now() * 1_000);
     const port = new Port({
-      ...{ clock, answerStallMaxMs, onRefused: () => {}, listener: readAll, tls: { files, isRequired: true } },
+      ...{ clock, answerStallMaxMs, onRejected: () => {}, listener: readAll, tls: { files, isRequired: true } },
       closesBeforeExpiry: true,
       settings: {
         ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
@@ -727,7 +729,7 @@ describe("a client whose certificate expires soon", () => {
     await port.close();
   }
 
-  test("hears with its next answer over HTTP/1.1 that the connection closes, so that it loses none", {
+  test("is told with its next HTTP/1.1 response that the connection closes, so it loses no call", {
     timeout: 60_000,
   }, async () => {
     await withMinute(async (url, tls, clock) => {
@@ -748,7 +750,7 @@ describe("a client whose certificate expires soon", () => {
     });
   });
 
-  test("is cut off over HTTP/1.1 if it makes no call, and what it sends then is not served", {
+  test("is disconnected over HTTP/1.1 if it makes no call, and later requests are not served", {
     timeout: 60_000,
   }, async () => {
     await withMinute(async (url, tls, clock, port) => {
@@ -771,7 +773,7 @@ describe("a client whose certificate expires soon", () => {
     });
   });
 
-  test("hears over HTTP/2 that the connection closes, although a call is open", { timeout: 60_000 }, async () => {
+  test("is told over HTTP/2 that the connection closes, although a call is open", { timeout: 60_000 }, async () => {
     await withMinute(async (url, tls, clock) => {
       const session = http2.connect(url, tls);
       let isLeaving = false;

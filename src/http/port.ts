@@ -1,6 +1,6 @@
 /**
- * One port for HTTP/1.1 and HTTP/2, with or without TLS. The first bytes of a connection tell what it is, and the server
- * for that takes over. This class counts, checks and closes the connections.
+ * One port for HTTP/1.1 and HTTP/2, with or without TLS. The first bytes of a connection select the server that handles
+ * it. This class counts, checks and closes the connections.
  * @module
  */
 import * as dns from "node:dns/promises";
@@ -21,7 +21,7 @@ import {
   type TlsFrontOptions,
 } from "./tls-front.ts";
 
-/** Limits of a port. Bytes, milliseconds or counts, as the name ends. */
+/** Limits of a port. */
 export interface PortSettings {
   /** Most connections. Any more are closed at once. */
   readonly connectionsMax: number;
@@ -31,9 +31,12 @@ export interface PortSettings {
   readonly headersMaxBytes: number;
   /** A connection is closed after this time without a call. That includes a request whose headers are not complete. */
   readonly idleTimeoutMs: number;
-  /** Interval between pings to an HTTP/2 client. One that neither sends nor reads anything meanwhile is disconnected after several. */
+  /**
+   * Interval between pings to an HTTP/2 client. A client that neither sends nor reads for several intervals is
+   * disconnected.
+   */
   readonly pingIntervalMs: number;
-  /** How much an HTTP/2 client may send in one call before the server reads, if the call is read as fast as data comes. */
+  /** Largest flow-control window of an HTTP/2 call. It is reached if the call is read as fast as data arrives. */
   readonly windowBytes: number;
 }
 
@@ -58,7 +61,7 @@ export interface Address {
 
 /** How a connection counts towards the limits of its client. */
 export interface ClientConnection {
-  /** The client has too many: requests are marked, and the connection closes after the first answer. */
+  /** The client has too many connections: its requests are marked, and this one closes after the first response. */
   readonly isExcess: boolean;
   closed(): void;
 }
@@ -72,7 +75,7 @@ interface Connection {
   isClosing: boolean;
   /** The client was asked to connect again: see `#leave`. */
   isLeaving: boolean;
-  /** What was read from the socket when the last call ended; HTTP/1.1 only. */
+  /** `bytesRead` of the socket when the last call ended; HTTP/1.1 only. */
   bytesRead: number;
   /** When the last call ended. For HTTP/2, when the last check found one. */
   idleSinceMs: number;
@@ -87,24 +90,26 @@ interface Connection {
 
 /** The preface of HTTP/2 begins with it, but no method of HTTP/1.1 does. */
 const http2Start = "PRI";
-/** How much an HTTP/2 client may send in a new call, or in one that is not read as fast. It counts toward the memory for requests. */
+/** Initial flow-control window of an HTTP/2 call. It counts toward the memory for requests. */
 const firstWindowBytes = 1 << 20;
 /** How many free ports are tried until one is free on all addresses of a host name. */
 const freePortAttemptsMax = 10;
 /** How often connections are checked. */
 const sweepIntervalMs = 5_000;
-/** A client is asked to connect again so long before its certificate expires: at least two checks must fall into this time. */
+/**
+ * How long before its certificate expires a client is asked to reconnect. At least two sweeps must fit into this time.
+ */
 const leaveBeforeExpiryMs = 3 * sweepIntervalMs;
-/** When a port stops, a client that has had no answer for this time is told at once to connect again. */
+/** When a port stops, a client that gets no response within this time is told to reconnect without one. */
 const leaveMaxMs = 2_000;
-/** Time for the last answers to be sent: on Deno, a closed session drops what was written just before. */
+/** Time for the last responses to be sent: on Deno, a closed session drops what was written just before. */
 const flushMs = 100;
-/** Most connections at a time that are answered although their clients have too many, and how long each of them lasts. */
+/** Most excess connections that are kept open to get an error response, and for how long. */
 const excessMax = 100;
 const excessMaxMs = 5_000;
 /**
- * How long connections may take to close before they are cut off. A client that is far away or busy sends requests until it
- * hears that the port closes. If it was cut off before, it couldn't tell what became of them.
+ * How long connections may take to close before they are destroyed. A distant or busy client sends requests until it
+ * learns that the port is closing. If it were disconnected earlier, their outcome would be unknown.
  */
 const closeMaxMs = 2_500;
 
@@ -123,10 +128,10 @@ export interface PortOptions extends ExchangeOptions {
   /** Whether connections close before the client's certificate expires, so that the client can show a renewed one. */
   readonly closesBeforeExpiry?: boolean;
   /** Called for each connection beyond the limit. */
-  readonly onRefused: () => void;
-  /** Counts a connection from this address. Left out: clients are not limited. */
+  readonly onRejected: () => void;
+  /** Counts a connection from this address. By default, clients are not limited. */
   readonly connected?: (address: string) => ClientConnection;
-  /** Without it, the port takes no connections with TLS. */
+  /** Without it, the port rejects TLS connections. */
   readonly tls?: TlsFrontOptions | undefined;
   /** Reports data that is not HTTP, with the sender's address. */
   readonly onGarbage?: (remote: string, why: string) => void;
@@ -145,7 +150,7 @@ export class Port {
   readonly #connections = new Set<Connection>();
   readonly #bySocket = new WeakMap<net.Socket, Connection>();
   #excess = 0;
-  readonly #onRefused: () => void;
+  readonly #onRejected: () => void;
   readonly #onGarbage: NonNullable<PortOptions["onGarbage"]>;
   readonly #onTlsFailure: OnTlsFailure;
   #sweep: Timer | undefined;
@@ -153,11 +158,11 @@ export class Port {
   #pingedMs: number;
 
   constructor(options: PortOptions) {
-    const { settings, clock, onRefused, onGarbage = () => {}, onTlsFailure = () => {} } = options;
+    const { settings, clock, onRejected, onGarbage = () => {}, onTlsFailure = () => {} } = options;
     this.#options = options;
     this.#settings = settings;
     this.#clock = clock;
-    this.#onRefused = onRefused;
+    this.#onRejected = onRejected;
     this.#onGarbage = onGarbage;
     this.#onTlsFailure = onTlsFailure;
     this.#pingedMs = clock.monotonicMs();
@@ -179,22 +184,22 @@ export class Port {
     return { host, port, url: `${this.#tls ? "https" : "http"}://${urlHost}:${port}`, addresses };
   }
 
-  /** Closes connections whose other side showed such a certificate, when their calls have ended. */
+  /** Closes the connections whose client certificate matches, once their calls have ended. */
   closeThose(isUnwanted: (certificate: ClientCertificate) => boolean): void {
     for (const { certificate, close } of [...this.#connections]) {
       if (certificate !== undefined && isUnwanted(certificate)) close();
     }
   }
 
-  /** Has clients connect again, which may lead them to other nodes. */
+  /** Asks clients to reconnect, which may lead them to other nodes. */
   avoid(): void {
     for (const connection of this.#connections) this.#leave(connection);
     this.#reminder = this.#clock.after(leaveMaxMs, () => this.avoid());
   }
 
   /**
-   * Accepts no more connections, closes the open ones, and cuts off those that don't close soon.
-   * @param readMaxMs How long HTTP/2 clients may take to read their last answers. If they were cut off, they would lose
+   * Stops accepting connections, closes the open ones, and destroys those that don't close in time.
+   * @param readMaxMs How long HTTP/2 clients may take to read their last responses. Destroying their sockets would drop
    * megabytes that the system has yet to send.
    */
   async close(graceMs = closeMaxMs, readMaxMs = closeMaxMs): Promise<void> {
@@ -224,7 +229,7 @@ export class Port {
     // A client may disconnect at any time. Without a listener, the error would end the process.
     socket.on("error", () => socket.destroy());
     if (this.#connections.size >= this.#settings.connectionsMax) {
-      this.#onRefused();
+      this.#onRejected();
       socket.destroy();
       return;
     }
@@ -249,9 +254,11 @@ export class Port {
     this.#sniff(socket, connection);
   }
 
-  /** Lets the client learn why its connection is closed. Returns false if the connection was closed already. */
+  /**
+   * Keeps an excess connection open briefly, so that the client gets an error. Returns false if it was closed instead.
+   */
   #answerExcess(socket: net.Socket): boolean {
-    this.#onRefused();
+    this.#onRejected();
     if (this.#excess === excessMax) {
       socket.destroy();
       return false;
@@ -302,7 +309,7 @@ export class Port {
     });
   }
 
-  /** Answers as an HTTP server does that knows no TLS: nodes then try again without it. */
+  /** Responds like an HTTP server without TLS. Other nodes then retry without TLS. */
   #rejectHandshake(socket: net.Socket): void {
     this.#onTlsFailure("unexpected_tls", socket.remoteAddress ?? "", "");
     this.#onGarbage(socket.remoteAddress ?? "", "a TLS handshake, but the port has no certificate");
@@ -323,7 +330,7 @@ export class Port {
     else this.#takeHttp1(socket, connection, socket.bytesRead);
   }
 
-  /** @param bytesRead What was read from the socket before the first request. */
+  /** @param bytesRead Bytes that were read from the socket before the first request. */
   #takeHttp1(socket: net.Socket, connection: Connection, bytesRead: number): void {
     connection.bytesRead = bytesRead;
     connection.destroy = () => socket.destroy();
@@ -352,7 +359,7 @@ export class Port {
         headersMaxBytes,
         streamWindowBytes: Math.min(windowBytes, firstWindowBytes),
         streamWindowMaxBytes: windowBytes,
-        // Some calls that nobody reads yet must not stop the others.
+        // A few unread calls must not block the others.
         connectionWindowBytes: 2 * windowBytes,
       },
       onGarbage: (why) => this.#onGarbage(remote, why),
@@ -366,7 +373,7 @@ export class Port {
     const { headersMaxBytes } = this.#settings;
     const options = {
       maxHeaderSize: headersMaxBytes,
-      // Some load balancers send none when they check a node.
+      // Some load balancers send none in their health checks.
       requireHostHeader: false,
       // The sweep checks timeouts: this server doesn't listen itself, so it checks none.
       ...{ requestTimeout: 0, headersTimeout: 0, keepAliveTimeout: 0 },
@@ -385,7 +392,7 @@ export class Port {
       else this.#options.listener(exchange);
     };
     server.on("request", serve);
-    // Expectations that are not known are ignored, as over HTTP/2.
+    // Unknown `Expect` headers are ignored, as over HTTP/2.
     server.on("checkExpectation", serve);
     server.on("connect", (_, socket: net.Socket) => {
       rejectHttp1(socket, "405 Method Not Allowed", rejectionBody("unimplemented", "This port is not a proxy"));
@@ -420,9 +427,9 @@ export class Port {
   }
 
   /**
-   * Has a client connect again, to reach another node or to show a renewed certificate. It is told so with its next answer, because many
-   * clients lose calls if they are told while they send one, or while others are open. A client that is still there when this is called
-   * again is told at once, and an HTTP/1.1 connection without a call is cut off.
+   * Asks a client to reconnect, to reach another node or to present a renewed certificate. The notice goes with the
+   * next response, because many clients lose calls if it arrives while they send one, or while others are open. If the
+   * client is still connected the second time, it is notified at once, and an idle HTTP/1.1 connection is destroyed.
    */
   #leave(connection: Connection): void {
     const isOverdue = connection.isLeaving;
@@ -454,7 +461,7 @@ export class Port {
   }
 }
 
-/** One that was rejected from the beginning doesn't count: the client may use a token. */
+/** A certificate that was invalid from the start doesn't count: the client may be using a token. */
 function isExpiring(certificate: ClientCertificate | undefined, beforeMs: number): boolean {
   return certificate !== undefined && certificate.problem === undefined && certificate.expiresMs < beforeMs;
 }

@@ -1,5 +1,5 @@
 /**
- * Answers to clients that sent no request which could be served. They have the form of all errors, without a detail.
+ * Error responses for input that is not a valid request. They have the usual JSON form, without an error detail.
  * @module
  */
 import type * as net from "node:net";
@@ -21,6 +21,6 @@ export function rejectHttp1(socket: net.Socket, status: string, body: string): v
     `content-length: ${Buffer.byteLength(body)}`,
   ];
   socket.end(`${head.join("\r\n")}\r\n\r\n${body}`);
-  // Unread data would reset the connection, and the client would lose the answer.
+  // Unread data would reset the connection, and the client would lose the response.
   socket.resume();
 }

@@ -1,6 +1,6 @@
 /**
- * The TLS side of a port: does the handshake on connections that the port has accepted, and says which version of HTTP
- * the client chose.
+ * The TLS side of a port: performs the handshake on accepted connections, and reports which HTTP version the client
+ * chose.
  * @module
  */
 import { constants, X509Certificate } from "node:crypto";
@@ -27,22 +27,22 @@ export interface SecuredConnection {
   readonly certificate: ClientCertificate | undefined;
 }
 
-/** Why a connection had no request, as far as TLS explains it. */
+/** TLS-related reasons why a connection carried no request. */
 export type TlsFailure =
   /** The client used no TLS, although the port requires it. */
   | "without_tls"
   /** The client used TLS, but the port has no certificate. */
   | "unexpected_tls"
-  /** The client said that it doesn't accept the port's certificate. */
+  /** The client sent an alert that rejects the port's certificate. */
   | "certificate_rejected"
   /**
-   * The connection ended in the handshake, or after it without a request. Many clients reject a certificate like that: curl if it
-   * lacks the host name, and those of Node.js for any reason.
+   * The connection ended in the handshake, or after it without a request. Many clients reject a certificate like that:
+   * curl if it lacks the host name, and those of Node.js for any reason.
    */
   | "disconnected"
   | "handshake_failed";
 
-/** @param detail What the runtime says about it; may be empty. */
+/** @param detail The runtime's error message; may be empty. */
 export type OnTlsFailure = (reason: TlsFailure, remote: string, detail: string) => void;
 
 const handshakeMaxMs = 10_000;
@@ -59,7 +59,7 @@ export class TlsFront {
   readonly #server: tls.Server;
   /** Connections during their handshake, by the client's address. */
   readonly #accepted = new Map<string, net.Socket>();
-  /** By accepted connection: after a failed handshake, the runtimes may have forgotten them. */
+  /** Client addresses by accepted socket: after a failed handshake, the runtimes may no longer report them. */
   readonly #remotes = new WeakMap<object, string>();
 
   /** @param onSecured Called after each successful handshake. */
@@ -101,7 +101,7 @@ export class TlsFront {
     files.onChange(() => this.#server.setSecureContext(contextOf(files)));
   }
 
-  /** Does the handshake. Nothing of it may have been read from the socket. */
+  /** Performs the handshake. The client's first bytes must still be unread. */
   accept(socket: net.Socket): void {
     const address = addressOf(socket);
     this.#accepted.set(address, socket);
@@ -114,7 +114,7 @@ export class TlsFront {
 function failureOf(error: NodeJS.ErrnoException): TlsFailure {
   const code = error.code ?? "";
   if (code === "ECONNRESET") return "disconnected";
-  // Bun can't read the alerts of some clients by TLS 1.3, such as curl, and reports this length instead.
+  // Bun can't read the TLS 1.3 alerts of some clients, such as curl, and reports a bad packet length instead.
   const isAlert = /ALERT_(UNKNOWN_CA|(BAD|UNSUPPORTED)_CERTIFICATE|CERTIFICATE_)|BAD_PACKET_LENGTH/.test(code);
   return isAlert ? "certificate_rejected" : "handshake_failed";
 }
@@ -127,7 +127,7 @@ export function rejectPlain(socket: net.Socket, isHttp2: boolean): void {
     return;
   }
   socket.end(goAway(why));
-  // Unread data would reset the connection, and the client would lose the answer.
+  // Unread data would reset the connection, and the client would lose the response.
   socket.resume();
 }
 
@@ -143,7 +143,7 @@ function goAway(why: string): Uint8Array {
 
 function contextOf({ keys: { cert, key, ca } }: TlsFrontOptions["files"]): tls.SecureContextOptions {
   const context = { cert, key, minVersion: "TLSv1.2" } as const;
-  // A client that resumes a session shows no certificate: the one that began the session would count, even after its renewal.
+  // No session tickets: a resumed session presents no certificate, so the old one would stay in use after a renewal.
   return ca === undefined ? context : { ...context, ca, secureOptions: constants.SSL_OP_NO_TICKET };
 }
 

@@ -172,7 +172,8 @@ describe("reading a log", () => {
             await log.append({ kind: BatchKind.records, payload: new Uint8Array(600), recordCount: 1 });
           }
         })();
-        // Another reader opens the old segments one after the other. There are few handles, and closing them takes time.
+        // Another reader opens the old segments one after the other. There are few handles, and closing them takes
+        // time.
         const elsewhere = (async () => {
           while (appended < 60) {
             await log.read({ from: { index: 0 }, belowIndex: log.durableEnd.index, maxBytes: 1 << 20 });

@@ -68,7 +68,7 @@ export class LogReader {
         batches.push(batch);
         bytes += batchBytes(batch);
       }
-      // The next batch is likely as large. It would be read and checked, and then not fit.
+      // The next batch is probably as large: it would be read and checked only to be dropped.
       if (batchBytes(last) >= largeBatchBytes && bytes + batchBytes(last) > request.maxBytes) break;
       wanted = wantedFrom({ index: last.index + 1 });
     }
@@ -149,9 +149,9 @@ export class LogReader {
   async controls(index: number): Promise<number[]> {
     const { unflushed, durable, base } = this.#log;
     // Unflushed batches are listed first: a batch that is flushed meanwhile appears in both lists, and none is missed.
-    const inTail = unflushed.controls.filter((control) => control >= index);
+    const inJournal = unflushed.controls.filter((control) => control >= index);
     const inSegments = index < unflushed.startIndex ? await this.#segments.controls(Math.max(index, base.index)) : [];
-    const found = new Set([...inSegments, ...inTail].filter((control) => control < durable.index));
+    const found = new Set([...inSegments, ...inJournal].filter((control) => control < durable.index));
     return [...found].sort((a, b) => a - b);
   }
 
@@ -199,8 +199,8 @@ export class LogReader {
     const { unflushed } = this.#log;
     for (;;) {
       const { startIndex } = unflushed;
-      const tailOnly = wanted.key === "index" && wanted.value >= startIndex;
-      if (!tailOnly && startIndex > this.#log.base.index) {
+      const isUnflushed = wanted.key === "index" && wanted.value >= startIndex;
+      if (!isUnflushed && startIndex > this.#log.base.index) {
         const found = await this.#readSegments(wanted, limit);
         if (!found) continue;
         if (found.length > 0) return found;
@@ -256,7 +256,9 @@ export class LogReader {
     return batches;
   }
 
-  /** Batches that are being written, copied in this turn of the event loop: later they may be durable, or rolled back. */
+  /**
+   * Batches that are being written, copied in this turn of the event loop: later they may be durable, or rolled back.
+   */
   #readUnsynced(wanted: Wanted, limit: { belowIndex: number; maxBytes: number; isFirst: boolean }): StoredBatch[] {
     const batches: StoredBatch[] = [];
     let bytes = 0;

@@ -42,7 +42,7 @@ interface ScanStart {
 }
 
 const scanBytes = 1 << 20;
-/** An index that doesn't cover the whole segment is built this often. Then the segment is corrupt. */
+/** How often an incomplete index is rebuilt before the segment counts as corrupt. */
 const loadsMax = 3;
 /** Most entries, for 64 KiB of batches, that a read adds to an index without writing its file. */
 const unsavedMaxEntries = 16;
@@ -91,7 +91,7 @@ export class Segment {
     return this.#indexChanged;
   }
 
-  /** Batches were appended and synced. */
+  /** Records that batches were appended and synced. */
   grow(batches: Iterable<IndexedBatch>, sizeBytes: number): void {
     const isIndexed = this.#indexedBytes === this.#sizeBytes;
     this.#sizeBytes = sizeBytes;
@@ -331,14 +331,14 @@ export class Segment {
     );
   }
 
-  /** Bytes below `position` were repaired. That may be beyond the former end, if the end of the file was lost. */
+  /** Records that the bytes below `position` were repaired. The segment grows if the end of its file was lost. */
   repaired(position: number): void {
     this.#sizeBytes = Math.max(this.#sizeBytes, position);
     // An index that was built from the corrupt bytes may be incomplete.
     this.forgetIndex();
   }
 
-  /** The segment ends at `sizeBytes` now. */
+  /** Records that the file was truncated. */
   truncateTo(sizeBytes: number): void {
     this.#sizeBytes = sizeBytes;
     this.#loading = undefined;
@@ -351,7 +351,7 @@ export class Segment {
     for (const path of [this.#indexPath, this.path]) await this.#context.handles.remove(path);
   }
 
-  /** The segment no longer belongs to the log. Frees its memory. */
+  /** Marks the segment as removed from the log, and frees its memory. */
   leave(): void {
     this.#isGone = true;
     this.forgetIndex();
@@ -367,7 +367,7 @@ export class Segment {
   /** Writes the index file. It is a cache, so it is not synced, and errors are ignored. */
   async writeIndexFile(): Promise<void> {
     const index = await this.index();
-    // Batches that were flushed while the index was loaded are missing in it. The next use loads it again.
+    // The index lacks batches that were flushed while it was loading. The next use reloads it.
     if (this.#indexedBytes < this.#sizeBytes) return this.forgetIndex();
     await this.#writeToFile(index);
     this.#touchIndex();
@@ -384,7 +384,7 @@ export class Segment {
       });
       this.#ignoresIndexFile = false;
     } catch (error) {
-      if (!isRefused(error)) throw error;
+      if (!isDiskFailure(error)) throw error;
     }
     this.#indexChanged = false;
   }
@@ -406,7 +406,7 @@ export class Segment {
     return index;
   }
 
-  /** Returns `undefined` if the file is missing, unreadable, or of another segment. */
+  /** Returns `undefined` if the file is missing, is unreadable, or belongs to another segment. */
   async #readIndexFile(): Promise<SegmentIndex | undefined> {
     const of = { group: this.group, segment: this.firstIndex, storeBytes: this.#sizeBytes };
     try {
@@ -417,7 +417,7 @@ export class Segment {
         return SegmentIndex.fromFile(bytes, of, this.#context.hash);
       });
     } catch (error) {
-      if (!isRefused(error)) throw error;
+      if (!isDiskFailure(error)) throw error;
       return undefined;
     }
   }
@@ -505,7 +505,7 @@ function readStart(index: SegmentIndex, { key, value }: { key: IndexKey; value: 
 }
 
 /** Whether the system rejected a call. An index file is treated as missing then. */
-function isRefused(error: unknown): boolean {
+function isDiskFailure(error: unknown): boolean {
   return error instanceof NoRoomError || error instanceof DiskError;
 }
 
@@ -520,7 +520,7 @@ export function isCorruption(error: unknown): error is TailraceError {
  */
 export function corruptAt(where: string, at: { position: number; why?: string }, group: number): TailraceError {
   const why = at.why === undefined ? "" : `: ${at.why}`;
-  return unreadable(group, `${where} is damaged at byte ${at.position}${why}`);
+  return unreadable(group, `${where} is corrupt at byte ${at.position}${why}`);
 }
 
 /** The error for a missing batch: its file is gone, or belongs to another log. */

@@ -288,7 +288,7 @@ describe("verifyStored()", () => {
     { name: "another index", after: { index: 2 }, why: /its index is 1/ },
     { name: "another offset", after: { offset: 6 }, why: /its base offset is 5, and 6 is next/ },
     { name: "a higher term", after: { term: 1 }, why: /its term is 0/ },
-    { name: "a later time", after: { appendTimeMicros: 2 ** 52 }, why: /an earlier time/ },
+    { name: "a later time", after: { appendTimeMicros: 2 ** 52 }, why: /its time is earlier/ },
     { name: "another digest", after: { digest: new Uint8Array(32) }, why: /its digest does not follow/ },
   ];
   for (const { name, after, why } of elsewhere)
@@ -304,7 +304,7 @@ describe("verifyStored()", () => {
     const [first] = await someBatches();
     assert.ok(first);
     const other = verifyStored(wholeOf(first), { after: before, group: 4, hash: systemHash });
-    assert.deepEqual(other.rejected, { index: 0, why: "no header of this group's batches is there", isShort: false });
+    assert.deepEqual(other.rejected, { index: 0, why: "it has no valid header for this group", isShort: false });
     const newer = wholeOf(first);
     newer[6] = 2;
     new DataView(newer.buffer).setUint32(0, systemHash.crc32(newer.subarray(4, 128)), true);

@@ -14,8 +14,8 @@ import { batchHeader } from "./format.ts";
 import type { LogPosition } from "./types.ts";
 
 /**
- * A batch that was verified to continue the log at a certain position. Its bytes must not change until its append is
- * answered.
+ * A batch that was verified to continue the log at a certain position. Its bytes must not change until its append has
+ * completed.
  */
 export class VerifiedBatch {
   readonly batch: StoredBatch;
@@ -37,7 +37,7 @@ export class VerifiedBatch {
 
 /** Why the batch at `index` was not accepted. Nothing of it was written. */
 export class BatchRejectedError extends Error {
-  override readonly name = "BatchRefusedError";
+  override readonly name = "BatchRejectedError";
   readonly index: number;
   readonly why: string;
 
@@ -113,9 +113,9 @@ function batchAt(
   if (why !== undefined) return { why, isShort: false };
   if (bytes.length < batchBytes(header)) return { why: "its bytes end in its payload", isShort: true };
   const batch = withPayload(bytes, header, hash);
-  if (!batch) return { why: "its payload is not what its checksum says", isShort: false };
+  if (!batch) return { why: "its payload does not match its checksum", isShort: false };
   if (!hasPreviousDigest(batch, position)) {
-    return { why: "it is a checkpoint that says another term or digest of the batch before it", isShort: false };
+    return { why: "it is a checkpoint with the wrong term or digest for the batch before it", isShort: false };
   }
   if (!digestFollows(batch, position.digest, hash)) {
     return { why: "its digest does not follow that of the batch before it", isShort: false };
@@ -125,9 +125,9 @@ function batchAt(
 
 function headerIn(bytes: Uint8Array, group: number, hash: Hash): BatchHeader | Mismatch {
   try {
-    return readHeader(bytes, group, hash) ?? { why: "no header of this group's batches is there", isShort: false };
+    return readHeader(bytes, group, hash) ?? { why: "it has no valid header for this group", isShort: false };
   } catch (error) {
-    // It is whole, and a newer version's.
+    // The header is intact, but a newer version wrote it.
     if (!(error instanceof DataFolderError)) throw error;
     return { why: error.message, isShort: false };
   }
@@ -141,7 +141,7 @@ function headerMismatch(header: BatchHeader, due: LogPosition): string | undefin
   if (header.term > due.term && header.kind !== BatchKind.leaderChange) {
     return `its term is ${header.term}, and no leader change begins it`;
   }
-  if (header.appendTimeMicros < due.appendTimeMicros) return "it is of an earlier time than the batch before it";
+  if (header.appendTimeMicros < due.appendTimeMicros) return "its time is earlier than that of the batch before it";
   return undefined;
 }
 

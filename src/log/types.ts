@@ -52,7 +52,7 @@ export interface HardState {
   /** A higher term, or the first vote in the current one. */
   readonly vote?: Vote;
   readonly floor?: Floor;
-  /** The group's voters: opaque to the log, at most 512 bytes. Saved when a truncation restores an earlier set. */
+  /** The group's voters: opaque to the log, at most `noteMaxBytes`. Saved when a truncation restores an earlier set. */
   readonly note?: Uint8Array;
 }
 
@@ -71,7 +71,7 @@ export interface Proposal {
   readonly startsSegment?: boolean;
   /** For a leader change: the new term. This replica's vote for itself is written in the same frame. */
   readonly begins?: Required<Vote>;
-  /** The group's voters from this batch on, written in the same frame: opaque to the log, at most 512 bytes. */
+  /** The group's voters from this batch on, written in the same frame: opaque to the log, at most `noteMaxBytes`. */
   readonly note?: Uint8Array;
   /**
    * Called synchronously if the log rejects the append without queueing it. The promise rejects too late for a caller
@@ -316,7 +316,7 @@ export interface NewGroup {
   readonly startOffset: number;
   /** Append time of batch 0. */
   readonly appendTimeMicros: number;
-  /** The group's voters: opaque to the log, at most 512 bytes. */
+  /** The group's voters: opaque to the log, at most `noteMaxBytes`. */
   readonly note: Uint8Array;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Serializes answers with batches, in parts: a large payload is a part of its own, the very bytes that were read from the disk.
- * protobuf-es would copy it for each message that it is nested in, and each time that its buffer grows.
+ * Serializes responses with batches, in parts. A large payload is a separate part: the buffer that was read from disk.
+ * protobuf-es would copy it once for each enclosing message, and again whenever its own buffer grows.
  * @module
  */
 import type { StoredBatch } from "../base/batch.ts";
@@ -43,9 +43,11 @@ const tags = {
 
 /** A smaller payload is copied: another part costs more. */
 const copiedMaxBytes = 2 << 10;
-/** Upper bound for the fields of a batch without its payload, and for what precedes it. The stored header has 128 bytes. */
+/**
+ * Upper bound for the fields of a batch without its payload, and for what precedes it. The stored header has 128 bytes.
+ */
 const fieldsMaxBytes = 256;
-/** The fields of one batch, until their length is known. */
+/** Scratch space for the fields of one batch, until their length is known. */
 const fields = new Uint8Array(fieldsMaxBytes);
 
 class PartsWriter {
@@ -111,7 +113,7 @@ function writeFields({ batch, skip, take }: Slice, form: Form): number {
   at = writeNumber(tags.kind, batch.kind, fields, at);
   if (isCut) return at;
   at = writeNumber(tags.skip, skip, fields, at);
-  // 0 says all the rest, which is nearly always so.
+  // 0 means all remaining records, which is the usual case.
   return writeNumber(tags.take, skip + take === batch.recordCount ? 0 : take, fields, at);
 }
 

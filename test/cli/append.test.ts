@@ -1,4 +1,4 @@
-/** `tailrace append` against a real node: what it takes, what it says, and how it ends when something goes wrong. */
+/** `tailrace append` against a real node: its inputs, its output, and how it fails. */
 import assert from "node:assert/strict";
 import { spawn, spawnSync } from "node:child_process";
 import * as fs from "node:fs";
@@ -26,7 +26,7 @@ after(async () => {
   await node?.end("SIGTERM");
 });
 
-/** A file of this name with these bytes. */
+/** Writes a file with these bytes. */
 function file(name: string, bytes: string | Buffer): string {
   const full = path.join(folder, name);
   fs.writeFileSync(full, bytes);
@@ -40,7 +40,7 @@ async function content(stream: string, server = url()): Promise<string> {
   return stdout.toString();
 }
 
-describe("what it says when it is done", () => {
+describe("the final report", () => {
   test("a summary with offsets, size, time and rate", { timeout }, async () => {
     const first = await runCli(url(), ["append", "said/summary", file("three", "a\nb\nc\n")]);
     assert.deepEqual([first.code, first.stderr], [0, ""]);
@@ -49,12 +49,12 @@ describe("what it says when it is done", () => {
     assert.match(second.stdout.toString(), /^appended 1 record to said\/summary: offset 3, 2 B\n$/);
   });
 
-  test("nothing to append is no error", { timeout }, async () => {
+  test("empty input is not an error", { timeout }, async () => {
     const { code, stdout } = await runCli(url(), ["append", "said/nothing"], Buffer.alloc(0));
     assert.deepEqual([code, stdout.toString()], [0, "appended 0 records to said/nothing\n"]);
   });
 
-  test("--quiet says nothing", { timeout }, async () => {
+  test("--quiet prints nothing", { timeout }, async () => {
     const { code, stdout, stderr } = await runCli(url(), ["append", "said/quiet", "-q"], Buffer.from("a\n"));
     assert.deepEqual([code, stdout.length, stderr], [0, 0, ""]);
   });
@@ -73,13 +73,13 @@ describe("what it says when it is done", () => {
 const hasPty = spawnSync("script", ["-qec", "true", "/dev/null"], { stdio: "ignore" }).status === 0;
 
 describe("on a terminal", { ...unless(hasPty, "no pseudo-terminal to be had by script") }, () => {
-  /** What a terminal is given by `tailrace append`, when its input comes by `source`. */
+  /** The terminal output of `tailrace append` with input from `source`. */
   function shown(source: string, ...args: string[]): string {
     const words = [...cliCommand, "append", ...args, "--server", url()].map((word) => `'${word}'`).join(" ");
     return spawnSync("script", ["-qec", `${source} ${words}`, "/dev/null"], { encoding: "utf8" }).stdout;
   }
 
-  test("a bar shows how far it is, and the rate", { timeout }, () => {
+  test("a bar shows the progress and the rate", { timeout }, () => {
     const big = file("shown", `${"x".repeat(99)}\n`.repeat(50_000));
     const output = shown("", "shown/bar", big);
     assert.match(output, /=+-* \d+% {2}[\d.]+ [kM]?B {2}[\d.]+ [kM]?B\/s/);
@@ -87,14 +87,14 @@ describe("on a terminal", { ...unless(hasPty, "no pseudo-terminal to be had by s
     assert.doesNotMatch(shown("", "shown/bar", big, "--quiet"), /B\/s/);
   });
 
-  test("where the size is not known, figures do", { timeout }, () => {
+  test("counts are shown instead if the size is unknown", { timeout }, () => {
     const big = file("shown", `${"x".repeat(99)}\n`.repeat(50_000));
     assert.match(shown(`cat '${big}' |`, "shown/figures"), /[\d.]+ [kM]B {2}[\d,]+ records {2}[\d.]+ [kM]?B\/s/);
   });
 });
 
 describe("inputs", () => {
-  test("files and standard input come one after the other", { timeout }, async () => {
+  test("files and standard input are appended in order", { timeout }, async () => {
     const args = ["append", "input/order", file("one", "1\n2\n"), "-", file("two", "5\n")];
     assert.equal((await runCli(url(), args, Buffer.from("3\n4\n"))).code, 0);
     assert.equal(await content("input/order"), "1\n2\n3\n4\n5\n");
@@ -105,7 +105,7 @@ describe("inputs", () => {
     assert.equal(await content("input/cut"), "a\nb\nc\nd");
   });
 
-  test("standard input that is a file is read from where it stands", { timeout }, async () => {
+  test("standard input that is a file is read from its current position", { timeout }, async () => {
     const input = fs.openSync(file("redirected", "read by another\na\nb\n"), "r");
     fs.readSync(input, Buffer.alloc(16));
     const [command, ...rest] = cliCommand;
@@ -121,14 +121,14 @@ describe("inputs", () => {
     { name: "a folder", path: folder, why: "it is a folder. Name the files in it." },
   ];
   for (const { name, path, why } of missing) {
-    test(`${name} is said before anything is appended`, { timeout }, async () => {
+    test(`${name} is reported before anything is appended`, { timeout }, async () => {
       const { code, stderr } = await runCli(url(), ["append", "input/missing", file("good", "a\n"), path]);
       assert.deepEqual({ code, stderr }, { code: 1, stderr: `tailrace: cannot read ${path}: ${why}\n` });
       assert.equal((await runCli(url(), ["read", "input/missing"])).code, 4);
     });
   }
 
-  test("a line that is too long is named, and what is before it is appended", { timeout }, async () => {
+  test("a line that is too long is named, and the lines before it are appended", { timeout }, async () => {
     const long = file("long", `a\nb\n${"x".repeat(1 << 20)}\nc\n`);
     const { code, stderr } = await runCli(url(), ["append", "input/long", long]);
     assert.equal(code, 1);
@@ -157,7 +157,7 @@ describe("inputs", () => {
     ] as const) {
       const { code, stderr } = await runCli(url(), ["append", "input/utf16"], text);
       assert.equal(code, 1);
-      const why = `tailrace: cannot cut standard input into lines: it is ${encoding} text. Convert it first: iconv -f ${encoding} `;
+      const why = `tailrace: cannot split standard input into lines: it is ${encoding} text. Convert it first: iconv -f ${encoding} `;
       assert.ok(stderr.startsWith(why), stderr);
     }
     const other = Buffer.from([0xff, 0xfe, 0, 0, 1, 2, 3, 4, 0x0a]);
@@ -165,7 +165,7 @@ describe("inputs", () => {
     assert.equal((await runCli(url(), ["read", "input/utf16"])).code, 4);
   });
 
-  test("20 MB come back as the same bytes, and the rate is told", { timeout }, async () => {
+  test("20 MB come back as the same bytes, and the rate is reported", { timeout }, async () => {
     const line = (number: number) => `${number} ${"x".repeat(number % 190)}\n`;
     const bytes = Buffer.from(Array.from({ length: 200_000 }, (_, number) => line(number)).join(""));
     const { code, stdout, stderr } = await runCli(url(), ["append", "input/big", file("big", bytes)]);
@@ -177,8 +177,8 @@ describe("inputs", () => {
   });
 });
 
-describe("a line that trickles in", () => {
-  test("is there at once, while the input stays open", { timeout }, async () => {
+describe("a line from a slow input", () => {
+  test("is appended at once, while the input stays open", { timeout }, async () => {
     const writer = startCli(url(), ["append", "trickle"]);
     const reader = await follower("trickle", writer);
     for (const line of ["second\n", "third\n"]) {
@@ -195,7 +195,7 @@ describe("a line that trickles in", () => {
   });
 });
 
-/** Appends a first line, and gives a follower that has seen it. */
+/** Appends a first line, and returns a follower that has seen it. */
 async function follower(stream: string, writer: CliRun): Promise<CliRun> {
   await writer.write(Buffer.from("first\n"));
   await until(async () => (await runCli(url(), ["read", stream])).code === 0);
@@ -204,7 +204,7 @@ async function follower(stream: string, writer: CliRun): Promise<CliRun> {
   return reader;
 }
 
-describe("refusals", () => {
+describe("rejections", () => {
   const cases = [
     {
       name: "a bad name",
@@ -224,7 +224,7 @@ describe("refusals", () => {
     });
   }
 
-  test("a stream that is not there, on a node that does not create it", { timeout }, async () => {
+  test("a missing stream, on a node that does not create it", { timeout }, async () => {
     const strict = await startNode({ data: path.join(folder, "strict"), args: ["--create-on-append", "off"] });
     try {
       const { code, stderr } = await runCli(strict.url, ["append", "no/such"], Buffer.from("a\nb\n"));
@@ -235,7 +235,7 @@ describe("refusals", () => {
     }
   });
 
-  test("a limit of the node's", { timeout }, async () => {
+  test("a limit of the node", { timeout }, async () => {
     const small = await startNode({ data: path.join(folder, "small"), args: ["--record-max-bytes", "100"] });
     try {
       const { code, stderr } = await runCli(small.url, ["append", "s"], Buffer.from(`${"x".repeat(200)}\n`));
@@ -265,7 +265,7 @@ describe("interrupted", () => {
     assert.equal(await content("stopped"), "first\nsecond\n");
   });
 
-  test("a node that goes while nothing is in flight is told at once", { timeout }, async () => {
+  test("a node that is lost while nothing is in flight is reported at once", { timeout }, async () => {
     const mortal = await startNode({ data: path.join(folder, "idle") });
     const writer = startCli(mortal.url, ["append", "s"]);
     await writer.write(Buffer.from("a\n"));
@@ -279,7 +279,9 @@ describe("interrupted", () => {
     );
   });
 
-  test("a node that dies in the middle: what was acknowledged is said, and is there", { timeout }, async () => {
+  test("if the node dies midway, the acknowledged records are reported, and are in the stream", {
+    timeout,
+  }, async () => {
     const data = path.join(folder, "killed");
     const mortal = await startNode({ data });
     const writer = startCli(mortal.url, ["append", "s"]);

@@ -1,4 +1,4 @@
-/** What an earlier run appended, asked of a follower that is behind the leader. */
+/** Finding the batches of an earlier run on a follower that lags behind the leader. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Interceptor } from "@connectrpc/connect";

@@ -1,4 +1,4 @@
-/** How commands end when their output, their input or the server is not what it should be. */
+/** How commands end when their output, their input or the server fails. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import * as fs from "node:fs";
@@ -91,7 +91,7 @@ test("a line that is too long for the stream is named, and the lines before it a
   assert.equal((await runCli(node.url, ["read", "long"])).stdout.toString(), "a\nb\nc\n");
 });
 
-test("a connection that breaks while the lines before a too long one are appended", { timeout }, async () => {
+test("a connection that breaks while the lines before an overlong line are appended", { timeout }, async () => {
   await runCli(node.url, ["streams", "create", "long/lost", "--record-max-bytes", "100"]);
   const proxy = await startChangingProxy(node.url);
   try {
@@ -113,7 +113,7 @@ test("a connection that breaks while the lines before a too long one are appende
   }
 });
 
-describe("a server that is no API port of a node is named", () => {
+describe("a server that is not the API port of a node is reported", () => {
   const commands = [
     ["append", "s"],
     ["append", "s", "--producer", "p"],

@@ -1,4 +1,4 @@
-/** `tailrace append --producer` against real nodes: whatever is killed on the way, the input is there once. */
+/** `tailrace append --producer` against real nodes: the input is stored exactly once, whichever process is killed. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -25,14 +25,14 @@ after(async () => {
   await node?.end("SIGTERM");
 });
 
-/** A file of this name with these bytes. */
+/** Writes a file with these bytes. */
 function file(name: string, bytes: string | Uint8Array): string {
   const full = path.join(folder, name);
   fs.writeFileSync(full, bytes);
   return full;
 }
 
-/** Runs `tailrace ARGS`, and gives its outputs as text. */
+/** Runs `tailrace ARGS`, and returns its output as text. */
 async function run(args: readonly string[], input?: Uint8Array, server = url()) {
   const { code, stdout, stderr } = await runCli(server, args, input);
   return { code, stdout: stdout.toString(), stderr };
@@ -45,7 +45,7 @@ async function content(stream: string, server = url()): Promise<Buffer> {
   return stdout;
 }
 
-/** Records of the stream; 0 before it is there. */
+/** The number of records in the stream; 0 if it doesn't exist. */
 async function recordsOf(stream: string, server = url()): Promise<number> {
   const { status, json } = await fetch(`${server}/tailrace.v1.StreamService/GetStream`, {
     method: "POST",
@@ -55,7 +55,7 @@ async function recordsOf(stream: string, server = url()): Promise<number> {
   return status === 200 ? Number(json.stream.highWatermark ?? 0) : 0;
 }
 
-/** Lines of many lengths, each another, with any bytes but newlines in them. */
+/** Distinct lines of many lengths, with any bytes except newlines. */
 function linesOf(seed: number, count: number): Buffer {
   const random = seeded(seed, 1 << 16);
   const lines = Array.from({ length: count }, (_, line) => {
@@ -70,7 +70,7 @@ const linesIn = (bytes: Buffer) => bytes.filter((byte) => byte === 0x0a).length;
 const batchMostBytes = (256 << 10) + 400;
 
 describe("the same input again", () => {
-  test("stores nothing twice, and says what was there", { timeout }, async () => {
+  test("stores nothing twice, and reports the existing records", { timeout }, async () => {
     const input = file("whole", linesOf(1, 5_000));
     const args = ["append", "again/whole", input, "--producer", "import-1"];
     const first = await run(args);
@@ -114,17 +114,19 @@ describe("the same input again", () => {
 });
 
 describe("kill -9 of the client", () => {
-  test("at any moments, several times: a whole run then leaves all stored once, in order", { timeout }, async () => {
+  test("several times at any moment: a complete run then leaves each line stored once, in order", {
+    timeout,
+  }, async () => {
     const seed = chooseSeed("kill -9 of the client");
     const random = seeded(seed, 1 << 10);
     const bytes = linesOf(seed, 40_000);
     const args = ["append", "killed", "--producer", `run of seed ${seed}`];
     for (let kill = 0; kill < 5; kill++) {
       const prefix = bytes.subarray(0, random.between(0, bytes.length));
-      // Of what is cut from it all but the last batch comes to be stored.
+      // All batches of this part but the last one get stored.
       const target = random.between(0, linesIn(prefix.subarray(0, Math.max(0, prefix.length - batchMostBytes))));
       const client = startCli(url(), args);
-      // Its input does not end, so neither does it.
+      // Its input stays open, so the client keeps running.
       void client.write(prefix);
       await until(async () => (await recordsOf("killed")) >= target);
       client.kill("SIGKILL");
@@ -148,7 +150,7 @@ describe("the server", () => {
     return await startNode({ data, args: ["--listen", new URL(server).host] });
   }
 
-  test("killed -9 twice and started again in the middle: the client goes on by itself", { timeout }, async () => {
+  test("is killed and restarted twice midway: the client resumes by itself", { timeout }, async () => {
     const seed = chooseSeed("kill -9 of the server");
     const random = seeded(seed, 1 << 10);
     const data = path.join(folder, "mortal");
@@ -178,7 +180,7 @@ describe("the server", () => {
     try {
       assert.equal(code, 0, stderr);
       assert.match(stdout.toString(), /^appended 30,000 records to s: offsets 0 to 29,999, /);
-      // Once where the second kill came before an answer to what was sent after the first.
+      // Only one reconnection if the second kill came before any response after the first.
       assert.match(stderr, /^(tailrace: .* Connecting again\.\ntailrace: connected again\n){1,2}$/);
       assert.ok((await content("s", server)).equals(bytes), `seed ${seed}: stored once, in order, byte for byte`);
     } finally {
@@ -186,7 +188,9 @@ describe("the server", () => {
     }
   });
 
-  test("gone for good: after its retries it says how to go on, and a later run does", { timeout }, async () => {
+  test("is gone for good: after its retries the client says how to resume, and a later run does so", {
+    timeout,
+  }, async () => {
     const data = path.join(folder, "gone");
     const mortal = await startNode({ data });
     const bytes = linesOf(4, 20_000);
@@ -194,7 +198,7 @@ describe("the server", () => {
     const client = startCli(mortal.url, args);
     void client.write(bytes);
     await until(async () => (await recordsOf("s", mortal.url)) > 0);
-    // It answers no more, so what the client takes from here on is on its way when the node dies.
+    // The node no longer responds, so all further input is in flight when it dies.
     process.kill(mortal.pid, "SIGSTOP");
     await client.write(bytes);
     await mortal.end("SIGKILL");
@@ -216,7 +220,7 @@ describe("the server", () => {
     }
   });
 
-  test("not there at all is said at once", { timeout }, async () => {
+  test("is unreachable from the start: the client says so at once", { timeout }, async () => {
     const { code, stderr } = await run(["append", "s", "--producer", "p"], Buffer.from("a\n"), "http://127.0.0.1:1");
     assert.equal(code, 3);
     assert.match(stderr, /^tailrace: cannot connect to a node: .*\n$/);
@@ -227,7 +231,7 @@ describe("an input that has grown", () => {
   const begin = linesOf(5, 3_000);
   const small = Buffer.from("a\nb\n");
   const unfinished = Buffer.from("a\nb");
-  /** What the input has at each run. */
+  /** The input of each run. */
   const inputs: Record<string, readonly Buffer[]> = {
     "by whole lines, again and again": ["", "c\n", "c\n", "c\nd\ne\n", "c\nd\ne\nf\n"].map(grownFrom(small)),
     "behind full batches, by more than one": [
@@ -253,7 +257,7 @@ describe("an input that has grown", () => {
     });
   }
 
-  test("counts what was there, and tells the place of new lines", { timeout }, async () => {
+  test("counts the existing records, and reports the offsets of new lines", { timeout }, async () => {
     const args = ["append", "grown/told", "--producer", "p"];
     await run([...args, file("told.log", "a\nb\n")]);
     await run([...args, file("told.log", "a\nb\nc\n")]);
@@ -288,7 +292,7 @@ describe("an input that has grown", () => {
     assert.equal(await recordsOf("grown/trimmed"), 10_005);
   });
 
-  test("while the run before it was killed", { timeout }, async () => {
+  test("after the previous run was killed", { timeout }, async () => {
     const args = ["append", "grown/killed", "--producer", "p"];
     await run(args, small);
     const client = startCli(url(), args);
@@ -323,13 +327,13 @@ describe("another input of the same producer", () => {
       assert.deepEqual([code, stdout], [1, ""]);
       assert.match(
         stderr,
-        /^tailrace: The input does not continue what this producer appended: (.*other, line \d+ is not what the stream has|it ends before .*)\. Nothing was appended\. If the file was rotated, .*\n$/,
+        /^tailrace: The input does not continue what this producer appended: (.*other, line \d+ differs from the record in the stream|it ends before .*)\. Nothing was appended\. If the file was rotated, .*\n$/,
       );
       assert.ok((await content(`other/${number}`)).equals(begin));
     });
   }
 
-  test("with a higher epoch is appended, and shuts the lower one out", { timeout }, async () => {
+  test("with a higher epoch is appended, and fences off the lower one", { timeout }, async () => {
     const args = ["append", "other/epoch", "--producer", "nightly"];
     await run(args, Buffer.from("first\n"));
     const second = [...args, "--epoch", "1"];
@@ -343,7 +347,7 @@ describe("another input of the same producer", () => {
         code: 1,
         stderr:
           `tailrace: Cannot append to stream "other/epoch" in the producer's epoch 0: it is in epoch 1. Stop if another ` +
-          "writer has taken over. To go on with the input that was appended last, give --epoch 1.\n",
+          "writer has taken over. To continue the input that was appended last, give --epoch 1.\n",
       },
     );
     assert.equal((await content("other/epoch")).toString(), "first\nsecond\n");
@@ -449,7 +453,7 @@ describe("conditions", () => {
     assert.equal((await content("fenced")).toString(), "before\nfirst\nproduced\nsecond\nafter\n");
   });
 
-  test("a fence on a stream that is not there", { timeout }, async () => {
+  test("a fence on a missing stream", { timeout }, async () => {
     assert.equal((await run(["streams", "fence", "not/there", "w"])).code, 4);
   });
 });

@@ -53,7 +53,7 @@ describe("--until", () => {
     assert.ok(new Date() > soon);
   });
 
-  test("rejects what is no end", { timeout }, async () => {
+  test("rejects an invalid end", { timeout }, async () => {
     assert.match(
       (await read("range", "--until", "latest")).stderr,
       /--until latest is not a position\. Give an offset/,
@@ -73,9 +73,9 @@ test("--raw prints the values and nothing else", { timeout }, async () => {
   assert.deepEqual(await read("binary", "--raw"), printed("\x00\xff\n\x1b"));
 });
 
-test("without --follow, it goes on when the node restarts", { timeout }, async () => {
+test("without --follow, it resumes when the node restarts", { timeout }, async () => {
   const [program, ...args] = cliCommand;
-  // Nobody takes its output yet, so it can't finish.
+  // Its output is not read yet, so it can't finish.
   const child = spawn(program, [...args, "read", "large", "--server", node.url()]);
   let stderr = "";
   child.stderr.on("data", (text) => {
@@ -107,7 +107,7 @@ describe("--output", () => {
     assert.deepEqual(fs.readdirSync(path.dirname(file)).sort(), ["large.txt", "large.txt.tailrace"]);
   });
 
-  test("a later run keeps the start, the count and an open line, and compares what a killed one left", {
+  test("a later run keeps the start, the count and an unfinished line, and compares the bytes that a killed run left", {
     timeout,
   }, async () => {
     const file = path.join(folder, "grown.txt");

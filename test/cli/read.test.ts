@@ -1,4 +1,4 @@
-/** `tailrace read` against a real node: where it begins and ends, what it prints, and how it lives through a restart. */
+/** `tailrace read` against a real node: its range, its output, and how it survives a restart. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import * as fs from "node:fs";
@@ -21,7 +21,7 @@ async function append(stream: string, text: string, server = url()): Promise<voi
   assert.equal(code, 0, stderr);
 }
 
-/** Prints a stream; must end well. */
+/** Prints a stream, and expects success. */
 async function read(...args: string[]): Promise<string> {
   const { code, stdout, stderr } = await runCli(url(), ["read", ...args]);
   assert.deepEqual([code, stderr], [0, ""]);
@@ -92,7 +92,7 @@ describe("what it prints", () => {
     assert.deepEqual((await runCli(url(), ["read", "bytes"])).stdout, bytes);
   });
 
-  test("--json has an object a line", { timeout }, async () => {
+  test("--json prints one object per line", { timeout }, async () => {
     await append("json", "text\nlast");
     await runCli(url(), ["append", "json"], Buffer.from([0xff, 10]));
     const objects = (await read("json", "--json"))
@@ -126,7 +126,7 @@ describe("what it prints", () => {
   });
 });
 
-test("output that can't be written is said in a line", {
+test("a failed write is reported in one line", {
   timeout,
   ...unless(fs.existsSync("/dev/full"), "there is no /dev/full here"),
 }, async () => {
@@ -142,8 +142,8 @@ test("output that can't be written is said in a line", {
   fs.closeSync(full);
 });
 
-describe("refusals", () => {
-  test("a stream that is not there", { timeout }, async () => {
+describe("rejections", () => {
+  test("a missing stream", { timeout }, async () => {
     for (const args of [
       ["read", "no/such"],
       ["read", "no/such", "--follow"],
@@ -172,7 +172,7 @@ describe("refusals", () => {
 });
 
 describe("--follow", () => {
-  test("prints what is there and what comes, until it is interrupted", { timeout }, async () => {
+  test("prints existing and new records, until it is interrupted", { timeout }, async () => {
     await append("live", "first\n");
     const reader = startCli(url(), ["read", "live", "--follow"]);
     await until(() => reader.stdoutBytes() === 6);
@@ -183,7 +183,7 @@ describe("--follow", () => {
     assert.deepEqual([code, stdout.toString(), stderr], [130, "first\nsecond\nthird\n", ""]);
   });
 
-  test("--from latest prints only what comes, and --count ends it", { timeout }, async () => {
+  test("--from latest prints only new records, and --count ends it", { timeout }, async () => {
     await append("latest", "old\n");
     const reader = startCli(url(), ["read", "latest", "--follow", "--from", "latest", "--count", "3"]);
     let isOver = false;
@@ -191,14 +191,14 @@ describe("--follow", () => {
       isOver = true;
     });
     let line = 0;
-    // When it has begun is not to be seen from outside, so lines are appended until it has its three.
+    // There is no way to see when the command has begun, so lines are appended until it has three.
     while (!isOver) await append("latest", `new ${line++}\n`);
     const { code, stdout } = await reader.ended;
     assert.equal(code, 0);
     assert.match(stdout.toString(), /^new \d+\nnew \d+\nnew \d+\n$/);
   });
 
-  test("a stream that is deleted ends it in words", { timeout }, async () => {
+  test("a deleted stream ends it with a message", { timeout }, async () => {
     await append("gone", "a\n");
     const reader = startCli(url(), ["read", "gone", "--follow"]);
     await until(() => reader.stdoutBytes() > 0);
@@ -209,7 +209,7 @@ describe("--follow", () => {
   });
 
   for (const signal of ["SIGTERM", "SIGKILL"] as const) {
-    test(`goes on when the node was ended by ${signal} and is back`, { timeout }, async () => {
+    test(`resumes when the node restarts after ${signal}`, { timeout }, async () => {
       const data = path.join(folder, signal);
       const first = await startNode({ data });
       const { port } = new URL(first.url);

@@ -50,7 +50,9 @@ describe("tail", () => {
     assert.equal(code, 130);
   });
 
-  test("more streams than a tail takes come without gap or duplicate through restarts", { timeout }, async () => {
+  test("more streams than one tail allows are followed through restarts, without gaps or duplicates", {
+    timeout,
+  }, async () => {
     const counts = new Map<string, number>();
     const appendToEach = async (streams: number) => {
       for (let at = 0; at < streams; at++) {
@@ -80,7 +82,7 @@ describe("tail", () => {
     assert.match(run.stderr(), /Connecting again/);
   });
 
-  test("it says which records were trimmed before it read them, and goes on", { timeout }, async () => {
+  test("it reports records that were trimmed before it read them, and continues", { timeout }, async () => {
     await node.append("trimmed", "0");
     const run = startCli(node.url(), ["tail", "trimmed", "--count", "2"]);
     await untilLines(run, 1);
@@ -94,7 +96,7 @@ describe("tail", () => {
     assert.deepEqual(linesOf(run), ["trimmed  0", "trimmed  2"]);
   });
 
-  test("values can't command the terminal or forge lines, and NO_COLOR turns colours off", onTerminal, async () => {
+  test("values can't control the terminal or forge lines, and NO_COLOR turns colours off", onTerminal, async () => {
     await node.append("hostile", "\u001b[2Ja\u009b\rb\tc\naudit  forged\r", Uint8Array.of(0x9b));
     const shown = async (environment: NodeJS.ProcessEnv, ...flags: string[]) => {
       const run = inTerminal(
@@ -140,7 +142,7 @@ describe("tail", () => {
     assert.match(stderr, /blocks "cert:ana"/);
   });
 
-  test("a wrong pattern and a node that is away are errors", { timeout }, async () => {
+  test("an invalid pattern and an unreachable node are errors", { timeout }, async () => {
     const wrong = await runCli(node.url(), ["tail", "a*b"]);
     assert.deepEqual([wrong.code, /has a \* before its end/.test(wrong.stderr)], [2, true]);
     await node.end("SIGKILL");
@@ -185,7 +187,7 @@ describe("streams ls --watch", () => {
     assert.match(second, /^\S+Z +0 +0 B +1 .* piped$/);
   });
 
-  test("draws a terminal again, with the busiest streams if not all fit", onTerminal, async () => {
+  test("redraws a terminal, with the busiest streams if not all fit", onTerminal, async () => {
     for (let at = 10; at < 35; at++) await node.client().streams.createStream({ name: `drawn/${at}` });
     const run = inTerminal([...cliCommand, ...command("drawn/"), "--server", node.url()]);
     await until(() => run.screen().includes("and 5 more"), run.screen);

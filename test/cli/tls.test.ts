@@ -91,7 +91,7 @@ for (const { runtime, program } of runtimePrograms)
       );
     });
 
-    test("shows the intermediate certificates in its file", { timeout }, async () => {
+    test("presents the intermediate certificates in its file", { timeout }, async () => {
       const { certificate, key } = await intermediate.make(client);
       const chain = intermediate.write("chain", { certificate: certificate + intermediate.pem, key });
       assert.equal((await run(secured.url, authority, flagsOf(chain))).code, 0);
@@ -100,7 +100,7 @@ for (const { runtime, program } of runtimePrograms)
     const cases = {
       "an expired certificate": {
         ask: () => run(rejected.expired, authority),
-        // Deno doesn't tell the reason.
+        // Deno doesn't report the reason.
         says:
           runtime === "deno"
             ? /has a certificate that is not trusted here/
@@ -139,7 +139,7 @@ for (const { runtime, program } of runtimePrograms)
 interface CertificateCase {
   /** The secured node by default. */
   readonly url?: () => string;
-  /** Of the client. */
+  /** The client's. */
   readonly files?: () => Promise<CertificateFiles>;
   readonly code: number;
   readonly says: RegExp;
@@ -205,7 +205,7 @@ for (const [name, { url, files, code, says }] of Object.entries(certificateCases
     assert.equal(result.code, code);
   });
 
-test("read --follow ends when the node wants TLS now", { timeout }, async () => {
+test("read --follow ends when the node begins to require TLS", { timeout }, async () => {
   const data = path.join(folder, "moved");
   const before = await startNode({ data });
   assert.equal((await runCli(before.url, ["append", "a"], Buffer.from("first\n"))).code, 0);

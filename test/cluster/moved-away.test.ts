@@ -47,7 +47,7 @@ test("a node frees the space of streams that move away, and gets them back as a 
     await Promise.all(cluster.others(away).map((node) => node.end("SIGKILL")));
     const alone = await Promise.all([large, history].map((stream) => finalLog(away, stream)));
     assert.deepEqual(alone, before);
-    assert.doesNotMatch(away.output, /damaged/);
+    assert.doesNotMatch(away.output, /damaged|is corrupt at byte/);
   });
 });
 

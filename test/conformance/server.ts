@@ -49,7 +49,7 @@ const port = new Port({
   clock: systemClock,
   answerStallMaxMs: defaultLimits.answerStallMaxMs,
   listener: (exchange) => void serve(exchange),
-  onRefused: () => {},
+  onRejected: () => {},
 });
 const address = await port.listen("127.0.0.1", 0);
 const answer = toBinary(ServerCompatResponseSchema, {

@@ -84,7 +84,7 @@ test(
   },
 );
 
-test("--rate limits records or bytes a second", options, async () => {
+test("--rate limits records or bytes per second", options, async () => {
   const lines = numbers(21).map((number) => number.padEnd(99));
   const input = file("rate", linesOf(lines));
   const runs = [
@@ -98,7 +98,7 @@ test("--rate limits records or bytes a second", options, async () => {
   for (const stream of ["rate0", "rate1"]) assert.deepEqual(await valuesOf(node.url, stream), lines);
 });
 
-test("with --rate each line is sent in its turn, and Ctrl-C doesn't wait for the next one", options, async () => {
+test("with --rate each line is sent when it is due, and Ctrl-C doesn't wait for the next one", options, async () => {
   const run = startCli(node.url, ["append", "slow", file("slow", "a\nb\n"), "--rate", "0.001"]);
   await until(async () => (await valuesOf(node.url, "slow")).length > 0);
   run.kill("SIGINT");

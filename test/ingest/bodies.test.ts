@@ -138,17 +138,21 @@ for (const version of ["HTTP/1.1", "HTTP/2"] as const) {
 
       if (isProxied) return;
 
-      test("a live body is stored while it is open, and the answer counts only its own records", options, async () => {
-        const curl = startCurl([flag, "-T", "-", url("live")]);
-        await curl.write("one\ntw");
-        await hasRecords(`${prefix}/live`, 1);
-        await post(url("live"), "other", ...ndjson);
-        await curl.write("o\n");
-        await hasRecords(`${prefix}/live`, 3);
-        const { startOffset, nextOffset, recordCount } = await curl.end("three");
-        assert.deepEqual([startOffset, nextOffset, recordCount], ["0", "4", "3"]);
-        assert.deepEqual(await values(`${prefix}/live`), ["one", "other", "two", "three"]);
-      });
+      test(
+        "a live body is stored while it is open, and the response counts only its own records",
+        options,
+        async () => {
+          const curl = startCurl([flag, "-T", "-", url("live")]);
+          await curl.write("one\ntw");
+          await hasRecords(`${prefix}/live`, 1);
+          await post(url("live"), "other", ...ndjson);
+          await curl.write("o\n");
+          await hasRecords(`${prefix}/live`, 3);
+          const { startOffset, nextOffset, recordCount } = await curl.end("three");
+          assert.deepEqual([startOffset, nextOffset, recordCount], ["0", "4", "3"]);
+          assert.deepEqual(await values(`${prefix}/live`), ["one", "other", "two", "three"]);
+        },
+      );
 
       test("a slow POST of NDJSON that fits into a batch stays one batch", options, async () => {
         const curl = startCurl([flag, "-X", "POST", "-T", "-", "-H", "expect:", ...ndjson, url("slow")]);
@@ -228,7 +232,7 @@ test("the rest of a body doesn't go to a new stream of the same name", options, 
   assert.deepEqual(await values("replaced"), []);
 });
 
-test("batches keep to a stream's own batch_max_bytes", options, async () => {
+test("batches respect a stream's own batch_max_bytes", options, async () => {
   const created = await runCli(node.url, ["streams", "create", "narrow", "--batch-max-bytes", "2000"]);
   assert.equal(created.code, 0, created.stderr);
   const lines = numbers(150).map((number) => number.padEnd(96, "."));

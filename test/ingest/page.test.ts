@@ -1,4 +1,7 @@
-/** Runs each block of docs/ingest.md. Of the shippers only syslog-ng is at hand: the others' requests are built from their settings. */
+/**
+ * Runs each block of docs/ingest.md. Only syslog-ng really runs: the requests of other shippers are built from their
+ * settings.
+ */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";

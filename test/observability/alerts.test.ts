@@ -1,5 +1,6 @@
 /**
- * The alert matrix: each fault is made in real nodes, and fires its alert and no other. `limits.test.ts` has the limits that are approached.
+ * The alert matrix: each fault is injected into real nodes, and fires only its own alert. `limits.test.ts` covers the
+ * alerts for limits.
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
@@ -275,7 +276,7 @@ describe("one alert fires when", () => {
   });
 });
 
-/** Appends so many batches of one record. */
+/** Appends this many batches of one record. */
 async function appendMany({ url }: LoopbackNode, count: number): Promise<void> {
   await withClient(url, async ({ log }) => {
     let left = count;
@@ -286,7 +287,10 @@ async function appendMany({ url }: LoopbackNode, count: number): Promise<void> {
   });
 }
 
-/** Flips a byte of the stream's segment while the node is stopped, then reads until the node's metrics show that it has noticed. */
+/**
+ * Flips a byte of the stream's segment while the node is stopped, then reads until the node's metrics show that it has
+ * noticed.
+ */
 async function corrupt(node: LoopbackNode, noticed: RegExp): Promise<void> {
   await node.process.end("SIGTERM");
   const groups = path.join(node.data, "groups");

@@ -25,7 +25,7 @@ afterEach(() => {
 
 /**
  * @param limited Options of the node `a`.
- * @param begin Returns what a minute does. That resolves with false at the first rejection.
+ * @param begin Returns the work of one minute, which resolves with false at the first rejection.
  */
 async function approach(
   alert: string,

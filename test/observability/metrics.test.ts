@@ -1,4 +1,4 @@
-/** What /metrics of a standalone node says. */
+/** The /metrics of a standalone node. */
 import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -61,7 +61,7 @@ describe("a standalone node", () => {
     assert.ok(more.get("tailrace_log_sync_seconds_count") >= 1 && more.get("tailrace_log_sync_seconds_sum") > 0);
   });
 
-  test("exports the limits of what can run out", { timeout }, async () => {
+  test("exports the limits of exhaustible resources", { timeout }, async () => {
     const metrics = await Metrics.of(node.url);
     const names = ["connections_max", "client_connections_max", "log_waiting_max_bytes"];
     assert.deepEqual(

@@ -62,7 +62,9 @@ test("a scrape of 10,000 streams with a cursor each stays small and cheap", { ti
   });
 });
 
-test("one node reports each consumer, wherever its stream is, and none a removed node", { timeout }, async () => {
+test("one node reports each consumer, wherever its stream is, and no node reports a removed one", {
+  timeout,
+}, async () => {
   const nodes = await launchCluster(otherFolder);
   const [a, b, c] = nodes;
   await withNodes(nodes, async () => {
@@ -91,7 +93,7 @@ test("one node reports each consumer, wherever its stream is, and none a removed
   });
 });
 
-/** An earlier attempt may have deleted the stream without an answer. */
+/** An earlier attempt may have deleted the stream without a response. */
 function unlessDeleted(error: unknown): void {
   if (ConnectError.from(error).code !== Code.NotFound) throw error;
 }

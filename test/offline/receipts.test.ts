@@ -174,7 +174,7 @@ describe("receipts", () => {
     const { code, stderr } = await verify(node, "large", line);
     await node.stop("SIGTERM");
     assert.equal(code, 1);
-    assert.match(stderr, new RegExp(`${path.basename(first)} is damaged at byte \\d+`));
+    assert.match(stderr, new RegExp(`${path.basename(first)} is corrupt at byte \\d+`));
   });
 });
 

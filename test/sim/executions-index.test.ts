@@ -176,8 +176,8 @@ describe("a flipped bit in an unflushed batch, after a clean stop", () => {
       const { folder, log } = await machine.open();
       const read = (index: number) => log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
       assert.equal((await read(1)).length, 1);
-      await assert.rejects(read(2), /journal\/0 is damaged at byte \d+/);
-      await assert.rejects(append(log, "d"), /journal\/0 is damaged/);
+      await assert.rejects(read(2), /journal\/0 is corrupt at byte \d+/);
+      await assert.rejects(append(log, "d"), /journal\/0 is corrupt/);
       await folder.close();
       await assert.rejects(machine.open(), /The journal is corrupt/);
     },
@@ -201,6 +201,6 @@ describe("a flipped bit in an unflushed batch, after a clean stop", () => {
     assert.notEqual(bytesOf(machine, journal(0), at, 1)[0], "b".charCodeAt(0));
     const { log } = await machine.open();
     await append(log, "d", large);
-    await assert.rejects(log.read({ from: { index: 2 }, belowIndex: 3, maxBytes: 1 }), /\.log is damaged at byte/);
+    await assert.rejects(log.read({ from: { index: 2 }, belowIndex: 3, maxBytes: 1 }), /\.log is corrupt at byte/);
   });
 });

@@ -93,7 +93,7 @@ describe("a rebuilt log", () => {
     const again = await machine.open();
     assert.equal(again.log.life, 0);
     assert.equal(again.log.durableEnd.index, 4);
-    await assert.rejects(readFirst(again.log), /is damaged at byte/);
+    await assert.rejects(readFirst(again.log), /is corrupt at byte/);
   });
 
   execution("is the new one even if the old files were not removed yet", async (machine) => {

@@ -78,7 +78,7 @@ describe("a log with corrupt bytes", () => {
         const { folder, log } = await machine.open();
         assert.deepEqual(await log.selfCheck(), { index }, `batch ${index}, byte ${at}`);
         await assert.rejects(readOne(log, index), isCorrupt);
-        assert.match(log.corruption ?? "", /damaged/);
+        assert.match(log.corruption ?? "", /corrupt/);
         assert.deepEqual(await log.repair(index, bytesOf(known.batches.slice(index))), { belowIndex: index + 1 });
         assert.deepEqual([log.corruption, await log.selfCheck()], [undefined, undefined]);
         assert.deepEqual((await readAll(log)).map(storedBytes), known.batches.map(storedBytes));
@@ -148,7 +148,7 @@ describe("a log with corrupt bytes", () => {
     other[200] = (other[200] ?? 0) ^ 8;
     const cases: { what: string; from?: number; bytes: Uint8Array; why: RegExp }[] = [
       { what: "nothing", bytes: new Uint8Array(0), why: /the next stored batch does not follow it/ },
-      { what: "another payload", bytes: other, why: /its payload is not what its checksum says/ },
+      { what: "another payload", bytes: other, why: /its payload does not match its checksum/ },
       { what: "the next batch", bytes: storedBytes(next), why: /its index is 3/ },
       { what: "half of it", bytes: storedBytes(batch).subarray(0, 300), why: /its bytes end in its payload/ },
       { what: "too few", from: index - 1, bytes: storedBytes(before), why: /the next stored batch does not follow it/ },

@@ -109,7 +109,7 @@ const cases: readonly Case[] = [
     name: "second-from-an-older-backup",
     spoil: (own) => fs.truncateSync(own[1], fs.statSync(own[1]).size - valueBytes - 200),
     whole: [...first, ...second.slice(0, 2), ...last],
-    says: /0+6\.log is damaged at byte \d+/,
+    says: /0+6\.log is corrupt at byte \d+/,
   },
   { name: "index-of-another-segment", spoil: (own) => fs.copyFileSync(indexOf(own[0]), indexOf(own[1])), whole: all },
   {

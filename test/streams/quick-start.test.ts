@@ -79,7 +79,7 @@ describe("a flipped byte, after a clean stop and a start that replays nothing,",
             const error = await reader(served, stream, got);
             const arrived = names.filter((name) => Buffer.concat(got).includes(labelOf(stream, name)));
             assert.deepEqual(arrived, ["first"], `${stream}: ${error}`);
-            assert.match(error, /is damaged at byte \d+/, stream);
+            assert.match(error, /is corrupt at byte \d+/, stream);
           }
         });
       });

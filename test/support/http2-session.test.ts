@@ -8,7 +8,7 @@ import { toRequestError } from "../../src/client/errors.ts";
 import { Http2Session } from "./http2-session.ts";
 
 describe("a request that fails", () => {
-  test("on its way as the other side ends the connection was surely not looked at", async () => {
+  test("in flight while the server ends the connection is known to be unprocessed", async () => {
     const server = http2.createServer();
     server.listen(0, "127.0.0.1");
     await once(server, "listening");
@@ -25,7 +25,7 @@ describe("a request that fails", () => {
         server.once("stream", (stream) => {
           stream.on("error", () => {});
           stream.session?.close();
-          // It leaves before it is known that none is taken any more.
+          // The request is sent before the client learns that the server accepts no more.
           void request().catch(resolve);
         });
         void request();

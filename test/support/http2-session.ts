@@ -1,8 +1,8 @@
 /**
- * The command line's HTTP/2 connection to a node, with TLS or without, made again when it is gone. connect-node's own manager keeps
- * its session to itself, so the windows can't be widened, and it stays on a dead connection; both cost more than these lines.
- * - A request leaves only when the other side has shown that it speaks HTTP/2, so a failure before that is surely
- *   without effect.
+ * An HTTP/2 connection of `node:http2` to a node, with or without TLS, which reconnects. connect-node's own manager
+ * hides its session, so the windows can't be widened, and it stays on a dead connection.
+ * - A request is sent only after the server has shown that it speaks HTTP/2, so a request that fails earlier had
+ *   no effect.
  * - The windows are 8 MiB: with the usual 64 KiB a link of 40 ms carries 1 MB/s.
  * - A connection that answers no ping is destroyed, and all calls on it fail.
  * @module
@@ -13,12 +13,12 @@ import type { SecureContextOptions } from "node:tls";
 import { ClosedAfterTlsError, NotReachedError, notConnected, TlsRequiredError } from "../../src/base/http2-errors.ts";
 import { codeOf } from "../../src/host/system-errors.ts";
 
-/** Makes the error of a request that could not leave. */
+/** Makes the error for a request that could not be sent. */
 export type NotReached = (message: string, isRefused: boolean, cause: unknown) => Error;
 
-/** How long it may take until the other side speaks HTTP/2. */
+/** Time limit until the server speaks HTTP/2. */
 const connectMaxMs = 10_000;
-/** How often it is asked for a sign of life. */
+/** Interval between pings. */
 const pingIntervalMs = 5_000;
 const windowBytes = 8 << 20;
 /** An error code of HTTP/2. */
@@ -26,7 +26,7 @@ const inadequateSecurity = 0xc;
 /** Node cancels pings beyond 10 that have no answer. */
 const openPingsMax = 2;
 
-/** See the module's description. A session manager as connect-node takes it. */
+/** A session manager for connect-node. */
 export class Http2Session {
   readonly authority: string;
   readonly #notReached: NotReached;
@@ -38,7 +38,8 @@ export class Http2Session {
 
   /**
    * @param authority Scheme, host and port.
-   * @param tls The client's certificate, and the authorities that it trusts; or a function that reads them for each connection.
+   * @param tls The client's certificate, and the authorities that it trusts; or a function that reads them for each
+   * connection.
    * @param silenceMaxMs How long pings may stay unanswered before the connection counts as dead.
    */
   constructor(
@@ -56,20 +57,20 @@ export class Http2Session {
   async request(method: string, path: string, headers: http2.OutgoingHttpHeaders, options: object) {
     let opened = this.#open();
     let session = await opened;
-    // One that got GOAWAY meanwhile takes no more requests.
+    // A session that got GOAWAY meanwhile accepts no more requests.
     if (session.closed || session.destroyed) {
       if (this.#session === opened) this.#session = undefined;
       opened = this.#open();
       session = await opened;
     }
-    // Said by hand, since Deno leaves out the brackets of IPv6.
+    // Set explicitly, because Deno omits the brackets of an IPv6 address.
     const { host } = new URL(this.authority);
     return session.request({ ...headers, ":method": method, ":path": path, ":authority": host }, options);
   }
 
   notifyResponseByteRead(): void {}
 
-  /** Has the next request open a new connection. Open calls end on the old one. */
+  /** Makes the next request open a new connection. Open calls finish on the old one. */
   renew(): void {
     this.#session?.then((session) => session.close()).catch(() => {});
     this.#session = undefined;
@@ -93,7 +94,7 @@ export class Http2Session {
     try {
       this.#tls = await this.#readTls();
     } catch (error) {
-      // Files that are being replaced don't fit together for a moment.
+      // Files that are being replaced don't match for a moment.
       if (this.#tls === undefined) throw error;
     }
     return await connect(this.authority, this.#tls, this.#notReached, this.#silenceMaxMs);
@@ -130,7 +131,8 @@ function connect(
     });
     session.once("connect", (_, socket: Socket | undefined) => {
       hasConnected = true;
-      // A server rejects a client's certificate after the handshake. On Node (20) the session then neither fails nor closes.
+      // A server rejects a client's certificate after the handshake. On Node (20) the session then neither fails nor
+      // closes.
       socket?.once("error", (error) => {
         if (isReady) return;
         failure ??= error;
@@ -156,7 +158,7 @@ function connect(
   });
 }
 
-/** Whether the other side has ended the connection without a word. */
+/** Whether the server has closed the connection without an error. */
 function isClosing(failure: unknown): boolean {
   return failure === undefined || codeOf(failure) === "ECONNRESET";
 }
@@ -164,7 +166,7 @@ function isClosing(failure: unknown): boolean {
 function keepAlive(session: http2.ClientHttp2Session, silenceMaxMs: number): void {
   let missed = 0;
   const timer = setInterval(() => {
-    // Between its end and the word of it a ping would throw.
+    // A ping would throw between the end of the session and its event.
     if (session.destroyed) return;
     if (missed * pingIntervalMs >= silenceMaxMs) {
       const message = `no answer to pings for ${silenceMaxMs / 1000} s`;
@@ -176,7 +178,7 @@ function keepAlive(session: http2.ClientHttp2Session, silenceMaxMs: number): voi
         if (!error) missed = 0;
       });
     } catch {
-      // On Deno one that is being torn down throws: nothing comes of it any more.
+      // On Deno, a session that is being torn down throws. That is harmless.
       session.destroy();
     }
   }, pingIntervalMs);
@@ -187,9 +189,9 @@ function keepAlive(session: http2.ClientHttp2Session, silenceMaxMs: number): voi
 const isDeno = "Deno" in globalThis;
 
 /**
- * Ends a session at once, with all calls on it. On Deno (2.9) one that is destroyed while requests are on their way corrupts the
- * memory of the process, which ends by it sooner or later: there its socket is destroyed, and the session follows.
- * @param why Node ends calls that wait for their answer only if it is given an error.
+ * Ends a session and all its calls at once. On Deno (2.9), destroying a session with requests in flight corrupts memory
+ * and eventually crashes the process. So there the socket is destroyed, and the session follows.
+ * @param why Node fails calls that wait for their response only if it is given an error.
  */
 function drop(session: http2.ClientHttp2Session, why?: Error): void {
   if (session.destroyed) return;

@@ -27,7 +27,7 @@ const post = (contentType: string, body: Uint8Array, headers = {}) => ({
   body: Buffer.from(body),
 });
 
-/** Answers whose length is known. */
+/** Responses whose length is known. */
 const requests: { name: string; method?: string; path: string; headers?: Record<string, string>; body?: Buffer }[] = [
   { name: "a small page", path: "/healthz" },
   { name: "the first page", path: "/" },
@@ -73,7 +73,7 @@ for (const { runtime, program } of runtimePrograms)
     after(() => node.end("SIGTERM"));
 
     for (const version of ["1.0", "1.1"])
-      test(`every answer over HTTP/${version} states its length`, { timeout: 30_000 }, async () => {
+      test(`every response over HTTP/${version} states its length`, { timeout: 30_000 }, async () => {
         for (const { name, method = "GET", path, headers = {}, body } of requests) {
           const answer = await readAnswer(node.url, { version, method, path, headers, body });
           const stated = answer.headers.get("content-length");
@@ -91,7 +91,7 @@ for (const { runtime, program } of runtimePrograms)
         }
       });
 
-    test("every answer over HTTP/2 states its length", { timeout: 30_000 }, async () => {
+    test("every response over HTTP/2 states its length", { timeout: 30_000 }, async () => {
       for (const { name, method = "GET", path, headers = {}, body } of requests) {
         const answer = await rawRequest(node.url, { method, path, headers, ...(body === undefined ? {} : { body }) });
         assert.equal(answer.headers["content-length"], `${answer.body.length}`, name);
@@ -104,7 +104,7 @@ for (const { runtime, program } of runtimePrograms)
       }
     });
 
-    test("a large answer arrives unchanged", { timeout: 30_000 }, async () => {
+    test("a large response arrives unchanged", { timeout: 30_000 }, async () => {
       const text = await readAnswer(node.url, { path: records, headers: { accept: "text/plain" } });
       assert.ok(text.body.equals(Buffer.from(`${record}\n`)));
       const packedText = await readAnswer(node.url, {
@@ -214,7 +214,7 @@ async function appendBig(url: string): Promise<void> {
 interface Pace {
   readonly pauseMs?: number;
   readonly bytesPerS?: number;
-  /** Called when the answer begins. */
+  /** Called when the response begins. */
   readonly onBegin?: () => void;
 }
 

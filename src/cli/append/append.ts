@@ -9,7 +9,7 @@ import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestE
 import { connectTo } from "../connection.ts";
 import { connectionNotices } from "../connection-notices.ts";
 import { CommandError, exitCodes } from "../exit.ts";
-import { isStranger, sentences } from "../failure.ts";
+import { isUnknownServer, sentences } from "../failure.ts";
 import { notice } from "../notice.ts";
 import { standardOutput } from "../output.ts";
 import { openProgress } from "../progress.ts";
@@ -19,18 +19,18 @@ import { LineFeed, type SentBatch } from "./line-feed.ts";
 import { type LineSource, openSources } from "./line-source.ts";
 import { findLongLine, LongLineError, placeOf } from "./long-line.ts";
 import type { Rate } from "./rate.ts";
-import { cutShort, missingNotices, refused, Tally } from "./report.ts";
+import { missingNotices, partialAppendError, requestFailed, Tally } from "./report.ts";
 
 export interface AppendCommandOptions extends FieldPaths {
   readonly server: string;
   /** Each input is one record. */
   readonly whole?: boolean;
   readonly rate?: Rate;
-  /** 16 bytes; absent: nothing is sent twice. */
+  /** The producer's id, 16 bytes. Without it, no batch is retried. */
   readonly producer?: Uint8Array;
-  /** Of the producer. */
+  /** The producer's epoch. */
   readonly epoch?: number;
-  /** Tries of one batch beyond the first, with a producer. */
+  /** How often a batch is retried. Needs a producer. */
   readonly retries?: number;
   readonly expectedOffset?: number;
   readonly fence?: Uint8Array;
@@ -71,7 +71,7 @@ export async function append(stream: string, files: readonly string[], options: 
     inputError = await takeInputs(feed, sources, stop.signal);
     await feed.finish();
   } catch (error) {
-    if (!(error instanceof AppendError)) throw error instanceof RequestError ? refused(error, stream) : error;
+    if (!(error instanceof AppendError)) throw error instanceof RequestError ? requestFailed(error, stream) : error;
     const sent = feed?.firstUnacknowledged;
     const longLine = sent && findLongLine(error, sent.batch);
     if (longLine === undefined) throw await explained(error, sent, tally, connection.client);
@@ -82,7 +82,7 @@ export async function append(stream: string, files: readonly string[], options: 
       const append = { stream, fence, triesMax, producer, expectedOffset: sent?.batch.expectedOffset };
       const appended = await appendBatch(connection.client, { ...append, ...before }).catch((failure: unknown) => {
         const unfinished = new AppendError(toRequestError(failure), tally.records, before.records);
-        throw cutShort(unfinished, placeOf(before, 0), tally);
+        throw partialAppendError(unfinished, placeOf(before, 0), tally);
       });
       tally.add(before, appended, false);
     }
@@ -126,8 +126,8 @@ function splitHint({ producer, whole }: AppendCommandOptions): string {
 }
 
 /**
- * Explains a failed append. If the server doesn't seem to be a node, it asks once more by a simple call: the peer port of a node
- * answers that one in words.
+ * Explains a failed append. If the server doesn't seem to be a node, sends it a unary call too, because a node's peer
+ * port rejects that with a readable message.
  */
 async function explained(
   error: AppendError,
@@ -135,14 +135,14 @@ async function explained(
   tally: Tally,
   client: TailraceClient,
 ): Promise<CommandError> {
-  if (error.acknowledged === 0 && isStranger(error.cause)) {
+  if (error.acknowledged === 0 && isUnknownServer(error.cause)) {
     const answer = await client.streams.getStream({ name: tally.stream }).catch((failure) => toRequestError(failure));
-    if (answer instanceof RequestError && isStranger(answer)) return refused(answer, tally.stream);
+    if (answer instanceof RequestError && isUnknownServer(answer)) return requestFailed(answer, tally.stream);
   }
-  return cutShort(error, sent && placeOf(sent.batch, 0), tally);
+  return partialAppendError(error, sent && placeOf(sent.batch, 0), tally);
 }
 
-/** Flags that mean something with another only. */
+/** Rejects flags that need `--producer`. */
 function checkFlags({ producer, epoch, retries }: AppendCommandOptions): void {
   if (producer !== undefined) return;
   const flag = epoch !== undefined ? "--epoch" : retries !== undefined ? "--retries" : undefined;
@@ -159,7 +159,7 @@ async function earlierRun(
   return id === undefined ? undefined : await findEarlierRun(client, { stream, producer: { id, epoch }, triesMax });
 }
 
-/** Gives what is wrong with the input, since the lines before it are good and on their way. */
+/** Returns an input error instead of throwing it: the lines before it are valid, and must still be appended. */
 async function takeInputs(
   feed: LineFeed,
   sources: readonly LineSource[],

@@ -31,14 +31,14 @@ export function addAppend(program: Command, ended: Ended): void {
     .addOption(new Option("--whole", "append each file as one record, not line by line").conflicts("producer"))
     .option("--key-field <path>", "take each record's key from this field of its JSON (see below)", parseField)
     .option("--time-field <path>", "take each record's time from this field of its JSON (see below)", parseField)
-    .option("--rate <rate>", "append at most so many records a second (500), or bytes (2MB)", parseRate)
+    .option("--rate <rate>", "append at most this many records per second (500), or bytes (2MB)", parseRate)
     .option("--producer <id>", "append only what is new when the command runs again (see below)", parseProducerId)
     .option(
       "--epoch <n>",
       "epoch of the producer: a higher one starts a new input and fences off lower ones (0)",
       parseEpoch,
     )
-    .option("--retries <n>", "with --producer: how often to connect again before giving up (10)", parseOffset)
+    .option("--retries <n>", "with --producer: how often to reconnect before giving up (10)", parseOffset)
     .option("--expected-offset <n>", "append only if this is the stream's next offset", parseOffset)
     .option("--fence <token>", "append only if this fence token is set (tailrace streams fence)", parseFence)
     .addOption(
@@ -57,15 +57,15 @@ Fields are named like user.id. The value of the record stays as it is.
   - A line that is not a JSON object, or has no such field, is appended without a key or time, and counted at the end.
 
 With --producer the same command can run again, after a crash or when the input has grown: it appends only what the
-stream does not have yet. If the connection breaks, it connects again and sends the unanswered batches again.
+stream does not have yet. If the connection breaks, it reconnects and resends the unacknowledged batches.
   - The id is a UUID, 32 hexadecimal digits, or any text: its SHA-256 gives the id.
   - The input must begin with the same bytes each time, from the same files in the same order. Otherwise nothing is
     appended. For a rotated file: append the old file once more with this id, then the new file with another id.
-  - A line whose beginning was appended before it had its newline goes on in a record of its own.
+  - If an unfinished last line was appended and has grown since, the rest of it becomes a separate record.
   - Batches are sent when they are full (256 KiB or 10,000 records) and at the end of the input. Lines from a pipe wait
     until then, or until Ctrl-C. So --rate limits only the average.
   - Give the same --fence, --expected-offset, --key-field and --time-field each time.
-  - A stream remembers 10,000 producers, each for 7 days after its last append. Later the same command
+  - A stream remembers 10,000 producers, each for 7 days after its last append. After that, the same command
     may append the whole input again.
 
 Examples:
@@ -97,7 +97,7 @@ function parseRate(text: string): Rate {
   const isRecords = /^\d+(\.\d+)?$/.test(amount);
   const perSecond = isRecords ? Number(amount) : (parseBytes(amount) ?? 0);
   if (perSecond < recordsMinPerSecond) {
-    throw new InvalidArgumentError("Give records a second, such as 500 or 0.5, or bytes a second, such as 2MB.");
+    throw new InvalidArgumentError("Give records per second, such as 500 or 0.5, or bytes per second, such as 2MB.");
   }
   return { unit: isRecords ? "records" : "bytes", perSecond };
 }

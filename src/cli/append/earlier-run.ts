@@ -1,8 +1,8 @@
 /**
- * What a stream has of an input already, when the same producer appended it before.
- * - Full batches are cut from the input again, at the same lines, and not sent again. The last batch is compared byte by byte.
- * - The last batch of a whole run is rarely full. If the input has grown since, the next batch begins in the middle of where
- *   another cut would put one. From there on the first record of each batch says where in the input the batch begins.
+ * Finds out how much of an input the same producer has already appended.
+ * - Splitting the input again yields the same full batches, which are skipped. The last batch is compared byte by byte.
+ * - The last batch of a run is rarely full. If the input has grown since, later batches begin at other lines than a
+ *   fresh split would give. So from there on, the first record of each batch stores the batch's position in the input.
  * @module
  */
 import { eachRecord, recordHeader, recordValue } from "../../base/records.ts";
@@ -43,41 +43,41 @@ export interface LastBatch {
   /** The receipt of its append. */
   readonly appended: AppendResponse;
   readonly records: number;
-  /** The bytes of input that it holds. Absent if the stream no longer has them. */
+  /** The input bytes in the batch. Undefined if they were trimmed from the stream. */
   readonly input: Uint8Array | undefined;
-  /** Where in the input it begins. Absent if all batches before it were full. */
+  /** Its position in the input. Undefined if all earlier batches were full. */
   readonly start: InputPosition | undefined;
   readonly isFull: boolean;
 }
 
-/** See the module's description. */
+/** The batches that a producer appended in earlier runs. */
 export interface EarlierRun {
   readonly producer: Producer;
-  /** How many batches the stream has. */
+  /** How many of them there are. */
   readonly batches: number;
   /** Absent if there are none. */
   readonly last: LastBatch | undefined;
 }
 
 /**
- * Asks the stream what it has.
+ * Asks the node for the producer's last batch.
  * @throws {RequestError} also when the producer is in a higher epoch.
- * @throws {OtherInputError} The stream no longer has the last batch, and only that could tell where in the input it ends.
+ * @throws {OtherInputError} The last batch was trimmed, so its end in the input is unknown.
  */
 export async function findEarlierRun(client: TailraceClient, writer: Writer): Promise<EarlierRun> {
   const { stream, producer, triesMax } = writer;
   const { sequence: batches } = await producerPlace(client, stream, producer);
   if (batches === 0) return { producer, batches, last: undefined };
-  // A batch that is there is not compared, and the answer says where it is.
+  // The node doesn't compare the payload of a duplicate, and responds with the offsets of the original.
   const again = { ...producer, sequence: batches - 1 };
   const appended = await appendBatch(client, { stream, triesMax, payload: emptyRecord, producer: again });
   const last = await lastBatch(client, stream, appended);
-  // The first batch begins where the input does. A later one may begin in the middle of what another cut gives.
+  // Only the first batch has a known position without its header: the start of the input.
   if (last.input === undefined && batches > 1) throw lastLinesGone();
   return { producer, batches, last };
 }
 
-/** Serialized Records: one record, with nothing in it. */
+/** A serialized Records with one empty record. */
 const emptyRecord = Uint8Array.of(0x0a, 0);
 
 async function lastBatch(client: TailraceClient, stream: string, appended: AppendResponse): Promise<LastBatch> {
@@ -110,7 +110,7 @@ const newline = Uint8Array.of(0x0a);
 const newlineName = new TextEncoder().encode(newlineHeaderName);
 const positionName = new TextEncoder().encode(positionHeaderName);
 
-/** The bytes that a batch was cut from, and where they begin. */
+/** Reconstructs the input bytes of a batch, and their position. */
 function inputOf(payload: Uint8Array): Pick<LastBatch, "input" | "start"> {
   const pieces: Uint8Array[] = [];
   let position: Uint8Array | undefined;
@@ -122,7 +122,7 @@ function inputOf(payload: Uint8Array): Pick<LastBatch, "input" | "start"> {
   return { input: Buffer.concat(pieces), start: position && readPosition(position) };
 }
 
-/** @param why Such as `app.log, line 7, differs from what the stream has`. */
+/** @param why Such as `app.log, line 7 differs from the record in the stream`. */
 export function otherInput(why: string): OtherInputError {
   const what = `The input does not continue what this producer appended: ${why}. Nothing was appended`;
   const todo =

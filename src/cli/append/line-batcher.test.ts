@@ -59,7 +59,7 @@ describe("lines to records", () => {
     });
   }
 
-  test("a batch says how many records, how many bytes of input, and where it began", () => {
+  test("a batch has its record count, its input size and its origin", () => {
     const batcher = new LineBatcher();
     feed(batcher, "one.log", text("a\nb\n"));
     const [batch] = feed(batcher, "two.log", text("c\r\n\nlast"));
@@ -72,7 +72,7 @@ describe("lines to records", () => {
     );
   });
 
-  test("batches are full at 256 KiB or 10,000 records, and each is one that a node takes", () => {
+  test("batches are full at 256 KiB or 10,000 records, and each is a valid payload", () => {
     const long = Buffer.from(`${"x".repeat(99)}\n`.repeat(5000));
     const short = Buffer.from("\n".repeat(25_000));
     const sizes = (input: Buffer) => feed(new LineBatcher(), "x", [input]).map(({ records }) => records);
@@ -84,7 +84,7 @@ describe("lines to records", () => {
   });
 });
 
-test("the same inputs make the same batches, whatever pieces they come in", () => {
+test("the same inputs give the same batches, however they are chunked", () => {
   const [one, two] = [
     Buffer.from(Array.from({ length: 9_000 }, (_, line) => `${line} ${"x".repeat((line * 7) % 97)}\n`).join("")),
     Buffer.from(`${"\n".repeat(12_000)}${"y".repeat(300_000)}\nlast`),
@@ -104,7 +104,7 @@ describe("lines that are too long", () => {
   const limit = defaultLimits.recordMaxBytes;
   const longest = limit - 4; // The value's tag and length take 4 bytes.
 
-  test("the longest that fits is taken", () => {
+  test("the longest line that fits is accepted", () => {
     const [batch] = feed(new LineBatcher(), "x", [Buffer.from(`${"x".repeat(longest)}\n`)]);
     assert.ok(batch);
     assert.equal(checkRecords(batch.payload, defaultLimits, "batch"), 1);
@@ -116,7 +116,7 @@ describe("lines that are too long", () => {
     { name: "without an end", input: ["a\nb\n", "x".repeat(longest), "x", "never reached"] },
   ];
   for (const { name, input } of cases) {
-    test(`one byte more is refused with its line: ${name}`, () => {
+    test(`one byte more is rejected, with the line number: ${name}`, () => {
       const batcher = new LineBatcher();
       assert.throws(() => feed(batcher, "app.log", text(...input)), {
         message: "app.log, line 3 is longer than a record may be (record_max_bytes is 1048576)",
@@ -126,7 +126,7 @@ describe("lines that are too long", () => {
   }
 });
 
-describe("lines there and back", () => {
+describe("round trip of lines", () => {
   test("any bytes, in any chunks, come out as they went in", () => {
     const byte = fc.oneof(
       { weight: 3, arbitrary: fc.integer({ min: 0, max: 255 }) },
@@ -146,7 +146,7 @@ describe("lines there and back", () => {
     assert.equal(printed(batches).toString(), "a\nb\nc\nd");
   });
 
-  test("what other writers appended is printed too", () => {
+  test("records of other writers are printed too", () => {
     const records = [
       { value: Buffer.from("plain") },
       { key: Buffer.from("k"), value: Buffer.from("keyed") },

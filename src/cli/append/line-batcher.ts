@@ -1,11 +1,12 @@
 /**
- * Cuts text into records, a line each, and gathers them in batches.
- * - A record is the line without its `\n`; a `\r` stays, an empty line is a record with an empty value.
- * - A last line without `\n` gets a header that says so, for `read` to give back the very same bytes.
- * - Batches are cut by bytes and records alone, the same from the same inputs, whatever pieces they come in: a producer's
- *   batch is known by its number, so another cut of one that was appended would lose lines or store them twice.
- * - With `isWhole`, each input is one such line, whatever newlines it has.
- * Elsewhere: when a batch is sent (`line-feed.ts`).
+ * Splits text into records, one for each line, and collects them in batches.
+ * - A record is the line without its `\n`. A `\r` stays, and an empty line is a record with an empty value.
+ * - A last line without `\n` is marked by a header, so that `read` can reproduce the input exactly.
+ * - Batch boundaries depend only on the input, not on the chunks in which it arrives. A producer's batch is identified
+ *   by its sequence number, so different boundaries in a later run would lose or duplicate lines.
+ * - With `isWhole`, each input is one record, newlines included.
+ *
+ * `line-feed.ts` decides when a batch is sent.
  * @module
  */
 
@@ -18,7 +19,7 @@ import { varintBytes } from "../../base/varint.ts";
 import type { AppendBatch } from "../../client/index.ts";
 import { LongLineError } from "./long-line.ts";
 
-/** A batch is full at this many bytes; a longer record makes it larger. Neither number changes: see above. */
+/** A batch is full at this size; its last record may exceed it. Never change these limits: see above. */
 export const batchFullBytes = 256 << 10;
 const batchFullRecords = 10_000;
 const fullBatch = { bytes: batchFullBytes, records: batchFullRecords };
@@ -29,23 +30,22 @@ const noNewline = encodeHeader(newlineHeaderName, new TextEncoder().encode("none
 /** Header of a record that is the rest of such a line, which has grown since. */
 export const restHeaderName = "tailrace-rest-of-line";
 const restOfLine = encodeHeader(restHeaderName, new TextEncoder().encode("true"));
-/** Header of the first record of a batch that another run can't cut again: where in the input it begins. */
+/** Header with a batch's position in the input, on its first record. Set if a later run can't compute the position. */
 export const positionHeaderName = "tailrace-input-position";
 const newline = 0x0a;
 
-/** A place in an input: what comes before it. */
+/** A position in an input, as the bytes and records before it. */
 export interface InputPosition {
   readonly bytes: number;
   readonly records: number;
 }
 
-/** The value of a position's header; undefined if it is none. */
+/** Parses the value of a position header. Returns undefined if it is malformed. */
 export function readPosition(value: Uint8Array): InputPosition | undefined {
   const [, bytes, records] = /^(\d+) bytes, (\d+) records$/.exec(new TextDecoder().decode(value)) ?? [];
   return bytes === undefined ? undefined : { bytes: Number(bytes), records: Number(records) };
 }
 
-/** Whether a batch takes no more lines. */
 export function isFullBatch(payloadBytes: number, records: number): boolean {
   return payloadBytes >= batchFullBytes || records >= batchFullRecords;
 }
@@ -54,7 +54,7 @@ export function isFullBatch(payloadBytes: number, records: number): boolean {
 export interface LineBatch extends AppendBatch {
   /** Bytes of input. */
   readonly inputBytes: number;
-  /** Where its records come from: the first, and the first of each further input. */
+  /** The origins of its first record, and of the first record of each further input. */
   readonly origins: readonly LineOrigin[];
 }
 
@@ -73,7 +73,6 @@ export interface RecordFormat {
   readonly fields?: RecordFields | undefined;
 }
 
-/** See the module's description. */
 export class LineBatcher {
   readonly #records = new RecordsWriter(2 * batchFullBytes + (64 << 10));
   readonly #isWhole: boolean;
@@ -83,15 +82,15 @@ export class LineBatcher {
   #source = "";
   /** Number of the line that comes next, from 1. */
   #line = 1;
-  /** Bytes of a line whose end has not come. */
+  /** The line whose newline has not arrived yet. */
   #rest: Uint8Array[] = [];
   #restBytes = 0;
   #inputBytes = 0;
   #origins: LineOrigin[] = [];
   /** Where the batch begins. */
   #start: InputPosition = { bytes: 0, records: 0 };
-  /** Batches say where they begin. */
-  #tellsPosition = false;
+  /** Whether batches get a position header. */
+  #writesPosition = false;
   /** The next bytes are the rest of a line whose beginning was appended. */
   #isRest = false;
 
@@ -101,7 +100,7 @@ export class LineBatcher {
     this.#isPlain = !isWhole && fields === undefined;
   }
 
-  /** Another input begins, of this name. */
+  /** Begins the next input. */
   begin(source: string): void {
     this.#source = source;
     this.#line = 1;
@@ -115,25 +114,25 @@ export class LineBatcher {
     return isFullBatch(this.#records.byteLength, this.#records.count);
   }
 
-  /** Counts lines that are not to be taken, so that places are told right. */
-  pass(bytes: Uint8Array): void {
+  /** Counts skipped lines, so that messages have the right line numbers. */
+  skip(bytes: Uint8Array): void {
     for (let at = bytes.indexOf(newline); at >= 0; at = bytes.indexOf(newline, at + 1)) this.#line++;
   }
 
   /**
-   * Goes on in the middle of an input, where the last batch of another run ended that was not full. From now on batches say
-   * where they begin.
+   * Resumes in the middle of an input, after an earlier run's last batch, which was not full. All further batches get a
+   * position header.
    */
-  goOnFrom(start: InputPosition, isRestOfLine: boolean): void {
+  resumeAt(start: InputPosition, isRestOfLine: boolean): void {
     this.#start = start;
-    this.#tellsPosition = true;
+    this.#writesPosition = true;
     this.#isRest = isRestOfLine;
   }
 
   /**
    * Takes lines of `chunk` from `start` on, until the batch is full or the chunk is used up; returns where it stopped.
    * Keeps no reference to the chunk.
-   * @throws {LongLineError} for a line that no node takes; the lines before it are in the batch.
+   * @throws {LongLineError} A line exceeds the maximum record size. The lines before it are in the batch.
    */
   take(chunk: Uint8Array, start: number): number {
     let at = start;
@@ -166,14 +165,14 @@ export class LineBatcher {
     return end;
   }
 
-  /** The input has ended: what has no newline is its last line. The batch must not be full. */
+  /** Ends the input: bytes after the last newline become a record. The batch must not be full. */
   end(): void {
     if (this.#restBytes === 0 && !this.#isWhole) return;
     const line = this.#joinRest();
     this.#add(line, 0, line.length, noNewline);
   }
 
-  /** Returns the gathered lines, and keeps only an unfinished one. */
+  /** Returns the batch and begins a new one. An unfinished line is kept. */
   takeBatch(): LineBatch {
     const records = this.#records.count;
     const payload = this.#records.take(borrowBytes(this.#records.byteLength));
@@ -185,7 +184,7 @@ export class LineBatcher {
   }
 
   #add(bytes: Uint8Array, start: number, end: number, ownHeaders?: Uint8Array): void {
-    const headers = this.isEmpty && this.#tellsPosition ? this.#withPosition(ownHeaders) : ownHeaders;
+    const headers = this.isEmpty && this.#writesPosition ? this.#withPosition(ownHeaders) : ownHeaders;
     let fields = this.#fields?.encode(bytes.subarray(start, end));
     if (headers !== undefined) fields = fields === undefined ? headers : joinBytes([fields, headers]);
     this.#checkLength(end - start + (fields?.length ?? 0));
@@ -231,7 +230,7 @@ export class LineBatcher {
     throw new LongLineError(this.nextPlace, limit);
   }
 
-  /** Place of the line that comes next. */
+  /** File and number of the next line, for messages. */
   get nextPlace(): string {
     return this.#isWhole ? this.#source : `${this.#source}, line ${this.#line}`;
   }

@@ -1,8 +1,11 @@
 /**
- * Takes lines as they come and sends them in batches: a full one at once, an unfinished one when its first line has waited 5 ms,
- * so that what trickles in is there promptly and what pours in travels in large pieces. With a producer time plays no part, so
- * that another run can cut the same batches: one that is not full is sent at the end only. Lines that an earlier run appended are
- * skipped. Elsewhere: cutting lines (`line-batcher.ts`), having many batches in flight (the client's `Appender`).
+ * Sends lines in batches as they arrive.
+ * - A full batch is sent at once, a partial one when its first line has waited 5 ms. So slow input has low latency, and
+ *   fast input has large batches.
+ * - With a producer, a partial batch is sent only at the end, so that a later run gets the same batch boundaries. Lines
+ *   that an earlier run appended are skipped.
+ *
+ * `line-batcher.ts` builds the batches, and the client's `Appender` pipelines them.
  * @module
  */
 
@@ -14,42 +17,41 @@ import { CommandError } from "../exit.ts";
 import { type EarlierRun, lastLinesGone, otherInput } from "./earlier-run.ts";
 import { type LineBatch, LineBatcher, type RecordFormat } from "./line-batcher.ts";
 import type { LineSource } from "./line-source.ts";
-import { PassedInput } from "./passed-input.ts";
 import { type Amount, Pacer, type Rate } from "./rate.ts";
+import { SkippedInput } from "./skipped-input.ts";
 
 const newline = 0x0a;
-/** A line waits at most so long for more to come. */
+/** How long a line waits for more lines. */
 const lineMaxWaitMs = 5;
 
 export interface LineFeedOptions extends Omit<AppenderOptions<LineBatch>, "producer" | "onAppended"> {
   readonly format: RecordFormat;
-  /** Left out: as fast as the node takes it. */
+  /** Default: as fast as the node accepts. */
   readonly rate?: Rate | undefined;
-  /** With a producer: what an earlier run of it has appended. */
+  /** With a producer: the batches of its earlier runs. */
   readonly earlier?: EarlierRun | undefined;
   /** Append only if this is the stream's next offset; each batch has to follow the one before it. */
   readonly expectedOffset?: number | undefined;
   /**
    * Called for each batch when it is durable, in order.
-   * @param appended Absent where the batch was not sent, since an earlier run did.
-   * @param wasThere The batch was in the stream before.
+   * @param appended Undefined if the batch was skipped because an earlier run appended it.
+   * @param wasThere The batch was already in the stream.
    */
   readonly onAppended: (batch: LineBatch, appended: AppendResponse | undefined, wasThere: boolean) => void;
 }
 
-/** A batch, and its number among those of its producer. */
+/** A batch and its sequence number. */
 export interface SentBatch {
   readonly batch: LineBatch;
   readonly number: number;
 }
 
-/** Its newlines have several bytes, and so every record would begin or end in the middle of a character. */
+/** UTF-16 and UTF-32 have newlines of several bytes, so records would begin or end in the middle of a character. */
 function wideInput(name: string, encoding: string): CommandError {
   const hint = `Convert it first: iconv -f ${encoding} -t UTF-8 FILE | tailrace append STREAM`;
-  return new CommandError(`cannot cut ${name} into lines: it is ${encoding} text. ${hint}.`);
+  return new CommandError(`cannot split ${name} into lines: it is ${encoding} text. ${hint}.`);
 }
 
-/** See the module's description. */
 export class LineFeed {
   readonly #batcher: LineBatcher;
   readonly #isWhole: boolean;
@@ -59,20 +61,20 @@ export class LineFeed {
   readonly #onAppended: LineFeedOptions["onAppended"];
   /** Batches that are sent and not acknowledged. */
   readonly #sent: SentBatch[] = [];
-  /** Batches that were cut or passed over. */
+  /** Batches that were sent or skipped. */
   #batches = 0;
-  /** Bytes and records that were passed over. */
-  #passedBytes = 0;
-  #passedRecords = 0;
-  /** Takes the last batch that the stream has, and before it what can't be cut again. */
-  #passed: PassedInput | undefined;
+  /** Bytes and records that were skipped. */
+  #skippedBytes = 0;
+  #skippedRecords = 0;
+  /** Skips the input up to the end of the earlier run's last batch. */
+  #skipper: SkippedInput | undefined;
   /** The last batch that the stream has ends in the middle of a line of this input. */
   #isInLine = false;
-  /** All that this input has after such a line's beginning is its newline, so far. */
+  /** So far, only a newline has followed that partial line. */
   #hasOnlyNewline = false;
   #expectedOffset: number | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
-  /** A line has waited long enough, and goes as soon as there is room in flight. */
+  /** The partial batch has waited long enough, and is sent as soon as the appender has room. */
   #isDue = false;
   #hasEnded = false;
   #isCutShort = false;
@@ -100,7 +102,7 @@ export class LineFeed {
         if (this.#isDue) this.#sendDue();
       },
     });
-    // A node that goes away must be noticed while no input comes, too.
+    // Notice a lost node while waiting for input, too.
     void this.#appender.ended.then(() => {
       this.#hasEnded = true;
       this.#interrupt?.();
@@ -112,14 +114,14 @@ export class LineFeed {
     return this.#sent[0];
   }
 
-  /** Whether an input was not taken to its end. */
+  /** Whether an input was not read to its end. */
   get isCutShort(): boolean {
     return this.#isCutShort;
   }
 
   /**
-   * Takes a whole input, or until the signal aborts; a line that is unfinished then is dropped.
-   * @throws {AppendError} for what was sent.
+   * Reads an input to its end, or until the signal aborts. After an abort, an unfinished line is dropped.
+   * @throws {AppendError} A batch failed.
    * @throws {CommandError} when the input can't be read, or holds a line that is too long; `finish` may follow.
    * @throws {OtherInputError}
    */
@@ -157,7 +159,7 @@ export class LineFeed {
   }
 
   /**
-   * Sends what is left, and resolves when all is durable.
+   * Sends the remaining lines, and resolves when all batches are durable.
    * @throws {AppendError}
    * @throws {OtherInputError}
    */
@@ -170,7 +172,7 @@ export class LineFeed {
     await this.#appender.finish();
   }
 
-  /** Gives up what is not durable, if anything; the appender would connect again. */
+  /** Abandons unacknowledged batches. Otherwise the appender would keep reconnecting. */
   close(): void {
     clearTimeout(this.#timer);
     this.#pacer?.close();
@@ -186,7 +188,7 @@ export class LineFeed {
     }
   }
 
-  /** Waits as long as the rate demands; lines that an earlier run appended take no time. Returns false if the feed must stop. */
+  /** Waits for the rate limit, except for lines that are skipped. Returns false if the feed must stop. */
   async #awaitTurn(amount: Amount, signal: AbortSignal): Promise<boolean> {
     const isStopped = () => signal.aborted || this.#hasEnded;
     const isNew = this.#batches >= (this.#earlier?.batches ?? 0);
@@ -197,8 +199,8 @@ export class LineFeed {
   async #takeChunk(chunk: Uint8Array): Promise<void> {
     let at = 0;
     while (at < chunk.length) {
-      if (this.#passed !== undefined) at = this.#pass(this.#passed, chunk, at);
-      else if (this.#isInLine) at = this.#goOnInLine(chunk, at);
+      if (this.#skipper !== undefined) at = this.#skip(this.#skipper, chunk, at);
+      else if (this.#isInLine) at = this.#continueLine(chunk, at);
       else {
         this.#hasOnlyNewline = false;
         at = this.#batcher.take(chunk, at);
@@ -218,7 +220,7 @@ export class LineFeed {
     this.#timer = undefined;
     this.#isDue = !this.#batcher.isEmpty && !this.#appender.hasRoom;
     if (this.#batcher.isEmpty || this.#isDue) return;
-    // There is room, so it is sent in this turn; its failure shows at the next call.
+    // The appender has room, so this doesn't wait. The next call reports a failure.
     this.#send().catch(() => {});
   }
 
@@ -231,7 +233,7 @@ export class LineFeed {
     const expectedOffset = this.#expectedOffset;
     if (expectedOffset !== undefined) this.#expectedOffset = expectedOffset + batch.records;
     if (this.#earlier !== undefined && number < this.#earlier.batches) {
-      this.#passBatch(this.#earlier, batch, number);
+      this.#skipBatch(this.#earlier, batch, number);
       return Promise.resolve();
     }
     const sent = expectedOffset === undefined ? batch : { ...batch, expectedOffset };
@@ -239,67 +241,67 @@ export class LineFeed {
     return this.#appender.send(sent);
   }
 
-  /** Passes over a batch that an earlier run cut at the same lines. */
-  #passBatch({ last, batches }: EarlierRun, batch: LineBatch, number: number): void {
+  /** Skips a batch that an earlier run appended. */
+  #skipBatch({ last, batches }: EarlierRun, batch: LineBatch, number: number): void {
     const isLast = number === batches - 1;
     if (isLast && batch.records !== last?.records) throw lastLinesGone();
-    this.#passedBytes += batch.inputBytes;
-    this.#passedRecords += batch.records;
+    this.#skippedBytes += batch.inputBytes;
+    this.#skippedRecords += batch.records;
     this.#onAppended(batch, isLast ? last?.appended : undefined, true);
     this.#beginLastBatch();
   }
 
-  /** Begins to compare the last batch that the stream has, if it is next or says by itself where it is. */
+  /** Begins to compare the earlier run's last batch, if it comes next or has a position header. */
   #beginLastBatch(): void {
     const { batches = 0, last } = this.#earlier ?? {};
     if (last?.input === undefined || this.#batches >= batches) return;
-    if (last.start !== undefined || this.#batches === batches - 1) this.#passed = new PassedInput(last, last.input);
+    if (last.start !== undefined || this.#batches === batches - 1) this.#skipper = new SkippedInput(last, last.input);
   }
 
-  /** Passes over bytes of the input; returns where the rest of the chunk begins. */
-  #pass(passed: PassedInput, chunk: Uint8Array, start: number): number {
-    const taken = passed.take(chunk, start);
-    this.#batcher.pass(chunk.subarray(start, start + taken));
-    if (!passed.isSame) throw otherInput(`${this.#batcher.nextPlace} is not what the stream has`);
-    this.#passedBytes += taken;
-    if (passed.isWhole) this.#endLastBatch(passed);
+  /** Skips bytes of the input. Returns where the rest of the chunk begins. */
+  #skip(skipper: SkippedInput, chunk: Uint8Array, start: number): number {
+    const taken = skipper.take(chunk, start);
+    this.#batcher.skip(chunk.subarray(start, start + taken));
+    if (!skipper.isSame) throw otherInput(`${this.#batcher.nextPlace} differs from the record in the stream`);
+    this.#skippedBytes += taken;
+    if (skipper.isWhole) this.#endLastBatch(skipper);
     return start + taken;
   }
 
-  #endLastBatch(passed: PassedInput): void {
+  #endLastBatch(skipper: SkippedInput): void {
     const { last, batches = 0 } = this.#earlier ?? {};
     if (last === undefined) return;
-    const before = last.start?.records ?? this.#passedRecords;
-    const records = before + last.records - this.#passedRecords;
-    const inputBytes = last.start === undefined ? (last.input?.length ?? 0) : this.#passedBytes;
-    this.#passed = undefined;
+    const before = last.start?.records ?? this.#skippedRecords;
+    const records = before + last.records - this.#skippedRecords;
+    const inputBytes = last.start === undefined ? (last.input?.length ?? 0) : this.#skippedBytes;
+    this.#skipper = undefined;
     this.#batches = batches;
-    this.#passedRecords += records;
+    this.#skippedRecords += records;
     if (this.#expectedOffset !== undefined) this.#expectedOffset += records;
-    this.#isInLine = passed.endsInLine;
+    this.#isInLine = skipper.endsInLine;
     this.#onAppended({ records, inputBytes, payload: new Uint8Array(0), origins: [] }, last.appended, true);
-    const end = { bytes: this.#passedBytes, records: this.#passedRecords };
-    if (!last.isFull || last.start !== undefined) this.#batcher.goOnFrom(end, false);
+    const end = { bytes: this.#skippedBytes, records: this.#skippedRecords };
+    if (!last.isFull || last.start !== undefined) this.#batcher.resumeAt(end, false);
   }
 
-  /** The line whose beginning was appended goes on: with its newline, or with more, which is a record of its own. */
-  #goOnInLine(chunk: Uint8Array, at: number): number {
+  /** Continues a line that an earlier run appended in part. Any text before its newline becomes a separate record. */
+  #continueLine(chunk: Uint8Array, at: number): number {
     this.#isInLine = false;
     const isEnd = chunk[at] === newline;
     this.#hasOnlyNewline = isEnd;
-    if (isEnd) this.#batcher.pass(chunk.subarray(at, at + 1));
-    const bytes = this.#passedBytes + (isEnd ? 1 : 0);
-    this.#batcher.goOnFrom({ bytes, records: this.#passedRecords }, !isEnd);
+    if (isEnd) this.#batcher.skip(chunk.subarray(at, at + 1));
+    const bytes = this.#skippedBytes + (isEnd ? 1 : 0);
+    this.#batcher.resumeAt({ bytes, records: this.#skippedRecords }, !isEnd);
     return isEnd ? at + 1 : at;
   }
 
-  /** Ends the line with an empty record: without a record after it, a reader could not know of the newline. */
+  /** Ends the line with an empty record: readers print the newline of a partial line only if a record follows. */
   #appendNewline(): void {
-    this.#batcher.goOnFrom({ bytes: this.#passedBytes, records: this.#passedRecords }, true);
+    this.#batcher.resumeAt({ bytes: this.#skippedBytes, records: this.#skippedRecords }, true);
     this.#batcher.take(Uint8Array.of(newline), 0);
   }
 
-  /** Undefined when the wait was cut short. One promise a wait: races with one that lives long would pile up on it. */
+  /** Resolves with undefined if interrupted. `Promise.race` with a long-lived promise would leak a handler per wait. */
   #untilInterrupted<T>(wait: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
       this.#interrupt = () => resolve(undefined);

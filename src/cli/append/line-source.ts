@@ -1,5 +1,5 @@
 /**
- * Where `append` gets its bytes from: files, pipes, standard input.
+ * The inputs of `append`: files, pipes and standard input.
  * @module
  */
 import fs from "node:fs";
@@ -7,11 +7,11 @@ import { CommandError } from "../exit.ts";
 
 /** One input. */
 export interface LineSource {
-  /** As messages name it. */
+  /** Its name in messages. */
   readonly name: string;
-  /** Bytes in all; absent when it is not known before the end. */
+  /** Total size; undefined if it is not known in advance. */
   readonly bytes: number | undefined;
-  /** The bytes in order. A chunk is good until the next is asked for. */
+  /** The bytes in order. A chunk is valid until the next one is requested. */
   chunks(): AsyncIterable<Uint8Array>;
 }
 
@@ -19,8 +19,8 @@ const chunkBytes = 1 << 20;
 const standardInput = 0;
 
 /**
- * The inputs that the names stand for; `-`, or no name at all, is standard input.
- * @throws {CommandError} for the first that is not there to be read, so that nothing is appended when a name is wrong.
+ * Returns the inputs with these names. `-`, or no name at all, is standard input.
+ * @throws {CommandError} An input is not readable. All are checked first, so that a wrong name appends nothing.
  */
 export function openSources(names: readonly string[]): LineSource[] {
   return (names.length === 0 ? ["-"] : names).map((name) => (name === "-" ? standardSource() : fileSource(name)));
@@ -62,7 +62,7 @@ async function* fileChunks(path: string): AsyncGenerator<Uint8Array, void> {
   }
 }
 
-/** Reads the next chunk into one buffer while the last one, in the other, is looked at. */
+/** Uses two buffers: the next chunk is read into one while the caller processes the other. */
 async function* chunksOf(name: string, fd: number): AsyncGenerator<Uint8Array, void> {
   let buffer = Buffer.allocUnsafeSlow(chunkBytes);
   let other = Buffer.allocUnsafeSlow(chunkBytes);
@@ -73,7 +73,7 @@ async function* chunksOf(name: string, fd: number): AsyncGenerator<Uint8Array, v
     const chunk = buffer.subarray(0, bytesRead);
     [buffer, other] = [other, buffer];
     reading = readInto(name, fd, buffer);
-    reading.catch(() => {}); // It is thrown where it is awaited.
+    reading.catch(() => {}); // The next `await` throws it.
     yield chunk;
   }
 }
@@ -87,7 +87,7 @@ function readInto(name: string, fd: number, buffer: Buffer): Promise<number> {
   });
 }
 
-/** The error for an input file that the system does not let us read. */
+/** The error for an input file that can't be read. */
 export function cannotRead(name: string, error: unknown, exitCode?: number): CommandError {
   const code = error instanceof Error && "code" in error ? String(error.code) : "";
   const known: Record<string, string> = {

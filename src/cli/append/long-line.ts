@@ -1,5 +1,5 @@
 /**
- * Lines that are longer than a record may be, by the limit of the format, of the node or of the stream.
+ * Lines that exceed the record size limit of the format, the node or the stream.
  * @module
  */
 import { cutRecords, eachRecord } from "../../base/records.ts";
@@ -7,7 +7,7 @@ import type { AppendError } from "../../client/index.ts";
 import { CommandError } from "../exit.ts";
 import type { LineBatch } from "./line-batcher.ts";
 
-/** The lines before it can be appended. */
+/** A line is too long. The lines before it can be appended. */
 export class LongLineError extends CommandError {
   constructor(place: string, maxBytes: number) {
     super(`${place} is longer than a record may be (record_max_bytes is ${maxBytes})`);
@@ -20,7 +20,7 @@ export interface LongLine {
   readonly before: LineBatch;
 }
 
-/** The first line that is too long, if a batch was rejected for one. */
+/** Finds the first line that is too long, if the batch was rejected for that reason. */
 export function findLongLine({ cause }: AppendError, batch: LineBatch): LongLine | undefined {
   const limit = cause.detail?.limit;
   if (limit?.name !== "record_max_bytes") return undefined;

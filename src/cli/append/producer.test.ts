@@ -16,7 +16,7 @@ describe("a producer's id", () => {
   for (const { text, id } of cases) test(`${text} is ${id}`, () => assert.equal(hex(text), id));
 
   for (const text of ["", "00000000-0000-0000-0000-000000000000"]) {
-    test(`"${text}" is none`, () => {
+    test(`"${text}" is rejected`, () => {
       assert.throws(() => parseProducerId(text), InvalidArgumentError);
     });
   }

@@ -1,12 +1,13 @@
 /**
- * A producer as the command line names it.
+ * Parses `--producer`.
  * @module
  */
 import crypto from "node:crypto";
 import { InvalidArgumentError } from "commander";
 
 /**
- * A producer's id: a UUID or 32 hexadecimal digits as they are, the first 16 bytes of the SHA-256 of any other text.
+ * Returns the producer's id. A UUID or 32 hexadecimal digits are the id itself. For any other text, the id is the first
+ * 16 bytes of its SHA-256.
  * @throws {InvalidArgumentError}
  */
 export function parseProducerId(text: string): Uint8Array {

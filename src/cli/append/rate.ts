@@ -43,7 +43,7 @@ export class Pacer {
     return amount;
   }
 
-  /** Resolves when it is the turn of this part. Its size delays the next one. */
+  /** Resolves when this part is due. Its size delays the next one. */
   async wait(amount: Amount): Promise<void> {
     const { unit, perSecond } = this.#rate;
     const nowMs = performance.now();
@@ -55,7 +55,7 @@ export class Pacer {
     });
   }
 
-  /** A wait that has begun never ends. */
+  /** Cancels the timer. A pending `wait` never resolves. */
   close(): void {
     clearTimeout(this.#timer);
   }

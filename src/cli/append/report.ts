@@ -1,5 +1,5 @@
 /**
- * What `append` reports at its end: what is in the stream, and what to do if part of the input is not.
+ * The final report of `append`: which part of the input is in the stream, and what to do about the rest.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -12,18 +12,18 @@ import { requestExitCode, requestMessage, sentences, whatFailed } from "../failu
 import { formatBytes, formatCount, formatRecords, formatSeconds } from "../units.ts";
 import type { LineBatch } from "./line-batcher.ts";
 
-/** For less input than this a rate tells nothing. */
+/** The throughput is not printed for smaller inputs: it would be meaningless. */
 const rateMinBytes = 1e6;
 
 /** Counts the durable part of an input. */
 export class Tally {
   readonly stream: string;
-  /** A producer appends: what was there already counts apart, and a second run is safe. */
+  /** With a producer, records of earlier runs are counted separately, and it is safe to run the command again. */
   readonly hasProducer: boolean;
   /** Appended by this run. */
   records = 0;
   bytes = 0;
-  /** There before. */
+  /** Appended by earlier runs. */
   recordsBefore = 0;
   bytesBefore = 0;
   #first: AppendResponse | undefined;
@@ -34,12 +34,12 @@ export class Tally {
     this.hasProducer = hasProducer;
   }
 
-  /** Where the last batch that is durable is; its receipt. */
+  /** The receipt of the last durable batch. */
   get last(): AppendResponse | undefined {
     return this.#last;
   }
 
-  /** A batch is durable. */
+  /** Counts a durable batch. */
   add(batch: LineBatch, appended: AppendResponse | undefined, wasThere: boolean): void {
     this.#last = appended ?? this.#last;
     if (wasThere) {
@@ -52,7 +52,7 @@ export class Tally {
     this.bytes += batch.inputBytes;
   }
 
-  /** For a person. */
+  /** The summary as text. */
   summary(elapsedMs: number): string {
     const { stream, records, bytes, recordsBefore } = this;
     const before = this.hasProducer && recordsBefore > 0 ? `, ${this.#before()}` : "";
@@ -60,7 +60,7 @@ export class Tally {
     const [start, next] = [this.#first?.startOffset, this.#last?.nextOffset];
     if (start === undefined || next === undefined) return appended;
     // Others may have appended in between.
-    const isDense = toPosition(next - start, "thoseoffset") === records;
+    const isDense = toPosition(next - start, "offset") === records;
     const [from, to] = [formatCount(Number(start)), formatCount(Number(next - 1n))];
     const offsets = records === 1 ? `offset ${from}` : `offsets ${from} to ${to}`;
     const place = isDense ? offsets : `between offsets ${from} and ${to}`;
@@ -70,7 +70,7 @@ export class Tally {
     return `${appended}: ${place}, ${size} in ${formatSeconds(elapsedMs)}, ${rate}`;
   }
 
-  /** For a program: with the digest it is a receipt. */
+  /** The summary for `--json`. With the digest, it is a receipt. */
   receipt(elapsedMs: number): object {
     const start = this.#first?.startOffset;
     const { nextOffset, streamId, index, digest } = this.#last ?? {};
@@ -88,7 +88,7 @@ export class Tally {
     };
   }
 
-  /** How much of an input is in the stream when a run ended early: one sentence. */
+  /** One sentence on how much was appended, for a run that ended early. */
   soFar(): string {
     const { records, recordsBefore } = this;
     const before = recordsBefore > 0 ? ` (${this.#before()})` : "";
@@ -121,12 +121,12 @@ export function missingNotices(missing: MissingFields, { keyField, timeField }: 
  * Says which part of the input is in the stream, and which is not or may not be.
  * @param place The first line that is not acknowledged.
  */
-export function cutShort(error: AppendError, place: string | undefined, tally: Tally): CommandError {
+export function partialAppendError(error: AppendError, place: string | undefined, tally: Tally): CommandError {
   const { cause } = error;
-  if (cause.kind === "unreachable" && error.acknowledged === 0) return refused(cause, tally.stream);
+  if (cause.kind === "unreachable" && error.acknowledged === 0) return requestFailed(cause, tally.stream);
   if (error.nothingWritten) {
     const rest = place === undefined || tally.records === 0 ? "" : `The rest was not, from ${place} on`;
-    return refused(cause, tally.stream, sentences(tally.soFar(), rest));
+    return requestFailed(cause, tally.stream, sentences(tally.soFar(), rest));
   }
   const from = place === undefined ? "" : `, from ${place} on`;
   const those = error.unacknowledged === 1 ? "record was" : `${formatRecords(error.unacknowledged)} were`;
@@ -141,13 +141,13 @@ export function cutShort(error: AppendError, place: string | undefined, tally: T
 }
 
 /** A request's failure, with a hint for this command line. */
-export function refused(cause: RequestError, stream: string, soFar = ""): CommandError {
+export function requestFailed(cause: RequestError, stream: string, soFar = ""): CommandError {
   const hint = hintOf(cause, stream);
   const message = hint === undefined ? requestMessage(cause) : sentences(whatFailed(cause), hint);
   return new CommandError(sentences(message, soFar), requestExitCode(cause));
 }
 
-/** What to do about a condition that did not hold. The node doesn't know the flags that it came from. */
+/** The hint for a failed condition. It names flags, which the node's own hint can't. */
 function hintOf({ conflict }: RequestError, stream: string): string | undefined {
   switch (conflict?.kind) {
     case undefined:
@@ -159,9 +159,9 @@ function hintOf({ conflict }: RequestError, stream: string): string | undefined 
         ? 'Leave out --fence, or set the token first with "tailrace streams fence"'
         : 'Stop if another writer owns the stream now. To take it over, set a token with "tailrace streams fence" and give it with --fence';
     case "staleEpoch":
-      return `Stop if another writer has taken over. To go on with the input that was appended last, give --epoch ${conflict.expected.epoch}`;
+      return `Stop if another writer has taken over. To continue the input that was appended last, give --epoch ${conflict.expected.epoch}`;
     case "sequenceGap":
-      return "Run the same command again: it goes on where the stream is";
+      return "Run the same command again: it resumes after the last batch in the stream";
     case "unknownProducer":
       return "The stream is new, or has forgotten the producer. Read it first: the same command would append the whole input";
   }

@@ -10,7 +10,7 @@ import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.
 import { type Answer, namesMax } from "../cluster/overview.ts";
 import { type CommandClient, type ConnectOptions, withClient } from "../connection.ts";
 import { CommandError } from "../exit.ts";
-import { isStranger, whatFailed } from "../failure.ts";
+import { isUnknownServer, whatFailed } from "../failure.ts";
 import { onOneLine } from "../one-line.ts";
 
 /** A node to call. */
@@ -93,7 +93,7 @@ export async function callNode<T>(
 
 function lacksService(error: unknown): boolean {
   if (!(error instanceof RequestError)) return false;
-  return error.code === Code.Unimplemented && error.reason !== "NOT_BUILT" && !isStranger(error);
+  return error.code === Code.Unimplemented && error.reason !== "NOT_BUILT" && !isUnknownServer(error);
 }
 
 /** Turns a failed request into a one-line reason. Rethrows other errors, which are bugs. */

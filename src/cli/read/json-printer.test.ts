@@ -45,7 +45,7 @@ describe("records as JSON", () => {
   ];
   for (const { name, record, line } of cases) test(name, () => assert.equal(printed([record]), `${line}\n`));
 
-  test("skip and take choose, and offsets follow", () => {
+  test("skip and take select the records, which keep their offsets", () => {
     const lines = printed([{ value: bytes("a") }, { value: bytes("b") }, { value: bytes("c") }], 1, 1);
     assert.equal(lines, '{"offset":8,"time":"2026-05-01T12:00:00.000Z","value":"b"}\n');
   });

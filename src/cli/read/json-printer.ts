@@ -1,9 +1,9 @@
 /**
- * Records as JSON, one a line. Members, in this order:
+ * Prints records as JSON, one per line. The members, in this order:
  * - `stream`: only from `tailrace tail`.
  * - `offset`: a number.
- * - `time`: the record's own time, or, when it has none, when it was appended; ISO 8601, UTC.
- * - `appendTime`: when it was appended; only where `time` is the record's own.
+ * - `time`: the record's timestamp, or the append time if it has none; ISO 8601, UTC.
+ * - `appendTime`: only if the record has a timestamp.
  * - `key`: text, or `keyBase64` when it is not UTF-8; neither when the record has no key.
  * - `value`: text, or `valueBase64` when it is not UTF-8.
  * - `headers`: a list of `{ name, value }` or `{ name, valueBase64 }`; left out when there are none.
@@ -18,7 +18,6 @@ import { terminalSafeJson } from "../one-line.ts";
 import { OutputBuffer } from "./output-buffer.ts";
 import type { RecordPrinter } from "./record-printer.ts";
 
-/** See the module's description. */
 export class JsonPrinter implements RecordPrinter {
   readonly #out = new OutputBuffer();
 
@@ -59,7 +58,7 @@ function jsonOf(record: Record, offset: number, appendTime: string): object {
 // Without `ignoreBOM` a byte order mark at the beginning would be lost.
 const strictUtf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** Bytes as a member of a JSON object: text of this name, or else base64 of the name with `Base64` behind it. */
+/** Returns `{ name: text }`, or `{ nameBase64: base64 }` if the bytes are not UTF-8. */
 export function textOrBase64(name: string, bytes: Uint8Array): object {
   try {
     return { [name]: strictUtf8.decode(bytes) };
@@ -68,7 +67,7 @@ export function textOrBase64(name: string, bytes: Uint8Array): object {
   }
 }
 
-/** ISO 8601 in UTC with microseconds, three digits of them where the rest is zero. */
+/** ISO 8601 in UTC, with microseconds unless the time is a whole number of milliseconds. */
 export function isoOf(time: Timestamp): string {
   const micros = toMicros(time, "time");
   const iso = new Date(Math.floor(micros / 1000)).toISOString();

@@ -1,6 +1,6 @@
 /**
- * Prints records as lines: each value and a newline. A record whose line had no newline gets none, so a file comes out as it
- * went in.
+ * Prints records as lines: each value and a newline. A record whose line had no newline gets none, so a file comes out
+ * as it went in.
  * @module
  */
 import { recordAt, recordHeader, recordValue } from "../../base/records.ts";
@@ -20,7 +20,7 @@ export class LinePrinter implements RecordPrinter {
   /** The last line got no newline; it comes before the next record, if there is one. */
   #owesNewline: boolean;
 
-  /** @param owesNewline Of the printer whose output this one continues. */
+  /** @param owesNewline The state of the printer whose output this one continues. */
   constructor(owesNewline = false) {
     this.#owesNewline = owesNewline;
   }

@@ -1,8 +1,9 @@
 /**
  * The file of `read --output`, which a later run continues.
- * - `FILE.tailrace` has a checkpoint: how many bytes of the file are durable, their CRC-32, and how to go on. It is written before the
- *   first byte, and stays when the command ends, because a command can be killed after its last step, too.
- * - The file is never truncated or overwritten. Bytes behind the checkpoint are compared with the output that belongs there.
+ * - `FILE.tailrace` holds a checkpoint: how many bytes of the file are durable, their CRC-32, and where to resume. It
+ *   is written before the first byte. It stays when the command ends, because a command can also be killed after its
+ *   last step.
+ * - The file is never truncated or overwritten. Bytes after the checkpoint are compared with the expected output.
  * @module
  */
 import * as fs from "node:fs/promises";
@@ -15,7 +16,7 @@ import { CommandError } from "../exit.ts";
 import { shellWord } from "../shell-word.ts";
 import { replaceFiles } from "../whole-files.ts";
 
-/** What a file is a copy of. A later run must have the same. */
+/** The source of a file's contents. A later run must have the same origin. */
 export interface Origin {
   readonly stream: string;
   /** Id and time of creation. The id alone recurs in other clusters. */
@@ -24,7 +25,7 @@ export interface Origin {
   readonly flags: string;
 }
 
-/** How far a read has come. */
+/** The progress of a read. */
 export interface ReadProgress {
   readonly nextOffset: number;
   /** Records that were printed. */
@@ -33,7 +34,7 @@ export interface ReadProgress {
   readonly untilMicros?: number | undefined;
   /** See `RecordPrinter`. */
   readonly owesNewline?: boolean | undefined;
-  /** Of the batch of the last record, in hexadecimal. */
+  /** Digest of the batch with the last record, in hexadecimal. */
   readonly digest?: string | undefined;
 }
 
@@ -56,10 +57,10 @@ export class OutputFile {
   readonly #lock: FolderLock;
   /** Size of the file when it was opened. */
   #foundBytes = 0;
-  /** Of all that was written. Undefined until a new file gets its first checkpoint. */
+  /** Covers all writes, saved or not. Undefined until a new file gets its first checkpoint. */
   #latest: Checkpoint | undefined;
   #timer: NodeJS.Timeout | undefined;
-  /** Checkpoints are saved one after the other, beside the writes. */
+  /** Checkpoints are saved one at a time, concurrently with the writes. */
   #saving: Promise<void> = Promise.resolve();
   #failure: unknown;
 
@@ -70,7 +71,10 @@ export class OutputFile {
     this.#lock = lock;
   }
 
-  /** Opens a new or empty file, or one that an earlier run of the same origin wrote. @throws {CommandError} It is another one. */
+  /**
+   * Opens a new or empty file, or one that an earlier run with the same origin wrote.
+   * @throws {CommandError} The file has other contents.
+   */
   static async open(file: string, origin: Origin): Promise<OutputFile> {
     const found = await fs.stat(file).catch(() => undefined);
     if (found?.isFile() === false) {
@@ -108,7 +112,7 @@ export class OutputFile {
     await this.#save();
   }
 
-  /** @param progress After these pieces. */
+  /** @param progress The progress once these pieces are written. */
   async write(pieces: readonly Uint8Array[], progress: ReadProgress): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#latest === undefined || pieces.length === 0) return;
@@ -129,12 +133,12 @@ export class OutputFile {
     }, checkpointEveryMs);
   }
 
-  /** For the end of the records. @throws {CommandError} The file has more bytes than they. */
+  /** Call it after the last record. @throws {CommandError} The file is longer than the output. */
   checkComplete(): void {
     if (this.bytes < this.#foundBytes) throw this.#foreignEnd();
   }
 
-  /** Makes all that was written durable. */
+  /** Makes all writes durable, and closes the file. */
   async close(): Promise<void> {
     clearTimeout(this.#timer);
     try {
@@ -203,7 +207,7 @@ export class OutputFile {
   }
 }
 
-/** Undefined if there is none. @throws {CommandError} The file is something else. */
+/** Returns undefined if the file doesn't exist. @throws {CommandError} It is not a checkpoint. */
 async function readCheckpoint(file: string): Promise<Checkpoint | undefined> {
   const found = await fs
     .stat(file)

@@ -1,9 +1,9 @@
 /**
  * Follows all streams that match some patterns, for `tailrace tail`.
- * - A watch finds the streams. They share tails, as many in each as the node allows, so every record comes at once. `follow()` of the
- *   client has one tail and polls for the rest, because a browser has few connections.
- * - Whatever ends a tail, the next one continues at the positions: no record is missing or comes twice.
- * - What happens to one stream doesn't end the others: it is reported on stderr.
+ * - A watch finds the streams. Each tail carries as many as the node allows, so no record waits for a poll. (The
+ *   client's `follow()` opens one tail and polls the other streams, because a browser has few connections.)
+ * - When a tail ends, the next one resumes at the same positions: no record is lost or duplicated.
+ * - A problem with one stream is reported on stderr, and doesn't end the others.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -21,34 +21,34 @@ import { toPosition } from "../../wire/position.ts";
 import { connectionNotices } from "../connection-notices.ts";
 import { shownCredential } from "../credentials.ts";
 import { CommandError, OutputClosedError } from "../exit.ts";
-import { isStranger } from "../failure.ts";
+import { isUnknownServer } from "../failure.ts";
 import { notice } from "../notice.ts";
 
 export interface PatternFollowerOptions {
   readonly patterns: readonly string[];
-  /** For the streams that exist. Later ones are read from their first record. */
+  /** Where to start in existing streams. Streams that are created later are read from their first record. */
   readonly start: StartPosition;
   /** The stream's next batch waits until this has resolved. */
   readonly onBatch: (stream: string, batch: Batch) => Promise<void>;
 }
 
-/** Where the follower is in a stream. */
+/** The position in one stream. */
 interface Place {
   readonly stream: string;
   readonly streamId: bigint;
   readonly start: StartPosition;
   /** Undefined until the node has resolved `start`. */
   nextOffset: number | undefined;
-  /** Tails that this stream has made fail since its last batch. */
+  /** How many tails have failed because of this stream since its last batch. */
   failures: number;
 }
 
 /** Streams that share a tail. */
 interface Group {
   readonly places: Set<Place>;
-  /** False for the group of a stream that is unavailable: it would keep others waiting. */
+  /** False for the group of an unavailable stream, which would block others. */
   readonly isShared: boolean;
-  /** Ends the open tail, so that the next one has the present streams. */
+  /** Ends the open tail, so that it is reopened with the current streams. */
   outdated: AbortController;
 }
 
@@ -56,9 +56,9 @@ interface Group {
 const groupMaxStreams = 100;
 /** Streams that are found within this time share one new call. */
 const gatherMs = 50;
-/** Most positions that are kept of streams that have ended, which a lagging node or a new policy may show again. */
+/** Most positions that are kept for ended streams. A lagging node or a new policy may list such a stream again. */
 const endedMax = 10_000;
-/** A stream that makes so many tails fail gets one of its own. */
+/** After this many failures, a stream gets a tail of its own. */
 const failuresMax = 2;
 const earliest: StartPosition = { case: "earliest", value: true };
 
@@ -69,7 +69,7 @@ export class PatternFollower {
   #failure: unknown;
   /** The streams that are followed, by name. */
   readonly #places = new Map<string, Place>();
-  /** Ids of streams that wait until the stream of their name has ended. */
+  /** Ids of recreated streams, by name. Each waits until its predecessor has ended. */
   readonly #successors = new Map<string, bigint>();
   readonly #ended = new RecentValues<Place>(endedMax);
   readonly #groups = new Set<Group>();
@@ -83,7 +83,7 @@ export class PatternFollower {
   /** Resolves after `stop`. @throws {RequestError} No node answers at first, or the node rejects the caller. */
   async run(): Promise<void> {
     const { patterns } = this.#options;
-    // A watch of other streams leaves out the system's.
+    // System streams need a separate watch: other watches omit them.
     const kinds = [patterns.filter(isSystemName), patterns.filter((pattern) => !isSystemName(pattern))];
     const watches = kinds.filter((some) => some.length > 0).map((some) => this.#watch(some));
     await Promise.all(watches).finally(() => this.stop());
@@ -109,7 +109,7 @@ export class PatternFollower {
           if (isLost) notices.onReconnected();
           [wasAnswered, isLost, failedTries] = [true, false, 0];
           for (const { name, id, deleted } of changes) {
-            // A tail reports a deletion, after the records before it.
+            // The tail reports the deletion, after the stream's last records.
             if (deleted || !patterns.some((pattern) => coversStream(pattern, name))) continue;
             this.#found(name, id, isListed ? earliest : this.#options.start);
           }
@@ -120,9 +120,9 @@ export class PatternFollower {
       } catch (error) {
         if (signal.aborted) return;
         const failure = toRequestError(error, watchdog.signal);
-        if (isStranger(failure)) throw withoutWatch();
+        if (isUnknownServer(failure)) throw withoutWatch();
         const canWait = isListed && (failure.isPassing || hasTooManyOpen(failure));
-        // A call ends with a right or a credential. The next one shows whether the caller has others.
+        // A call ends when a right is revoked or a credential expires. A retry shows whether the caller has others.
         if (!canWait && !wasAnswered && !failure.isThrottled) throw failure;
         if (canWait) notices.onDisconnected(failure);
         isLost ||= canWait;
@@ -186,7 +186,7 @@ export class PatternFollower {
     });
   }
 
-  /** Tails the streams of a group, again and again, until it has none. */
+  /** Tails the streams of a group, and reopens the tail until the group is empty. */
   async #follow(group: Group): Promise<void> {
     const stopped = this.#stopped.signal;
     const notices = connectionNotices();
@@ -204,7 +204,7 @@ export class PatternFollower {
       try {
         for await (const frame of this.#client.log.tail({ streams, form: Form.PAYLOAD }, { signal: watchdog.signal })) {
           [wasAnswered, failedTries] = [true, 0];
-          // The output may take long.
+          // Writing the output may take a long time.
           watchdog.rest();
           const place = places[frame.stream];
           if (place !== undefined) await this.#take(group, place, frame);
@@ -216,7 +216,7 @@ export class PatternFollower {
         if (!signal.aborted && !this.#adapt(group, failure)) {
           const isRenewable = failure.code === Code.Unauthenticated && wasAnswered;
           if (!failure.isPassing && !failure.isThrottled && !hasTooManyOpen(failure) && !isRenewable) throw failure;
-          // The watch reports what concerns the whole node.
+          // The watch reports failures of the whole node.
           if (failure.detail?.stream || hasTooManyOpen(failure)) notices.onDisconnected(failure);
           waitMs = Math.max(failure.retryAfterMs, backoffMs(failedTries++));
         }
@@ -286,7 +286,7 @@ function commonPrefix(patterns: readonly string[]): string {
 
 function withoutWatch(): CommandError {
   return new CommandError(
-    "cannot watch for streams: the server is a node of version 0.1, or no node. " +
+    "cannot watch for streams: the server runs version 0.1, or is not a tailrace node. " +
       'Give a newer node with --server, or follow one stream with "tailrace read --follow".',
   );
 }

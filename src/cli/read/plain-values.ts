@@ -9,8 +9,9 @@ const valueTag = 0x1a;
 const newline = 0x0a;
 
 /**
- * Prints the values of the records from `records[start]` on, up to the first one that has another field, or 16 KiB or more.
- * Returns where that one begins. Overwrites the records that it prints: moving a value within its array allocates no view.
+ * Prints the values of the records from `records[start]` on, up to the first one that has another field, or 16 KiB or
+ * more. Returns where that one begins. Overwrites the records that it prints: moving a value within its array allocates
+ * no view.
  */
 export function printPlainValues(records: Uint8Array, start: number, asLines: boolean, out: OutputBuffer): number {
   let printedEnd = start;

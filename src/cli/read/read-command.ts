@@ -16,7 +16,7 @@ export function addRead(program: Command, ended: Ended): void {
         "Prints the records of a stream, one on each line, from the earliest to the last one that is committed now.",
         "",
         'A file that was appended with "tailrace append" comes out as the same bytes. With --follow the command also prints ' +
-          "new records as they arrive. If the node restarts, it connects again and continues after the last record.",
+          "new records as they arrive. If the node restarts, it reconnects and continues after the last record.",
       ].join("\n"),
     )
     .argument("<stream>", "name of the stream")
@@ -51,7 +51,7 @@ Positions:
   10m                   10 minutes ago; also 90s, 2h, 7d
 --until takes an offset, a time or an age, and leaves out the record that --from would start at. Times are append times.
 
-With --output, FILE.tailrace records how far the file is. After an interruption, or when the stream has grown, the same
+With --output, FILE.tailrace records the progress. After an interruption, or when the stream has grown, the same
 command continues the file. It never overwrites anything: another file, stream or set of flags is an error.
 
 Consistency, in a cluster:

@@ -21,7 +21,7 @@ export interface ReadRange extends Freshness {
   readonly stream: string;
   readonly streamId?: bigint;
   readonly start: StartPosition;
-  /** Earlier batches are left out: a start at a time in the future is the end of the stream. */
+  /** Earlier batches are skipped. Needed because a start time in the future resolves to the end of the stream. */
   readonly notBeforeMicros: number;
   /** Exclusive. */
   readonly untilOffset: number | undefined;
@@ -32,12 +32,12 @@ export interface ReadRange extends Freshness {
   readonly signal?: AbortSignal;
 }
 
-/** Following goes on so long after the time of `--until`, for appends that got an earlier time and weren't committed yet. */
+/** How long to keep following after the time of `--until`, for earlier appends that were not committed yet. */
 const untilGraceMs = 1_000;
-/** The wall clock is read again after so long: it may be set, and timers can't wait for months. */
+/** How often the wall clock is read: it may be adjusted, and timers can't wait for months. */
 const clockCheckMs = 60_000;
 
-/** Parts in order and without a gap, from the start of the range. They may go beyond its end. @throws {RequestError} */
+/** Yields parts without gaps from the start of the range. They may go beyond its end. @throws {RequestError} */
 export async function* partsOf({ client, hasNewCredential }: Connection, range: ReadRange): AsyncGenerator<ReadPart> {
   const { stream, maxRecords, untilMicros, atLeastOffset, signal } = range;
   let { start, streamId, linearizable } = range;
@@ -67,7 +67,7 @@ function abortedAt(wallMs: number): AbortSignal {
   return abort.signal;
 }
 
-/** A client that tells on stderr when `readParts` waits for the node, and when it goes on. */
+/** Wraps a client to report on stderr when `readParts` waits for the node, and when it resumes. */
 function withNotices(client: TailraceClient): TailraceClient {
   const notices = connectionNotices();
   let state: "new" | "connected" | "lost" = "new";

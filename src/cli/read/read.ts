@@ -43,11 +43,11 @@ export interface ReadCommandOptions {
 interface Destination {
   /** Called once, before the first write, when the first offset is known. */
   begin?(progress: ReadProgress): Promise<void>;
-  /** @param progress After these pieces. */
+  /** @param progress The progress once these pieces are written. */
   write(pieces: readonly Uint8Array[], progress: ReadProgress): Promise<void>;
 }
 
-/** Output is written when so much of it waits, and whenever nothing more has come. */
+/** Output is written when this much is buffered, or when no more records are ready. */
 const writeBytes = 256 << 10;
 
 /** Runs the command; resolves with the exit code. */
@@ -196,7 +196,7 @@ function explainTrimmed(error: unknown, path: string, progress: ReadProgress | u
   );
 }
 
-/** Prints the records of the parts that are in the range. @param earlier What an earlier run has printed. */
+/** Prints the records that are in the range. @param earlier The progress of an earlier run. */
 async function print(
   parts: AsyncGenerator<ReadPart>,
   range: ReadRange,
@@ -221,8 +221,8 @@ async function print(
   try {
     for (let isFirst = true; left > 0; isFirst = false) {
       const next = parts.next();
-      next.catch(() => {}); // It is thrown where it is awaited, unless writing fails before.
-      if (printer.byteLength >= writeBytes || !(await isThere(next))) await flush();
+      next.catch(() => {}); // The `await` below throws it, unless the write fails first.
+      if (printer.byteLength >= writeBytes || !(await isSettled(next))) await flush();
       const { done, value: part } = await next;
       if (done) break;
       if (isFirst) {
@@ -254,8 +254,8 @@ async function print(
   }
 }
 
-/** Whether the promise settles within this turn. */
-function isThere(promise: Promise<unknown>): Promise<boolean> {
+/** Whether the promise settles in this turn of the event loop. */
+function isSettled(promise: Promise<unknown>): Promise<boolean> {
   return new Promise((resolve) => {
     setImmediate(() => resolve(false));
     promise.then(

@@ -5,7 +5,7 @@ import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 export interface RecordPrinter {
   /** Prints `take` records of the batch after the first `skip`. May overwrite them in the payload. */
   add(batch: Batch, skip: number, take: number): void;
-  /** Bytes that wait. */
+  /** Buffered bytes. */
   readonly byteLength: number;
   /** Whether the last line has no newline yet. No other state carries over from one record to the next. */
   readonly owesNewline?: boolean;

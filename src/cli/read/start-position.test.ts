@@ -6,7 +6,7 @@ import { parseStartPosition } from "./start-position.ts";
 
 const nowMs = Date.UTC(2026, 4, 1, 12);
 
-/** A position in short: the case and its value, times as microseconds. */
+/** A position as its case and value, with times in microseconds. */
 function short(text: string): unknown {
   const position = parseStartPosition(text, nowMs);
   if (position?.case !== "appendTime") return position && [position.case, position.value];

@@ -1,5 +1,5 @@
 /**
- * The words that `--from` and `--until` take.
+ * Parses `--from` and `--until`.
  * @module
  */
 import { parseWrittenTime } from "../../base/written-time.ts";
@@ -14,8 +14,8 @@ export const startPositionWords =
   "earliest, latest, an offset, -N (N before the end), a time (2026-05-01T12:00:00Z), or an age (10m)";
 
 /**
- * `earliest`, `latest`, an offset, `-N`, an ISO 8601 time (without a zone: local time), or an age such as `10m` or
- * `2h ago`, counted back from `nowMs`. Undefined when it is none of these.
+ * Parses `earliest`, `latest`, an offset, `-N`, an ISO 8601 time (local time if it has no zone), or an age such as
+ * `10m` or `2h ago`, counted back from `nowMs`. Returns undefined for any other text.
  */
 export function parseStartPosition(text: string, nowMs: number): StartPosition | undefined {
   if (text === "earliest") return { case: "earliest", value: true };

@@ -29,7 +29,7 @@ describe("a request", () => {
     assert.deepEqual(server.frames(), ["preface", "settings", `0 window +${(8 << 20) - 65_535}`, "settings ack"]);
   });
 
-  test("leaves as a whole, and is answered with headers, body and trailers", () => {
+  test("is sent whole, and gets headers, body and trailers", () => {
     const server = Http2Server.ready();
     assert.equal(server.request(hi), 1);
     assert.deepEqual(server.frames(), [`1 ${requestText}`, "1 data hi end"]);
@@ -38,7 +38,7 @@ describe("a request", () => {
     assert.equal(server.connection.callCount, 0);
   });
 
-  test("may have no body, and its answer neither", () => {
+  test("and its response may both have no body", () => {
     const server = Http2Server.ready();
     server.request(bytesOf(""));
     assert.deepEqual(server.frames(), [`1 ${requestText} end`]);
@@ -59,7 +59,7 @@ describe("a request", () => {
     assert.deepEqual(server.frames(), ["1 data lo", "1 data  end"]);
   });
 
-  test("whose answer is complete before it need not go on", () => {
+  test("is stopped when its response is complete", () => {
     const server = Http2Server.ready();
     server.request();
     server.send(headers(1, ok, end));
@@ -68,7 +68,7 @@ describe("a request", () => {
     assert.deepEqual(server.frames(), [`1 ${requestText}`, "1 reset noError"]);
   });
 
-  test("that is cancelled is told to the server, and what still comes for it is dropped", () => {
+  test("that is cancelled resets its stream, and later frames for it are dropped", () => {
     const server = Http2Server.ready({ connectionWindowBytes: 65_535 });
     server.request(hi);
     server.connection.reset(1, ErrorCode.cancel);
@@ -80,7 +80,7 @@ describe("a request", () => {
     assert.deepEqual(server.frames(), ["0 window +32768"]);
   });
 
-  test("can't be made where the server has as many as it takes", () => {
+  test("can't be made at the server's limit of concurrent streams", () => {
     const server = Http2Server.ready();
     server.send(settings([3, 1]));
     server.request(hi);
@@ -91,7 +91,7 @@ describe("a request", () => {
     assert.equal(server.connection.canRequest, false);
   });
 
-  test("that the server did not look at is told from one that it may have worked on", () => {
+  test("that the server did not process is distinguished from one that it may have processed", () => {
     const server = Http2Server.ready();
     for (let i = 0; i < 4; i++) server.request(hi);
     server.send(number(FrameType.resetStream, 1, ErrorCode.refusedStream));
@@ -103,8 +103,8 @@ describe("a request", () => {
   });
 });
 
-describe("an answer", () => {
-  test("may come after others that are not the last word", () => {
+describe("a response", () => {
+  test("may follow informational responses", () => {
     const server = Http2Server.ready();
     server.request(hi);
     server.send(headers(1, [[":status", "100"]]), headers(1, [[":status", "103"]]), headers(1, ok, end));
@@ -150,7 +150,7 @@ describe("an answer", () => {
       assert.equal(server.connection.canRequest, true);
     });
 
-  test("that is wrong costs the other calls nothing of their window", () => {
+  test("that is malformed doesn't shrink the window of other calls", () => {
     const server = Http2Server.ready({ connectionWindowBytes: 65_535 });
     for (let i = 0; i < 10; i++) server.send(frame(FrameType.data, 0, server.request(hi), new Uint8Array(16_000)));
     assert.ok(server.events().every((event) => event.endsWith("closed protocolError")));
@@ -188,10 +188,10 @@ describe("a connection", () => {
     assert.equal(server.events().at(-1), "over");
   });
 
-  test("keeps what the server said as it broke off", () => {
+  test("keeps the message of the server's GOAWAY", () => {
     const server = Http2Server.ready();
     server.send(goAway(0, ErrorCode.enhanceYourCalm, "too many pings"));
-    assert.equal(server.connection.farewell, "too many pings");
+    assert.equal(server.connection.goAwayMessage, "too many pings");
   });
 
   test("answers pings, and sends its own", () => {
@@ -202,7 +202,7 @@ describe("a connection", () => {
     assert.deepEqual(server.frames(), ["ping ack"]);
   });
 
-  test("puts fields that come again in the server's table, if it has one", () => {
+  test("adds repeated fields to the server's table, if it has one", () => {
     const fields = (i: number): HeaderFields => [...post, ["from", "n1"], ["content-length", String(100 + i)]];
     const sizes = (server: Http2Server) =>
       Array.from({ length: 20 }, (_, i) => {
@@ -295,7 +295,7 @@ describe("whatever a server sends", () => {
     return { server, frames: server.frames(), events: server.events() };
   };
 
-  test("the same bytes mean the same, however they are cut", () => {
+  test("the result doesn't depend on how the bytes are chunked", () => {
     fc.assert(
       fc.property(anyFrames, fc.array(fc.nat({ max: 100 })), (frames, lengths) => {
         const bytes = join(...frames);
@@ -306,7 +306,7 @@ describe("whatever a server sends", () => {
     );
   });
 
-  test("any bytes, cut anywhere, are answers or an error, and need little memory", () => {
+  test("any bytes, in any chunks, give responses or an error, and need little memory", () => {
     const anyBytes = withFaults(anyFrames.map((frames) => join(...frames)));
     fc.assert(
       fc.property(anyBytes, fc.array(fc.nat({ max: 60 })), (bytes, lengths) => {
@@ -322,7 +322,7 @@ describe("whatever a server sends", () => {
     );
   });
 
-  test("each request has one end", () => {
+  test("each request ends exactly once", () => {
     fc.assert(
       fc.property(anyFrames, (frames) => {
         const { server, events } = serve(frames);
@@ -338,7 +338,7 @@ describe("whatever a server sends", () => {
     );
   });
 
-  test("bytes that are no HTTP/2 are an error after one frame at the latest", () => {
+  test("bytes that are not HTTP/2 cause an error within one frame", () => {
     const anyBytes = fc.uint8Array({ minLength: 9, maxLength: 200 }).filter((bytes) => bytes[3] !== FrameType.settings);
     fc.assert(
       fc.property(anyBytes, fc.array(fc.nat({ max: 30 })), (bytes, lengths) => {
@@ -350,7 +350,7 @@ describe("whatever a server sends", () => {
   });
 });
 
-test("calls between both sides arrive whole, whatever the windows and however the bytes are cut", () => {
+test("calls between both sides arrive whole, with any windows and any chunks", () => {
   const anyCall = fc.record({ bytes: fc.nat({ max: 300 }), isWhole: fc.boolean() });
   const sizes = fc.record({ output: fc.integer({ min: 1, max: 400 }), window: fc.integer({ min: 1, max: 100 }) });
   fc.assert(

@@ -30,7 +30,7 @@ export interface ClientEvents extends ConnectionEvents {
 }
 
 export interface ClientOptions extends Http2Options {
-  /** The last stream's id (2^31 - 1). Then the connection takes no more requests. */
+  /** The highest stream id (2^31 - 1). After it, the connection accepts no more requests. */
   readonly streamIdMax: number;
 }
 
@@ -51,9 +51,9 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
   /** Most open calls that the server accepts; undefined until its settings have arrived. */
   #concurrentStreamsMax: number | undefined;
   #isDraining = false;
-  /** Why the server accepts no more requests, in its own words. */
-  #farewell = "";
-  #farewellCode: number = ErrorCode.noError;
+  /** The debug data of the server's GOAWAY. */
+  #goAwayMessage = "";
+  #goAwayCode: number = ErrorCode.noError;
 
   constructor(events: ClientEvents, options: Partial<ClientOptions> = {}) {
     const { streamIdMax, ...ofBothSides } = { ...defaultOptions, ...options };
@@ -84,13 +84,13 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
   }
 
   /** The message with which the server ended the connection; empty if there was none. */
-  get farewell(): string {
-    return this.#farewell;
+  get goAwayMessage(): string {
+    return this.#goAwayMessage;
   }
 
   /** The error code of that message. */
-  get farewellCode(): number {
-    return this.#farewellCode;
+  get goAwayCode(): number {
+    return this.#goAwayCode;
   }
 
   override take(): Uint8Array[] {
@@ -176,8 +176,8 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
 
   protected onGoAway(lastStreamId: number, errorCode: number, message: string): void {
     this.#isDraining = true;
-    if (message !== "") this.#farewell = message;
-    if (errorCode !== ErrorCode.noError) this.#farewellCode = errorCode;
+    if (message !== "") this.#goAwayMessage = message;
+    if (errorCode !== ErrorCode.noError) this.#goAwayCode = errorCode;
     for (const stream of this.streams.values()) {
       if (stream.id > lastStreamId) this.closeStream(stream, ErrorCode.refusedStream);
     }
@@ -202,7 +202,7 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
     this.#closeIfDrained();
   }
 
-  /** Data for unknown streams belongs to calls that were reset before the server knew. These aren't remembered. */
+  /** Data for an unknown stream belongs to a call that was reset before the server knew. Those calls aren't tracked. */
   protected isLate(): boolean {
     return true;
   }

@@ -2,8 +2,8 @@
  * The part that both sides of an HTTP/2 connection share (RFC 9113): frames in, events out, and bytes to write. It has
  * no socket and no clock.
  *
- * The owner passes received bytes to `receive`. At the end of each turn in which it received or sent something, and
- * whenever its socket has room again, it writes the bytes that `take` returns, until there are none.
+ * The owner passes received bytes to `receive`. It writes the output of `take`, until that is empty, at the end of each
+ * turn in which it received or sent something, and whenever its socket has room again.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -32,8 +32,8 @@ const keepAlive = encoder.encode("  alive?");
 /** Events of a connection, on either side. */
 export interface ConnectionEvents {
   /**
-   * The last event, after `onClose` of each call. The owner writes what `take` returns and closes the socket.
-   * @param error What the other side did wrong, if that is why.
+   * The last event, after `onClose` of each call. The owner writes the output of `take` and closes the socket.
+   * @param error The other side's protocol violation, if that is the reason.
    */
   onClose(error: ConnectionError | undefined): void;
 }
@@ -53,10 +53,10 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   readonly #frames = new FrameReader(frameMinMaxBytes);
   readonly #headers: HeaderReader;
   #hasSettings = false;
-  /** How much the other side may send until the window is extended, and how much was processed since then. */
+  /** The connection's remaining receive window, and the bytes that were processed since it was last extended. */
   #receiveWindow: number;
   #consumedBytes = 0;
-  /** Answers to frames of the other side since the last `take`, which no window holds back. */
+  /** Control frames queued in reply to the other side since the last `take`. Flow control doesn't limit them. */
   protected answerCount = 0;
   /** Streams whose writer was told to wait. */
   readonly #writers = new Set<Stream<Events>>();
@@ -103,8 +103,8 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   }
 
   /**
-   * Processes received bytes. They must not change afterwards: `onData` passes on parts of them. If `hasAnswers`, write
-   * those first: the other side may have sent more while it read.
+   * Processes received bytes. They must not change afterwards: `onData` passes on views of them. If `hasAnswers`, write
+   * the output first: those replies count toward `controlFramesMax` even if the other side is reading.
    */
   receive(bytes: Uint8Array): void {
     if (this.isClosed) return;
@@ -116,7 +116,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     }
     this.#frames.push(bytes);
     while (!this.isClosed && this.#receiveFrame()) {}
-    this.#tellWriters();
+    this.#notifyWriters();
   }
 
   /** Returns the bytes to write now. Call it only if the socket has room, and until it returns nothing. */
@@ -125,7 +125,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     this.answerCount = 0;
     if (!this.isClosed) {
       this.sender.sendWaiting();
-      this.#tellWriters();
+      this.#notifyWriters();
     }
     return taken;
   }
@@ -141,7 +141,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     assert(stream.hasBegun, "a body comes before its headers");
     if (chunk.length > 0) {
       stream.chunks.push(chunk);
-      // With others before it, it is sent after them.
+      // If other chunks are queued, it is sent after them.
       if (stream.chunks.length === 1) this.sender.send(stream);
     }
     if (this.#isWritable(stream)) return true;
@@ -156,8 +156,8 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   }
 
   /**
-   * The owner keeps `bytes` of a call until it calls `consumed`, and limits its memory by itself: the other side may send as
-   * much again in other calls.
+   * Reports that the owner counts `bytes` of a call against its own memory limit until it calls `consumed`. The other
+   * side may then send as much again in other calls.
    */
   claimed(streamId: number, bytes: number): void {
     const stream = this.streams.get(streamId);
@@ -372,7 +372,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     if (!wasOpened) throw protocolError(`${frame} for stream ${streamId}, which is not open`);
   }
 
-  /** The other side broke a rule in one stream, which may be closed, or may never have begun. */
+  /** Handles a stream error. The stream may be closed, or may never have been opened. */
   #onStreamError({ streamId, code }: StreamError): void {
     this.answerCount++;
     const stream = this.streams.get(streamId);
@@ -422,7 +422,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     return stream.headers === undefined && stream.chunks.length === 0 && !this.sender.isFull;
   }
 
-  #tellWriters(): void {
+  #notifyWriters(): void {
     for (const stream of this.#writers) {
       if (!this.#isWritable(stream)) continue;
       this.#writers.delete(stream);

@@ -20,7 +20,7 @@ export const ErrorCode = {
   http11Required: 0xd,
 } as const;
 
-/** Ends the connection. The message goes to the client, as GOAWAY's debug data. */
+/** Ends the connection. The message goes to the other side, as GOAWAY's debug data. */
 export class ConnectionError extends Error {
   override readonly name = "ConnectionError";
   readonly code: number;

@@ -32,8 +32,8 @@ export function roleOf(field: HeaderField): number {
 }
 
 /**
- * Leaves out spaces and tabs around a value, as HTTP/1.1 does. RFC 9113 forbids them, but curl sends what it is given, such
- * as `authorization: Bearer ` with an empty variable behind it. Its user wouldn't learn what is wrong with the request.
+ * Trims spaces and tabs around a value, as HTTP/1.1 does. RFC 9113 forbids them, but curl sends values unchanged, such
+ * as `authorization: Bearer ` followed by an empty variable. A stream error wouldn't tell its user what is wrong.
  */
 function withoutBlanks(value: string): string {
   let start = 0;
@@ -63,7 +63,7 @@ function findRole(name: string, value: string): number {
       return /^\d{1,15}$/.test(value) ? Role.contentLength : Role.malformed;
     case "te":
       return value === "trailers" ? Role.regular : Role.malformed;
-    // They belong to connections of HTTP/1.1.
+    // These headers are specific to HTTP/1.1 connections.
     case "connection":
     case "proxy-connection":
     case "keep-alive":

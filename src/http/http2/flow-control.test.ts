@@ -12,7 +12,7 @@ const end = Flag.endStream;
 const streamIds = [3, 5, 7];
 const anyStream = fc.constantFrom(...streamIds);
 
-/** A client's account of what may be sent, on the connection (0) and on each stream. */
+/** A client's view of the send windows of the connection (0) and of each stream. */
 class Windows {
   readonly #bytes = new Map<number, number>();
 
@@ -47,7 +47,7 @@ const responseSteps = fc.array(
   { maxLength: 40 },
 );
 
-test("responses keep to the client's windows, and arrive whole once these are large enough", () => {
+test("responses respect the client's windows, and arrive whole once those are large enough", () => {
   fc.assert(
     fc.property(responseSteps, fc.integer({ min: 1, max: 100 }), (steps, outputMaxBytes) => {
       const client = Http2Client.ready({ outputMaxBytes });
@@ -114,7 +114,7 @@ const requestSteps = fc.array(
   { maxLength: 60 },
 );
 
-test("the windows of requests come back, whatever becomes of the calls", () => {
+test("the windows of requests are restored, however the calls end", () => {
   fc.assert(
     fc.property(requestSteps, (steps) => {
       const windowBytes = 70_000;

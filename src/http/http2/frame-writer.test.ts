@@ -18,7 +18,7 @@ function turn(writer: FrameWriter, count: number): number {
   return taken.length;
 }
 
-test("what is written in a turn is one array, once there was a turn like it", () => {
+test("the output of a turn is one array, after a turn of similar size", () => {
   for (const count of [3, 50, 2000]) {
     const writer = new FrameWriter();
     turn(writer, count);
@@ -26,7 +26,7 @@ test("what is written in a turn is one array, once there was a turn like it", ()
   }
 });
 
-test("what was taken is not written over", () => {
+test("output that was taken is not overwritten", () => {
   const writer = new FrameWriter();
   writer.ping(0, new Uint8Array(8).fill(1));
   const [first] = writer.take();

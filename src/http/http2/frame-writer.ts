@@ -16,7 +16,7 @@ const noBytes: Uint8Array = new Uint8Array(0);
 const encoder = new TextEncoder();
 
 export class FrameWriter {
-  /** Where the last frame was begun. */
+  /** The block that holds the last frame. */
   block = noBytes;
   /** Bytes that were written since the last `take`. */
   bytes = 0;
@@ -65,7 +65,7 @@ export class FrameWriter {
     this.block.set(text, writeUint32(this.block, codeAt, errorCode));
   }
 
-  /** Returns all that was written, in order. Call `recycle` for a part once it is sent. */
+  /** Returns the written bytes, in order. Call `recycle` for a part once it is sent. */
   take(): Uint8Array[] {
     const taken = this.#full;
     if (this.#end > this.#start) taken.push(this.block.subarray(this.#start, this.#end));

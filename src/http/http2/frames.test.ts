@@ -22,7 +22,7 @@ const anyFrame: fc.Arbitrary<Frame> = fc.record(
   { noNullPrototype: true },
 );
 
-test("frames come out as they were written, however the bytes are cut", () => {
+test("frames are read as they were written, however the bytes are chunked", () => {
   fc.assert(
     fc.property(
       fc.array(anyFrame, { maxLength: 8 }),
@@ -58,7 +58,7 @@ test("the reserved bit of the stream id is ignored", () => {
   assert.equal(reader.streamId, 5);
 });
 
-test("a frame that is too large is an error once its header is there", () => {
+test("a frame that is too large is an error as soon as its header has arrived", () => {
   for (const cut of [9, 4]) {
     const reader = new FrameReader(frameMinMaxBytes);
     const header = new Uint8Array(9);

@@ -23,7 +23,7 @@ export const Flag = { endStream: 0x1, acknowledge: 0x1, endHeaders: 0x4, padded:
 
 export const frameHeaderBytes = 9;
 
-/** The default and the minimum of the largest payload that each side accepts. */
+/** The default and minimum of SETTINGS_MAX_FRAME_SIZE. */
 export const frameMinMaxBytes = 16_384;
 
 /** Stream ids, windows and their increments have 31 bits. */
@@ -57,7 +57,7 @@ export class FrameReader {
     this.#payloadMaxBytes = payloadMaxBytes;
   }
 
-  /** Adds what was received. `next` must have returned false before. The bytes must not change afterwards. */
+  /** Adds received bytes, which must not change afterwards. Call it only after `next` has returned false. */
   push(bytes: Uint8Array): void {
     assert(this.#at === this.#input.length, "frames are left to read");
     this.#input = bytes;
@@ -65,7 +65,7 @@ export class FrameReader {
   }
 
   /**
-   * Moves to the next frame; false: more bytes are needed.
+   * Moves to the next frame. Returns false if more bytes are needed.
    * @throws {ConnectionError} if the frame is too large, as soon as its header says so.
    */
   next(): boolean {

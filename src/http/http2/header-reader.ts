@@ -1,5 +1,5 @@
 /**
- * The headers in HEADERS frames and the CONTINUATION frames behind them.
+ * Reads header blocks from HEADERS and CONTINUATION frames.
  * @module
  */
 import { readUint32 } from "../../base/big-endian.ts";
@@ -75,7 +75,7 @@ export class HeaderReader {
     this.#blockFrames++;
     const at = this.#blockBytes;
     this.#blockBytes += end - start;
-    // Headers that are somewhat too large are answered. Much larger ones, as here, aren't even read to the end.
+    // Slightly oversized headers get an error response. Much larger ones, as here, aren't read to the end.
     if (this.#blockBytes + frameHeaderBytes * this.#blockFrames > 2 * this.#headersMaxBytes) {
       const message = `the headers of a call are much larger than headersMaxBytes (${this.#headersMaxBytes})`;
       throw new ConnectionError(ErrorCode.enhanceYourCalm, message);
@@ -89,7 +89,7 @@ export class HeaderReader {
   }
 }
 
-/** Leaves out the padding of a DATA or HEADERS frame. */
+/** Removes the padding of a DATA or HEADERS frame. */
 export function trimPadding(frame: FrameReader): void {
   if ((frame.flags & Flag.padded) === 0) return;
   if (frame.start === frame.end) throw frameSizeError("a padded frame");

@@ -1,5 +1,6 @@
 /**
- * The header fields that a block can refer to by a number (RFC 7541, section 2.3): the static table, then the dynamic one.
+ * The header fields that a block can refer to by a number (RFC 7541, section 2.3): the static table, then the dynamic
+ * one.
  * @module
  */
 
@@ -115,7 +116,7 @@ export class HeaderTable {
     return this.#fields[this.#fields.length - (index - staticFields.length)];
   }
 
-  /** A field larger than the table leaves it empty, as the RFC has it. */
+  /** A field larger than the table empties it, as the RFC requires. */
   add(field: HeaderField): void {
     this.#makeRoom(field.bytes);
     if (field.bytes > this.#maxBytes) return;

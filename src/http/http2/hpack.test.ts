@@ -182,14 +182,14 @@ test("a field that is larger than the table empties it", () => {
   assert.equal(decoder.tableBytes, 0);
 });
 
-test("a table that gets smaller forgets its oldest fields", () => {
+test("a table that shrinks evicts its oldest fields", () => {
   const decoder = new HeaderDecoder(options);
   decode(decoder, "4001 6101 31 4001 6201 32");
   assert.deepEqual(decode(decoder, "3f03 be"), ["b: 2"]);
   assert.throws(() => decode(decoder, "bf"), isCompressionError);
 });
 
-test("a value counts in the table with the blanks around it, also when they are left out", () => {
+test("the blanks around a value count toward the table's size, although they are trimmed", () => {
   const decoder = new HeaderDecoder(options);
   const [field] = decoder.decode(Uint8Array.of(0x40, 1, 0x61, 3, 0x20, 0x31, 0x20), 0, 7) ?? [];
   assert.ok(field);
@@ -199,7 +199,7 @@ test("a value counts in the table with the blanks around it, also when they are 
   assert.equal(decoder.tableBytes, 0);
 });
 
-test("a path that is sent in full again and again is read each time", () => {
+test("a path that is repeatedly sent as a literal is decoded each time", () => {
   const decoder = new HeaderDecoder(options);
   const first = decode(decoder, "0402 2f61 82");
   assert.deepEqual(first, [":path: /a", ":method: GET"]);
@@ -211,7 +211,7 @@ test("a path that is sent in full again and again is read each time", () => {
 
 const anyText = fc.string({ unit: fc.constantFrom("a", "-", "Z", " ", "~", "\x80", "\xff"), maxLength: 300 });
 
-test("what is encoded for a response can be decoded", () => {
+test("encoded response headers can be decoded", () => {
   fc.assert(
     fc.property(
       fc.constantFrom(200, 404, 503),

@@ -1,8 +1,8 @@
 /**
  * HPACK, the compression of headers (RFC 7541).
  * - Requests use all of it. Their fields stay in a table, so that most fields of later ones need one byte.
- * - Responses use the static table only. So the bytes of a header block don't depend on the connection, and those that
- *   never change are encoded once. A dynamic table would save some 50 bytes a response, and cost more than all the rest.
+ * - Responses use only the static table. So a header block doesn't depend on the connection, and constant blocks are
+ *   encoded once. A dynamic table would save about 50 bytes per response, but cost more than the rest of the encoding.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -51,8 +51,8 @@ export class HeaderDecoder {
 
   /**
    * Decodes the complete block in `from[start, end)`.
-   * @returns undefined if the fields are larger than `headersMaxBytes`. The next block can be decoded nevertheless.
-   * @throws {ConnectionError} if the block is not allowed. No other can be decoded then.
+   * @returns undefined if the fields exceed `headersMaxBytes`. Later blocks can still be decoded.
+   * @throws {ConnectionError} if the block is invalid. No later block can be decoded.
    */
   decode(from: Uint8Array, start: number, end: number): HeaderField[] | undefined {
     const { headersMaxBytes } = this.#options;
@@ -64,7 +64,7 @@ export class HeaderDecoder {
     while (this.#at < end) {
       const first = from[this.#at] ?? 0;
       if (first >= 0x20 && first < 0x40) {
-        if (fieldsBytes > 0) throw compressionError("the table's size changes behind the first field");
+        if (fieldsBytes > 0) throw compressionError("the table's size changes after the first field");
         this.#resizeTable(this.#integer(0x1f));
         continue;
       }
@@ -97,7 +97,7 @@ export class HeaderDecoder {
     }
     const start = this.#at;
     const nameIndex = this.#integer(0x0f);
-    // The bits 0x10 mark a secret.
+    // The bit 0x10 marks a sensitive field ("never indexed").
     if (nameIndex === 0 || nameIndex > staticFields.length || first >= 0x10) return this.#newField(nameIndex);
     const last = this.#literals[nameIndex];
     if (last !== undefined && beginsWith(this.#from, start, this.#end, last.encoded)) {
@@ -152,7 +152,7 @@ const scratch = new Uint8Array(4096);
 
 const decoder = new TextDecoder();
 
-/** One character for each byte, as HTTP's values have always been read. For ASCII a `TextDecoder` does it, and is much faster. */
+/** Decodes Latin-1, the traditional encoding of HTTP values. For ASCII, `TextDecoder` is equivalent and much faster. */
 function textOf(bytes: Uint8Array, start: number, end: number): string {
   for (let at = start; at < end; at++) if ((bytes[at] ?? 0) >= 0x80) return latin1Of(bytes, start, end);
   return decoder.decode(bytes.subarray(start, end));
@@ -181,7 +181,7 @@ export function responseHeaders(status: number, fields: HeaderFields): HeaderBlo
   return encode([[":status", String(status)], ...fields]);
 }
 
-/** Encodes what follows the body of a response. */
+/** Encodes the trailers of a response. */
 export function responseTrailers(fields: HeaderFields): HeaderBlock {
   return encode(fields);
 }

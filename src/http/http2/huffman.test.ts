@@ -38,7 +38,7 @@ for (const { name, hex } of rejected)
     assert.throws(() => decode(bytesOf(hex)), isCompressionError);
   });
 
-test("any bytes are decoded, or are an error, and don't take more room than said", () => {
+test("any bytes are decoded within decodedMaxBytes, or are an error", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 50 }), (bytes) => {
       try {

@@ -1,11 +1,11 @@
 /**
- * The Huffman code of HPACK (RFC 7541, appendix B). It is canonical: codes follow from their lengths alone, since shorter
- * codes come first, and codes of one length are in the order of the bytes that they stand for.
+ * The Huffman code of HPACK (RFC 7541, appendix B). It is canonical: codes follow from their lengths alone, since
+ * shorter codes come first, and codes of one length are in the order of the bytes that they stand for.
  * @module
  */
 import { ConnectionError, ErrorCode } from "./errors.ts";
 
-/** The bytes that have a code of each length in bits. The last code, 30 ones, would mark the end; it is never sent. */
+/** The bytes for each code length in bits. The last code, 30 ones, is EOS, which is never sent. */
 // biome-ignore format: a line for each length
 const bytesByCodeLength: readonly (readonly [bits: number, bytes: string])[] = [
   [5, "30 31 32 61 63 65 69 6f 73 74"],
@@ -38,7 +38,10 @@ const longMaxBits = 30;
 const shortCodes = new Uint16Array(1 << shortMaxBits);
 /** All bytes, in the order of their codes. */
 const byCode = new Uint8Array(256);
-/** For each length: the first 32 bits behind its last code, and the position in `byCode` that a code of 0 would have. */
+/**
+ * For each length: the first 32-bit value after its last code, and the position in `byCode` that a code of 0 would
+ * have.
+ */
 const codesEnd = new Float64Array(longMaxBits + 1);
 const codesFrom = new Float64Array(longMaxBits + 1);
 
@@ -59,7 +62,7 @@ for (let bits = 1; bits <= longMaxBits; bits++) {
   codesEnd[bits] = code * 2 ** (32 - bits);
 }
 
-/** The most bytes that `encodedBytes` can stand for. */
+/** The largest size that `encodedBytes` can decode to. */
 export function decodedMaxBytes(encodedBytes: number): number {
   return Math.floor((encodedBytes * 8) / 5);
 }
@@ -67,7 +70,7 @@ export function decodedMaxBytes(encodedBytes: number): number {
 /**
  * Decodes `from[start, end)`. There must be room for `decodedMaxBytes` at the beginning of `into`.
  * @returns How many bytes were written.
- * @throws {ConnectionError} if the bytes have the code of the end, or a padding other than up to 7 ones.
+ * @throws {ConnectionError} if the bytes contain EOS, or their padding is not 0 to 7 one bits.
  */
 export function decodeHuffman(from: Uint8Array, start: number, end: number, into: Uint8Array): number {
   const endBit = end * 8;
@@ -76,7 +79,7 @@ export function decodeHuffman(from: Uint8Array, start: number, end: number, into
   while (bit < endBit) {
     const at = bit >>> 3;
     const shift = bit & 7;
-    // Behind the end come ones, like the padding.
+    // Bits after the end are read as ones, like the padding.
     const next = at + 1 < end ? (from[at + 1] ?? 0) : 0xff;
     const short = shortCodes[((((from[at] ?? 0) << 8) | next) >>> (8 - shift)) & 0xff] ?? 0;
     if (short !== 0 && bit + (short >>> 8) <= endBit) {

@@ -12,7 +12,7 @@ export class RequestHead {
   readonly path: string;
   readonly scheme: string;
   readonly authority: string | undefined;
-  /** Length of the body, if the client tells it. */
+  /** The value of `content-length`, if present. */
   readonly contentLength: number | undefined;
   readonly #fields: readonly HeaderField[];
   readonly #pseudoCount: number;
@@ -35,7 +35,7 @@ export class RequestHead {
     this.contentLength = contentLength;
   }
 
-  /** The fields in their order, without those of HTTP/2 itself. */
+  /** The fields in order, without pseudo-headers. */
   get fields(): readonly HeaderField[] {
     return this.#fields.slice(this.#pseudoCount);
   }

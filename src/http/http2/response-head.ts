@@ -8,7 +8,7 @@ import type { HeaderField } from "./header-table.ts";
 /** The head of a response. */
 export interface ResponseHead {
   readonly status: number;
-  /** Length of the body, if the server tells it. */
+  /** The value of `content-length`, if present. */
   readonly contentLength: number | undefined;
   /** All but the status. */
   readonly fields: readonly HeaderField[];

@@ -98,7 +98,7 @@ describe("a call", () => {
     assert.deepEqual(client.events(), ["1 request POST /a", "1 data hi", "1 end"]);
   });
 
-  test("is answered before its request is complete, and the client may go on with that", () => {
+  test("is answered before its request is complete, and the client may keep sending", () => {
     const client = Http2Client.ready();
     client.send(headers(1));
     client.connection.respond(1, ok, bytesOf(""));
@@ -108,7 +108,7 @@ describe("a call", () => {
     assert.deepEqual(client.frames(), []);
   });
 
-  test("is stopped when it is answered, and its client goes on for too long", () => {
+  test("is reset if its client keeps sending for too long after the response", () => {
     const client = Http2Client.ready();
     client.send(headers(1));
     client.connection.respond(1, ok, bytesOf(""));
@@ -118,7 +118,7 @@ describe("a call", () => {
     assert.deepEqual(client.frames(), [`1 ${okText} end`, "1 reset noError"]);
   });
 
-  test("may wait with its body until it is asked for it", () => {
+  test("may wait for 100 Continue before it sends its body", () => {
     const client = Http2Client.ready();
     client.send(headers(1));
     client.connection.sendContinue(1);
@@ -145,7 +145,7 @@ describe("a call", () => {
     assert.deepEqual(client.frames().slice(1), [`1 ${okText}`, "1 data hel", "1 data lo end"]);
   });
 
-  test("can't begin its response twice, or end it before", () => {
+  test("can't begin its response twice, or end it before it has begun", () => {
     const client = Http2Client.ready();
     client.send(headers(1), headers(3));
     client.connection.start(1, ok);
@@ -177,7 +177,7 @@ describe("flow control", () => {
     assert.deepEqual(client.events(), ["1 request POST /a end", "1 sent"]);
   });
 
-  test("a writer is told to wait, and when to go on", () => {
+  test("a writer is told to wait, and when to resume", () => {
     const client = Http2Client.ready();
     client.send(settings([4, 3]), headers(1, post, end));
     client.connection.start(1, ok);
@@ -278,7 +278,7 @@ describe("flow control", () => {
     assert.deepEqual(client.frames(), ["0 window +35000"]);
   });
 
-  test("padding, and data for calls that are over, can be sent again", () => {
+  test("padding, and data for closed calls, are returned to the window", () => {
     const windows = { streamWindowBytes: 70_000, streamWindowMaxBytes: 70_000, connectionWindowBytes: 70_000 };
     const client = Http2Client.ready(windows);
     client.send(headers(1), headers(3));
@@ -293,7 +293,7 @@ describe("flow control", () => {
 });
 
 describe("a call that is cancelled", () => {
-  test("tells its handler, and counts until that has ended", () => {
+  test("notifies its handler, and counts until the handler has ended", () => {
     const client = Http2Client.ready({ concurrentStreamsMax: 1 });
     client.send(headers(1), number(FrameType.resetStream, 1, ErrorCode.cancel), headers(3));
     assert.deepEqual(client.events(), ["1 request POST /a", "1 closed cancel"]);
@@ -329,7 +329,7 @@ describe("a call that is cancelled", () => {
   });
 });
 
-describe("answers count as waiting until they are taken", () => {
+describe("control replies count as queued until they are taken", () => {
   const floods = {
     pings: () => [frame(FrameType.ping, 0, 0, new Uint8Array(8))],
     settings: () => [settings()],
@@ -351,7 +351,7 @@ describe("answers count as waiting until they are taken", () => {
     });
 });
 
-test("a client that sends requests and reads no answers costs little memory, and is told why it ends", () => {
+test("a client that sends requests and reads no responses costs little memory, and is told why it is disconnected", () => {
   const client = Http2Client.ready({}, (connection, streamId) => connection.respond(streamId, ok, new Uint8Array(0)));
   let streamId = 1;
   for (; streamId < 200_000; streamId += 2) client.send(headers(streamId, post, end));
@@ -360,7 +360,7 @@ test("a client that sends requests and reads no answers costs little memory, and
   assert.ok(bytes < 500_000, `${bytes} bytes were kept`);
 });
 
-test("a response that another's end cancels is not sent", () => {
+test("a response that is cancelled by the end of another one is not sent", () => {
   const client = Http2Client.ready({ outputMaxBytes: 50 }, (connection, streamId, event) => {
     if (streamId === 3 && event === "sent") connection.reset(5, ErrorCode.cancel);
   });
@@ -370,7 +370,7 @@ test("a response that another's end cancels is not sent", () => {
 });
 
 describe("the end of a connection", () => {
-  test("drain() answers the calls that are there and those on their way, and no more", () => {
+  test("drain() serves open calls and those in flight, and no others", () => {
     const client = Http2Client.ready();
     client.send(headers(1, post, end));
     client.connection.drain("idle");
@@ -390,7 +390,7 @@ describe("the end of a connection", () => {
     const said = closes ? ["goAway 2147483647 noError: ", "ping"] : ["goAway 2147483647 noError: "];
     const what = closes ? "that the connection closes" : "to go elsewhere";
 
-    test(`a client hears ${what} with its last answer, because some fail all calls that are open then`, () => {
+    test(`a client is told ${what} with its last response, because some fail all calls that are open then`, () => {
       const client = Http2Client.ready();
       client.connection.leave({ closes, isOverdue: false });
       assert.deepEqual(client.frames(), []);
@@ -400,7 +400,7 @@ describe("the end of a connection", () => {
       assert.deepEqual(client.frames(), [`1 ${okText} end`, `3 ${okText} end`, ...said]);
     });
 
-    test(`a gRPC client hears ${what} at once, and any other if that is overdue`, () => {
+    test(`a gRPC client is told ${what} at once, and any other client when that is overdue`, () => {
       for (const [type, isOverdue] of [
         ["application/grpc", false],
         ["application/proto", true],
@@ -413,7 +413,7 @@ describe("the end of a connection", () => {
       }
     });
 
-    test(`connect-node hears ${what} during a call, because it fails the next one if none is open`, () => {
+    test(`connect-node is told ${what} during a call, because it fails the next one if none is open`, () => {
       const client = Http2Client.ready();
       const fields: HeaderFields = [...post, ["user-agent", "connect-es/2.1.2"], ["content-type", "application/grpc"]];
       client.send(headers(1, fields, end));
@@ -425,7 +425,7 @@ describe("the end of a connection", () => {
     });
   }
 
-  test("never tells a client that more calls are served than it was told before", () => {
+  test("never raises the last stream id of an earlier GOAWAY", () => {
     const client = Http2Client.ready();
     client.send(headers(1, post, end), frame(FrameType.goAway, 0, 0, new Uint8Array(8)));
     assert.deepEqual(client.frames(), ["goAway 1 noError: "]);
@@ -434,7 +434,7 @@ describe("the end of a connection", () => {
     assert.deepEqual(client.frames(), ["goAway 1 noError: ", "ping"]);
   });
 
-  test("comes after the last answer when the client says that it leaves", () => {
+  test("comes after the last response when the client sends GOAWAY", () => {
     const client = Http2Client.ready();
     client.send(headers(1, post, end), frame(FrameType.goAway, 0, 0, new Uint8Array(8)));
     assert.deepEqual(client.events(), ["1 request POST /a end"]);
@@ -461,7 +461,7 @@ describe("the end of a connection", () => {
     }
   });
 
-  test("comes after the last answer when the client has closed its side, which ends requests that are not complete", () => {
+  test("comes after the last response when the client has half-closed, which cancels incomplete requests", () => {
     const client = Http2Client.ready();
     client.send(headers(1, post, end), headers(3));
     client.connection.inputEnded();
@@ -472,14 +472,14 @@ describe("the end of a connection", () => {
     assert.deepEqual(client.frames(), ["goAway 3 noError: ", `1 ${okText} end`]);
   });
 
-  test("comes at once when the client says that it leaves, and closes its side", () => {
+  test("comes at once when the client sends GOAWAY and half-closes", () => {
     const client = Http2Client.ready();
     client.send(headers(1, post, end), frame(FrameType.goAway, 0, 0, new Uint8Array(8)));
     client.connection.inputEnded();
     assert.deepEqual(client.events(), ["1 request POST /a end", "1 closed cancel", "over"]);
   });
 
-  test("pings are answered, and answers to ours need nothing", () => {
+  test("pings are acknowledged, and acknowledgements get no reply", () => {
     const client = Http2Client.ready();
     client.send(frame(FrameType.ping, 0, 0, bytesOf("12345678")));
     client.connection.ping();
@@ -628,7 +628,7 @@ describe("an error of the connection ends it", () => {
       assert.match(client.events().at(-1) ?? "", /^over: ./);
     });
 
-  test("a client that speaks something else", () => {
+  test("a client that speaks another protocol", () => {
     const client = new Http2Client();
     client.send(bytesOf("GET / HTTP/1.1\r\n"));
     assert.match(client.frames().at(-1) ?? "", /^goAway 0 protocolError: the client does not speak HTTP\/2/);
@@ -681,7 +681,7 @@ function cutHeaders(streamId: number, at: number): Uint8Array[] {
 describe("whatever a client sends", () => {
   const options = { concurrentStreamsMax: 3, outputMaxBytes: 200 };
 
-  test("the same bytes mean the same, however they are cut", () => {
+  test("the result doesn't depend on how the bytes are chunked", () => {
     fc.assert(
       fc.property(anyFrames, fc.array(fc.nat({ max: 100 })), (frames, lengths) => {
         const bytes = join(preface, settings(), ...frames);
@@ -695,7 +695,7 @@ describe("whatever a client sends", () => {
     );
   });
 
-  test("any bytes, cut anywhere, get answers or an error, and need little memory", () => {
+  test("any bytes, in any chunks, get responses or an error, and need little memory", () => {
     const begun = anyFrames.map((frames) => join(preface, settings(), ...frames));
     const noise = fc.uint8Array({ maxLength: 300 });
     const anyBytes = fc.oneof(
@@ -711,7 +711,7 @@ describe("whatever a client sends", () => {
         });
         const pieces = cutBytes(bytes, lengths);
         const allocated = allocatedBy(() => client.send(...pieces));
-        // A frame that is cut needs room for its payload, and answers may be longer than what they answer.
+        // An incomplete frame needs room for its payload, and replies may be longer than the frames that cause them.
         assert.ok(allocated < 2 * frameMinMaxBytes + 20 * bytes.length, `${allocated} bytes for ${bytes.length}`);
         assert.ok(client.connection.callCount <= options.concurrentStreamsMax);
         const error = client.events().find((event) => event.startsWith("over: "));
@@ -724,7 +724,7 @@ describe("whatever a client sends", () => {
     );
   });
 
-  test("it gets answers or an error, and each call ends once", () => {
+  test("it gets responses or an error, and each call ends once", () => {
     fc.assert(
       fc.property(anyFrames, (frames) => {
         const client = new Http2Client(options, (connection, streamId, event) => {

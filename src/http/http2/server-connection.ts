@@ -67,18 +67,20 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   #skippedEnd = 0;
   /** Streams that this side has reset. Frames that the client sent before it knew are dropped. */
   readonly #reset = new Set<number>();
-  /** What the client is to be told: to open its next calls elsewhere, or that the connection closes. */
+  /**
+   * The pending GOAWAY: it asks the client to open its next calls elsewhere, or announces that the connection closes.
+   */
   #notice: "avoid" | "close" | undefined;
   #isAvoided = false;
   #isDraining = false;
-  /** The client has read what was sent before `drain`. */
+  /** The client has read all data that was sent before `drain`. */
   #hasCaughtUp = false;
   #lastRequest: RequestHead | undefined;
   /** The client has sent GOAWAY. */
   #isLeft = false;
   /** Why the connection ends, for the client. */
-  #farewell = "";
-  /** The highest stream that is served, as the client was told. */
+  #goAwayMessage = "";
+  /** The highest stream that is served, as announced in a GOAWAY. */
   #acceptedMax = max31Bits;
 
   constructor(events: ServerEvents, options: Partial<Http2Options> = {}) {
@@ -96,7 +98,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     return this.#isDraining;
   }
 
-  /** The client has yet to read what was sent before `drain`. */
+  /** Whether the client has yet to read the data that was sent before `drain`. */
   get isBehind(): boolean {
     return this.#isDraining && !this.#hasCaughtUp && !this.isClosed;
   }
@@ -160,15 +162,16 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   }
 
   /**
-   * Asks the client to open its next calls on another connection. This one serves what comes anyway. The client gets the GOAWAY after its last
-   * open call, or the next one, unless it is known to lose nothing before.
+   * Asks the client to open its next calls on another connection, but keeps serving calls that arrive on this one. The
+   * GOAWAY is sent when the client's last open call ends, or its next one if none is open. It is sent earlier to
+   * clients that are known not to lose calls by it.
    */
   leave({ closes, isOverdue }: LeaveOptions): void {
     this.#notice = closes ? "close" : (this.#notice ?? "avoid");
     if (isOverdue || this.#losesNothing()) this.#giveNotice();
   }
 
-  /** Whether a GOAWAY costs the client no call now, as far as is known. */
+  /** Whether the client is known to lose no call if it gets a GOAWAY now. */
   #losesNothing(): boolean {
     const request = this.#lastRequest;
     // connect-node keeps the calls that are open. Without any, it fails the next one, and may end its process.
@@ -186,21 +189,21 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   }
 
   /**
-   * Lets the client open no more calls, without losing any that are in flight. The connection ends with the last one.
+   * Stops the client from opening more calls, without losing any in flight. The connection ends with the last one.
    * @param why Message for the client.
    */
   drain(why = ""): void {
     if (this.#isDraining || this.isClosed) return;
     this.#isDraining = true;
-    this.#farewell = why;
-    // It may have been told less already, and that must not grow (RFC 9113, section 6.8).
+    this.#goAwayMessage = why;
+    // An earlier GOAWAY may have had a lower stream id, which must not increase (RFC 9113, section 6.8).
     this.writer.goAway(this.#acceptedMax, ErrorCode.noError, why);
     this.writer.ping(0, drainMark);
   }
 
   /**
-   * The client has closed its side. It may wait for answers, and then the connection ends with the last one. But if it
-   * has sent GOAWAY, it waits for nothing: `node:http2` destroys a session like that.
+   * The client has half-closed the connection. It may be waiting for responses, so the connection ends with the last
+   * one. But if it has sent GOAWAY, it is not waiting: that is how `node:http2` destroys a session.
    */
   inputEnded(): void {
     if (this.isClosed) return;
@@ -245,7 +248,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     this.lastStreamId = streamId;
     if (streamId > this.#acceptedMax) return;
     if (this.streams.size >= this.options.concurrentStreamsMax) {
-      // Clients may send many of these, and an error would cost ten times as much.
+      // Clients may send many of these, and throwing a `StreamError` would cost ten times as much.
       this.answerCount++;
       this.writeReset(streamId, ErrorCode.refusedStream);
       return;
@@ -296,7 +299,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   #acceptNoMore(): void {
     if (this.#acceptedMax < max31Bits) return;
     this.#acceptedMax = this.lastStreamId;
-    this.writer.goAway(this.lastStreamId, ErrorCode.noError, this.#farewell);
+    this.writer.goAway(this.lastStreamId, ErrorCode.noError, this.#goAwayMessage);
     this.#closeIfDrained();
   }
 

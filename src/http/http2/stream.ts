@@ -38,21 +38,21 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   sendWindow: number;
   /** How much the other side may send until the window is extended. */
   receiveWindow: number;
-  /** How much it may send once everything is processed. */
+  /** The receive window when all received data is processed. */
   receiveWindowFull: number;
   /** Bytes that were received, but not processed. */
   unreadBytes = 0;
-  /** Those of them that still count toward the connection's window. */
+  /** The unread bytes that still count toward the connection's window. */
   unclaimedBytes = 0;
   /** Bytes that are still missing according to `content-length`. */
   missingBytes: number | undefined;
 
-  /** The headers were provided, and then the end. */
+  /** Whether this side has provided its headers, and its end. */
   hasBegun = false;
   isOutputOver = false;
   /** All output has been handed over for writing. */
   isSent = false;
-  /** Output that waits. */
+  /** Queued output. */
   headers: HeaderBlock | undefined;
   readonly chunks: Uint8Array[] = [];
   trailers: HeaderBlock | undefined;

@@ -7,9 +7,9 @@ import type { Call } from "./call.ts";
 
 /** When a client should retry a read that found no room. */
 const retryAfterMs = 1000;
-/** How long a read waits for room. Clients that stop reading their answers are disconnected before that. */
+/** How long a read waits for memory. Clients that stop reading their responses are disconnected before that. */
 export const readWaitMaxMs = 75_000;
-/** Most bytes that a client with several answers may hold for each byte that stays free. */
+/** Most bytes that a client with several responses may hold for each byte that stays free. */
 const heldPerFreeByte = 3;
 
 interface Waiting {
@@ -19,9 +19,10 @@ interface Waiting {
 }
 
 /**
- * Limits the memory of all answers that clients haven't received yet. A read reserves its bytes before it starts, and
- * releases them when its answer is sent or its client is gone.
- * - Slow clients leave room for others: one can hold three quarters of the memory, a second one three quarters of the rest.
+ * Limits the memory of all responses that clients haven't received yet. A read reserves its bytes before it starts, and
+ * releases them when its response is sent or its client is gone.
+ * - Slow clients leave room for others: one can hold three quarters of the memory, a second one three quarters of the
+ *   rest.
  * - Reads of one client start in order of arrival. Waiting clients take turns.
  */
 export class AnswerMemory {
@@ -33,7 +34,7 @@ export class AnswerMemory {
   readonly #waiting = new Map<ClientUse | undefined, Set<Waiting>>();
   #bytes = 0;
 
-  /** @param waitMaxMs How long an answer waits for room. Undefined: as long as its call lasts. */
+  /** @param waitMaxMs How long a response waits for room. Undefined: as long as its call lasts. */
   constructor(maxBytes: number, clock: Clock, waitMaxMs: number | undefined) {
     this.#maxBytes = maxBytes;
     this.#clock = clock;
@@ -46,7 +47,7 @@ export class AnswerMemory {
   }
 
   /**
-   * Reserves `bytes` for the answer to a request, as soon as there is room.
+   * Reserves `bytes` for the response to a request, as soon as there is room.
    * @throws {TailraceError} `limit`: there was no room in time.
    */
   take(exchange: Exchange, bytes: number, call: Call): Promise<void> | undefined {
@@ -56,22 +57,22 @@ export class AnswerMemory {
     return undefined;
   }
 
-  /** Corrects the reservation to the real size of the answer. */
+  /** Corrects the reservation to the real size of the response. */
   correct(exchange: Exchange, bytes: number): void {
     this.#hold(exchange, bytes);
     this.#wake();
   }
 
-  /** Releases `bytes` of the answer, which the client has received. */
+  /** Releases `bytes` of the response, which the client has received. */
   taken(exchange: Exchange, bytes: number): void {
     const held = this.#held.get(exchange);
     if (held !== undefined && held > 0) this.correct(exchange, Math.max(0, held - bytes));
   }
 
-  /** Whether an answer waits for memory that this exchange holds. */
+  /** Whether a response waits for memory that this exchange holds. */
   isWanted(exchange: Exchange): boolean {
     if (!this.#held.get(exchange)) return false;
-    // Another client that holds memory, too, waits because of its own answers.
+    // Another client that also holds memory is waiting because of its own responses.
     return [...this.#waiting.keys()].some((client) => client === exchange.client || !client?.answerBytes);
   }
 
@@ -82,13 +83,13 @@ export class AnswerMemory {
     this.#bytes += moreBytes;
     if (exchange.client !== undefined) exchange.client.answerBytes += moreBytes;
     this.#held.set(exchange, bytes);
-    // The answer is sent, or the client is gone.
+    // The response is sent, or the client is gone.
     if (held === undefined) exchange.whenClosed(() => this.correct(exchange, 0));
   }
 
   /** Whether there is room for `bytes`. A client's first answer may take the last of it. */
   #fits(client: ClientUse | undefined, bytes: number): boolean {
-    // A single answer always fits, even if it is larger than the limit.
+    // A single response always fits, even if it is larger than the limit.
     if (this.#bytes === 0) return true;
     const freeBytes = this.#maxBytes - this.#bytes - bytes;
     const heldBytes = client?.answerBytes ?? 0;

@@ -191,14 +191,14 @@ export function createApi(options: ApiOptions): Api {
   const isBehindProxies = options.proxies !== undefined && options.tls === undefined;
   const listener = createRequestListener({ api, app, rpcs, origins, isBehindProxies, logger });
   const mounted = createMountedApp(api, app, listener);
-  const onRefused = () => metrics.connectionRefused();
+  const onRejected = () => metrics.connectionRefused();
   const tlsFailures = new TlsFailures(registry, clock, logger);
   const port: Port = new Port({
     listener,
     settings,
     clock,
     answerStallMaxMs: api.answerStallMaxMs,
-    onRefused,
+    onRejected,
     onTlsFailure: (...failure) => tlsFailures.add(...failure),
     connected: (address) => clients.connected(address),
     tls: options.tls,
@@ -215,7 +215,7 @@ export function createApi(options: ApiOptions): Api {
       return address;
     },
     serve(exchange) {
-      exchange.isPassedOn = true;
+      exchange.isForwarded = true;
       listener(exchange);
     },
     peerDenied: (exchange, failure) => api.audit.peerDenied(exchange, failure),
@@ -246,7 +246,7 @@ function callIds(clock: Clock): ApiContext["nextCallId"] {
   const start = Math.floor(clock.nowMicros() / 1000).toString(36);
   let count = 0;
   return (exchange) => {
-    const forwarded = exchange?.isPassedOn ? exchange.header(forwardedIdHeader) : undefined;
+    const forwarded = exchange?.isForwarded ? exchange.header(forwardedIdHeader) : undefined;
     return forwarded !== undefined && /^[\w-]{1,64}$/.test(forwarded)
       ? forwarded
       : `${start}-${(count++).toString(36)}`;

@@ -6,7 +6,7 @@ import { Code, type ConnectError } from "@connectrpc/connect";
 import type { Logger } from "pino";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import type { Tracer } from "../../base/trace.ts";
-import type { AnswerHeaders } from "../../http/exchange.ts";
+import type { ResponseHeaders } from "../../http/exchange.ts";
 import type { Protocol } from "../metrics/api-metrics.ts";
 import { type Call, forwardedHeader, forwardedSampledHeader } from "./call.ts";
 import { detailOf } from "./errors.ts";
@@ -51,7 +51,7 @@ export class CallReports {
     return call.span !== undefined || this.#logger.isLevelEnabled("debug");
   }
 
-  headersOf({ id, span }: Call): AnswerHeaders {
+  headersOf({ id, span }: Call): ResponseHeaders {
     return span ? { [requestIdHeader]: id, [traceResponseHeader]: span.traceparent } : { [requestIdHeader]: id };
   }
 

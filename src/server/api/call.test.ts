@@ -13,7 +13,7 @@ test("a forwarded call keeps its client's address and is not forwarded again; fo
   const exchange = () => {
     return new NodeExchange(incoming, new ServerResponse(incoming), { clock: systemClock, answerStallMaxMs: 1000 });
   };
-  const passedOn = new Call("1", "r", Object.assign(exchange(), { isPassedOn: true }));
+  const passedOn = new Call("1", "r", Object.assign(exchange(), { isForwarded: true }));
   assert.deepEqual([passedOn.routing, passedOn.address], ["forwarded", "10.0.0.9"]);
   const direct = new Call("2", "r", exchange());
   assert.deepEqual([direct.routing, direct.address], ["pass_on", ""]);

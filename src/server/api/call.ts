@@ -63,7 +63,7 @@ export class Call implements Client {
     this.rpc = rpc;
     this.exchange = exchange;
     this.#caller = caller;
-    this.#routing = exchange.isPassedOn ? "forwarded" : "pass_on";
+    this.#routing = exchange.isForwarded ? "forwarded" : "pass_on";
   }
 
   /** Undefined if the node that the client called is open. */
@@ -110,7 +110,7 @@ export class Call implements Client {
   /** The client's address, as `networkOf` returns it. */
   get address(): string {
     const { exchange } = this;
-    const behind = exchange.isPassedOn ? exchange.header(forwardedForHeader) : undefined;
+    const behind = exchange.isForwarded ? exchange.header(forwardedForHeader) : undefined;
     return behind ?? networkOf(exchange.clientAddress);
   }
 

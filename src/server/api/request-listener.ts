@@ -55,12 +55,12 @@ export function createRequestListener({ api, app, rpcs, origins, isBehindProxies
     if (rpcs.accepts(exchange)) response.headers.set("content-type", "application/json");
     void exchange.respond(response);
   };
-  const isPastProxies = ({ isPassedOn, remoteAddress }: Exchange) =>
-    isBehindProxies && !isPassedOn && !api.proxies?.has(remoteAddress) && !isLoopback(remoteAddress);
+  const isPastProxies = ({ isForwarded, remoteAddress }: Exchange) =>
+    isBehindProxies && !isForwarded && !api.proxies?.has(remoteAddress) && !isLoopback(remoteAddress);
   return (exchange: Exchange): void => {
     exchange.isPastProxies = isPastProxies(exchange);
     // The node that forwarded a request has checked its origin.
-    const rejected = exchange.isPassedOn ? undefined : origins.rejected(exchange);
+    const rejected = exchange.isForwarded ? undefined : origins.rejected(exchange);
     if (rejected !== undefined) reject(exchange, rejected);
     else if (rpcs.accepts(exchange)) rpcs.serve(exchange);
     else void serveByHono(api, app, exchange).finally(() => exchange.over());

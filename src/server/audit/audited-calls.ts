@@ -93,7 +93,7 @@ export class CallAudit {
       failure?.code === Code.Unauthenticated || failure?.code === Code.PermissionDenied || isLoginLimited;
     if (!isDenied && !changes.has(rpc)) return;
     // An open node doesn't know its callers, so it has no audit.
-    if (this.#log === undefined || this.#callers.isOpen || exchange.isPassedOn) return;
+    if (this.#log === undefined || this.#callers.isOpen || exchange.isForwarded) return;
     const detail = failure && detailOf(failure);
     const remote = exchange.clientAddress;
     const network = networkOf(remote);

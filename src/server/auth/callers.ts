@@ -21,7 +21,7 @@ import type { OpenCalls } from "./open-calls.ts";
 import type { Permissions } from "./permissions.ts";
 
 /** The parts of a request that authentication reads. */
-export type Credentials = Pick<Exchange, "certificate" | "header" | "isPassedOn"> &
+export type Credentials = Pick<Exchange, "certificate" | "header" | "isForwarded"> &
   Partial<Pick<Exchange, "isPastProxies" | "closeConnection">>;
 
 export interface CallersOptions {
@@ -62,7 +62,7 @@ export class Callers {
 
   /** The caller of a request that was admitted. Undefined if the node is open. */
   of(request: Credentials): Caller | undefined {
-    return this.isOpen && !request.isPassedOn ? undefined : this.#admitted.get(request);
+    return this.isOpen && !request.isForwarded ? undefined : this.#admitted.get(request);
   }
 
   /** The caller of a request, whether or not it was admitted. Undefined if authentication failed. */
@@ -81,9 +81,9 @@ export class Callers {
    */
   admit(request: Credentials, serve: () => void, reject: (error: unknown) => void): void {
     const rejectCaller = (error: unknown) => {
-      const { certificate, isPassedOn } = request;
+      const { certificate, isForwarded } = request;
       // The client can present a renewed certificate only on a new connection.
-      if (certificate !== undefined && !isPassedOn && authorizationOf(request) === undefined)
+      if (certificate !== undefined && !isForwarded && authorizationOf(request) === undefined)
         request.closeConnection?.();
       reject(error);
     };
@@ -96,7 +96,7 @@ export class Callers {
       this.#admitted.set(request, caller);
       serve();
     };
-    if (request.isPassedOn) {
+    if (request.isForwarded) {
       const caller = request.header(forwardedCallerHeader);
       if (caller === undefined) serve();
       else admitted(decodeCaller(caller));

@@ -83,7 +83,7 @@ export class ClientLimits {
   /** Calls `serve` if the caller is authenticated and within its limits. */
   admit(request: Exchange, serve: () => void, reject: (error: unknown) => void): void {
     const callers = this.#callers;
-    if (request.isPassedOn) {
+    if (request.isForwarded) {
       callers.admit(request, serve, reject);
       return;
     }

@@ -1,7 +1,7 @@
 import { cors as connectCors } from "@connectrpc/connect";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import type { MiddlewareHandler } from "hono";
-import type { AnswerHeaders } from "../../http/exchange.ts";
+import type { ResponseHeaders } from "../../http/exchange.ts";
 import type { PageOrigins } from "./page-origins.ts";
 
 /** How long browsers may cache a preflight response, in seconds. Chrome allows at most 7,200. */
@@ -29,7 +29,7 @@ export interface Cors {
   /** Answers preflights, and adds headers to Hono's responses. */
   readonly middleware: MiddlewareHandler;
   /** Headers for responses that don't pass through Hono. Undefined if they need none. */
-  headersFor(origin: string | undefined): AnswerHeaders | undefined;
+  headersFor(origin: string | undefined): ResponseHeaders | undefined;
 }
 
 /** Lets web pages of the allowed origins use all protocols, and read all headers that the protocols need. */

@@ -105,14 +105,14 @@ export class OpenCalls {
    */
   requireCaller(call: Call): void {
     const { caller, exchange } = call;
-    if (caller === undefined || exchange.isPassedOn) return;
+    if (caller === undefined || exchange.isForwarded) return;
     const why = this.#hasExpired(caller) ? expired() : (this.#whyRevoked(call) ?? this.#permissions.whyBlocked(caller));
     if (why !== undefined) throw why;
   }
 
   /** Only the node that the client called checks for revocation: other nodes may not know the token yet. */
   #whyRevoked({ caller, exchange }: Call): TailraceError | undefined {
-    return caller === undefined || exchange.isPassedOn ? undefined : this.accessTokens.whyNot(caller);
+    return caller === undefined || exchange.isForwarded ? undefined : this.accessTokens.whyNot(caller);
   }
 
   #hasExpired({ expiresAtMicros }: Caller): boolean {

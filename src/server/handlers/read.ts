@@ -12,13 +12,16 @@ import { findSuccessor } from "./stream-by-name.ts";
 /** The result of a read. */
 export interface ReadAnswer {
   readonly batches: readonly BatchSlice[];
-  /** A serialized ReadResponse of another node. It has the batches, and `batches` is empty. Only for queries with a `message`. */
+  /**
+   * A serialized ReadResponse of another node. It has the batches, and `batches` is empty. Only for queries with a
+   * `message`.
+   */
   readonly response?: Uint8Array | undefined;
   readonly streamId: number;
   readonly nextOffset: number;
   readonly logStart: number;
   readonly highWatermark: number;
-  /** How long ago this node had everything that was committed; undefined if no leader is known. */
+  /** How long ago this node last had all committed records. Undefined if no leader is known. */
   readonly lagMs: number | undefined;
   /** True if every later read with the same stream id, start and end returns the same records. */
   readonly isImmutable: boolean;
@@ -51,7 +54,7 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
     }
     await waitUntil(api, stream, () => isReadable(stream, startOffset, query), endMs, call);
     if (query.waitMs > 0 && stream.deleted) throw deleted(stream);
-    // A node that forwarded the read gets everything, and returns to its client what fits.
+    // A forwarded read is not limited here: the forwarding node trims the response for its client.
     const fits = call.routing === "forwarded" ? Number.POSITIVE_INFINITY : answerMaxBytes(query.maxBytes);
     await hold(api, call, Math.min(query.maxBytes, fits));
     const answer = await call.race(readOnce(stream, startOffset, query, fits));
@@ -71,14 +74,14 @@ export async function read(api: ApiContext, request: () => ReadQuery, call: Call
   }
 }
 
-/** Reserves memory for the answer. A forwarded read doesn't wait: the node that forwarded it has waited already. */
+/** Reserves memory for the response. A forwarded read doesn't wait: the node that forwarded it has waited already. */
 export async function hold({ answerMemory }: ApiContext, call: Call, bytes: number): Promise<void> {
   const { exchange, routing } = call;
   if (routing === "forwarded") answerMemory.correct(exchange, bytes);
   else await answerMemory.take(exchange, bytes, call);
 }
 
-/** Payloads are sent without a copy, so a slow client keeps all that was read with them in memory. */
+/** Payloads are sent without a copy, so a slow client keeps their whole read buffers in memory. */
 function retainedBytes({ batches }: ReadAnswer): number {
   let bytes = 0;
   let last: ArrayBufferLike | undefined;
@@ -94,7 +97,7 @@ function isReadable(stream: ServedStream, startOffset: number, { endOffset }: Re
   return stream.deleted || stream.highWatermark > startOffset || (endOffset !== undefined && endOffset <= startOffset);
 }
 
-/** @param fitsBytes Limit for the batches in the answer. */
+/** @param fitsBytes Limit for the batches in the response. */
 async function readOnce(
   stream: ServedStream,
   startOffset: number,
@@ -115,11 +118,11 @@ async function readOnce(
   const batches = fitting(found.batches, form, fitsBytes);
   const nextOffset = batches === found.batches ? found.nextOffset : endOf(batches, startOffset);
   const { id, logStart, highWatermark, lagMs } = stream;
-  // The answer may lack batches that were committed during the read. If another node served it, this node may know the
-  // high watermark only from the answer.
+  // The response may lack batches that were committed during the read. If another node served it, this node may know
+  // the high watermark only from the response.
   const isBounded = query.start.at === "offset" && endOffset !== undefined;
   const isWhole = isBounded && (endOffset <= seenBefore || endOffset <= nextOffset);
-  // The answer to a linearizable read also tells the present end of the stream, which changes.
+  // The response to a linearizable read also reports the current end of the stream, which changes.
   const isImmutable = isWhole && batches.length > 0 && !query.isLinearizable;
   const { response } = found;
   const { retentionAgeS } = stream.settings;
@@ -132,7 +135,7 @@ function endOf(batches: readonly BatchSlice[], startOffset: number): number {
   return last === undefined ? startOffset : last.batch.baseOffset + last.skip + last.take;
 }
 
-/** Waits until this node has everything below an offset. @throws {TailraceError} `not_ready`: not in time. */
+/** Waits until this node has all records below an offset. @throws {TailraceError} `not_ready`: the wait timed out. */
 async function waitForOffset(
   api: ApiContext,
   stream: ServedStream,
@@ -147,7 +150,7 @@ async function waitForOffset(
   if (nextOffset < atLeast) throw notHereYet(name, atLeast, { nextOffset, logStart });
 }
 
-/** Waits until `holds` returns true, the time is over, or the node stops. */
+/** Waits until `holds` returns true, `endMs` has passed, or the node stops. */
 async function waitUntil(
   api: ApiContext,
   stream: ServedStream,

@@ -276,7 +276,7 @@ test("a worker that always loses records to others gets a response in time", asy
     ...{ limits: defaultLimits, clock: systemClock, answerMemory },
   } as unknown as ApiContext;
   const request = create(ReceiveRecordsRequestSchema, { stream: "a", group: "g" });
-  const exchange = { isPassedOn: false } as Exchange;
+  const exchange = { isForwarded: false } as Exchange;
   assert.deepEqual((await receiveRecords(api, request, new Call("1", "r", exchange))).records, []);
   assert.equal(heldBytes, 0);
   others.lease = () => Promise.reject(new Error("no leader"));

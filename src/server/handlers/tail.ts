@@ -46,16 +46,19 @@ export interface TailHeartbeat {
 
 /** When a client should reconnect. */
 const retryAfterMs = 1000;
-/** When the node stops, it doesn't wait longer for a client that reads nothing: the client can continue at another node. */
+/** How long a stopping node waits for a client that reads nothing. The client can continue at another node. */
 const lastFramesStallMaxMs = 2_000;
-/** Most bytes of small batches that a tail reads at once: a slow client holds them for long. */
+/** Most bytes of small batches that a tail reads at once, because a slow client may hold them for a long time. */
 const readMaxBytes = 256 << 10;
-/** A batch that is being sent takes its size several times: as it is stored, as a message, and encoded. */
+/** A batch that is being sent is in memory several times: as stored, as a message, and encoded. */
 const memoryPerByte = 4;
 /** Large batches that are sent without a copy take their size only once, so the same memory allows a larger read. */
 const bulkReadMaxBytes = memoryPerByte * readMaxBytes;
 const bulkBatchMinBytes = 16 << 10;
-/** A heartbeat follows larger batches. Until the next frame, the generators on its way to the client keep the last one in memory. */
+/**
+ * A larger read is followed by a heartbeat, because the generators that pass frames to the client keep the last frame
+ * in memory.
+ */
 const keptMaxBytes = 16 << 10;
 
 type SentListener = (slices: readonly BatchSlice[]) => void;
@@ -75,8 +78,8 @@ interface TailContext {
 /**
  * Yields frames until all streams have ended, the node stops, or the call ends. Fails with a ConnectError.
  * The first frames are one for each stream, in order.
- * @param onSent For a caller that sends payloads without encoding them. Gets the batches of each read when the caller has
- * taken their last frame and asks for the next one.
+ * @param onSent For a caller that sends payloads without encoding them. Called with the batches of each read, once the
+ * caller has consumed their last frame and requests the next one.
  */
 export async function* tail(
   api: ApiContext,
@@ -220,7 +223,7 @@ class FollowedStream {
     context.stops.push(stream.watch(context.waker.wake));
   }
 
-  /** What takes the next turn. Undefined after the last frame. */
+  /** The object that serves this stream in the next turn. Undefined after the last frame. */
   get successor(): Followed | undefined {
     return this.#hasEnded ? undefined : this;
   }
@@ -355,7 +358,7 @@ class MissingStream {
     if (this.#request.ifMissing === "end") {
       yield this.end("deleted");
     } else if (this.#exists()) {
-      // All its records are later than the beginning of the tail.
+      // All its records were appended after the tail began.
       const request = { ...this.#request, start: { at: "offset", offset: 0 } } as const;
       this.successor = (await find(this.#context, this.#number, request)) ?? this;
       yield this.successor.heartbeat();

@@ -4,7 +4,7 @@ import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/p
 import { Code, type ConnectError } from "@connectrpc/connect";
 import { wasNotProcessed } from "../../base/http2-errors.ts";
 import { systemClock } from "../../host/clock.ts";
-import type { AnswerReader } from "../../http/http2-client.ts";
+import type { ResponseReader } from "../../http/http2-client.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { AppendStreamRequestSchema, AppendStreamResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { withDetail } from "../api/errors.ts";
@@ -23,7 +23,7 @@ class OtherNode {
   readonly received: string[] = [];
   /** How many requests it accepts before its window is full. */
   room = Number.POSITIVE_INFINITY;
-  #reader: AnswerReader | undefined;
+  #reader: ResponseReader | undefined;
 
   /** @param isWaiting There is no connection yet. */
   constructor({ isWaiting = false } = {}) {
@@ -51,7 +51,7 @@ class OtherNode {
     });
   }
 
-  get reader(): AnswerReader {
+  get reader(): ResponseReader {
     return this.#reader ?? assert.fail("a request was made");
   }
 

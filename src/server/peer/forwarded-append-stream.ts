@@ -11,7 +11,7 @@ import { TailraceError } from "../../base/errors.ts";
 import { RequestQueue } from "../../base/request-queue.ts";
 import type { Span } from "../../base/trace.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
-import type { AnswerFields, AnswerReader, ClientRequest } from "../../http/http2-client.ts";
+import type { ClientRequest, ResponseFields, ResponseReader } from "../../http/http2-client.ts";
 import type { AppendAnswer, AppendOptions } from "../../stream/types.ts";
 import {
   AppendStreamRequestSchema,
@@ -48,7 +48,7 @@ const idleMaxMs = 1_000;
 /** Limit for a response. A receipt has less than 100 bytes. */
 const answerMaxBytes = 64 << 10;
 
-export class ForwardedAppendStream implements PeerAppendStream, AnswerReader {
+export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
   readonly #options: ForwardedAppendStreamOptions;
   readonly #call: ClientRequest;
   /** Requests that wait for the connection, or for its flow-control window. */
@@ -112,7 +112,7 @@ export class ForwardedAppendStream implements PeerAppendStream, AnswerReader {
     this.#send();
   }
 
-  onResponse(status: number, headers: AnswerFields): void {
+  onResponse(status: number, headers: ResponseFields): void {
     if (status !== 200) this.#ending = new ConnectError(`HTTP status ${status}`, Code.Unknown);
     else this.#ending = errorIn(headers);
   }
@@ -122,7 +122,7 @@ export class ForwardedAppendStream implements PeerAppendStream, AnswerReader {
     this.#received.push(bytes);
   }
 
-  onEnd(trailers: AnswerFields): void {
+  onEnd(trailers: ResponseFields): void {
     this.#ending ??=
       errorIn(trailers) ?? new NoResponseError("the node ended the call before it had answered all appends");
     this.#received.close();
@@ -199,6 +199,6 @@ function hadNoEffect(error: unknown): boolean {
   return error instanceof TailraceError && error.facts.fate !== "unknown";
 }
 
-function errorIn(fields: AnswerFields): ConnectError | undefined {
+function errorIn(fields: ResponseFields): ConnectError | undefined {
   return findTrailerError(new Headers(fields.map(({ name, value }) => [name, value])));
 }

@@ -124,7 +124,7 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
     // Nodes of version 0.1.0 may lose a call that they make while their connection is closing, and on Deno they may
     // crash.
     keepsHttp2: true,
-    onRefused: () =>
+    onRejected: () =>
       throttledLog.report(
         "too many",
         `The peer port rejected a connection: it accepts at most ${connectionsMax} (connectionsMax)`,

@@ -5,7 +5,7 @@
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
 import type { UniversalClientFn, UniversalClientRequest, UniversalClientResponse } from "@connectrpc/connect/protocol";
 import { createTransport } from "@connectrpc/connect/protocol-connect";
-import type { AnswerFields, AnswerReader, ClientRequest } from "../../http/http2-client.ts";
+import type { ClientRequest, ResponseFields, ResponseReader } from "../../http/http2-client.ts";
 import type { PeerConnection } from "./peer-network.ts";
 
 /** Connect's own limit. */
@@ -40,7 +40,7 @@ interface Response {
 }
 
 /** One call. It is also the iterable body of its response. */
-class Call implements AnswerReader, AsyncIterableIterator<Uint8Array> {
+class Call implements ResponseReader, AsyncIterableIterator<Uint8Array> {
   readonly #request: ClientRequest;
   readonly #signal: AbortSignal | undefined;
   readonly #response: Response;
@@ -64,7 +64,7 @@ class Call implements AnswerReader, AsyncIterableIterator<Uint8Array> {
     signal?.addEventListener("abort", this.#onAbort);
   }
 
-  onResponse(status: number, headers: AnswerFields): void {
+  onResponse(status: number, headers: ResponseFields): void {
     const header = new Headers();
     for (const { name, value } of headers) header.append(name, value);
     this.#response.resolve({ status, header, body: this, trailer: this.#trailer });
@@ -75,7 +75,7 @@ class Call implements AnswerReader, AsyncIterableIterator<Uint8Array> {
     this.#deliver();
   }
 
-  onEnd(trailers: AnswerFields): void {
+  onEnd(trailers: ResponseFields): void {
     for (const { name, value } of trailers) this.#trailer.append(name, value);
     this.#end(undefined);
   }

@@ -6,7 +6,7 @@
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { codeFromHttpStatus, createEndStreamSerialization, endStreamFlag } from "@connectrpc/connect/protocol-connect";
-import type { AnswerReader, ClientRequest } from "../../http/http2-client.ts";
+import type { ClientRequest, ResponseReader } from "../../http/http2-client.ts";
 import {
   type SessionRequest,
   SessionRequestSchema,
@@ -33,7 +33,7 @@ export interface SessionReader {
   onEnd(error: unknown): void;
 }
 
-export class SessionCall implements AnswerReader {
+export class SessionCall implements ResponseReader {
   readonly #reader: SessionReader;
   readonly #request: ClientRequest;
   readonly #envelopes = new Envelopes(messageMaxBytes, endStreamFlag);

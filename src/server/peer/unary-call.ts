@@ -8,7 +8,7 @@ import { codeFromHttpStatus, errorFromJsonBytes } from "@connectrpc/connect/prot
 import { joinBytes } from "../../base/bytes.ts";
 import { NotReachedError } from "../../base/http2-errors.ts";
 import type { Clock } from "../../host/clock.ts";
-import type { AnswerReader, ClientRequest } from "../../http/http2-client.ts";
+import type { ClientRequest, ResponseReader } from "../../http/http2-client.ts";
 import type { PeerConnection } from "./peer-network.ts";
 
 export interface UnaryCallOptions {
@@ -40,7 +40,7 @@ export async function unaryBytes(
     ["connect-timeout-ms", `${options.timeoutMs}`],
     ...Object.entries(options.headers),
   ];
-  const ask = (reader: AnswerReader) => connection.request("POST", path, headers, reader, message);
+  const ask = (reader: ResponseReader) => connection.request("POST", path, headers, reader, message);
   const { status, bytes } = await answerOf(ask, options);
   if (status === statusOk) return bytes;
   throw errorFromJsonBytes(bytes, undefined, new ConnectError(`HTTP status ${status}`, codeFromHttpStatus(status)));
@@ -52,7 +52,7 @@ interface Answer {
 }
 
 function answerOf(
-  ask: (reader: AnswerReader) => ClientRequest,
+  ask: (reader: ResponseReader) => ClientRequest,
   { timeoutMs, signal, clock, answerMaxBytes }: Omit<UnaryCallOptions, "headers">,
 ): Promise<Answer> {
   return new Promise((resolve, reject) => {

@@ -24,7 +24,7 @@ function expected(request: Uint8Array) {
   return appendCommand(fromBinary(AppendRequestSchema, rest), records, request);
 }
 
-test("A request with only records and a stream becomes the command that protobuf-es would give", () => {
+test("a request with only records and a stream decodes to the same command as with protobuf-es", () => {
   const same = (init: MessageInitShape<typeof AppendRequestSchema>) => {
     const request = toBinary(AppendRequestSchema, create(AppendRequestSchema, init));
     assert.deepEqual(decodeAppend(request), expected(request));
@@ -33,7 +33,7 @@ test("A request with only records and a stream becomes the command that protobuf
   fc.assert(fc.property(records, stream, condition, (records, stream, rest) => same({ records, stream, ...rest })));
 });
 
-test("A stream's name that is no UTF-8, or comes twice, is left to protobuf-es", () => {
+test("a stream name that is not UTF-8, or occurs twice, is left to protobuf-es", () => {
   assert.throws(() => decodeAppend(Uint8Array.of(0x12, 1, 0xff)), { reason: "invalid_field" });
   assert.throws(() => decodeAppend(Uint8Array.of(0x12, 2, 0x61)), { reason: "invalid_field" });
   assert.equal(decodeAppend(Uint8Array.of(0x12, 1, 0x61, 0x12, 1, 0x62)).stream, "b");

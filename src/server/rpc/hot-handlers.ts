@@ -22,16 +22,16 @@ import { read } from "../handlers/read.ts";
 import { type AnswerForm, type AppendCommand, appendCommand, readQuery, tailQuery } from "../handlers/requests.ts";
 import { tail } from "../handlers/tail.ts";
 
-/** A serialized message, or its parts: those with stored batches are not joined. */
-export type HotAnswer = Uint8Array | readonly Uint8Array[];
+/** A serialized message, whole or in parts. Messages with stored batches stay in parts, to avoid a copy. */
+export type HotResponse = Uint8Array | readonly Uint8Array[];
 
-/** Answers one request, both as protobuf. Fails with a ConnectError. */
-export type HotHandler = (request: Uint8Array, call: Call) => Promise<HotAnswer>;
+/** Serves a unary call on serialized messages. Fails with a ConnectError. */
+export type HotHandler = (request: Uint8Array, call: Call) => Promise<HotResponse>;
 
-/** Yields the answers to one request, or to a stream of them, all as protobuf. Fails with a ConnectError. */
+/** Yields the serialized responses to one request, or to a stream of requests. Fails with a ConnectError. */
 export type HotStreamHandler =
-  | { readonly takes: "one"; answers(request: Uint8Array, call: Call): AsyncIterable<HotAnswer> }
-  | { readonly takes: "many"; answers(requests: AsyncIterable<Uint8Array>, call: Call): AsyncIterable<HotAnswer> };
+  | { readonly takes: "one"; answers(request: Uint8Array, call: Call): AsyncIterable<HotResponse> }
+  | { readonly takes: "many"; answers(requests: AsyncIterable<Uint8Array>, call: Call): AsyncIterable<HotResponse> };
 
 export function hotAppend(api: ApiContext): HotHandler {
   return (request, call) => append(api, () => decodeAppend(request), call);
@@ -109,7 +109,10 @@ export function hotTail(api: ApiContext): HotStreamHandler {
   };
 }
 
-/** Each read of a log has buffers of its own. Batches that several calls share come from other nodes, and are not pooled. */
+/**
+ * Each read of a log has buffers of its own. Batches that several calls share come from other nodes, and are not
+ * pooled.
+ */
 function recycleBatches(slices: readonly BatchSlice[]): void {
   for (const { batch } of slices) recycle(batch.payload);
 }

@@ -1,6 +1,6 @@
 /**
- * AppendStream and Tail without connect's handlers: gRPC and Connect, with messages that are not compressed. It does for a stream what
- * `hot-unary.ts` does for a unary call; everything else goes to connect's handlers.
+ * Serves AppendStream and Tail over uncompressed gRPC and Connect, without connect's handlers. This is the streaming
+ * counterpart of `hot-unary.ts`. Connect's handlers serve everything else.
  * @module
  */
 import type { ConnectError } from "@connectrpc/connect";
@@ -11,7 +11,7 @@ import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { EnvelopedMessages } from "./enveloped-messages.ts";
 import { setGrpcStatus } from "./grpc-status.ts";
-import type { HotAnswer, HotStreamHandler } from "./hot-handlers.ts";
+import type { HotResponse, HotStreamHandler } from "./hot-handlers.ts";
 import {
   envelopedParts,
   grpcHeaders,
@@ -56,7 +56,7 @@ export async function serveHotStream(
   let body: RequestBody | undefined;
   try {
     startDeadline(api, exchange, protocol, call);
-    let answers: AsyncIterable<HotAnswer>;
+    let answers: AsyncIterable<HotResponse>;
     if (handler.takes === "one") {
       answers = handler.answers(await wholeBody(api, exchange, call, new EnvelopedBody(requestMaxBytes)), call);
     } else {

@@ -11,7 +11,7 @@ import type { Exchange } from "../../http/exchange.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { setGrpcStatus } from "./grpc-status.ts";
-import type { HotAnswer, HotHandler } from "./hot-handlers.ts";
+import type { HotHandler, HotResponse } from "./hot-handlers.ts";
 import { EnvelopedBody, type MessageBody, PlainBody, prefixBytes } from "./message-body.ts";
 import { connectTimeout, connectTimeoutHeader, grpcTimeout, grpcTimeoutHeader } from "./timeouts.ts";
 import { wholeBody } from "./whole-body.ts";
@@ -38,7 +38,7 @@ export function isIdentity(encoding: string | undefined): boolean {
 }
 
 /**
- * Serves one call, from its first byte to its answer.
+ * Serves one call, from its first byte to its response.
  * @returns The outcome's code. Never rejects.
  */
 export async function serveHot(
@@ -79,11 +79,11 @@ function bodyOf(api: ApiContext, exchange: Exchange, protocol: HotProtocol): Mes
 }
 
 interface Answer {
-  message(exchange: Exchange, message: HotAnswer): void;
+  message(exchange: Exchange, message: HotResponse): void;
   error(exchange: Exchange, error: ConnectError): void;
 }
 
-/** Up to this size, a message is copied behind its prefix. A larger one is written separately. */
+/** Up to this size, a message is copied into one buffer with its prefix. A larger one is written separately. */
 const copyMaxBytes = 2 << 10;
 
 export const grpcHeaders = Object.freeze({ "content-type": "application/grpc+proto" });
@@ -110,14 +110,14 @@ export function enveloped(message: Uint8Array): Uint8Array {
 }
 
 /** Returns a message with its prefix, in parts. A small one is joined: a write for each part would cost more. */
-export function envelopedParts(message: HotAnswer): Uint8Array[] {
+export function envelopedParts(message: HotResponse): Uint8Array[] {
   const parts = isWhole(message) ? [message] : message;
   const length = parts.reduce((sum, part) => sum + part.length, 0);
   const all = [envelope(length, 0), ...parts];
   return length <= copyMaxBytes ? [joinBytes(all)] : all;
 }
 
-function isWhole(message: HotAnswer): message is Uint8Array {
+function isWhole(message: HotResponse): message is Uint8Array {
   return !Array.isArray(message);
 }
 

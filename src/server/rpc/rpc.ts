@@ -13,7 +13,7 @@ import {
   errorToJsonBytes,
 } from "@connectrpc/connect/protocol-connect";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
-import type { AnswerHeaders, Exchange } from "../../http/exchange.ts";
+import type { Exchange, ResponseHeaders } from "../../http/exchange.ts";
 import { Health } from "../../wire/gen/health/v1/health_pb.ts";
 import { LeaseService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -128,7 +128,7 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
 
   function serveAdmitted(exchange: Exchange, path: string, query: string): void {
     const rpc = rpcs.get(path);
-    if (rpc === undefined || (rpc.isPeerOnly && !exchange.isPassedOn)) {
+    if (rpc === undefined || (rpc.isPeerOnly && !exchange.isForwarded)) {
       reject(exchange, kindOf(exchange, query).protocol, unknownRpc(path, api.nextCallId()));
       return;
     }
@@ -174,7 +174,7 @@ function kindOf(exchange: Exchange, query: string): RequestKind {
 }
 
 /** A response to GET can be cached only if the handler allows it. */
-function extraHeaders(cors: Cors, exchange: Exchange): AnswerHeaders | undefined {
+function extraHeaders(cors: Cors, exchange: Exchange): ResponseHeaders | undefined {
   const exposed = cors.headersFor(exchange.header("origin"));
   if (exchange.method !== "GET") return exposed;
   const vary = [exposed?.["vary"] ?? [], "Accept-Encoding"].flat().join(", ");

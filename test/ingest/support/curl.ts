@@ -1,5 +1,5 @@
 /**
- * Appends with the machine's curl, and reads what a stream has then.
+ * Appends with the machine's curl, and reads the stream back.
  * @module
  */
 import assert from "node:assert/strict";
@@ -43,7 +43,7 @@ export function startCurl(args: readonly string[], cwd?: string): Curl {
   child.stdout.setEncoding("utf8").on("data", (text: string) => {
     output += text;
   });
-  // curl stops reading when it has an answer.
+  // curl stops reading when it has a response.
   child.stdin.on("error", () => {});
   const closed = new Promise((resolve) => child.once("close", resolve));
   return {

@@ -84,7 +84,9 @@ export async function withNodes(nodes: readonly LoopbackNode[], body: () => Prom
   }
 }
 
-/** A command that runs `program` with a folder in the place of /sys/fs/cgroup. Nothing enforces the limits in its files. */
+/**
+ * A command that runs `program` with a folder in the place of /sys/fs/cgroup. Nothing enforces the limits in its files.
+ */
 export function withControlGroups(folder: string, program: readonly string[] = cliCommand): string[] {
   return ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /sys/fs/cgroup && exec "$@"', folder, ...program];
 }

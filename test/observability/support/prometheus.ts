@@ -33,7 +33,7 @@ export function shippedAlerts(): (Rule & { alert: string })[] {
     .filter((rule): rule is Rule & { alert: string } => rule.alert !== undefined);
 }
 
-/** The lines of `promtool check metrics`, but those about the three gauges that prom-client names like counters. */
+/** The output of `promtool check metrics`, except for the three gauges that prom-client names like counters. */
 export function complaintsAbout(metrics: string): string[] {
   const { stdout, stderr } = spawnSync("promtool", ["check", "metrics"], { input: metrics, encoding: "utf8" });
   const known =

@@ -1,8 +1,8 @@
 /**
  * Scrapes real nodes, and has promtool evaluate the shipped rules on these series.
  *
- * Each scrape stands for a minute, so the rules keep their durations. A change that takes seconds, such as a restart, must therefore
- * get one scrape at most, as it would from Prometheus: wait for its end before `hold`.
+ * Each scrape stands for a minute, so the rules keep their durations. A change that takes seconds, such as a restart,
+ * must therefore get one scrape at most, as it would from Prometheus: wait for its end before `hold`.
  * @module
  */
 import assert from "node:assert/strict";
@@ -63,7 +63,7 @@ export class Recording {
     return values;
   }
 
-  /** Scrapes for so many minutes. @param each What happens in each of them. */
+  /** Scrapes for this many minutes. @param each Runs in each minute. */
   async hold(minutes = holdMinutes, each?: () => Promise<unknown>): Promise<void> {
     for (let i = 0; i < minutes; i++) {
       await Promise.all([each?.(), pause()]);
@@ -71,7 +71,10 @@ export class Recording {
     }
   }
 
-  /** The first minute of each alert that fired at any time, by its name and the node that it names: `TailraceNodeDown c`. */
+  /**
+   * The first minute of each alert that fired at any time, by its name and the node that it names: `TailraceNodeDown
+   * c`.
+   */
   alerts(): Map<string, number> {
     const last = this.minute - 1;
     const expr = `min by (alertname, instance, node) (min_over_time(timestamp(ALERTS{alertstate="firing"})[${last + 1}m:1m]))`;
@@ -80,7 +83,7 @@ export class Recording {
     const test = { interval: "1m", input_series: series, promql_expr_test: [{ expr, eval_time: `${last}m` }] };
     const { status, output } = testRules({ rule_files: [rulesFile], evaluation_interval: "1m", tests: [test] });
     if (status === 0) return new Map();
-    // promtool has no other way to print a result than to compare it with what is expected: nothing.
+    // promtool prints a result only if it differs from the expected one, so the test expects nothing.
     const [, got] = /\bgot: ?(.*)/s.exec(output) ?? assert.fail(output);
     const alerts = [...(got ?? "").matchAll(/\{(.*?)\} ([\d.E+]+)/g)].map(([, labels = "", seconds]) => {
       const name = [...labels.matchAll(/"(.*?)"/g)].map(([, value]) => value).join(" ");

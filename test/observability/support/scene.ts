@@ -1,5 +1,5 @@
 /**
- * A cluster in which a test makes a fault while its metrics are recorded.
+ * A cluster in which a test injects a fault while its metrics are recorded.
  * @module
  */
 import assert from "node:assert/strict";

@@ -2,11 +2,11 @@ import type { LastBatch } from "./earlier-run.ts";
 
 const newline = 0x0a;
 
-/** Takes the bytes of an input up to the end of the last batch that the stream has, and compares that batch. */
-export class PassedInput {
+/** Skips an input up to the earlier run's last batch, then compares it with that batch. */
+export class SkippedInput {
   readonly #last: LastBatch;
   readonly #expected: Uint8Array;
-  /** Bytes before the batch that are still to come. */
+  /** Bytes left to skip before the batch. */
   #toSkip: number;
   #compared = 0;
   #isSame = true;
@@ -21,17 +21,17 @@ export class PassedInput {
     return this.#toSkip === 0 && this.#compared === this.#expected.length;
   }
 
-  /** Whether the last record was cut from a line that had no newline yet. */
+  /** Whether the last record is a line that had no newline yet. */
   get endsInLine(): boolean {
     return this.#last.records > 0 && this.#expected.at(-1) !== newline;
   }
 
-  /** Whether the bytes that were taken are those of the batch. */
+  /** Whether the input matches the batch so far. */
   get isSame(): boolean {
     return this.#isSame;
   }
 
-  /** Takes bytes of the chunk from `start` on, up to the first that differs; returns how many. */
+  /** Consumes the chunk from `start` up to the first byte that differs. Returns the number of bytes consumed. */
   take(chunk: Uint8Array, start: number): number {
     const skipped = Math.min(this.#toSkip, chunk.length - start);
     this.#toSkip -= skipped;

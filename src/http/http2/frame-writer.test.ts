@@ -19,7 +19,8 @@ function turn(writer: FrameWriter, count: number): number {
 }
 
 test("the output of a turn is one array, after a turn of similar size", () => {
-  for (const count of [3, 50, 2000]) {
+  // 260 frames fill `outputMaxBytes`, the most that a connection collects for one write.
+  for (const count of [3, 50, 260]) {
     const writer = new FrameWriter();
     turn(writer, count);
     assert.deepEqual([turn(writer, count), turn(writer, count), turn(writer, count)], [1, 1, 1]);

@@ -7,17 +7,17 @@ import * as fs from "node:fs";
 import * as http from "node:http";
 import type { AddressInfo } from "node:net";
 import * as path from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { freePorts } from "../src/cli/serve/free-ports.ts";
 import { enveloped } from "../src/server/rpc/hot-unary.ts";
 import { AppendRequestSchema } from "../src/wire/gen/tailrace/v1/log_pb.ts";
-import { measure } from "./cluster/load.ts";
 import { BenchNode, host, startAlone } from "./cluster/node.ts";
 import { http2Load } from "./peers/http2-load.ts";
 
 const ratioMin = 0.95;
 const inFlight = 64;
+/** The nodes take turns this often. The speed of a shared machine changes by far more than 5 % from second to second. */
+const turnMs = 50;
 
 interface Round {
   readonly perS: number;
@@ -36,17 +36,14 @@ export async function benchTracing(
   const traced = new BenchNode("traced", { port, peerPort: 0, folder }, tracing);
   await traced.ready();
   const plain = await startAlone(folder);
-  const run = (node: BenchNode) => appendTo(node, { seconds, isScraped: node === traced });
+  const pair = { plain: await appenderOf(plain), traced: await appenderOf(traced) };
   const results: { plain: Round; traced: Round }[] = [];
   try {
     // The runtime optimizes the SDK after thousands of traces, so the warm-up is as long as the measurement.
-    for (let round = 0; round < rounds; round++) for (const node of [plain, traced]) await run(node);
-    for (let round = 0; round < rounds; round++) {
-      // Another one begins each round: the first may run while the disk still writes for the other.
-      if (round % 2 === 0) results.push({ plain: await run(plain), traced: await run(traced) });
-      else results.push({ traced: await run(traced), plain: await run(plain) });
-    }
+    for (let round = 0; round < rounds; round++) await runRound(pair, seconds);
+    for (let round = 0; round < rounds; round++) results.push(await runRound(pair, seconds));
   } finally {
+    for (const { close } of Object.values(pair)) close();
     for (const node of [plain, traced]) await node.end("SIGTERM");
     collector.close();
     fs.rmSync(folder, { recursive: true });
@@ -70,10 +67,37 @@ export async function benchTracing(
     throw new Error(`Traced appends keep ${kept.toFixed(3)} of their throughput, less than ${ratioMin}`);
 }
 
-async function appendTo(
-  node: BenchNode,
-  { seconds, isScraped }: { seconds: number; isScraped: boolean },
-): Promise<Round> {
+interface Appender {
+  readonly node: BenchNode;
+  append(): Promise<unknown>;
+  close(): void;
+}
+
+/** Each node appends for `seconds`, in short turns. The traced one is scraped once, which is far more often than usual. */
+async function runRound(pair: Record<"plain" | "traced", Appender>, seconds: number) {
+  const totalsOf = (appender: Appender) => ({ appender, calls: 0, ms: 0, beginCpuS: appender.node.cpuS() });
+  const [plain, traced] = [totalsOf(pair.plain), totalsOf(pair.traced)];
+  for (let turn = 0; turn < (1000 * seconds) / turnMs; turn++) {
+    // The second of a turn may run while the first still collects garbage or writes.
+    for (const totals of turn % 2 === 0 ? [plain, traced] : [traced, plain]) {
+      const { node, append } = totals.appender;
+      const beginMs = performance.now();
+      const work = async () => {
+        for (; performance.now() < beginMs + turnMs; totals.calls++) await append();
+      };
+      const scraped = totals === traced && turn === 0 ? fetch(`${node.url}/metrics`).then((page) => page.text()) : "";
+      await Promise.all([scraped, ...Array.from({ length: inFlight }, work)]);
+      totals.ms += performance.now() - beginMs;
+    }
+  }
+  const roundOf = ({ appender, calls, ms, beginCpuS }: typeof plain): Round => ({
+    perS: (1000 * calls) / ms,
+    cpuMicros: (1e6 * (appender.node.cpuS() - beginCpuS)) / calls,
+  });
+  return { plain: roundOf(plain), traced: roundOf(traced) };
+}
+
+async function appenderOf(node: BenchNode): Promise<Appender> {
   const headers = {
     ":path": "/tailrace.v1.LogService/Append",
     "content-type": "application/grpc+proto",
@@ -82,20 +106,7 @@ async function appendTo(
   const connection = await http2Load(node.url, headers);
   const request = create(AppendRequestSchema, { stream: "bench", records: [{ value: new Uint8Array(100) }] });
   const body = enveloped(toBinary(AppendRequestSchema, request));
-  const scrape = async () => await (await fetch(`${node.url}/metrics`)).arrayBuffer();
-  // Once in each round, which is far more often than usual.
-  const scraped = isScraped ? sleep(500 * seconds).then(scrape) : undefined;
-  const beginCpuS = node.cpuS();
-  let calls = 0;
-  const call = () => {
-    calls += 1;
-    return connection.call(body);
-  };
-  const { perS } = await measure(inFlight, call, { warmMs: 200, measuredMs: 1000 * seconds }).finally(() => {
-    connection.close();
-  });
-  await scraped;
-  return { perS, cpuMicros: (1e6 * (node.cpuS() - beginCpuS)) / calls };
+  return { node, append: () => connection.call(body), close: () => connection.close() };
 }
 
 /** Accepts exports without decoding them, which would take CPU time from the nodes. */

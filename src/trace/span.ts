@@ -1,9 +1,11 @@
 /**
- * Spans of the OpenTelemetry SDK. Parents are passed explicitly, because an implicit context would slow down every
- * call.
+ * Records spans, and hands them to the SDK's processor when they end. Parents are passed explicitly, because an implicit
+ * context would slow down every call. The SDK's own tracer is not used: it makes a trace a third more expensive.
  * @module
  */
 import * as otel from "@opentelemetry/api";
+import { millisToHrTime } from "@opentelemetry/core";
+import { RandomIdGenerator, type ReadableSpan, type SpanProcessor } from "@opentelemetry/sdk-trace";
 import { TokenBucket } from "../base/token-bucket.ts";
 import type { Attributes, Span, TracedPosition } from "../base/trace.ts";
 import type { Traceparent } from "../base/traceparent.ts";
@@ -13,6 +15,17 @@ import type { Clock } from "../host/clock.ts";
 const streamedAppendsMaxPerS = 100;
 /** The wall clock has whole milliseconds. A larger difference means that it was set, or has drifted. */
 const clockDriftMaxMs = 2;
+
+/** Attributes contain names that callers choose. */
+const attributeMaxChars = 256;
+const ids = new RandomIdGenerator();
+const unset: otel.SpanStatus = { code: otel.SpanStatusCode.UNSET };
+const none: never[] = [];
+
+/** Where spans go, and the node that they describe. */
+export interface SpanOutput extends Pick<ReadableSpan, "resource" | "instrumentationScope"> {
+  readonly processor: SpanProcessor;
+}
 
 export interface RecorderOptions {
   readonly clock: Clock;
@@ -25,7 +38,7 @@ export interface RecorderOptions {
 export class Recorder {
   readonly options: RecorderOptions;
   readonly streamedAppends: TokenBucket;
-  #tracer: otel.Tracer | undefined;
+  #output: SpanOutput | undefined;
   #originMs = performance.timeOrigin;
 
   constructor(options: RecorderOptions) {
@@ -33,19 +46,17 @@ export class Recorder {
     this.streamedAppends = new TokenBucket(streamedAppendsMaxPerS, options.clock.monotonicMs());
   }
 
-  start(tracer: otel.Tracer): void {
-    this.#tracer = tracer;
+  start(output: SpanOutput): void {
+    this.#output = output;
   }
 
   /** Starts a span with a remote parent, or a new trace. Undefined while recording is off or paused. */
   begin(name: string, kind: otel.SpanKind, parent: otel.SpanContext | undefined): RecordedSpan | undefined {
-    if (this.#tracer === undefined || this.options.isPaused()) return undefined;
-    return new RecordedSpan({ recorder: this, tracer: this.#tracer }, name, kind, parent);
+    if (this.#output === undefined || this.options.isPaused()) return undefined;
+    return new RecordedSpan({ recorder: this, output: this.#output }, name, kind, parent);
   }
 
-  /**
-   * Wall time with sub-millisecond precision. The SDK starts spans at whole milliseconds, and most of ours are shorter.
-   */
+  /** Wall time with sub-millisecond precision: most spans are shorter than a millisecond. */
   nowMs(): number {
     const { clock } = this.options;
     const monotonicMs = clock.monotonicMs();
@@ -63,33 +74,53 @@ export function remoteParent({ traceId, spanId }: Traceparent): otel.SpanContext
 
 interface SpanDependencies {
   readonly recorder: Recorder;
-  readonly tracer: otel.Tracer;
+  readonly output: SpanOutput;
 }
 
 export class RecordedSpan implements Span {
   readonly #dependencies: SpanDependencies;
-  readonly #span: otel.Span;
+  readonly #name: string;
+  readonly #kind: otel.SpanKind;
+  readonly #parent: otel.SpanContext | undefined;
+  readonly #context: otel.SpanContext;
+  readonly #startMs: number;
+  readonly #attributes: otel.Attributes = {};
+  #hasEnded = false;
   /** The step of its batch that is in progress. */
   #step: RecordedSpan | undefined;
 
-  constructor(dependencies: SpanDependencies, name: string, kind: otel.SpanKind, parent: otel.SpanContext | undefined) {
-    const { recorder, tracer } = dependencies;
-    const context = parent ? otel.trace.setSpanContext(otel.ROOT_CONTEXT, parent) : otel.ROOT_CONTEXT;
+  constructor(
+    dependencies: SpanDependencies,
+    name: string,
+    kind: otel.SpanKind,
+    parent: otel.SpanContext | undefined,
+    startMs = dependencies.recorder.nowMs(),
+  ) {
     this.#dependencies = dependencies;
-    this.#span = tracer.startSpan(name, { kind, startTime: recorder.nowMs() }, context);
+    this.#name = name;
+    this.#kind = kind;
+    this.#parent = parent;
+    const traceId = parent?.traceId ?? ids.generateTraceId();
+    this.#context = { traceId, spanId: ids.generateSpanId(), traceFlags: otel.TraceFlags.SAMPLED };
+    if (parent?.traceState !== undefined) this.#context.traceState = parent.traceState;
+    this.#startMs = startMs;
   }
 
   get traceId(): string {
-    return this.#span.spanContext().traceId;
+    return this.#context.traceId;
   }
 
   get traceparent(): string {
-    const { traceId, spanId } = this.#span.spanContext();
-    return `00-${traceId}-${spanId}-01`;
+    return `00-${this.#context.traceId}-${this.#context.spanId}-01`;
   }
 
   set(attributes: Attributes): void {
-    this.#span.setAttributes(attributes);
+    if (this.#hasEnded) return;
+    for (const name in attributes) {
+      const value = attributes[name];
+      if (value === undefined) continue;
+      this.#attributes[name] = typeof value === "string" ? value.slice(0, attributeMaxChars) : value;
+    }
   }
 
   forward(peer: string, path: string): Span {
@@ -110,7 +141,7 @@ export class RecordedSpan implements Span {
 
   writing(group: number, position: TracedPosition): void {
     this.beginWrite(position);
-    this.#dependencies.recorder.options.onWriting?.(group, position, this.#span.spanContext());
+    this.#dependencies.recorder.options.onWriting?.(group, position, this.#context);
   }
 
   syncing(): void {
@@ -127,13 +158,35 @@ export class RecordedSpan implements Span {
   }
 
   end(error?: unknown): void {
-    this.#step?.end(error);
+    this.#endAt(this.#dependencies.recorder.nowMs(), error);
+  }
+
+  #endAt(nowMs: number, error?: unknown): void {
+    if (this.#step !== undefined) this.#step.#endAt(nowMs, error);
     this.#step = undefined;
-    if (error !== undefined) {
-      const message = error instanceof Error ? error.message : String(error);
-      this.#span.setStatus({ code: otel.SpanStatusCode.ERROR, message });
-    }
-    this.#span.end(this.#dependencies.recorder.nowMs());
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    const { output } = this.#dependencies;
+    const endMs = Math.max(this.#startMs, nowMs);
+    const span: ReadableSpan = {
+      name: this.#name,
+      kind: this.#kind,
+      spanContext: () => this.#context,
+      startTime: millisToHrTime(this.#startMs),
+      endTime: millisToHrTime(endMs),
+      duration: millisToHrTime(endMs - this.#startMs),
+      status: error === undefined ? unset : failed(error),
+      attributes: this.#attributes,
+      links: none,
+      events: none,
+      ended: true,
+      resource: output.resource,
+      instrumentationScope: output.instrumentationScope,
+      droppedAttributesCount: 0,
+      droppedEventsCount: 0,
+      droppedLinksCount: 0,
+    };
+    output.processor.onEnd(this.#parent ? Object.assign(span, { parentSpanContext: this.#parent }) : span);
   }
 
   beginWrite(position: TracedPosition): void {
@@ -142,14 +195,19 @@ export class RecordedSpan implements Span {
 
   /** Ends the current step, and starts the next one if it has a name. */
   #nextStep(name: string | undefined): RecordedSpan | undefined {
-    this.#step?.end();
-    this.#step = name === undefined ? undefined : this.#child(name);
+    const nowMs = this.#dependencies.recorder.nowMs();
+    if (this.#step !== undefined) this.#step.#endAt(nowMs);
+    this.#step = name === undefined ? undefined : this.#child(name, otel.SpanKind.INTERNAL, nowMs);
     return this.#step;
   }
 
-  #child(name: string, kind = otel.SpanKind.INTERNAL): RecordedSpan {
-    return new RecordedSpan(this.#dependencies, name, kind, this.#span.spanContext());
+  #child(name: string, kind = otel.SpanKind.INTERNAL, startMs?: number): RecordedSpan {
+    return new RecordedSpan(this.#dependencies, name, kind, this.#context, startMs);
   }
+}
+
+function failed(error: unknown): otel.SpanStatus {
+  return { code: otel.SpanStatusCode.ERROR, message: error instanceof Error ? error.message : String(error) };
 }
 
 export function positionAttributes({ index, baseOffset, nextOffset }: TracedPosition): Attributes {

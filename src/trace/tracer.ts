@@ -6,7 +6,7 @@
 import { type SpanContext, SpanKind } from "@opentelemetry/api";
 import { TraceState } from "@opentelemetry/core";
 import { defaultResource, detectResources, envDetector, resourceFromAttributes } from "@opentelemetry/resources";
-import { AlwaysOnSampler, BatchSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
+import { BatchSpanProcessor } from "@opentelemetry/sdk-trace";
 import type { Logger } from "pino";
 import { TokenBucket } from "../base/token-bucket.ts";
 import type { Span, TracedRequest, Tracer, TracingOptions } from "../base/trace.ts";
@@ -19,12 +19,11 @@ import { Recorder, remoteParent } from "./span.ts";
 
 /** Limit for spans that wait for export. Further ones are dropped. */
 const queueMaxSpans = 8_192;
-const exportMaxSpans = 512;
-const exportDelayMs = 1_000;
+/** Each export costs a request, and blocks the thread for about 10 µs a span. */
+const exportMaxSpans = 1_024;
+const exportDelayMs = 2_000;
 /** Longest wait for the collector when the node stops. */
 const closeMaxMs = 2_000;
-/** Attributes contain names that callers choose. */
-const attributeMaxChars = 256;
 
 export interface NodeTracerOptions extends TracingOptions {
   readonly clock: Clock;
@@ -41,7 +40,7 @@ export class NodeTracer implements Tracer {
   readonly #callerBudget: TokenBucket | undefined;
   readonly #collector: Collector;
   readonly #recorder: Recorder;
-  #provider: TracerProvider | undefined;
+  #processor: BatchSpanProcessor | undefined;
 
   constructor(options: NodeTracerOptions) {
     const { clock, isInCluster, sampleRatio = 0.01, callerMaxPerS = 100 } = options;
@@ -67,14 +66,9 @@ export class NodeTracer implements Tracer {
       maxExportBatchSize: exportMaxSpans,
       scheduledDelayMillis: exportDelayMs,
     });
-    this.#provider = new TracerProvider({
-      resource: defaultResource().merge(resourceFromAttributes(own)).merge(fromEnvironment),
-      // `call` makes the sampling decision, before the SDK allocates anything.
-      sampler: new AlwaysOnSampler(),
-      spanLimits: { attributeValueLengthLimit: attributeMaxChars },
-      spanProcessors: [processor],
-    });
-    this.#recorder.start(this.#provider.getTracer("tailrace", version));
+    const resource = defaultResource().merge(resourceFromAttributes(own)).merge(fromEnvironment);
+    this.#processor = processor;
+    this.#recorder.start({ processor, resource, instrumentationScope: { name: "tailrace", version } });
   }
 
   call(name: string, request: TracedRequest, isSampled: boolean | undefined): Span | undefined {
@@ -94,7 +88,7 @@ export class NodeTracer implements Tracer {
         resolve();
       };
       // `Collector` has already logged any failure.
-      (this.#provider?.shutdown() ?? Promise.resolve()).then(done, done);
+      (this.#processor?.shutdown() ?? Promise.resolve()).then(done, done);
     });
     this.#collector.stop();
   }

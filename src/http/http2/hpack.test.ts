@@ -228,7 +228,7 @@ test("encoded response headers can be decoded", () => {
 });
 
 test("a response's headers can't end early", () => {
-  assert.throws(() => responseHeaders(200, [["x", "a\r\nb: c"]]), /a header has the character 13/);
+  assert.throws(() => responseHeaders(200, [["x", "a\r\nb: c"]]), /a header has a character/);
 });
 
 test("any bytes are decoded or are an error", () => {

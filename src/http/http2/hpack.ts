@@ -299,7 +299,7 @@ function putText(into: number[], text: string): void {
   putInteger(into, 0, 0x7f, text.length);
   for (let i = 0; i < text.length; i++) {
     const code = text.charCodeAt(i);
-    assert(code < 0x100 && code !== 0 && code !== 0x0a && code !== 0x0d, `a header has the character ${code}`);
+    assert(code < 0x100 && code !== 0 && code !== 0x0a && code !== 0x0d, "a header has a character that HTTP forbids");
     into.push(code);
   }
 }

@@ -4,11 +4,14 @@
  * @module
  */
 import { type ExportResult, ExportResultCode } from "@opentelemetry/core";
-import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-proto";
+import { OTLPExporterBase } from "@opentelemetry/otlp-exporter-base";
+import { convertLegacyHttpOptions, createOtlpHttpExportDelegate } from "@opentelemetry/otlp-exporter-base/node-http";
+import { ProtobufTraceSerializer, TraceExporterMetricsHelper } from "@opentelemetry/otlp-transformer";
 import type { ReadableSpan, SpanExporter } from "@opentelemetry/sdk-trace";
 import type { Logger } from "pino";
 import type { TracingOptions } from "../base/trace.ts";
 import type { Clock, Timer } from "../host/clock.ts";
+import { serializeRequest } from "./otlp-request.ts";
 
 const probeIntervalMs = 5_000;
 
@@ -19,7 +22,7 @@ export interface CollectorOptions extends Pick<TracingOptions, "endpoint" | "hea
 
 export class Collector implements SpanExporter {
   isDown = false;
-  readonly #exporter: OTLPTraceExporter;
+  readonly #exporter: SpanExporter;
   readonly #clock: Clock;
   readonly #logger: Logger;
   /** The URL without its credentials and query. */
@@ -32,7 +35,7 @@ export class Collector implements SpanExporter {
   constructor({ endpoint, headers, clock, logger }: CollectorOptions) {
     const url = new URL(endpoint);
     if (url.pathname === "/") url.pathname = "/v1/traces";
-    this.#exporter = new OTLPTraceExporter({ url: url.href, headers: { ...headers } });
+    this.#exporter = otlpExporter(url.href, { ...headers });
     this.#clock = clock;
     this.#logger = logger;
     this.#shownUrl = `${url.origin}${url.pathname}`;
@@ -90,6 +93,17 @@ export class Collector implements SpanExporter {
       });
     });
   }
+}
+
+/** The SDK's exporter for protobuf, with its variables of the environment, but with our serializer. */
+function otlpExporter(url: string, headers: Record<string, string>): SpanExporter {
+  const contentType = { "Content-Type": "application/x-protobuf" };
+  const options = convertLegacyHttpOptions({ url, headers }, "TRACES", "v1/traces", contentType);
+  const serializer = { ...ProtobufTraceSerializer, serializeRequest };
+  const name = "otlp_http_span_exporter";
+  return new OTLPExporterBase(
+    createOtlpHttpExportDelegate(options, serializer, name, TraceExporterMetricsHelper, undefined),
+  );
 }
 
 function whyOf(error: (Error & { code?: unknown }) | undefined): string {

@@ -19,7 +19,7 @@ import { Recorder, remoteParent } from "./span.ts";
 
 /** Limit for spans that wait for export. Further ones are dropped. */
 const queueMaxSpans = 8_192;
-/** Each export costs a request, and blocks the thread for about 10 µs a span. */
+/** Fewer spans cost more requests. More of them block the thread for longer. */
 const exportMaxSpans = 1_024;
 const exportDelayMs = 2_000;
 /** Longest wait for the collector when the node stops. */

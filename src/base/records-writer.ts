@@ -57,8 +57,8 @@ export class RecordsWriter {
    */
   addLines(source: Uint8Array, start: number, limits: { readonly bytes: number; readonly records: number }): number {
     const text = source.subarray(start, start + Math.max(0, limits.bytes - this.#at));
-    // A copy between two arrays allocates a view. So the text is copied once, ahead of the records, and each line moves
-    // back.
+    // Copying each line from `source` would allocate a view per line. So the text is copied once, to a later position
+    // in the buffer, and each line is then moved back into its record.
     const gapBytes = lineOverheadMaxBytes * Math.max(0, limits.records - this.#count);
     this.#reserve(gapBytes + text.length);
     const bytes = this.#bytes;

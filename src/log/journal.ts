@@ -34,7 +34,10 @@ export interface Contributor {
   syncing?(): void;
   /** Called when the most recently added records are durable. */
   written(): void;
-  /** The disk or the journal is full. The most recently added records, or the waiting ones, were not written. */
+  /**
+   * The disk or the journal is full. The records from the last `contribute` call, or those still waiting to be added,
+   * were not written.
+   */
   rejected(error: NoRoomError): void;
 }
 
@@ -44,7 +47,7 @@ export interface JournalHost {
   snapshotBytes(): number;
   writeSnapshot(frame: FrameBuilder): void;
   /**
-   * The journal is full: moves all unflushed batches out of a file.
+   * Called when the journal is full. Moves all unflushed batches out of a file.
    * @throws {NoRoomError}
    */
   reclaimFile(slot: number): Promise<void>;
@@ -298,8 +301,8 @@ export class Journal {
   /** Writes one frame with the records of waiting contributors, or makes room for it. */
   async #writeReady(ready: readonly Contributor[]): Promise<void> {
     const { settings, host } = this.#context;
-    // Space is reserved at the end of the last free file only. But any file may turn out to be the last, if the disk
-    // has no room for another.
+    // Keep the reserved space at the end of the current file only if no other file is free. Any file may turn out to be
+    // the last one, because the disk may have no room for another.
     const frame = this.#begin(this.#ring.freeFile ? 0 : settings.reservedBytes);
     if (!frame) return await this.#nextFile();
     const contributors = this.#collect(frame, ready);
@@ -410,7 +413,7 @@ export class Journal {
     return roundUp(frameHeader.bytes + this.#context.host.snapshotBytes(), frameHeader.border);
   }
 
-  /** Moves to the next file if possible, so that repeated starts don't use up the reserved space. */
+  /** Moves to the next file if possible, so that repeated restarts don't use up the reserved space. */
   async #restoreRoom(): Promise<void> {
     if (this.#ring.freeFile || this.#ring.room(this.#context.settings.reservedBytes) >= frameHeader.border) return;
     try {
@@ -421,8 +424,8 @@ export class Journal {
   }
 
   /**
-   * Unflushed batches of corrupt logs can fill all files, so that none can be reclaimed. Then a start may create one
-   * file more than the limit.
+   * Unflushed batches of corrupt logs can fill all files, so that none can be reclaimed. In that case, the journal may
+   * exceed its file limit by one at startup.
    */
   async #nextFileAtStart(): Promise<void> {
     try {
@@ -472,7 +475,8 @@ export class Journal {
     if (this.#ring.live.length === 1) throw new NoRoomError("the journal has only one file, and no room for another");
     const frame = this.#begin(0);
     if (!frame) throw new NoRoomError("the journal's reserved space is used up");
-    // Positions that don't fit are in the snapshot that follows. Until then, recovery finds them in the segments.
+    // Flushed positions that don't fit into this frame go into the next file's snapshot. Until that is written,
+    // recovery derives them from the segments.
     host.flushedPositions.write(frame);
     // rule record-freed-file-before-reuse: recovery would miss the frames that were in it
     await this.#write(frame, 0);

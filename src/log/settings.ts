@@ -14,13 +14,16 @@ export interface LogSettings {
   readonly journalFillBytes: number;
   /** Largest frame: at most 4 MiB, and a quarter of a file. */
   readonly frameMaxBytes: number;
-  /** Journal space that is reserved for records that free space. */
+  /** Journal space reserved for urgent records: those that release space, such as deletions. */
   readonly reservedBytes: number;
   /** A group commit of at least this size bypasses the journal and goes directly to the segment. */
   readonly flushBytes: number;
   /** A log is flushed in the background when it has this many unflushed bytes. */
   readonly unflushedMaxBytes: number;
-  /** Journal reclamation relocates a log with fewer unflushed bytes, and flushes others. */
+  /**
+   * Journal reclamation relocates a log's unflushed batches if their total size is below this, and flushes them
+   * otherwise.
+   */
   readonly relocateMaxBytes: number;
   /** Memory for the newest frames. */
   readonly arenaBytes: number;

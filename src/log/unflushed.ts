@@ -28,8 +28,8 @@ export interface UnflushedBatch {
 export class UnflushedBatches {
   #startIndex: number;
   /**
-   * Four numbers for each batch: ring position, length, and its offset and time (milliseconds, saturating) relative to
-   * the origin.
+   * Four numbers for each batch: ring position, length, offset relative to `#originOffset`, and time relative to
+   * `#originMs` (milliseconds, saturating).
    */
   #entries = noEntries;
   #first = 0;
@@ -37,7 +37,9 @@ export class UnflushedBatches {
   #bytes = 0;
   #originOffset = 0;
   #originMs = 0;
-  /** Indexes of checkpoints, ascending. Each begins a segment, so flushes end before it. */
+  /**
+   * Indexes of checkpoints, ascending. A checkpoint begins a new segment, so a flush stops before the next checkpoint.
+   */
   #checkpoints: readonly number[] = none;
   /** Indexes of control batches, ascending. Checkpoints are control batches. */
   #controls: readonly number[] = none;

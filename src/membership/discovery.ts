@@ -43,7 +43,10 @@ export interface DiscoveryOptions {
    * a copy.
    */
   readonly ownsNodeId: () => boolean;
-  /** Writes another process's claim for this node's disk id into the data folder. Resolves with false if it can't. */
+  /**
+   * Records in the data folder that another process claims this node's disk id. Resolves with false if the claim can't
+   * be written.
+   */
   readonly confirm: (claim: DiskClaim) => Promise<boolean>;
   /** Whether an operator declared the disk of a node lost. */
   readonly isLost: (greeting: Greeting) => boolean;
@@ -99,7 +102,7 @@ export class Discovery {
   readonly #late = new Set<string>();
   /** Peers that could not call this node back at the last probe, by address. */
   readonly #unreachableFrom = new Map<string, ReachFailure>();
-  /** From then on, addresses that don't answer are logged. */
+  /** The time from which addresses that don't answer are logged. */
   readonly #logSilenceFromMs: number;
 
   /** @throws {RangeError} A seed is not `HOST:PORT`. */
@@ -168,8 +171,8 @@ export class Discovery {
   }
 
   /**
-   * The peers that belong to a cluster, by cluster id. They count for longer than in `present()`: a node that has found
-   * two clusters must not join one because the other is briefly silent.
+   * The peers that belong to a cluster, by cluster id. A silent peer stays in this list longer than in `present()`: a
+   * node that has found two clusters must not join one because the other is briefly silent.
    */
   clusters(): Map<string, Greeting[]> {
     const { clock, clusterPresentMs } = this.#options;
@@ -236,8 +239,8 @@ export class Discovery {
 
   async #probe(address: string): Promise<boolean> {
     const { own, throttledLog, clock, changed, isActive, ownsNodeId, foundOriginal, foundLost } = this.#options;
-    // Another node may be listening at this node's advertised address, so only an answer identifies an address as its
-    // own.
+    // Another node may be listening at this node's advertised address. So an address is skipped only after this process
+    // itself has answered there.
     if (this.#ownAddresses.has(address)) return false;
     try {
       const { greeting, unreachable, refused, original, isLost } = await this.#handshake(address);
@@ -296,7 +299,7 @@ export class Discovery {
     const sinceMs = this.#unreachableFrom.get(address)?.sinceMs ?? nowMs;
     const isReported = nowMs - sinceMs >= unreachableMaxMs;
     this.#unreachableFrom.set(address, { sinceMs, isReported });
-    // If this node found its cluster before the answer came, it has forgotten the address.
+    // Add the address again: the prober has dropped it if this node found its cluster before the answer arrived.
     this.#prober.hint(address);
     if (!isReported) return;
     const hint = "Set --advertise-peer to an address that they can reach";
@@ -318,7 +321,7 @@ export class Discovery {
     // A peer counts as reached only if it answers at its advertised address.
     const rival = await this.#record(greeting, address === greeting.peerAddress ? "reached" : undefined);
     const duplicate = rival ? this.#reportDuplicate(greeting, rival) : "";
-    // A duplicate of the peer's node id rejects this node only if that is its own id.
+    // A duplicate node id counts as a rejection of this node only if the id is this node's own.
     const refused = answer.refused || (greeting.node === own().node ? duplicate : "");
     if (address !== greeting.peerAddress) this.hint(greeting.peerAddress);
     return { ...answer, refused };
@@ -403,8 +406,8 @@ export class Discovery {
   }
 
   /**
-   * The peer read its clock between `sentMicros` and `heardMicros`. Only a difference beyond that interval is certainly
-   * skew.
+   * The peer read its clock between `sentMicros` and `heardMicros`. Only the amount by which its reading falls outside
+   * that interval is certain to be skew.
    */
   #compareClocks({ node, peerAddress, nowMicros }: Greeting, sentMicros: number, heardMicros: number): void {
     const aheadMicros = Math.max(nowMicros - heardMicros, 0) - Math.max(sentMicros - nowMicros, 0);

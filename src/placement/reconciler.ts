@@ -49,14 +49,15 @@ export interface ReconcilerOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   /**
-   * Fetches a stream's settings. @param matters Whether the settings would cause a change. If so, the stream's leader
-   * is asked.
+   * Fetches a stream's settings.
+   * @param matters Whether the given settings would change the placement. If so, the settings are confirmed with the
+   *   stream's leader.
    */
   readonly settingsOf: (
     stream: StoredStream,
     matters: (settings: VersionedSettings) => boolean,
   ) => Promise<VersionedSettings>;
-  /** Asks another node whether it can lead: it serves, and its disk has room for appends. */
+  /** Asks another node whether it can lead: whether it is serving requests and has disk space for appends. */
   readonly canLead: (node: NodeId) => Promise<boolean>;
   /** Called when a voter was replaced by a new replica on the same node, which was wiped or lost its log. */
   readonly replaced: () => void;
@@ -74,8 +75,8 @@ const deletionsMax = 16;
 /** Most placements in one batch of `_meta`. */
 const placementsMax = 500;
 /**
- * Leaders are balanced for this long after a voter comes up. After that they stay, because an operator may have chosen
- * them.
+ * Leaders are balanced for this long after a voter comes up. After that, leadership is not moved, because an operator
+ * may have chosen the leaders.
  */
 const balanceForMs = 5_000;
 /** A moved stream's log is kept for this long. If the stream comes back at once, nothing has to be fetched again. */
@@ -97,7 +98,7 @@ export class Reconciler {
   readonly #away = new Map<number, { readonly sinceMs: number; readonly commit: number }>();
   /** Nodes that were up in the last round. */
   #upNodes: ReadonlySet<NodeId> = new Set();
-  /** Those with the role `voter`, and when one of them last came up. */
+  /** The nodes in `#upNodes` that have the role `voter`, and when one of them last came up. */
   #upVoters: ReadonlySet<NodeId> = new Set();
   #voterCameUpAtMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
@@ -221,7 +222,8 @@ export class Reconciler {
     const isChosen = soleVoter?.replica === self && soleVoter.endIndex === log.end;
     if (!isChosen || isDeleting) return false;
     const isQuiet = log.durable === log.end && pendingSaves === 0 && !repairing && driver.group(id)?.changing === 0;
-    // In a restored folder, the decision may be one that was carried out long ago.
+    // Wait for the catalogue to catch up: a restored data folder may hold a recovery decision that was carried out long
+    // ago.
     if (isQuiet && this.#hasCaughtUp) {
       this.#start(id, async () => {
         await streams.forceSoleVoter(id);
@@ -255,8 +257,9 @@ export class Reconciler {
   }
 
   /**
-   * Invites a placed node whose replica doesn't fetch from this leader: it may fetch from a follower without knowing
-   * the leader. The attempt to add it fails for now, but tells it who leads.
+   * Invites a node that is in the placement, but whose replica doesn't fetch from this leader. The replica may be
+   * fetching from a follower without knowing the leader. The attempt to add it as a voter fails for now, but tells the
+   * replica which node leads.
    */
   #invite(g: Group, placement: readonly NodeId[]): Step | undefined {
     const meta = this.#options.driver.core.group(metaGroup);
@@ -337,8 +340,8 @@ export class Reconciler {
   }
 
   /**
-   * Any replica may confirm that the settings match the placement. Settings that would change it must come from the
-   * leader.
+   * Fetches a stream's settings. Any replica's settings will do if they match the current placement. Settings that
+   * would change the placement must come from the leader.
    */
   #settingsOf(stored: StoredStream): Promise<VersionedSettings> {
     const { driver, settingsOf } = this.#options;
@@ -365,7 +368,7 @@ export class Reconciler {
     const { core } = this.#options.driver;
     const voters = core.group(id)?.log.voters;
     if (voters !== undefined) return voters.map(nodeOf).filter((node) => node !== "");
-    // The log is on another node. Its disk id identifies it among the voters of `_meta`.
+    // The log is on another node. Find that node among the voters of `_meta` by its disk id.
     const disks = firstVotersOf(creation).map(({ diskId }) => hexOf(diskId));
     const members = core.group(metaGroup)?.log.voters ?? [];
     return [...new Set(members.filter((member) => disks.includes(member.split("/").at(-2) ?? "")).map(nodeOf))];
@@ -381,7 +384,7 @@ export class Reconciler {
     const nodes = new Set([...placement, ...(meta?.log.voters ?? []).map(nodeOf)]);
     // The log of a new, wiped or long absent node may name only voters that are permanently gone.
     if (g.group === metaGroup) for (const node of this.#upVoters) nodes.add(node);
-    // A removed node has the only copy of a stream until that has moved.
+    // A removed node may hold the only copy of a stream until the stream has moved.
     for (const node of streams.chosenVoters.removed) if (this.#upNodes.has(node)) nodes.add(node);
     const input = this.#hints.next(g, nodes, clock.monotonicMs());
     if (input) driver.feed({ kind: "group", group: g.group, input });

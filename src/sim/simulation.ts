@@ -7,12 +7,12 @@ import type { Tally } from "./disk.ts";
 /** Runs one part of tailrace in virtual time. The same seed and options give the same run. */
 export interface Simulation<Script, Profile extends string = string> {
   readonly name: SimulationName;
-  /** Ways to make some faults more frequent. */
+  /** The fault profiles. Each makes some faults more frequent. */
   readonly profiles: readonly Profile[];
-  /** Whether a run can be given its number of nodes. */
+  /** Whether the number of nodes is configurable. */
   readonly hasNodes: boolean;
   run(seed: number, options: SimulationOptions<Script, Profile>): Promise<SimulationReport<Script>>;
-  /** Scripts a little shorter than this one. Those that leave out most come first. */
+  /** Slightly shorter variants of `script`, for shrinking a failed run. The variants that omit the most come first. */
   shorter(script: Script): Iterable<Script>;
   /** Writes a script as one word, for the command that repeats the run. */
   scriptText(script: Script): string;
@@ -27,11 +27,11 @@ export const simulationNames = ["log", "cluster", "gossip"] as const;
 
 export type SimulationName = (typeof simulationNames)[number];
 
-/** The options of a run. By default, the seed determines all of it. */
+/** The options of a run. By default, the seed determines the whole run. */
 export interface SimulationOptions<Script, Profile extends string = string> {
   readonly nodes?: number | undefined;
   readonly profile?: Profile | undefined;
-  /** The part of the run that is left after shortening. */
+  /** The script to run: what remains of a failed run after shrinking. */
   readonly script?: Script | undefined;
   /** Receives every event as a line. */
   readonly trace?: ((line: string) => void) | undefined;

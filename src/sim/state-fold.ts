@@ -57,7 +57,10 @@ export class FoldTracker {
   /** The state after each appended batch, in order. */
   #folds: { index: number; fold: Fold }[] = [];
 
-  /** @param known Returns the state before an index that is below the tracked ones, as after a truncation. */
+  /**
+   * @param known Returns the state before an index that precedes all tracked batches. This is needed after a
+   *   truncation, for example.
+   */
   constructor(hash: Hash, known: (index: number) => Fold | undefined) {
     this.#hash = hash;
     this.#known = known;
@@ -68,7 +71,10 @@ export class FoldTracker {
     this.#folds = [{ index: index - 1, fold }];
   }
 
-  /** A batch got this index. Earlier batches at or above it were rejected or truncated. */
+  /**
+   * Records that a batch was assigned `index`. Any batches tracked earlier at or above `index` were rejected or
+   * truncated.
+   */
   appended(index: number, payload: Uint8Array): void {
     const before = this.before(index);
     if (before) this.#folds.push({ index, fold: foldOn(before, payload, this.#hash) });

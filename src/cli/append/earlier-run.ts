@@ -1,8 +1,8 @@
 /**
  * Finds out how much of an input the same producer has already appended.
  * - Splitting the input again yields the same full batches, which are skipped. The last batch is compared byte by byte.
- * - The last batch of a run is rarely full. If the input has grown since, later batches begin at other lines than a
- *   fresh split would give. So from there on, the first record of each batch stores the batch's position in the input.
+ * - The last batch of a run is rarely full. If the input has grown since, later batch boundaries differ from those of a
+ *   fresh split. So all batches after a partial one store their input position in their first record.
  * @module
  */
 import { eachRecord, recordHeader, recordValue } from "../../base/records.ts";
@@ -72,7 +72,7 @@ export async function findEarlierRun(client: TailraceClient, writer: Writer): Pr
   const again = { ...producer, sequence: batches - 1 };
   const appended = await appendBatch(client, { stream, triesMax, payload: emptyRecord, producer: again });
   const last = await lastBatch(client, stream, appended);
-  // Only the first batch has a known position without its header: the start of the input.
+  // A trimmed batch has lost its position header. Only the first batch needs none: it begins the input.
   if (last.input === undefined && batches > 1) throw lastLinesGone();
   return { producer, batches, last };
 }

@@ -111,7 +111,7 @@ async function prune(store: Store, newest: Manifest, keep: number): Promise<stri
   const needed = new Set<string>();
   const removed: string[] = [];
   let kept = 0;
-  // The new backup is kept even if an earlier one has a later name, because of a wrong clock.
+  // Always keep the new backup, even if a wrong clock gave an older backup a name that sorts later.
   const others = (await backupNames(store)).filter((name) => name !== newest.name).reverse();
   for (const name of [newest.name, ...others]) {
     const { clusterId, logs } = await readManifest(store, name);

@@ -1,5 +1,5 @@
 /**
- * `tailrace cluster status --watch`. If the node that it asks goes away, it continues with another one.
+ * `tailrace cluster status --watch`. If the watched node goes away, the command switches to another node.
  * @module
  */
 import { Code } from "@connectrpc/connect";

@@ -58,7 +58,8 @@ export async function setCursor(
 }
 
 /**
- * `tailrace cursors rm`; resolves with the exit code. A missing name fails the command after the others are deleted.
+ * `tailrace cursors rm`; resolves with the exit code. If a cursor doesn't exist, the command deletes the others and
+ * then fails.
  */
 export async function deleteCursors(
   stream: string,

@@ -1,6 +1,7 @@
 /**
- * Detects a journal that is older than the segments, because it was restored separately or copied first. After a clean
- * stop, the journal refers to all segments. An older one counts as corrupt, and a repair rebuilds it from the segments.
+ * Detects a journal that is older than the segments, because it was restored separately or copied before them. After a
+ * clean stop, the journal refers to all segments. An outdated journal counts as corrupt, and a repair rebuilds it from
+ * the segments.
  * @module
  */
 import { whyIncomplete } from "../../log/segment-files.ts";
@@ -27,7 +28,8 @@ function isNewer(journal: CheckedJournal, { folder, segment, misnamed }: PlacedF
       .namedIn(folder)
       .flatMap((file) => (file.named === undefined ? [] : asSegmentFile(file.named, file)));
     const expected = { group: folder.group, folder: logFolderPath(folder), baseIndex: base.index, flushed };
-    // A start leaves the later segments of a corrupt log in place, so they prove nothing about the journal.
+    // At startup, a node leaves the later segments of a corrupt log in place, so they don't prove that the journal is
+    // outdated.
     return whyIncomplete(files, expected) === undefined;
   }
   // A stream's id is the index of the batch that created it.

@@ -1,5 +1,5 @@
 /**
- * Truncates corrupt logs and files. If the journal is intact, the log records each truncation in it as usual.
+ * Truncates corrupt logs and files. If the journal is intact, each log truncation is recorded in the journal as usual.
  * @module
  */
 import type { Disk } from "../../host/disk.ts";
@@ -7,7 +7,7 @@ import type { RepairableFolder } from "../../log/data-folder.ts";
 import type { Excess } from "./log-findings.ts";
 import { isChanged, type LogPlan } from "./repair-plan.ts";
 
-/** Truncates the bytes after the last batch of sealed segments. They must be in quarantine already. */
+/** Truncates each sealed segment after its last batch. The excess bytes must be in quarantine already. */
 export async function truncateExcess(disk: Disk, path: string, excess: readonly Excess[]): Promise<void> {
   for (const { file: name, position } of excess) await truncateFile(disk, `${path}/${name}`, position);
 }

@@ -1,8 +1,8 @@
 /**
  * The file of `read --output`, which a later run continues.
- * - `FILE.tailrace` holds a checkpoint: how many bytes of the file are durable, their CRC-32, and where to resume. It
- *   is written before the first byte. It stays when the command ends, because a command can also be killed after its
- *   last step.
+ * - `FILE.tailrace` holds a checkpoint: how many bytes of the file are durable, their CRC-32, and where to resume. The
+ *   checkpoint is written before the first byte of output. It is kept when the command ends, because the command may be
+ *   killed even after its last step, and then be run again.
  * - The file is never truncated or overwritten. Bytes after the checkpoint are compared with the expected output.
  * @module
  */
@@ -19,7 +19,7 @@ import { replaceFiles } from "../whole-files.ts";
 /** The source of a file's contents. A later run must have the same origin. */
 export interface Origin {
   readonly stream: string;
-  /** Id and time of creation. The id alone recurs in other clusters. */
+  /** The stream's id and creation time. The id alone is not unique across clusters. */
   readonly identity: string;
   /** The flags that determine the output, as typed. */
   readonly flags: string;
@@ -30,7 +30,7 @@ export interface ReadProgress {
   readonly nextOffset: number;
   /** Records that were printed. */
   readonly records: number;
-  /** The time of `--until`: an age counts from the first run. */
+  /** `--until` as an absolute time. An age, such as `10m`, is relative to the first run. */
   readonly untilMicros?: number | undefined;
   /** See `RecordPrinter`. */
   readonly owesNewline?: boolean | undefined;
@@ -57,7 +57,10 @@ export class OutputFile {
   readonly #lock: FolderLock;
   /** Size of the file when it was opened. */
   #foundBytes = 0;
-  /** Covers all writes, saved or not. Undefined until a new file gets its first checkpoint. */
+  /**
+   * The checkpoint after the latest write, which may not be saved yet. Undefined until a new file gets its first
+   * checkpoint.
+   */
   #latest: Checkpoint | undefined;
   #timer: NodeJS.Timeout | undefined;
   /** Checkpoints are saved one at a time, concurrently with the writes. */
@@ -105,7 +108,7 @@ export class OutputFile {
     return this.#latest?.bytes ?? 0;
   }
 
-  /** Makes the start of a new file durable: `--from -10` must mean the same records in a later run. */
+  /** Makes the start position of a new file durable: `--from -10` must mean the same records in a later run. */
   async begin(progress: ReadProgress): Promise<void> {
     if (this.#latest !== undefined) return;
     this.#latest = { format, ...this.#origin, ...progress, bytes: 0, crc32: 0 };

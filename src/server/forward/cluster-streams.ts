@@ -59,7 +59,8 @@ export class ClusterStreams implements Streams<ServedStream> {
   readonly #context: RouteContext;
   readonly #createOnAppend: boolean;
   /**
-   * Views of streams that aren't on this node. The map is weak, so a view is freed whichever node deletes its stream.
+   * Views of streams that aren't on this node. The map is weak, so a view is freed when its stream is deleted, no
+   * matter which node deletes it.
    */
   readonly #views = new WeakMap<LogStream, RemoteView>();
 
@@ -83,7 +84,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     }
   }
 
-  /** @param what Starts the error message if the catalogue has no leader. */
+  /** @param what The beginning of the error message if the catalogue has no leader. */
   async caughtUp(
     client: Client = itself,
     name = "",
@@ -148,8 +149,8 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   /**
-   * Returns a stream's settings. If `matters` accepts them, it confirms them with the leader, because a follower may
-   * lack the latest changes.
+   * Returns a stream's settings. If `matters` returns true for them, they are confirmed with the leader, because a
+   * follower may lack the latest changes.
    */
   async settingsOf(
     name: string,
@@ -276,7 +277,8 @@ export class ClusterStreams implements Streams<ServedStream> {
   async #known(name: string, id: number, label: RequestLabel, client: Client): Promise<ServedStream> {
     const isHere = await this.#untilChanged(() => this.#isKnown(name, id));
     if (!isHere) throw notKnownYet(label, this.#context.limits);
-    // The node that forwarded the creation needs only the id. It must not wait for a description by a third node.
+    // A node that forwarded the create request needs only the stream's id. Don't make it wait while this node asks a
+    // third node to describe the stream.
     return client.routing === "forwarded" ? this.#local.get(name, id) : this.get(name, id, client);
   }
 
@@ -334,8 +336,8 @@ export class ClusterStreams implements Streams<ServedStream> {
 }
 
 /**
- * The client for lookups that this node needs to serve a request. They are forwarded even if the request itself may not
- * be.
+ * The client identity for lookups that this node makes while it serves a request. Such lookups are forwarded even if
+ * the request itself must not be.
  */
 function asItself({ address, trace, remainingMs }: Client): Client {
   return { ...itself, address, trace, remainingMs };

@@ -1,7 +1,7 @@
 /**
  * Keeps answers within the default limit of gRPC clients: 4 MiB for a message, headers included. A larger batch is
  * split into parts, each a batch with some of its records.
- * - A larger record is sent alone: a part has at least one record.
+ * - A record that exceeds the limit is sent alone: a part has at least one record.
  * - Batches in form STORED are never split: their digest covers all their bytes.
  * @module
  */
@@ -16,7 +16,10 @@ const answerFieldsMaxBytes = 16 << 10;
 /** Upper bound for the fields of a batch without its payload. In form STORED there is the stored header, too. */
 const batchFieldsMaxBytes = 128;
 const storedHeaderMaxBytes = 136;
-/** Cost of decoding one record, in bytes of stored batches that take as long to encode. A lower bound. */
+/**
+ * A lower bound for the cost of decoding one record. The unit is bytes: encoding this many bytes of stored batches
+ * takes the same time.
+ */
 const recordBytes = 256;
 
 /**

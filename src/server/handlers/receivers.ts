@@ -7,7 +7,10 @@ import { RecentValues } from "../../base/recent-values.ts";
 import { Slots } from "../../base/slots.ts";
 import { Waker } from "../../base/waker.ts";
 
-/** Limit on a group's concurrent lease requests. With more, most workers would read records that others get. */
+/**
+ * Limit on a group's concurrent lease requests. With a higher limit, most workers would read records that are then
+ * leased to other workers.
+ */
 const turnsMax = 8;
 /** Limit on the idle groups that are remembered. */
 const idleGroupsMax = 1_000;

@@ -9,7 +9,7 @@ import { detailOf, reasonOf, withDetail } from "../api/errors.ts";
 import { acceptedEncodings, isUnsupportedEncoding } from "../rpc/compression.ts";
 import { bodyTimeoutName } from "../rpc/message-body.ts";
 
-/** Maps the request fields that errors name to their query parameters. */
+/** Maps a request field that is named in an error to its query parameter. */
 const parameters: ReadonlyMap<string, string> = new Map([
   ["end_offset", "end"],
   ["log_start", "before"],
@@ -92,7 +92,10 @@ const statusByLimit = new Map([
   [bodyTimeoutName, 408],
 ]);
 
-/** Uses status 429 only for temporary limits, because clients retry it, forever if the request can't succeed. */
+/**
+ * Uses status 429 only for temporary limits. Clients retry a 429, and would retry forever if the request can never
+ * succeed.
+ */
 function statusOf(code: Code, detail: ErrorDetail | undefined): number {
   if (detail !== undefined && isUnsupportedEncoding(detail)) return 415;
   const limit = detail?.reason === Reason.LIMIT ? detail.limit?.name : undefined;

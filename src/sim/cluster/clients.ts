@@ -53,7 +53,7 @@ export class SimClient {
   readonly #leaders = new Map<number, NodeId>();
   readonly #producers = new Map<number, { id: Uint8Array; epoch: number; sequence: number }>();
   #values = 0;
-  /** The next offset that it expects, by group. */
+  /** The next offset that this client expects, by group. */
   readonly #seen = new Map<number, number>();
   isDone = false;
 
@@ -213,7 +213,7 @@ export class SimClient {
   }
 
   async #trim(group: number): Promise<void> {
-    // The others keep the batches that a corrupt replica needs for its repair.
+    // Don't trim while a replica is corrupt: the other replicas must keep the batches that it needs for its repair.
     if (this.#world.corrupted.has(group)) return;
     await this.#try(group, 2, (node) => node.process?.streams.get(group)?.trim(), "trim");
   }

@@ -1,6 +1,6 @@
 /**
- * Lost disks, and disks that are restored from an old copy. Both happen only while the other voters have everything that the node may
- * have promised. Otherwise the cluster would inevitably lose data.
+ * Lost disks, and disks that are restored from an old copy. Both faults are injected only while the other voters have
+ * everything that the affected node may have promised. Otherwise the cluster would inevitably lose data.
  * @module
  */
 import type { Group } from "../../raft/group.ts";
@@ -9,13 +9,16 @@ import type { Counted } from "./invariants.ts";
 import type { NodeImage, SimNode } from "./node.ts";
 import { count, type World } from "./world.ts";
 
-/** Schedules the next part of a fault, and its end. Both get the longest delay in milliseconds. */
+/**
+ * `after` schedules the next phase of a fault, and `heal` schedules its end. For both, `ms` is the maximum delay in
+ * milliseconds.
+ */
 interface Times {
   after(ms: number, work: () => void): void;
   heal(ms: number, work: () => void): void;
 }
 
-/** Term and vote of a replica in a copy. */
+/** A replica's term and vote at the time its disk was copied. */
 interface Promised {
   readonly self: ReplicaId;
   readonly term: number;
@@ -30,7 +33,7 @@ export function mayWipe(world: World, nodes: readonly SimNode[], node: SimNode):
   });
 }
 
-/** Whether a majority of a group's voters has all committed batches without this node. */
+/** Whether the voters that have all committed batches are still a majority of the group if `node` is left out. */
 export function othersHaveMajority(
   { invariants, corrupted }: World,
   nodes: readonly SimNode[],
@@ -38,7 +41,8 @@ export function othersHaveMajority(
   group: number,
 ): boolean {
   const leader = leadingAt(nodes, group);
-  // The leader may be about to remove a voter that would then be needed. It can't know yet that this node is gone.
+  // The leader can't know yet that this node is gone, so it may be about to remove a voter that the majority would then
+  // need.
   if (leader?.role.kind !== "leader" || leader.role.change !== undefined) return false;
   const { log } = leader;
   if (!log.votersAreCommitted) return false;
@@ -54,9 +58,10 @@ export function othersHaveMajority(
 
 /**
  * Copies a disk, and restores the copy some time later.
- * - A restored node may vote twice in a term, and the next leader may count batches that it no longer has. No protocol can prevent that.
- * - So the copy is restored only in its own term, while the leader stays and all other voters have every batch that the node has ever
- *   acknowledged. Then the leader must notice the loss.
+ * - A restored node may vote twice in a term, and the next leader may count batches that the node no longer has. No
+ *   protocol can prevent that.
+ * - So the copy is restored only in the term in which it was taken, while the leader is unchanged and all other voters
+ *   have every batch that the node has ever acknowledged. Then the leader must notice the loss.
  */
 export function putBackLater(world: World, nodes: readonly SimNode[], node: SimNode, times: Times): void {
   if (!node.process) return;

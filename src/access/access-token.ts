@@ -1,7 +1,8 @@
 /**
- * The text of access tokens that the cluster issues: `tailrace_ID_SECRETCHECKSUM`, all hexadecimal.
+ * The format of the access tokens that the cluster issues: `tailrace_ID_SECRETCHECKSUM`, all hexadecimal.
  * - Secret scanners find them by `tailrace_[0-9a-f]{16}_[0-9a-f]{48}`.
- * - The checksum covers everything before it. It rejects a mistyped token without a look-up, and protects nothing.
+ * - The checksum covers everything before it. It allows a mistyped token to be rejected without a lookup, but adds no
+ *   security.
  * @module
  */
 import { hash, randomBytes, timingSafeEqual } from "node:crypto";
@@ -16,7 +17,7 @@ const form = /^(tailrace_([0-9a-f]{16})_([0-9a-f]{40}))([0-9a-f]{8})$/;
 
 export interface NewAccessToken {
   readonly id: string;
-  /** The whole token, which is shown once. */
+  /** The whole token. The user is shown it only once. */
   readonly text: string;
   readonly secretHash: Uint8Array;
 }

@@ -1,8 +1,8 @@
 /**
- * Authorizes subjects by the policy. An access token may do what the policy allows to it or to its creator, within the
- * limits that it was created with.
- * casbin evaluates the rules. This module passes it all names under which rules can match the subject, and caches its
- * decisions. Everything is synchronous, and each policy has its own cache, so no decision outlives its policy.
+ * Authorizes subjects according to the policy. An access token may do whatever the policy allows the token or its
+ * creator to do, within the limits that the token was created with.
+ * casbin evaluates the rules. This module gives casbin all names under which rules can match the subject, and caches
+ * the decisions. Everything is synchronous, and each policy has its own cache, so no decision outlives its policy.
  * @module
  */
 import { type Assertion, Enforcer, newModelFromString } from "casbin";
@@ -19,11 +19,14 @@ import type { Subject, SubjectLimits } from "./subject.ts";
 export interface Access {
   /** Whether the subject may do this now. */
   decide(subject: Subject, operation: Operation, stream?: string): boolean;
-  /** The same decision with its reason. Slower. */
+  /** Like `decide`, but also returns the reason. Slower. */
   explain(subject: Subject, operation: Operation, stream?: string): Explanation;
-  /** The entry of the policy that blocks the subject from everything. Undefined if there is none. */
+  /** The policy's `blocked` entry that matches the subject. Undefined if the subject is not blocked. */
   blockOf(subject: Subject): string | undefined;
-  /** Whether the policy blocks a certificate. `serialNumber`: as `serialNumberOf()` returns it. */
+  /**
+   * Whether the policy blocks a certificate.
+   * @param serialNumber As `serialNumberOf()` returns it.
+   */
   blocksCertificate(serialNumber: string): boolean;
   /** Replaces the policy. The next decision follows the new one. */
   change(policy: Policy): void;
@@ -33,7 +36,7 @@ export interface Explanation {
   readonly allowed: boolean;
   /** A sentence that names the rule, or says what is missing. */
   readonly why: string;
-  /** Index of the first rule of the policy that allows it. */
+  /** Index of the first policy rule that allows the operation. */
   readonly rule?: number;
 }
 
@@ -118,11 +121,11 @@ class Decisions {
   readonly #recent = new RecentDecisions();
   readonly #keys = new WeakMap<Subject, string>();
   readonly #rules: Policy["rules"];
-  /** By the subject of their rule. */
+  /** The grants, keyed by the subject of the rule that they come from. */
   readonly #grants = new Map<string, Grant[]>();
   /**
-   * For each subject pattern of the policy, the rule subjects that apply to its matches: the pattern itself, and its
-   * roles.
+   * Maps each subject pattern in the policy to the rule subjects that apply to callers who match the pattern: the
+   * pattern itself, and the roles that list it as a member.
    */
   readonly #names = new Map<string, Set<string>>();
   readonly #wildcards: readonly string[];
@@ -179,7 +182,10 @@ class Decisions {
     };
   }
 
-  /** Evaluates only the grants for the subject's names, in rule order. Others can't match, and each costs over 1 µs. */
+  /**
+   * Evaluates only the grants for the subject's names, in rule order. The other grants can't match, and evaluating one
+   * costs over 1 µs.
+   */
   #evaluate(subject: Subject, operation: Operation, stream: string): [allowed: boolean, grant: readonly string[]] {
     const names = this.#namesOf(subject);
     this.#enforcer.grants.policy = names
@@ -217,7 +223,7 @@ function assertStream(operation: Operation, stream: string | undefined): void {
   );
 }
 
-/** Such as `read "orders/eu"`. */
+/** Describes an action for a message, such as `read "orders/eu"`. */
 function actionText(operation: Operation, stream = ""): string {
   return isClusterOperation(operation) ? `${operation} the cluster` : `${operation} ${quoted(stream)}`;
 }

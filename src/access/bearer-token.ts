@@ -13,7 +13,7 @@ const credentials = /^bearer +([\w\-.~+/]+=*)$/i;
 export function bearerToken(headers: readonly string[]): string | undefined {
   const [header] = headers;
   if (header === undefined) return undefined;
-  // A proxy and the node could choose different ones.
+  // Reject multiple credentials: a proxy and the node might each pick a different one.
   if (headers.length > 1 || header.includes(",")) {
     throw new TokenError(
       "malformed",

@@ -1,7 +1,7 @@
 /**
  * Verifies JWTs from an issuer outside the cluster.
- * - The key comes from the configured set, and the algorithm from the allow-list and that key. A token's header can
- *   only choose among them: keys and addresses in it (`jwk`, `jku`, `x5u`) are never read.
+ * - The key must be in the configured key set, and the algorithm must be on the allow-list and fit that key. A token's
+ *   header can only choose among these: keys and URLs in the header (`jwk`, `jku`, `x5u`) are never read.
  * - Verifying a signature takes 0.1 to 5 ms, so verified tokens are cached until they expire or the keys change.
  * @module
  */
@@ -29,9 +29,9 @@ export const tokenMaxLength = 16 << 10;
 const cacheMax = 4_096;
 const subjectMaxLength = 1_024;
 const rolesMax = 256;
-/** The tolerance extends the lifetime of every token. */
+/** The clock tolerance is capped because it extends the lifetime of every token. */
 const clockToleranceMaxMs = 600_000;
-/** Limit for the keys that are tried when a token has no key id, or one that several keys share. */
+/** Maximum number of keys to try when a token has no key id, or when several keys share its key id. */
 const triedKeysMax = 4;
 
 export interface JwtSettings {
@@ -42,13 +42,14 @@ export interface JwtSettings {
   /** Accepted values of the claim `aud`; a token needs one of them. */
   readonly audiences: readonly string[];
   /**
-   * Claim with the subject's roles: a list, or a space-separated string. Dots select nested fields, as in
-   * `realm_access.roles`, unless a claim has the whole name. If absent, tokens carry no roles.
+   * Name of the claim that holds the subject's roles, as a list or a space-separated string. Dots select nested fields,
+   * as in `realm_access.roles`, unless a top-level claim has that exact name. If this setting is absent, tokens carry
+   * no roles.
    */
   readonly rolesClaim?: string;
   /** Accepted signature algorithms. Defaults to all of `jwtAlgorithms`. */
   readonly algorithms?: readonly JwtAlgorithm[];
-  /** How far the issuer's clock may be off (one minute). At most ten minutes. */
+  /** How far the issuer's clock may be off. Defaults to one minute, and may be at most ten minutes. */
   readonly clockToleranceMs?: number;
 }
 
@@ -59,11 +60,11 @@ export interface JwtDependencies {
 }
 
 export interface VerifiedToken {
-  /** Its name is `jwt:ISSUER:SUB`. */
+  /** The subject's name has the form `jwt:ISSUER:SUB`. */
   readonly subject: Subject;
-  /** From this wall time on the token is rejected, clock tolerance included. */
+  /** The wall-clock time from which the token is rejected. It includes the clock tolerance. */
   readonly expiresAtMicros: number;
-  /** Its claim `exp`. */
+  /** The token's `exp` claim, without the clock tolerance. */
   readonly statedExpiryMicros: number;
 }
 
@@ -105,7 +106,7 @@ export class JwtVerifier {
     return this.#keySet.status;
   }
 
-  /** The status after the current read of the key set, such as the first one. */
+  /** Waits for any read of the key set that is in progress, such as the initial one, then returns the status. */
   nextKeySetStatus(): Promise<KeySetStatus> {
     return this.#keySet.nextStatus();
   }
@@ -160,7 +161,10 @@ export class JwtVerifier {
     return verified;
   }
 
-  /** Reads the only two fields that are used. They choose among the keys and algorithms that the node accepts. */
+  /**
+   * Reads `alg` and `kid`, the only header fields that are used. They select among the algorithms and keys that the
+   * node accepts.
+   */
   #readHeader(token: string): TokenHeader {
     if (!/^[\w-]+\.[\w-]+\.[\w-]*$/.test(token))
       throw malformed("is not a signed JWT, which has three parts separated by dots");
@@ -222,7 +226,7 @@ export class JwtVerifier {
   }
 }
 
-/** Clamped, because issuers may write any number. */
+/** The result is clamped to a safe integer, because an issuer may put any number in a claim. */
 function toMicros(seconds: number): number {
   return Math.min(Math.floor(seconds * 1e6), Number.MAX_SAFE_INTEGER);
 }
@@ -319,7 +323,7 @@ function claimError({ claim, reason }: errors.JWTClaimValidationFailed): TokenEr
   }
 }
 
-/** @param why Completes "The token". */
+/** @param why The rest of a sentence that begins with "the token". */
 function malformed(why: string): TokenError {
   return new TokenError("malformed", `the token ${why}`, `Get another one from the issuer`);
 }

@@ -17,8 +17,8 @@ const fileIntervalMs = 5_000;
 /** A URL is fetched this often: the issuer may have withdrawn a key. */
 const urlIntervalMs = 300_000;
 /**
- * An attacker who blocks access to the URL must not keep withdrawn keys in use. Files need no such limit: the operator
- * controls them.
+ * How long keys stay valid while their URL can't be fetched. Without this limit, an attacker who blocks access to the
+ * URL could keep withdrawn keys in use. Files need no such limit: the operator controls them.
  */
 export const urlKeysMaxMs = 3_600_000;
 
@@ -47,7 +47,7 @@ export function fileSource(path: string): KeySetSource {
  */
 export function urlSource(url: URL, lookup: LookupFunction): KeySetSource {
   return {
-    // A query can hold a secret.
+    // Omit the query string, which may contain a secret.
     name: url.origin + url.pathname,
     intervalMs: urlIntervalMs,
     knownKeysMaxMs: urlKeysMaxMs,

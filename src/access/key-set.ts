@@ -9,7 +9,7 @@ export const tokenReadIntervalMs = 5_000;
 export const retryIntervalMs = 5_000;
 /** Timeout for a fetch, including redirects and the body. */
 export const readTimeoutMs = 5_000;
-/** Limit for the tokens that wait for a read of the set. */
+/** Maximum number of tokens that may wait for a read of the key set. */
 const waitingMax = 1_000;
 
 /** The state of a key set, for the operator. */
@@ -20,11 +20,11 @@ export interface KeySetStatus {
   readonly keys: number;
   /** Unusable keys of the set, each with the reason. */
   readonly ignored: readonly string[];
-  /** Whether some of those are private keys. */
+  /** Whether any of the ignored keys is a private key. */
   readonly hasPrivateKeys: boolean;
   /** Why the last read failed; undefined if it did not. */
   readonly failure: string | undefined;
-  /** Reads that have failed since the start. */
+  /** Number of reads that have failed since startup. */
   readonly failures: number;
   /** Whether tokens can be checked: the keys are known, and not too old. */
   readonly isUsable: boolean;
@@ -72,7 +72,7 @@ export class KeySet {
     };
   }
 
-  /** The status after the read in progress. */
+  /** Waits for any read in progress, then returns the status. */
   async nextStatus(): Promise<KeySetStatus> {
     await this.#reading;
     return this.status;
@@ -166,7 +166,7 @@ export class KeySet {
   }
 }
 
-/** The token itself may be valid, and may be accepted later. */
+/** The error for a token that can't be checked right now. The token may be valid, and may be accepted later. */
 export function unavailable(): TokenError {
   return new TokenError(
     "key_set_unavailable",
@@ -175,7 +175,7 @@ export function unavailable(): TokenError {
   );
 }
 
-/** If all addresses of a name failed, the error has a code only. */
+/** Falls back to the error code: when connecting fails for every address of a host name, the error has no message. */
 function messageOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   return error.message || ("code" in error ? String(error.code) : error.name);

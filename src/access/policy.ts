@@ -33,7 +33,7 @@ export interface Rule {
 /** Applies until the first policy is set. It allows nothing. */
 export const noPolicy: Policy = { roles: new Map(), rules: [] };
 
-/** Limits of a policy, by the names that errors quote. */
+/** Limits of a policy, keyed by the names that appear in error messages. */
 export const policyLimits = {
   policy_max_bytes: 256 << 10,
   policy_max_roles: 1000,
@@ -49,7 +49,7 @@ export const policyLimits = {
 
 /** Prefixes of the names of authenticated subjects. */
 const sources = ["cert:", "jwt:", "token:"];
-/** Prefix of a rule's subject that is a role. */
+/** Marks a rule's subject as a role. */
 export const rolePrefix = "role:";
 /** The escape for a literal `*` in subject patterns. */
 const literalStar = "[*]";
@@ -96,7 +96,8 @@ export function coversSubject(pattern: string, name: string): boolean {
 }
 
 /**
- * The operations that a policy allows to a subject pattern, directly or through a role, on any stream or the cluster.
+ * The operations that a policy grants to a subject pattern, directly or through a role, on the cluster or on at least
+ * one stream.
  */
 export function operationsOf(subject: string, { blocked = [], roles, rules }: Policy): readonly Operation[] {
   if (blocked.includes(subject)) return [];
@@ -246,7 +247,7 @@ function checkName(name: string, field: string, plain = name): void {
   throw invalidField(field, `${shown(name)} has a * where none is allowed`, todo);
 }
 
-/** The fields of an object. If `known` is given, there may be no others. */
+/** Returns the fields of an object. If `known` is given, rejects any field that is not listed in it. */
 function fieldsOf(value: unknown, field: string, known?: readonly string[]): Readonly<Record<string, unknown>> {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     throw invalidField(field, `it is ${kindOf(value)}, not an object`, "Write it in braces, {...}");

@@ -9,15 +9,18 @@ export interface Subject {
   readonly name: string;
   /** Roles in the credential. The policy may give the subject more. */
   readonly roles: readonly string[];
-  /** Whether its certificate has the administrator role. Then it needs no rule, but it can still be blocked. */
+  /**
+   * Whether the subject's certificate has the administrator role. An administrator needs no rule, but can still be
+   * blocked.
+   */
   readonly isAdministrator: boolean;
   /** Its certificate's serial number, as `serialNumberOf()` returns it. Absent for other credentials. */
   readonly serialNumber?: string;
   /** The limits of an access token. Absent for other credentials. */
   readonly limits?: SubjectLimits;
   /**
-   * The creator of an access token, as identified at its creation. The token has this subject's rights, within its
-   * limits.
+   * The creator of an access token, as identified when the token was created. The token has the creator's rights,
+   * restricted by `limits`.
    */
   readonly creator?: Omit<Subject, "limits" | "creator">;
 }
@@ -36,8 +39,8 @@ export const anonymous: Subject = { name: "anonymous", roles: [], isAdministrato
 export const nodeItself: Subject = { name: "node", roles: [], isAdministrator: true };
 
 /**
- * The client whose limits a subject's requests count toward. Access tokens count toward their creator, who could
- * otherwise multiply its limits. Undefined for an anonymous caller.
+ * The client whose limits a subject's requests count toward. Requests with an access token count toward the token's
+ * creator, who could otherwise multiply its limits by creating tokens. Undefined for an anonymous caller.
  */
 export function clientOf({ name, creator }: Subject): string | undefined {
   return name === anonymous.name ? undefined : (creator?.name ?? name);

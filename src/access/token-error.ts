@@ -1,4 +1,4 @@
-/** Why a bearer token is rejected. Only with `key_set_unavailable` may the token itself be valid. */
+/** Why a bearer token is rejected. All reasons except `key_set_unavailable` mean that the token itself is invalid. */
 export type TokenErrorReason =
   | "expired"
   | "revoked"

@@ -4,7 +4,10 @@
  */
 import { type CryptoKey, importJWK, type JWK } from "jose";
 
-/** An asymmetric signature algorithm. HMAC is excluded: a token signed with the text of a public key would pass. */
+/**
+ * An asymmetric signature algorithm. HMAC is excluded: otherwise an attacker could sign a token with the text of a
+ * public key as the secret, and the token would be accepted.
+ */
 export type JwtAlgorithm = keyof typeof keyTypes;
 
 /** The type of key that each algorithm needs. */
@@ -31,7 +34,9 @@ const rsaMinBits = 2048;
 export interface VerificationKey {
   /** Its `kid`. */
   readonly id: string | undefined;
-  /** The key for each algorithm that its type, its own `alg` and the allow-list permit. */
+  /**
+   * The imported key, once for each algorithm that is permitted by the key's type, its `alg` field and the allow-list.
+   */
   readonly byAlgorithm: ReadonlyMap<string, CryptoKey>;
 }
 
@@ -39,12 +44,12 @@ export interface VerificationKeys {
   readonly keys: readonly VerificationKey[];
   /** Unusable keys of the set, each with the reason. */
   readonly ignored: readonly string[];
-  /** Whether some of those are private keys. */
+  /** Whether any of the ignored keys is a private key. */
   readonly hasPrivateKeys: boolean;
 }
 
 /**
- * Imports the keys of a set. Unusable keys are ignored, as RFC 7517 requires: a set may have some for encryption.
+ * Imports the keys of a set. Unusable keys are ignored, as RFC 7517 requires: a set may also contain encryption keys.
  * @throws {Error} if the text is not a key set, or has more than `keySetMaxKeys` keys.
  */
 export async function parseKeySet(text: string, allowed: readonly JwtAlgorithm[]): Promise<VerificationKeys> {

@@ -4,7 +4,7 @@
  * @module
  */
 
-/** Kinds of stored batches: the numbers of `tailrace.v1.BatchKind`, and of the header's kind byte. */
+/** Kinds of stored batches. `tailrace.v1.BatchKind` and the header's kind byte use the same numbers. */
 export const BatchKind = {
   records: 0,
   checkpoint: 1,
@@ -25,14 +25,17 @@ export interface ProducerStamp {
   readonly epoch: number;
   /** Number of the batch in its epoch, counted from 0. */
   readonly sequence: number;
-  /** For a first batch that an earlier attempt may have stored: the time since the first attempt. It isn't stored. */
+  /**
+   * The time since the first attempt to send this batch. Set when a producer retries its first batch, which an earlier
+   * attempt may have stored. This field is not stored with the batch.
+   */
   readonly retryAgeMs?: number;
 }
 
 /** Bytes of a stored batch before its payload. */
 export const batchHeaderBytes = 128;
 
-/** The fields of a batch's header. Positions are numbers below 2^53, times microseconds since 1970. */
+/** The fields of a batch's header. Positions are numbers below 2^53, and times are microseconds since 1970. */
 export interface BatchHeader {
   readonly kind: BatchKind;
   readonly codec: number;

@@ -1,6 +1,6 @@
 /**
- * Reuses the large buffers of bulk reads and writes. New ones take longer than reading a file and writing a socket
- * together: they must be cleared, their pages fault, and each counts toward the next garbage collection.
+ * Reuses the large buffers of bulk reads and writes. A new buffer costs more time than the file read and the socket
+ * write together: it must be zeroed, it causes page faults, and it brings the next garbage collection closer.
  *
  * Recycling is optional: a buffer that is not recycled is collected like any other. Only code that owns every view of a
  * buffer may recycle it.
@@ -40,7 +40,7 @@ export function recycle({ buffer }: Uint8Array): void {
     spare = new WeakRef(pool);
   }
   const size = buffer.byteLength;
-  // Buffers of sizes that are no longer in use must not keep the others out.
+  // Empty a full pool. Otherwise it could stay full of sizes that are no longer used, leaving no room for other sizes.
   if (pool.bytes + size > spareMaxBytes) {
     pool.bySize.clear();
     pool.bytes = 0;

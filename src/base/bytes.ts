@@ -61,7 +61,10 @@ export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
   return true;
 }
 
-/** Concatenates arrays. @param memory Used instead of a new allocation. It must be large enough. */
+/**
+ * Concatenates arrays.
+ * @param memory If given, the result is written here instead of into a new allocation. It must be large enough.
+ */
 export function joinBytes(parts: readonly Uint8Array[], memory?: ArrayBuffer): Uint8Array<ArrayBuffer> {
   const bytes = parts.reduce((sum, { length }) => sum + length, 0);
   const all = memory === undefined ? new Uint8Array(bytes) : new Uint8Array(memory, 0, bytes);

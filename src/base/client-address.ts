@@ -5,8 +5,8 @@
 
 /**
  * The part of an address that identifies a client: all of an IPv4 address, or the first 64 bits of an IPv6 address,
- * since a client usually has that whole network. Empty if the runtime doesn't know the address: all such clients count
- * as one.
+ * since a client usually controls a whole /64 network. Empty if the runtime doesn't know the address: all such clients
+ * count as a single client.
  */
 export function networkOf(address: string): string {
   const [, v4] = /^(?:::ffff:)?(\d+\.\d+\.\d+\.\d+)$/i.exec(address) ?? [];

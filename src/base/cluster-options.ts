@@ -4,7 +4,7 @@
  */
 import type { TlsOptions } from "./tls-options.ts";
 
-/** Maximum number of voters at bootstrap. A replica can store this many names of maximum length. */
+/** Maximum number of voters at bootstrap. A replica has room to store this many voter names of maximum length. */
 export const foundersMax = 12;
 
 export interface ClusterOptions {
@@ -13,16 +13,20 @@ export interface ClusterOptions {
   /** Addresses of other nodes, as `HOST:PORT` or `[IPV6]:PORT`. If empty, the node starts a new cluster. */
   readonly seeds: readonly string[];
   /**
-   * On its first start, the node waits for this many nodes to bootstrap a cluster. If absent, it joins an existing one.
+   * At its first startup, the node waits until this many nodes are present, and they bootstrap a cluster. If this
+   * option is absent, the node joins an existing cluster.
    */
   readonly bootstrapExpect?: number;
   /** The node's location, for placement and for clients. */
   readonly region: string;
   /** A `voter` can count toward majorities, an `observer` never does. */
   readonly role: "voter" | "observer";
-  /** Joining nodes become voters automatically until there are this many (3). */
+  /** Joining nodes become voters automatically until the cluster has this many voters. Defaults to 3. */
   readonly votersWanted: number;
-  /** The node's certificate for the peer port, and the authority of all nodes. If absent, peers need no certificate. */
+  /**
+   * The node's certificate for the peer port, and the authority that issues all node certificates. If absent, peers
+   * need no certificate.
+   */
   readonly peerTls?: TlsOptions;
   /** The peer address that other nodes use, as `HOST:PORT`. Defaults to the listen address. */
   readonly advertisePeer?: string;

@@ -1,6 +1,6 @@
 /**
- * The two kinds of disk failure (docs/disk.md). They are separate classes because they are handled in opposite ways:
- * without room the node rejects an append and continues, whereas any other failure stops the node.
+ * The two kinds of disk failure (docs/disk.md). They are separate classes because they are handled in opposite ways: a
+ * node that runs out of space rejects the append and keeps running, whereas any other failure stops the node.
  * @module
  */
 
@@ -24,7 +24,7 @@ export class NoRoomError extends Error {
  */
 export class DiskError extends Error {
   override readonly name = "DiskError";
-  /** The system's code, such as `EIO`, `EACCES` or `EROFS`. Undefined if it gave none. */
+  /** The system's error code, such as `EIO`, `EACCES` or `EROFS`. Undefined if the system reported no code. */
   readonly code: string | undefined;
   constructor(message: string, code?: string) {
     super(message);

@@ -1,6 +1,6 @@
 /**
- * Errors for users. Every rejection says what failed, why, and what to do. The server turns it into a Connect code with
- * a `tailrace.v1.ErrorDetail`, and the command line prints it as one line.
+ * Errors for users. Every rejection says what failed, why, and what to do. The server turns a rejection into a Connect
+ * code with a `tailrace.v1.ErrorDetail`, and the command line prints it as one line.
  * @module
  */
 import type { ProducerStamp } from "./batch.ts";
@@ -104,7 +104,10 @@ export interface ErrorFacts {
   readonly retryAfterMs?: number;
   /** The node that leads the stream. */
   readonly leader?: NodeAddress;
-  /** The outcome of an append. Absent if the error is not about one, or if it certainly wrote nothing. */
+  /**
+   * The outcome of an append. If absent, either the error is not about an append, or the append certainly wrote
+   * nothing.
+   */
   readonly fate?: "nothing_written" | "unknown";
 }
 

@@ -1,6 +1,6 @@
 /**
- * Ways in which a node is open to anyone who can reach its ports. Such a node starts, because released flags must keep
- * working. It warns until the operator declares the exposure intentional.
+ * Ways in which a node is open to anyone who can reach its ports. An exposed node still starts, because flags from
+ * earlier releases must keep working. It warns until the operator declares the exposure intentional.
  * @module
  */
 
@@ -30,7 +30,7 @@ export interface OpenClientPort {
   readonly tls: TlsUse;
   /** Whether the node is configured to authenticate callers. */
   readonly knowsCallers: boolean;
-  /** Operations that the access policy allows to callers without a credential. Undefined without a policy. */
+  /** Operations that the access policy grants to callers without a credential. Undefined if there is no policy. */
   readonly anonymousMay: readonly string[] | undefined;
 }
 

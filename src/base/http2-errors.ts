@@ -15,7 +15,7 @@ export class NotReachedError extends Error {
   }
 }
 
-/** The server did not process a request, because it is closing the connection or has too many requests. */
+/** The server did not process the request, because the server is closing the connection or has too many requests. */
 export class NotTakenError extends Error {
   override readonly name = "NotTakenError";
 }
@@ -127,7 +127,8 @@ const problemWords: Record<TlsProblem, string> = {
 };
 
 /**
- * Error codes of all runtimes; the first match wins. Alerts come from the server, other certificate errors are local.
+ * Maps the error codes of all runtimes to problems; the first match wins. TLS alerts come from the server, whereas the
+ * other certificate errors come from the client's own checks.
  */
 const problemCodes: readonly (readonly [RegExp, TlsProblem])[] = [
   [/^ERR_TLS_REQUIRED$/, "server requires it"],

@@ -1,6 +1,7 @@
 /**
- * Finds a field in the bytes of a JSON object. `JSON.parse` would round numbers beyond 2^53, and build all other
- * fields. Only the structure is checked: strings end, and brackets are balanced.
+ * Finds a field in the bytes of a JSON object. Avoids `JSON.parse`, which would round numbers beyond 2^53 and
+ * needlessly build all other fields. Only the structure is checked: strings must be terminated, and brackets must be
+ * balanced.
  * @module
  */
 

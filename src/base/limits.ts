@@ -19,15 +19,15 @@ export interface Limits {
   /** How long a read may wait for its first record. */
   readonly readMaxWaitMs: number;
   /**
-   * Bytes of batches in responses that clients have not read yet, over all reads. Tails have a second budget of this
-   * size.
+   * Total bytes of batches in responses that clients have not read yet, across all reads. Tails have a separate budget
+   * of the same size.
    */
   readonly answersMaxBytes: number;
   /** A client that reads no byte of a response for this long is disconnected. */
   readonly answerStallMaxMs: number;
   /** Streams that one tail follows. */
   readonly tailMaxStreams: number;
-  /** Maximum idle time of a tail. */
+  /** The longest that a tail stays idle before it sends a heartbeat. */
   readonly tailHeartbeatMs: number;
   /** Size of a request body, both on the wire and decompressed. */
   readonly requestMaxBytes: number;
@@ -46,7 +46,7 @@ export interface Limits {
   readonly clientAppendsMaxBytesPerS: number;
   /** Stored bytes of all streams together; 0: no limit. */
   readonly storedMaxBytes: number;
-  /** Bytes of appends that wait to be written, over the whole node. */
+  /** Total bytes of appends that are waiting to be written, across the whole node. */
   readonly appendQueueMaxBytes: number;
   /** Unanswered requests of one AppendStream call. */
   readonly appendStreamMaxInFlight: number;
@@ -82,10 +82,13 @@ export const defaultLimits: Limits = {
   forwardMaxMs: 10_000,
 };
 
-/** Upper bounds that the formats impose: a checkpoint of `_meta` holds all streams, and a batch has at most 8 MiB. */
+/**
+ * Upper bounds that the storage formats impose: all streams must fit into one checkpoint of `_meta`, and a batch can be
+ * at most 8 MiB.
+ */
 export const limitsAtMost: Partial<Limits> = { streamsMax: 10_000, batchMaxBytes: (8 << 20) - 128 };
 
-/** Limits that 0 turns off. */
+/** Limits that can be disabled by setting them to 0. */
 export const optionalLimits: readonly (keyof Limits)[] = [
   "streamCreationsMaxPerS",
   "clientConnectionsMax",

@@ -1,6 +1,9 @@
 type Listener = () => void;
 
-/** The listeners of an event. Most events of a stream have at most one, which avoids a set of 500 bytes. */
+/**
+ * The listeners of an event. Most events of a stream have at most one listener. A single listener is stored directly,
+ * which saves the 500 bytes of a `Set`.
+ */
 export class Listeners {
   #all: Listener | Set<Listener> | undefined;
 

@@ -7,7 +7,10 @@
 /** The shared empty list. */
 export const none: readonly never[] = [];
 
-/** Appends to a list that the caller owns, in place unless it is empty. Returns the list to keep. */
+/**
+ * Appends to a list that the caller owns. An empty list is replaced by a new array; any other list is changed in place.
+ * The caller must keep the returned list.
+ */
 export function pushed<T>(list: readonly T[], item: T): readonly T[] {
   if (list.length === 0) return [item];
   (list as T[]).push(item);

@@ -1,4 +1,4 @@
 export const cpuProfileMaxMs = 60_000;
 
-/** The snapshot of a larger heap may not fit into a string. */
+/** The largest heap that can be summarized. The snapshot of a larger heap may not fit into a string. */
 export const heapSummaryMaxBytes = 512 << 20;

@@ -1,7 +1,8 @@
 /**
- * Takes the key and the time of a record from fields of its JSON value: `--key-field` and `--time-field` of the command
- * line, `key_field` and `time_field` of REST. A value without a usable field is no error, because a log shipper would
- * drop all lines of the request. Its record has no key or no time, and is counted.
+ * Extracts a record's key and time from fields of its JSON value. This implements `--key-field` and `--time-field` on
+ * the command line, and `key_field` and `time_field` in REST. A value without a usable field is not an error, because
+ * an error would make a log shipper drop all lines of the request. Instead, the record gets no key or no time, and is
+ * counted in `MissingFields`.
  * @module
  */
 import { joinBytes } from "./bytes.ts";
@@ -10,7 +11,7 @@ import { timeMaxSeconds, timeMinSeconds } from "./records.ts";
 import { encodeKey, encodeTime, type RecordTime } from "./records-writer.ts";
 import { parseWrittenTime } from "./written-time.ts";
 
-/** A longer field is not used as a key: its copy could make the record too large. */
+/** A longer field is not used as a key, because copying it into the key could make the record too large. */
 const keyMaxBytes = 4096;
 /** A longer field can't be a time. */
 const timeMaxBytes = 64;
@@ -87,7 +88,10 @@ function timeOf(field: Uint8Array | undefined): RecordTime | undefined {
   return time !== undefined && time.seconds >= timeMinSeconds && time.seconds <= timeMaxSeconds ? time : undefined;
 }
 
-/** Seconds, milliseconds, microseconds or nanoseconds since 1970. The magnitude implies the unit, for 1974 to 5138. */
+/**
+ * Parses seconds, milliseconds, microseconds or nanoseconds since 1970. The unit is inferred from the magnitude, which
+ * is correct for the years 1974 to 5138.
+ */
 function unixTime(text: string): RecordTime | undefined {
   const [, whole, fraction = "", exponent = "0"] = /^(-?\d+)(?:\.(\d+))?(?:[eE]([+-]?\d\d?))?$/.exec(text) ?? [];
   if (whole === undefined) return undefined;
@@ -100,9 +104,11 @@ function unixTime(text: string): RecordTime | undefined {
   return { seconds: Number((total - nanos) / nanosPerSecond), nanos: Number(nanos) };
 }
 
-/** RFC 3339. A time without a zone is not used: it would depend on the machine that reads it. */
+/**
+ * Parses RFC 3339. A time without a zone is ignored, because its meaning would depend on the machine that parses it.
+ */
 function writtenTime(text: string): RecordTime | undefined {
-  // `parseWrittenTime` rounds to microseconds.
+  // Split off the fraction to keep its nanoseconds: `parseWrittenTime` would round it to microseconds.
   const [, before = text, fraction = "", zone = ""] = /^(.*:\d\d:\d\d)[.,](\d+)(.*)$/.exec(text) ?? [];
   const time = parseWrittenTime(before + zone);
   if (time === undefined || time.fault !== undefined || !time.hasZone) return undefined;

@@ -100,7 +100,7 @@ export function recordValue(payload: Uint8Array, start: number, end: number): Ui
   return value;
 }
 
-/** As `recordValue`, for a record that has no other field. Otherwise undefined. */
+/** Like `recordValue`, but returns undefined unless the value is the record's only field. */
 export function onlyValue(payload: Uint8Array, start: number, end: number): Uint8Array | undefined {
   if (start === end || payload[start] !== valueTag) return undefined;
   const from = skipLength(payload, start + 1, end);
@@ -120,8 +120,8 @@ export function recordKey(payload: Uint8Array, start: number, end: number): Uint
 }
 
 /**
- * The value of the first header called `name` (its UTF-8 bytes) of the record in `payload[start, end)`, as a view;
- * `undefined` if there is none. The payload must have been checked.
+ * Finds the first header called `name` (in UTF-8) in the record at `payload[start, end)`, and returns its value as a
+ * view. Undefined if there is no such header. The payload must have been checked.
  */
 export function recordHeader(
   payload: Uint8Array,
@@ -228,8 +228,9 @@ function timeFault(bytes: Uint8Array, start: number, end: number): string | unde
 }
 
 /**
- * Skips an unknown field, and returns its end. Returns -1 if it is malformed, is a group, or has a known number (up to
- * `knownMax`): then its wire type is wrong, or its tag is longer than necessary.
+ * Skips an unknown field, and returns its end. Returns -1 if the field is malformed, is a group, or has a known field
+ * number (up to `knownMax`). A known field gets here only if its wire type is wrong, or its tag is longer than
+ * necessary.
  */
 function skipOther(bytes: Uint8Array, at: number, end: number, knownMax: number): number {
   const tagEnd = varintEnd(bytes, at, end);
@@ -276,7 +277,7 @@ function recordEndAt(payload: Uint8Array, at: number): number {
   return end;
 }
 
-/** Calls `visit` for each length-delimited field with a one-byte tag of a message that was checked. */
+/** Calls `visit` for each length-delimited field that has a one-byte tag. The message must have been checked. */
 function eachBytesField(
   bytes: Uint8Array,
   start: number,

@@ -4,7 +4,7 @@
  */
 import { withoutTokenSecrets } from "./token-secrets.ts";
 
-/** The text without the secrets of tokens and URLs, and without private keys. */
+/** Masks token secrets, URL secrets and private keys in the text. */
 export function redacted(text: string): string {
   const withoutKeys = text.replace(/-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]*-----|$)/gs, "***");
   return withoutUrlSecrets(withoutTokenSecrets(withoutKeys));
@@ -15,7 +15,7 @@ export function redactedJson(value: unknown, indent?: number): string {
   return JSON.stringify(value, (_, each: unknown) => (typeof each === "string" ? redacted(each) : each), indent);
 }
 
-/** The credentials and the query of a URL may be secrets. */
+/** Masks the credentials and the query string of each URL, since both may contain secrets. */
 export function withoutUrlSecrets(text: string): string {
   return text.replace(/(:\/\/)[^/\s]*@/g, "$1***@").replace(/(:\/\/[^?\s]*\?)\S+/g, "$1***");
 }

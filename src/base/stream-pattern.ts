@@ -35,8 +35,8 @@ export function checkStreamPattern(pattern: string, field: string): void {
 }
 
 /**
- * Whether the pattern covers the stream. As in lists of streams, only patterns that begin with `_` cover system
- * streams.
+ * Whether the pattern covers the stream. As when streams are listed, a pattern covers system streams only if it begins
+ * with `_`.
  */
 export function coversStream(pattern: string, name: string): boolean {
   if (!pattern.endsWith("*")) return name === pattern;

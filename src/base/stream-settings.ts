@@ -22,7 +22,7 @@ export interface StreamSettings {
 }
 
 export interface VersionedSettings extends StreamSettings {
-  /** Counts changes; 1 at creation. */
+  /** Starts at 1 when the stream is created, and increases with each change of the settings. */
   readonly version: number;
 }
 

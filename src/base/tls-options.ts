@@ -1,6 +1,6 @@
 /** Paths of PEM files. */
 export interface TlsPaths {
-  /** The certificate, and any intermediate ones after it. */
+  /** The certificate, followed by any intermediate certificates. */
   readonly cert: string;
   readonly key: string;
   /** Authorities that may issue the other side's certificate. */
@@ -9,6 +9,6 @@ export interface TlsPaths {
 
 /** How a port uses TLS. */
 export interface TlsOptions extends TlsPaths {
-  /** Whether connections without TLS are rejected (true). */
+  /** Whether connections without TLS are rejected. Defaults to true. */
   readonly isRequired?: boolean;
 }

@@ -8,11 +8,11 @@
 export interface TracingOptions {
   /** URL of an OTLP/HTTP receiver, such as `http://collector:4318`. A URL without a path gets `/v1/traces`. */
   readonly endpoint: string;
-  /** Share of the calls without a `traceparent` that are traced, from 0 to 1 (0.01). */
+  /** The fraction of calls without a `traceparent` that are traced, from 0 to 1. Defaults to 0.01. */
   readonly sampleRatio?: number | undefined;
   /**
-   * Limit for calls per second that are traced because their `traceparent` is sampled (100). With 0, only the ratio
-   * counts.
+   * Maximum number of calls per second that are traced because their `traceparent` is marked as sampled. Defaults to
+   * 100. With 0, only `sampleRatio` decides.
    */
   readonly callerMaxPerS?: number | undefined;
   /** Headers of each export, such as `authorization`. */
@@ -34,7 +34,7 @@ export interface WriteTrace {
   queued(): void;
   /** The batch has its position, and its write begins. */
   writing(group: number, position: TracedPosition): void;
-  /** It is written, and its sync begins. */
+  /** The batch is written, and its sync begins. */
   syncing(): void;
   durable(): void;
 }
@@ -45,11 +45,14 @@ export interface Span extends WriteTrace {
   /** W3C Trace Context with this span as the parent. */
   readonly traceparent: string;
   set(attributes: Attributes): void;
-  /** Records the offsets of this span's acknowledged append. An old duplicate has none. */
+  /**
+   * Records the offsets of this span's acknowledged append. They are absent for a duplicate so old that its offsets are
+   * no longer kept.
+   */
   appended(range: { readonly startOffset?: number | undefined; readonly nextOffset?: number | undefined }): void;
   /** Begins the span of a call to another node. */
   forward(peer: string, path: string): Span;
-  /** Begins the span of one of several appends of this call. Undefined if too many are traced. */
+  /** Begins the span of the next append in a call that carries several. Undefined if too many appends are traced. */
   nextAppend(): Span | undefined;
   /** @param error Why the operation failed, if it did. */
   end(error?: unknown): void;
@@ -63,7 +66,8 @@ export interface TracedRequest {
 export interface Tracer {
   /**
    * Decides whether a call is traced, and begins its span.
-   * @param isSampled The decision of the node that forwarded the call. Undefined for the call of a client.
+   * @param isSampled The sampling decision of the node that forwarded the call. Undefined if the call comes directly
+   *   from a client.
    */
   call(name: string, request: TracedRequest, isSampled: boolean | undefined): Span | undefined;
 }
@@ -74,13 +78,13 @@ export interface BatchTrace {
   readonly traceparent: string;
 }
 
-/** Carries the traces of appends from leaders to followers, beside the Raft core. */
+/** Carries the traces of appends from leaders to followers, without involving the Raft core. */
 export interface ReplicationTraces {
-  /** For a session that a follower has opened. */
+  /** Called on the leader when a follower opens a session. The result tracks the traces sent in that session. */
   follower(peer: string): FollowerTraces;
-  /** A leader has sent a batch with its trace. */
+  /** Called on a follower when a traced batch arrives from the leader. */
   received(peer: string, group: number, trace: BatchTrace, bytes: number): void;
-  /** The trace of a received batch that goes to the log now. */
+  /** Removes and returns the trace of a received batch that is about to be written to the log. */
   take(group: number, index: number): WriteTrace | undefined;
 }
 

@@ -1,5 +1,6 @@
 /**
- * Version, trace id, parent id and flags. Later versions may add fields. Ids of zeros and the version ff are invalid.
+ * Matches version, trace id, parent id and flags. Later versions may add fields. All-zero ids and the version `ff` are
+ * invalid.
  */
 const format = /^(?!ff)([0-9a-f]{2})-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;
 

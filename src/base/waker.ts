@@ -1,4 +1,7 @@
-/** Lets one waiter sleep until any of several sources wakes it. A wake without a waiter ends the next sleep at once. */
+/**
+ * Lets one waiter sleep until any of several sources wakes it. If `wake` is called while nobody is sleeping, the next
+ * `sleep` returns at once.
+ */
 export class Waker {
   #isWoken = false;
   #resume: (() => void) | undefined;
@@ -14,7 +17,7 @@ export class Waker {
     resume();
   };
 
-  /** Resolves at the next wake, or at once if there was one since the last sleep. */
+  /** Resolves at the next call of `wake`, or at once if `wake` was called since the last sleep. */
   sleep(): Promise<void> {
     if (this.#isWoken) {
       this.#isWoken = false;

@@ -1,10 +1,10 @@
 /**
  * Parses times in ISO 8601 and RFC 3339. `Date.parse` turns 30 February into 2 March, so its result is compared with
- * the text.
+ * the text to detect dates that don't exist.
  * @module
  */
 
-/** Microseconds since 1970, or a `fault` that completes the sentence "TEXT ...". */
+/** Microseconds since 1970, or a `fault`. A fault is worded to follow the invalid text, as in "TEXT does not exist". */
 export type WrittenTime =
   | { readonly micros: number; readonly hasZone: boolean; readonly fault?: undefined }
   | { readonly fault: string };
@@ -30,7 +30,8 @@ export function parseWrittenTime(text: string): WrittenTime | undefined {
     return { micros: (sign === "-" ? utcMs + zoneMs : utcMs - zoneMs) * 1000 + fractionMicros, hasZone };
   }
   const localMs = Date.parse(written);
-  // Daylight saving time skips an hour. Zone offsets of the 19th century have seconds, which the runtime rounds.
+  // Reject a local time in the hour that daylight saving time skips. Tolerate a difference of less than a minute:
+  // 19th-century zone offsets include seconds, which the runtime rounds.
   const shownMs = localMs - new Date(localMs).getTimezoneOffset() * 60_000;
   if (Math.abs(shownMs - utcMs) >= 60_000) return { fault: "does not exist in the time zone of this machine" };
   return { micros: localMs * 1000 + fractionMicros, hasZone };

@@ -90,8 +90,8 @@ export async function createAuthority(terms: Terms): Promise<PemPair> {
 
 /**
  * Finds the certificate that matches an authority's key.
- * @param certificates All certificates in the authority's file, which may also hold other trusted ones.
- * @throws {CertificateError} if the key can't be read, or matches no certificate of an authority.
+ * @param certificates All certificates in the authority's file, which may include those of other trusted authorities.
+ * @throws {CertificateError} if the key can't be read, or matches none of the authority certificates.
  */
 export async function openAuthority(certificates: readonly X509Certificate[], keyPem: string): Promise<Authority> {
   const authorities = certificates.filter(isAuthority);
@@ -131,7 +131,7 @@ export function isIssuedBy({ certificate }: Authority, issued: X509Certificate):
   return issued.verify({ publicKey: certificate.publicKey, signatureOnly: true }).catch(() => false);
 }
 
-/** Whether it may sign other certificates. */
+/** Whether the certificate may sign other certificates. */
 export function isAuthority(certificate: X509Certificate): boolean {
   return certificate.getExtension(BasicConstraintsExtension)?.ca === true;
 }

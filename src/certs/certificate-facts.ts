@@ -1,5 +1,5 @@
 /**
- * Reads the content of certificates from any tool.
+ * Reads the content of certificates, whichever tool created them.
  * @module
  */
 import "reflect-metadata";

@@ -1,6 +1,6 @@
 /**
- * A certificate identifies its holder by URIs in its subject alternative names: a node id, which makes it a peer, and
- * roles. This module loads no X.509 library, so that servers can use it cheaply.
+ * A certificate identifies its holder by URIs in its subject alternative names. The URIs name roles, or a node id,
+ * which makes the holder a peer. This module loads no X.509 library, so that servers can use it cheaply.
  * @module
  */
 
@@ -21,7 +21,7 @@ export function roleUri(role: string): string {
   return rolePrefix + role;
 }
 
-/** Ids of the nodes that the URIs name, or `anyNode`. A peer has exactly one. */
+/** The node ids that the URIs name, which may include `anyNode`. A peer certificate has exactly one node id. */
 export function nodeIdsIn(uris: readonly string[]): readonly string[] {
   return namesAfter(nodePrefix, uris).filter((name) => name === anyNode || isRoleName(name));
 }
@@ -35,12 +35,12 @@ export function rolesIn(uris: readonly string[]): readonly string[] {
   return namesAfter(rolePrefix, uris).filter(isRoleName);
 }
 
-/** Whether a name is valid for a role. It needs no escaping in a URI. */
+/** Whether a name is valid for a role. Valid names need no escaping in a URI. */
 export function isRoleName(name: string): boolean {
   return /^[a-zA-Z0-9._-]{1,63}$/.test(name);
 }
 
-/** The results are not validated: other authorities may write anything there, such as a longer path. */
+/** The results are not validated: another authority may put anything after the prefix, such as a longer path. */
 function namesAfter(prefix: string, uris: readonly string[]): readonly string[] {
   return uris.filter((uri) => uri.startsWith(prefix)).map((uri) => uri.slice(prefix.length));
 }

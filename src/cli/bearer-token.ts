@@ -1,6 +1,6 @@
 /**
- * The access token that the command line presents to nodes. It comes from the environment or a file, because other
- * users of the machine can see arguments.
+ * The access token that the command line presents to nodes. It comes from the environment or a file, never from an
+ * argument, because other users of the machine can see a process's arguments.
  * @module
  */
 import * as fs from "node:fs";
@@ -28,14 +28,14 @@ export function tokenOf(text: string, source: string): BearerToken {
 }
 
 /**
- * Reads the token from a file for each call: programs that renew short-lived tokens replace the file. While it can't be
- * read, the last token stays in use.
- * @throws {CommandError} The file has no valid token at first.
+ * Rereads the token from a file for each call, because programs that renew short-lived tokens replace the file. While
+ * the file can't be read, the last token stays in use.
+ * @throws {CommandError} The first read finds no valid token.
  */
 export function tokenInFile(file: string): BearerToken {
   const read = () => tokenIn(readStart(file), file);
   let used = read();
-  // A pipe, as in --token-file <(command), can be read once.
+  // A pipe, as in --token-file <(command), can be read only once.
   if (!fs.statSync(file).isFile()) return tokenOf(used, file);
   const newest = () => {
     try {

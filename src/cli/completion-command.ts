@@ -1,6 +1,6 @@
 /**
- * `tailrace completion`: the completion scripts for shells. They contain no commands or flags, but pass the line to
- * `tailrace __complete` (`completion.ts`), so they keep working after an upgrade.
+ * `tailrace completion`: the completion scripts for shells. The scripts list no commands or flags. They pass the
+ * command line to `tailrace __complete` (`completion.ts`), so they keep working after an upgrade.
  * @module
  */
 import { Argument, type Command } from "commander";

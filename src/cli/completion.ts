@@ -83,7 +83,7 @@ interface ParsedWords {
   readonly values: Map<string, string>;
 }
 
-/** Commander's own parser rejects a line that isn't complete. */
+/** Parses the words typed so far. Commander's own parser can't be used, because it rejects an incomplete line. */
 function parse(program: Command, words: readonly string[]): ParsedWords {
   const parsed: ParsedWords = {
     command: program,
@@ -135,7 +135,10 @@ async function valuesOf(
   );
 }
 
-/** Connects to the node as the command itself would. @param given The values of the flags on the line. */
+/**
+ * Fetches stream names, connecting to the node as the command itself would.
+ * @param given The values of the flags on the line.
+ */
 async function streamNames(given: ReadonlyMap<string, string>, prefix: string): Promise<string[]> {
   const { withClient } = await import("./connection.ts");
   const caller = new Command()
@@ -146,7 +149,7 @@ async function streamNames(given: ReadonlyMap<string, string>, prefix: string): 
   const names = new Set<string>();
   caller.action(({ server }) =>
     withClient(server, async ({ streams }) => {
-      // Unlike ListStreams, this asks no other node.
+      // Use Watch: unlike ListStreams, it doesn't make the node contact other nodes.
       for await (const { changes, caughtUp } of streams.watch({ prefix })) {
         for (const { name, deleted } of changes) {
           if (deleted) names.delete(name);

@@ -4,7 +4,7 @@ import { notice } from "./notice.ts";
 
 /** A restarting node causes several different errors within this time. Only the first is shown. */
 const restartMaxMs = 5_000;
-/** A command reports throttling once it has lasted this long. */
+/** Throttling is reported once it has lasted this long. */
 const throttledMaxMs = 5_000;
 /** Maximum number of reasons shown for one outage. */
 const reasonsMax = 10;

@@ -27,11 +27,14 @@ export interface Connection {
 }
 
 export interface ConnectOptions {
-  /** How long pings may go unanswered (10 s). Raise it for a call that makes the node pause. */
+  /** How long pings may go unanswered. Defaults to 10 s. Raise it for a call that makes the node pause. */
   readonly silenceMaxMs?: number;
 }
 
-/** After a renewal, open calls keep their connection until they end. This is the longest delay that timers support. */
+/**
+ * After a certificate renewal, open calls keep their old connection until they end. So the grace period is effectively
+ * unlimited: this is the longest delay that timers support.
+ */
 const renewalGraceMs = 2 ** 31 - 1;
 
 /**
@@ -69,7 +72,7 @@ export function connectTo(server: string, { silenceMaxMs = 10_000 }: ConnectOpti
   };
 }
 
-/** Follows the certificate files: after they change, the next call opens a new connection. */
+/** Picks up changes to the certificate files: after a change, the next call opens a new connection. */
 class RenewingTls implements ClientTls {
   readonly isRequired = true;
   readonly checkServer = checkServerIdentity;
@@ -100,7 +103,7 @@ class RenewingTls implements ClientTls {
       this.#authorityVersion = authorityVersion;
       this.#certificateVersion = versionOf([cert, key], this.#certificateVersion);
       const previous = this.#loaded;
-      // Files that are being replaced don't match for a moment.
+      // While the files are being replaced, the certificate and key briefly don't match. Keep the previous ones then.
       this.#loaded = this.#read().catch(() => previous);
     }
     return this.#loaded;

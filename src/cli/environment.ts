@@ -31,8 +31,8 @@ export function variableWarnings(program: Command, environment: NodeJS.ProcessEn
 }
 
 /**
- * Kubernetes sets these for each service whose name begins with `tailrace`. In contrast, `TAILRACE_PORT=9000` was set
- * by a user.
+ * Whether a variable is a service link, which Kubernetes sets for each service whose name begins with `tailrace`. A
+ * plain port number, as in `TAILRACE_PORT=9000`, is not a service link: a user set it.
  */
 function isServiceLink(name: string, value: string): boolean {
   if (/_(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT_\d+_(TCP|UDP|SCTP)(_.*)?)$/.test(name)) return true;

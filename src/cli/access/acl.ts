@@ -111,7 +111,7 @@ export async function unblock(caller: string, options: AclOptions): Promise<numb
   });
 }
 
-/** `tailrace acl check`; resolves with the exit code: `failed` if it is denied. */
+/** `tailrace acl check`; resolves with the exit code, which is `failed` if the operation is denied. */
 export async function checkAccess(
   { subject, operation, stream = "" }: { subject: string; operation: string; stream: string | undefined },
   { server, json, role: roles = [], serial: serialNumber = "" }: CheckOptions,

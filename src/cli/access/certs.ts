@@ -168,7 +168,7 @@ export async function renewCerts(files: readonly string[], options: RenewOptions
   return renewed.length > 0 ? exitCodes.ok : exitCodes.failed;
 }
 
-/** `tailrace certs show`; resolves with the exit code. A file that can't be shown doesn't hide the others. */
+/** `tailrace certs show`; resolves with the exit code. If one file can't be shown, the others are still shown. */
 export async function showCerts(files: readonly string[], { json }: { readonly json?: boolean }): Promise<number> {
   const output = standardOutput();
   let exitCode: number = exitCodes.ok;
@@ -404,7 +404,7 @@ function remainingText({ notBefore, notAfter }: CertificateFacts): string {
   return `${formatCount(days)} ${days === 1 ? "day" : "days"} left`;
 }
 
-/** Whole days; negative once it has expired. */
+/** Whole days until the certificate expires; negative once it has expired. */
 function daysLeft(notAfter: Date): number {
   return Math.floor((notAfter.getTime() - nowMs()) / dayMs);
 }

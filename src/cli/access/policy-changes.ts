@@ -38,7 +38,10 @@ export function withoutPermission(policy: Policy, removal: Removal): Policy {
   return isChanged ? { ...policy, rules } : policy;
 }
 
-/** Returns the same object if the caller is already blocked. @param caller A result of `blockedCaller()`. */
+/**
+ * Returns the same object if the caller is already blocked.
+ * @param caller A result of `blockedCaller()`.
+ */
 export function withBlocked(policy: Policy, caller: string): Policy {
   const { blocked = [] } = policy;
   return blocked.includes(caller) ? policy : { ...policy, blocked: [...blocked, caller] };
@@ -58,7 +61,10 @@ export function differenceOf(before: Policy, after: Policy): readonly string[] {
   return [...removed, ...added];
 }
 
-/** The rule without the removed permissions. Splits it in two if only some streams lose only some operations. */
+/**
+ * What is left of a rule after a removal. If the removal affects only some of the rule's operations on only some of its
+ * streams, the rule is split in two.
+ */
 function remaining(rule: Rule, { allow, streams }: Removal): readonly Rule[] {
   const keptOperations = rule.allow.filter((operation) => allow !== undefined && !allow.includes(operation));
   const keptStreams = rule.streams.filter((pattern) => streams !== undefined && !streams.includes(pattern));
@@ -71,7 +77,7 @@ function remaining(rule: Rule, { allow, streams }: Removal): readonly Rule[] {
   ];
 }
 
-/** `formatPolicy()` writes each role and rule on a line of its own, indented by four. */
+/** Relies on `formatPolicy()` writing each role and rule on a line of its own, indented by four spaces. */
 function linesOf({ blocked = [], roles, rules }: Policy): ReadonlySet<string> {
   const lines = formatPolicy({ roles, rules }).split("\n");
   const ofRules = lines.filter((line) => line.startsWith("    ")).map((line) => line.trim().replace(/,$/, ""));

@@ -32,7 +32,7 @@ function tooPermissive(policy: Policy, subject: "anonymous" | "*", who: string):
   return [`${who} may ${risky.join(" and ")} streams. ${remove} ${risky.join(",")}".`];
 }
 
-/** Explains why no caller can match a subject. Returns undefined if one can. */
+/** Explains why no caller can match a subject. Returns undefined if some caller can. */
 function whyUnmatchable(subject: string): string | undefined {
   const [, source, name = ""] = /^(cert|jwt):(.*)$/s.exec(subject) ?? [];
   if (name !== name.trim()) return `${JSON.stringify(subject)} has spaces around the name, so it matches no caller.`;

@@ -30,7 +30,7 @@ export async function createToken({ server, json, allow, streams = [], expires }
   await standardOutput().write(`${json ? JSON.stringify({ token, ...jsonOf(accessToken) }) : token}\n`);
   if (accessToken?.expires === undefined || accessToken.created === undefined) return exitCodes.ok;
   const lifetimeS = Number(accessToken.expires.seconds - accessToken.created.seconds);
-  // Allow for a second, because both times are rounded.
+  // Tolerate a difference of one second, because both times are rounded.
   const isShorter = lifetimeS < expires - 1;
   const why = isShorter ? " with the credential that created it, earlier than requested" : "";
   const until = `it expires at ${shortTime(accessToken.expires)}${why}`;

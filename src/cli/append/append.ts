@@ -23,14 +23,14 @@ import { missingNotices, partialAppendError, requestFailed, Tally } from "./repo
 
 export interface AppendCommandOptions extends FieldPaths {
   readonly server: string;
-  /** Each input is one record. */
+  /** Whether each input becomes a single record, instead of one record per line. */
   readonly whole?: boolean;
   readonly rate?: Rate;
   /** The producer's id, 16 bytes. Without it, no batch is retried. */
   readonly producer?: Uint8Array;
   /** The producer's epoch. */
   readonly epoch?: number;
-  /** How often a batch is retried. Needs a producer. */
+  /** Maximum number of retries for each batch. Needs a producer. */
   readonly retries?: number;
   readonly expectedOffset?: number;
   readonly fence?: Uint8Array;
@@ -95,7 +95,7 @@ export async function append(stream: string, files: readonly string[], options: 
   if (inputError instanceof LongLineError)
     throw new CommandError(sentences(inputError.message, splitHint(options), tally.soFar()));
   if (inputError !== undefined) throw new CommandError(sentences(inputError.message, tally.soFar()));
-  // Without input nothing was sent, so no node has checked it.
+  // With empty input nothing was sent, so no node has validated the stream name.
   if (tally.records === 0) checkName(stream);
   const elapsedMs = performance.now() - startedMs;
   const missing = fields?.missing ?? {};
@@ -126,8 +126,8 @@ function splitHint({ producer, whole }: AppendCommandOptions): string {
 }
 
 /**
- * Explains a failed append. If the server doesn't seem to be a node, sends it a unary call too, because a node's peer
- * port rejects that with a readable message.
+ * Explains a failed append. If the server doesn't seem to be a node, this also sends it a unary call: the server may be
+ * a node's peer port, which rejects unary calls with a readable message.
  */
 async function explained(
   error: AppendError,
@@ -142,7 +142,7 @@ async function explained(
   return partialAppendError(error, sent && placeOf(sent.batch, 0), tally);
 }
 
-/** Rejects flags that need `--producer`. */
+/** Rejects flags that need `--producer` if it was not given. */
 function checkFlags({ producer, epoch, retries }: AppendCommandOptions): void {
   if (producer !== undefined) return;
   const flag = epoch !== undefined ? "--epoch" : retries !== undefined ? "--retries" : undefined;

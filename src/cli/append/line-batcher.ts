@@ -19,22 +19,28 @@ import { varintBytes } from "../../base/varint.ts";
 import type { AppendBatch } from "../../client/index.ts";
 import { LongLineError } from "./long-line.ts";
 
-/** A batch is full at this size; its last record may exceed it. Never change these limits: see above. */
+/**
+ * A batch is full once it reaches this size; its last record may take it over the limit. Never change this limit or
+ * `batchFullRecords`: a later run must find the same batch boundaries (see the module comment).
+ */
 export const batchFullBytes = 256 << 10;
 const batchFullRecords = 10_000;
 const fullBatch = { bytes: batchFullBytes, records: batchFullRecords };
 
-/** Header of a record whose line ended with the input, without a newline. */
+/** Marks a record whose line had no newline, because the input ended there. */
 export const newlineHeaderName = "tailrace-newline";
 const noNewline = encodeHeader(newlineHeaderName, new TextEncoder().encode("none"));
-/** Header of a record that is the rest of such a line, which has grown since. */
+/** Marks a record that continues such an unterminated line, after the input has grown. */
 export const restHeaderName = "tailrace-rest-of-line";
 const restOfLine = encodeHeader(restHeaderName, new TextEncoder().encode("true"));
-/** Header with a batch's position in the input, on its first record. Set if a later run can't compute the position. */
+/**
+ * Stores a batch's position in the input, on the batch's first record. Set only if a later run can't compute the
+ * position.
+ */
 export const positionHeaderName = "tailrace-input-position";
 const newline = 0x0a;
 
-/** A position in an input, as the bytes and records before it. */
+/** A position in an input, given as the number of bytes and records before it. */
 export interface InputPosition {
   readonly bytes: number;
   readonly records: number;
@@ -54,7 +60,7 @@ export function isFullBatch(payloadBytes: number, records: number): boolean {
 export interface LineBatch extends AppendBatch {
   /** Bytes of input. */
   readonly inputBytes: number;
-  /** The origins of its first record, and of the first record of each further input. */
+  /** The origin of the batch's first record, and of the first record from each further input. */
   readonly origins: readonly LineOrigin[];
 }
 
@@ -68,7 +74,7 @@ interface LineOrigin {
 
 /** How an input becomes records. */
 export interface RecordFormat {
-  /** Each input is one record. */
+  /** Whether each input becomes a single record, instead of one record per line. */
   readonly isWhole?: boolean | undefined;
   readonly fields?: RecordFields | undefined;
 }
@@ -77,7 +83,7 @@ export class LineBatcher {
   readonly #records = new RecordsWriter(2 * batchFullBytes + (64 << 10));
   readonly #isWhole: boolean;
   readonly #fields: RecordFields | undefined;
-  /** Each record is a line, and has only a value. */
+  /** Whether records are plain lines, with no key or time taken from their fields. */
   readonly #isPlain: boolean;
   #source = "";
   /** Number of the line that comes next, from 1. */
@@ -87,11 +93,11 @@ export class LineBatcher {
   #restBytes = 0;
   #inputBytes = 0;
   #origins: LineOrigin[] = [];
-  /** Where the batch begins. */
+  /** The input position at which the current batch begins. */
   #start: InputPosition = { bytes: 0, records: 0 };
   /** Whether batches get a position header. */
   #writesPosition = false;
-  /** The next bytes are the rest of a line whose beginning was appended. */
+  /** Whether the next bytes continue a line whose beginning an earlier run appended. */
   #isRest = false;
 
   constructor({ isWhole = false, fields }: RecordFormat = {}) {
@@ -137,7 +143,8 @@ export class LineBatcher {
   take(chunk: Uint8Array, start: number): number {
     let at = start;
     for (let hasTriedBulk = false; at < chunk.length && !this.isFull; ) {
-      // The first line of a batch or of an input has an origin, and may have headers.
+      // The bulk path can't take the first line of a batch or of an input: that line needs an origin, and may need
+      // headers.
       if (!hasTriedBulk && this.#isPlain && this.#restBytes === 0 && !this.isEmpty && this.#line > 1) {
         hasTriedBulk = true;
         at = this.#takeInBulk(chunk, at);

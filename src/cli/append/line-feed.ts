@@ -28,7 +28,7 @@ export interface LineFeedOptions extends Omit<AppenderOptions<LineBatch>, "produ
   readonly format: RecordFormat;
   /** Default: as fast as the node accepts. */
   readonly rate?: Rate | undefined;
-  /** With a producer: the batches of its earlier runs. */
+  /** The batches that the producer appended in earlier runs. Undefined without a producer. */
   readonly earlier?: EarlierRun | undefined;
   /** Append only if this is the stream's next offset; each batch has to follow the one before it. */
   readonly expectedOffset?: number | undefined;
@@ -61,16 +61,16 @@ export class LineFeed {
   readonly #onAppended: LineFeedOptions["onAppended"];
   /** Batches that are sent and not acknowledged. */
   readonly #sent: SentBatch[] = [];
-  /** Batches that were sent or skipped. */
+  /** Number of batches that were sent or skipped. */
   #batches = 0;
   /** Bytes and records that were skipped. */
   #skippedBytes = 0;
   #skippedRecords = 0;
   /** Skips the input up to the end of the earlier run's last batch. */
   #skipper: SkippedInput | undefined;
-  /** The last batch that the stream has ends in the middle of a line of this input. */
+  /** Whether the earlier run's last batch ends in the middle of a line of this input. */
   #isInLine = false;
-  /** So far, only a newline has followed that partial line. */
+  /** Whether the only input after that partial line, so far, is its newline. */
   #hasOnlyNewline = false;
   #expectedOffset: number | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
@@ -78,7 +78,7 @@ export class LineFeed {
   #isDue = false;
   #hasEnded = false;
   #isCutShort = false;
-  /** Ends the wait for a chunk. */
+  /** Interrupts the current wait for a chunk or for the rate limit. */
   #interrupt: (() => void) | undefined;
 
   constructor(
@@ -220,7 +220,7 @@ export class LineFeed {
     this.#timer = undefined;
     this.#isDue = !this.#batcher.isEmpty && !this.#appender.hasRoom;
     if (this.#batcher.isEmpty || this.#isDue) return;
-    // The appender has room, so this doesn't wait. The next call reports a failure.
+    // The appender has room, so this doesn't wait. If the send fails, the next call to the appender reports the error.
     this.#send().catch(() => {});
   }
 
@@ -251,7 +251,9 @@ export class LineFeed {
     this.#beginLastBatch();
   }
 
-  /** Begins to compare the earlier run's last batch, if it comes next or has a position header. */
+  /**
+   * Starts comparing the input with the earlier run's last batch, if that batch comes next or has a position header.
+   */
   #beginLastBatch(): void {
     const { batches = 0, last } = this.#earlier ?? {};
     if (last?.input === undefined || this.#batches >= batches) return;
@@ -295,7 +297,10 @@ export class LineFeed {
     return isEnd ? at + 1 : at;
   }
 
-  /** Ends the line with an empty record: readers print the newline of a partial line only if a record follows. */
+  /**
+   * Terminates a partial line by appending an empty record. Readers print the newline after a partial line only if
+   * another record follows.
+   */
   #appendNewline(): void {
     this.#batcher.resumeAt({ bytes: this.#skippedBytes, records: this.#skippedRecords }, true);
     this.#batcher.take(Uint8Array.of(newline), 0);

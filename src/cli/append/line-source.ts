@@ -20,7 +20,8 @@ const standardInput = 0;
 
 /**
  * Returns the inputs with these names. `-`, or no name at all, is standard input.
- * @throws {CommandError} An input is not readable. All are checked first, so that a wrong name appends nothing.
+ * @throws {CommandError} An input is not readable. All inputs are checked up front, so nothing is appended if one name
+ *   is wrong.
  */
 export function openSources(names: readonly string[]): LineSource[] {
   return (names.length === 0 ? ["-"] : names).map((name) => (name === "-" ? standardSource() : fileSource(name)));
@@ -73,7 +74,7 @@ async function* chunksOf(name: string, fd: number): AsyncGenerator<Uint8Array, v
     const chunk = buffer.subarray(0, bytesRead);
     [buffer, other] = [other, buffer];
     reading = readInto(name, fd, buffer);
-    reading.catch(() => {}); // The next `await` throws it.
+    reading.catch(() => {}); // Avoids an unhandled rejection. The next `await` throws the error.
     yield chunk;
   }
 }

@@ -38,7 +38,7 @@ export function findLongLine({ cause }: AppendError, batch: LineBatch): LongLine
   return { error: new LongLineError(placeOf(batch, records), Number(limit.value)), before };
 }
 
-/** The line of a record: `app.log, line 17`. */
+/** Describes where in the input a record came from, such as `app.log, line 17`. */
 export function placeOf({ origins }: LineBatch, record: number): string {
   const origin = origins.findLast((begin) => begin.record <= record);
   if (origin?.line === undefined) return origin?.source ?? "the input";

@@ -17,7 +17,7 @@ export interface Amount {
 const newline = 0x0a;
 /** Lines that are due within this time are taken together. */
 const sliceMs = 10;
-/** After a delay, the pacer catches up with at most this much time: a pause of the input doesn't cause a burst. */
+/** After a delay, the pacer makes up for at most this much lost time, so a pause in the input doesn't cause a burst. */
 const catchUpMaxMs = 100;
 
 export class Pacer {
@@ -30,7 +30,10 @@ export class Pacer {
     this.#rate = rate;
   }
 
-  /** The lines from `start` on that are taken together: at least one, or the rest of the chunk. */
+  /**
+   * Measures the next group of lines from `start` that are taken together. The group has at least one line, or else is
+   * the rest of the chunk.
+   */
   slice(chunk: Uint8Array, start: number): Amount {
     const { unit, perSecond } = this.#rate;
     const amount = { records: 0, bytes: 0 };
@@ -43,7 +46,7 @@ export class Pacer {
     return amount;
   }
 
-  /** Resolves when this part is due. Its size delays the next one. */
+  /** Resolves when this part of the input is due. The size of this part determines when the next part is due. */
   async wait(amount: Amount): Promise<void> {
     const { unit, perSecond } = this.#rate;
     const nowMs = performance.now();

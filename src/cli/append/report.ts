@@ -59,7 +59,7 @@ export class Tally {
     const appended = `appended ${formatRecords(records)} to ${stream}${before}`;
     const [start, next] = [this.#first?.startOffset, this.#last?.nextOffset];
     if (start === undefined || next === undefined) return appended;
-    // Others may have appended in between.
+    // Other writers may have appended between this run's batches.
     const isDense = toPosition(next - start, "offset") === records;
     const [from, to] = [formatCount(Number(start)), formatCount(Number(next - 1n))];
     const offsets = records === 1 ? `offset ${from}` : `offsets ${from} to ${to}`;
@@ -147,7 +147,7 @@ export function requestFailed(cause: RequestError, stream: string, soFar = ""): 
   return new CommandError(sentences(message, soFar), requestExitCode(cause));
 }
 
-/** The hint for a failed condition. It names flags, which the node's own hint can't. */
+/** The hint for an append whose condition failed. Unlike the node's own hint, it can name command-line flags. */
 function hintOf({ conflict }: RequestError, stream: string): string | undefined {
   switch (conflict?.kind) {
     case undefined:

@@ -2,7 +2,7 @@ import type { LastBatch } from "./earlier-run.ts";
 
 const newline = 0x0a;
 
-/** Skips an input up to the earlier run's last batch, then compares it with that batch. */
+/** Skips the input up to the earlier run's last batch, then compares the input that follows with that batch. */
 export class SkippedInput {
   readonly #last: LastBatch;
   readonly #expected: Uint8Array;

@@ -1,5 +1,5 @@
 /**
- * A bucket of S3, or of a server with the same API. Address and credentials come from the environment variables that
+ * A bucket in S3 or on an S3-compatible server. The endpoint and credentials come from the environment variables that
  * AWS's tools use.
  * @module
  */
@@ -32,7 +32,7 @@ export class Bucket implements Store {
     this.name = place;
     const variable = (...names: string[]) => names.map((name) => environment[name]?.trim()).find(Boolean);
     const [bucket = "", ...parts] = place.slice("s3://".length).split("/").filter(Boolean);
-    // Keys of these characters need no escaping in URLs, signatures and XML.
+    // Keys that consist of these characters need no escaping in URLs, signatures or XML.
     if (![bucket, ...parts].every((part) => /^[\w-][\w.-]*$/.test(part))) {
       throw usage(`Cannot use ${place}. Give s3://BUCKET/PREFIX, with names of a-z A-Z 0-9 . _ -`);
     }

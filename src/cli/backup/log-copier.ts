@@ -1,7 +1,7 @@
 /**
  * Copies logs from a cluster to a store, and skips the pieces that the store already has. Only digests decide whether a
- * piece belongs to a log. So the copier can build on an interrupted backup as on a complete one, and notices if the
- * cluster has lost records since.
+ * piece belongs to a log. So the copier can reuse the pieces of an interrupted backup just like those of a complete
+ * one, and it notices if the cluster has lost records since they were copied.
  * @module
  */
 import { BatchKind } from "../../base/batch.ts";
@@ -28,7 +28,7 @@ export interface LogRange {
   readonly digest: Uint8Array;
 }
 
-/** How often a copy restarts because the oldest segments were trimmed before they were copied. */
+/** Maximum number of times that a copy restarts because the oldest segments were trimmed before they were copied. */
 const overtakenMax = 10;
 const answerMaxMs = 60_000;
 
@@ -62,7 +62,8 @@ export class LogCopier {
   }
 
   /**
-   * Returns `undefined` if the stream is deleted meanwhile. If a trim overtakes the copy, it restarts with a new range.
+   * Copies a log. Returns `undefined` if the stream is deleted meanwhile. If a trim removes batches that are not copied
+   * yet, the copy restarts with a new range.
    */
   async copy(first: LogRange | undefined): Promise<CopiedLog | undefined> {
     let range = first;
@@ -98,7 +99,8 @@ export class LogCopier {
   }
 
   /**
-   * Pieces in the store that continue the log. The digest at their end covers all of them, so only that is compared.
+   * Finds pieces in the store that continue the log from `after`. The last piece's end digest covers all of them, so
+   * only that digest is compared with the cluster's log.
    */
   async #reuse(range: LogRange, after: LogPosition | undefined): Promise<Run | undefined> {
     for (;;) {

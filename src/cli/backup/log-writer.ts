@@ -24,8 +24,8 @@ interface Source {
 }
 
 /**
- * Returns the log's state for the new journal. Pieces that an earlier run has written are verified, and not fetched
- * again.
+ * Writes a log's segments, and returns its state for the new journal. Pieces that an earlier run has written are
+ * verified instead of being fetched again.
  */
 export async function writeLog(disk: Disk, dataFolder: string, { store, log, count }: Source): Promise<SnapshotLog> {
   const group = log.id;
@@ -37,8 +37,8 @@ export async function writeLog(disk: Disk, dataFolder: string, { store, log, cou
   let segment: Segment | undefined;
   for (const piece of log.pieces) {
     const name = segmentName(piece.startIndex);
-    // An earlier run wrote the piece at the start of its own segment if it begins with a checkpoint, and otherwise at
-    // the end of the current one.
+    // Check whether an earlier run already wrote this piece. A piece that begins with a checkpoint would be at the
+    // start of its own segment, and any other piece at the end of the current segment.
     let run = await writtenBefore(
       disk,
       others.has(name) ? { path: `${folder}/${name}`, bytes: 0 } : segment,

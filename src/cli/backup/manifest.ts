@@ -1,6 +1,6 @@
 /**
- * The manifest of a backup lists its logs and their pieces (docs/format.md, "Backups"). It is written last, and commits
- * the backup.
+ * The manifest of a backup lists its logs and their pieces (docs/format.md, "Backups"). It is written last: a backup is
+ * complete only once its manifest exists.
  * @module
  */
 import { createHash } from "node:crypto";

@@ -1,7 +1,7 @@
 /**
- * A piece is an object with consecutive batches of one segment, byte for byte (docs/format.md, "Backups"). It never
- * changes, and its name has the digests at both of its ends. So all backups of a log share the pieces that they have in
- * common.
+ * A piece is an object in the backup store. It holds consecutive batches of one segment, byte for byte (docs/format.md,
+ * "Backups"). A piece never changes, and its name includes the log's digests at its start and its end. So all backups
+ * of a log can share the pieces that they have in common.
  * @module
  */
 import type { StoredBatch } from "../../base/batch.ts";
@@ -33,7 +33,7 @@ export interface Verified {
 }
 
 export const piecesFolder = "logs/";
-/** A piece ends with the first batch at or beyond this size. It is kept in memory. */
+/** A piece ends with the batch that brings it to this size or more. A whole piece is held in memory. */
 export const pieceBytes = 16 << 20;
 const startDigestDigits = 16;
 
@@ -67,7 +67,8 @@ export function hex(digest: Uint8Array): string {
 
 /**
  * Verifies consecutive batches. Returns the reason if they are invalid.
- * @param after The end of the log before them; `undefined` if they begin the log, with a checkpoint.
+ * @param after The log position just before the batches. `undefined` if they begin the log, in which case the first
+ *   batch must be a checkpoint.
  */
 export function verified(bytes: Uint8Array, group: number, after: LogPosition | undefined): Verified | string {
   const start = after ?? startOf(readBatch(bytes, group, systemHash));
@@ -77,7 +78,7 @@ export function verified(bytes: Uint8Array, group: number, after: LogPosition | 
   return batches.length === 0 ? "it is empty" : { bytes, batches: batches.map(({ batch }) => batch), start, end };
 }
 
-/** As `verified`, for the bytes of a piece. */
+/** Like `verified`, but also checks that the batches match the piece's name. */
 export function verifiedAs(piece: Piece, bytes: Uint8Array, after: LogPosition | undefined): Verified | string {
   const run = verified(bytes, piece.streamId, after);
   if (typeof run === "string") return run;

@@ -1,9 +1,9 @@
 /**
  * `tailrace restore`: turns a backup into the data folder of a new cluster's first node. Streams keep their ids, and
  * their logs are restored byte for byte.
- * - Everything is written to a draft within the folder. When the draft is complete, its entries move up, `id` last, so
- *   that no node starts on a partial restore.
- * - A second run verifies the draft's segments, and fetches only the rest.
+ * - Everything is written to a draft folder inside the data folder. When the draft is complete, its entries are moved
+ *   up into the data folder. The file `id` is moved last, so that no node can start on a partial restore.
+ * - A second run verifies the segments that are already in the draft, and fetches only the rest.
  * @module
  */
 import * as path from "node:path";
@@ -40,14 +40,14 @@ import { readPiece, type Verified } from "./pieces.ts";
 import { openStore, type Store } from "./store.ts";
 
 export interface RestoreOptions {
-  /** By default the newest. */
+  /** Name of the backup. Defaults to the newest. */
   readonly backup?: string;
-  /** By default random. */
+  /** Defaults to a random id. */
   readonly nodeId?: string;
   readonly json?: boolean;
 }
 
-/** Marks a complete draft, whose entries may have begun to move. */
+/** This file marks a draft as complete. Some of the draft's entries may already have been moved to the data folder. */
 const readyName = "ready";
 const logsAtOnce = 4;
 
@@ -134,12 +134,13 @@ async function restoreInto(disk: Disk, folder: string, source: Source): Promise<
   const draft = `${folder}/${draftName}`;
   const entriesOf = async (at: string) =>
     ((await disk.list(at)) ?? []).filter((name) => name !== "lock" && !isVolumeEntry(name));
-  // An earlier run may have used another backup or node id. So only its segments are kept, as far as they are valid.
+  // An earlier run may have used another backup or node id. So discard everything that it wrote except its segments,
+  // which are verified before they are reused.
   if ((await disk.list(`${folder}/groups`)) !== undefined) await disk.rename(`${folder}/groups`, `${draft}/groups`);
   for (const name of await entriesOf(folder)) if (name !== draftName) await disk.remove(`${folder}/${name}`);
   await disk.syncFolder(folder);
   for (const name of await entriesOf(draft)) if (name !== "groups") await disk.remove(`${draft}/${name}`);
-  // The data folder may be the root of a volume, and readable by everyone.
+  // Make the logs private: the data folder itself may be the root of a volume, and readable by everyone.
   await disk.makeFolder(`${draft}/groups`, { isPrivate: true });
 
   const written = await writeFolder(disk, draft, source);
@@ -180,8 +181,9 @@ async function writeFolder(
   const id = makeId(systemRandom, nodeId);
   const { index, offset, term, appendTimeMicros } = present(end, "the catalogue has no batch");
   const catalogue = {
-    // Readers may know streams that were created after the backup, so their ids must not be reused.
     old: undefined,
+    // Stream ids are catalogue indexes. Skip ahead so that new streams don't reuse the ids of streams that were created
+    // after the backup, which readers may still know.
     index: index + skippedIndexes,
     offset,
     term,
@@ -221,7 +223,7 @@ async function touch(disk: Disk, file: string): Promise<void> {
   await (await disk.open(file, { create: true }))?.close();
 }
 
-/** Returns the bytes that were counted. */
+/** Runs `work` with a progress bar. Returns the total bytes that `work` reported through `count`. */
 async function withProgress(work: (count: (run: Verified) => void) => Promise<unknown>): Promise<number> {
   const progress = await openBar(Number.NaN, false);
   let [bytes, records] = [0, 0];

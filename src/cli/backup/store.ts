@@ -10,7 +10,7 @@ import { Bucket } from "./bucket.ts";
 
 /** Objects by key, such as `backups/NAME.json`. All methods throw `CommandError`. */
 export interface Store {
-  /** As the user gave it. */
+  /** The store's location, as the user gave it. */
   readonly name: string;
   /** Lists the objects below a folder, such as `logs/`. */
   list(folder: string): Promise<Listed[]>;
@@ -68,7 +68,7 @@ class Folder implements Store {
   put(key: string, bytes: Uint8Array): Promise<void> {
     return this.#attempt("write", key, async (file) => {
       const folder = path.dirname(file);
-      // Private, because a backup has all records, whatever the access policy allows.
+      // Make the folder private: a backup contains all records, regardless of the access policy.
       const made = await fs.mkdir(folder, { recursive: true, mode: 0o700 });
       const draft = path.join(folder, `draft-${crypto.randomUUID()}`);
       await fs.writeFile(draft, bytes, { mode: 0o600 });
@@ -85,7 +85,8 @@ class Folder implements Store {
   remove(key: string): Promise<void> {
     return this.#attempt("remove", key, async (file) => {
       await fs.rm(file, { force: true });
-      // Succeeds only if the folder is empty now, as that of a deleted stream.
+      // Remove the folder too if it is now empty, as happens for a deleted stream. Otherwise this call fails
+      // harmlessly.
       await fs.rmdir(path.dirname(file)).catch(() => {});
     });
   }

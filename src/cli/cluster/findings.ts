@@ -31,10 +31,13 @@ const deadLongMs = 10 * 60_000;
 /** A node that has been starting for this long is probably stuck. */
 const startMaxMs = 2 * 60_000;
 const metaName = "_meta";
-/** Most streams or nodes that one sentence names. */
+/** Maximum number of streams or nodes that are named in one sentence. */
 const namesMax = 5;
 
-/** Returns all findings, problems first. @param nowMs Milliseconds since 1970. */
+/**
+ * Returns all findings, problems first.
+ * @param nowMs Milliseconds since 1970.
+ */
 export function findingsOf(overview: Overview, nowMs: number): readonly Finding[] {
   const found = [
     ...quorum(overview, nowMs),
@@ -168,7 +171,8 @@ function leaderless(overview: Overview): Finding[] {
   const has = count === 1n ? "has" : "have";
   const what = `${counted(count, "stream")} ${has} no leader and can't be appended to`;
   const isDown = (voters: readonly string[]) => 2 * voters.filter((id) => down.has(id)).length >= voters.length;
-  // A copy that is still being filled names earlier voters. A voter with an empty id is a standalone or restored node.
+  // A replica that is still catching up reports an outdated list of voters. In such a list, an empty id stands for a
+  // standalone or restored node.
   const mayBeTemporary = streams.every(({ voters }) => voters.includes("") || !isDown(voters));
   // Only the removed node itself knows which streams have not moved away from it yet.
   const removed = overview.servers.flatMap(({ id, role, isVoter }) =>
@@ -349,7 +353,7 @@ function idle(overview: Overview, server: Server): Finding[] {
 }
 
 function copied({ servers }: Overview, { id, copyAddress }: Server): Finding[] {
-  // With a new disk id, the copy has become a separate node.
+  // If the copy has been given a new disk id, it has become a separate node, and there is nothing to report.
   if (copyAddress === "" || servers.some((server) => server.peerAddress === copyAddress && server.id !== id)) return [];
   const what = `The node at ${copyAddress} was started on a copy of the data folder of node ${id}, and stays out of the cluster`;
   return [{ severity: "warning", what, todo: "See its log or its /readyz for what to do" }];
@@ -415,7 +419,10 @@ function onNodes(ids: readonly string[]): string {
   return `On ${ids.length === 1 ? "node" : "nodes"} ${listed(ids)}`;
 }
 
-/** Lists the first names. @param count The total, if `names` is incomplete. */
+/**
+ * Lists up to `namesMax` names, and says how many more there are.
+ * @param count The total, if `names` is incomplete.
+ */
 function listed(names: readonly string[], count = names.length): string {
   const more = count - Math.min(names.length, namesMax);
   return names.slice(0, namesMax).join(", ") + (more > 0 ? ` and ${formatCount(more)} more` : "");

@@ -44,7 +44,7 @@ export interface Overview {
   readonly unreached: readonly Unreached[];
 }
 
-/** Most stream names to request for each list. */
+/** Maximum number of stream names to request for each list. */
 export const namesMax = 1000;
 /** Certificate problems that another URL would not solve. */
 const serverCertificateProblems: readonly TlsProblem[] = ["untrusted", "expired", "not valid yet", "not for servers"];
@@ -94,7 +94,8 @@ function reasonOf(error: unknown): string {
 }
 
 /**
- * The node that knows the newest leader has the newest voters. A stream has a leader if any node says that it leads it.
+ * Takes the voters from the node that knows the newest leader, since that node's list is the most recent. A stream
+ * counts as having a leader if any node claims to lead it.
  */
 function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>): Cluster {
   const clusters = answers.flatMap(({ cluster }) => cluster ?? []);
@@ -104,7 +105,8 @@ function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>)
   for (const stream of clusters.flatMap(({ leaderlessStreams }) => leaderlessStreams)) {
     const { name, replacedVoters } = stream;
     if (led.has(name) || (name === metaName && newest.leader !== "")) continue;
-    // A node's report omits the voters that answered it too late, so the reports are merged.
+    // Merge the lists of replaced voters from all nodes: each node's list omits voters that didn't answer that node in
+    // time.
     const replaced = new Set([...replacedVoters, ...(leaderless.get(name)?.replacedVoters ?? [])]);
     leaderless.set(name, { ...stream, replacedVoters: [...replaced].sort() });
   }
@@ -122,7 +124,7 @@ function clusterOf(answers: readonly Answer[], own: ReadonlyMap<string, Server>)
   };
 }
 
-/** A node that lags may not know of a feature yet, so one node that names it is enough. */
+/** A feature blocks the downgrade if any node reports it, because a lagging node may not know yet that it was used. */
 function combinedDowngrade(answers: readonly Downgrade[]): Downgrade | undefined {
   const [first] = answers;
   // Nodes of different versions may answer about different releases.
@@ -137,7 +139,9 @@ function rank({ term, leader }: Cluster): number {
   return 2 * Number(term) + (leader === "" ? 0 : 1);
 }
 
-/** Merges a node's own row with the rows that all answers have for it. `first` is the first of these. */
+/**
+ * Merges what a node reports about itself (`own`) with what all answers report about it (`rows`). `first` is `rows[0]`.
+ */
 function serverOf(first: Server, own: Server | undefined, rows: readonly Server[], cluster: Cluster): Server {
   const isVoter = cluster.voters.includes(first.id);
   const { lag: _, ...rest } = first;
@@ -161,7 +165,10 @@ function serverOf(first: Server, own: Server | undefined, rows: readonly Server[
   };
 }
 
-/** The largest lag. Each node reports only the streams that it leads, so their counts can be added. */
+/**
+ * Returns the largest lag, with the total number of lagging streams. Each node reports only the streams that it leads,
+ * so the nodes' counts can be added up.
+ */
 function worstLag(lags: readonly Lag[]): Lag | undefined {
   const [worst] = lags.toSorted(
     (a, b) =>

@@ -144,8 +144,8 @@ function roleName({ role }: Server): string {
 }
 
 /**
- * A node's actual role, which may differ from its flag: it may have no vote yet, or keep its vote after a restart as an
- * observer.
+ * A node's actual role, which may differ from its `--role` flag. A node started as a voter may have no vote yet, and a
+ * voter keeps its vote when it is restarted as an observer.
  */
 export function roleWords(server: Server): string {
   if (server.isLeader) return "leader";

@@ -7,7 +7,10 @@ import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { columns } from "./printer.ts";
 
-/** The output as text. @param isDone The loss was accepted. False for a dry run. */
+/**
+ * The output as text.
+ * @param isDone Whether the loss was accepted. False for a dry run.
+ */
 export function recoveryText(
   streams: readonly RecoveredStream[],
   lostNodes: readonly string[],

@@ -25,7 +25,10 @@ export interface SetGroupOptions extends GroupsOptions {
   readonly to?: string;
 }
 
-/** `tailrace groups ls`; resolves with the exit code. @param stream Empty for all streams. */
+/**
+ * `tailrace groups ls`; resolves with the exit code.
+ * @param stream Empty for all streams.
+ */
 export async function listGroups(stream: string, { server, json }: GroupsOptions): Promise<number> {
   const groups: Group[] = [];
   await withClient(server, async (client) => {
@@ -74,7 +77,10 @@ export async function setGroup(stream: string, name: string, options: SetGroupOp
   return exitCodes.ok;
 }
 
-/** `tailrace groups rm`; resolves with the exit code. A missing name fails the command after the others are deleted. */
+/**
+ * `tailrace groups rm`; resolves with the exit code. If a group doesn't exist, the command deletes the others and then
+ * fails.
+ */
 export async function deleteGroups(stream: string, names: readonly string[], options: GroupsOptions): Promise<number> {
   await withClient(options.server, async (client) => {
     const missing: string[] = [];

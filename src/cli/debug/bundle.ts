@@ -24,7 +24,10 @@ export interface BundleOptions extends PartsOptions {
 /** Top-level folder of the archive. */
 const folder = "tailrace-bundle";
 
-/** Resolves with the exit code. Missing parts are not a failure: bundles are made of clusters that have problems. */
+/**
+ * Resolves with the exit code. Missing parts don't fail the command, because a bundle is usually collected from a
+ * cluster that has problems.
+ */
 export async function writeBundle(options: BundleOptions): Promise<number> {
   exitOnSignals();
   const file = outputPath(options.output, "bundle", "tar.gz");

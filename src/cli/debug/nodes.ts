@@ -1,6 +1,6 @@
 /**
- * Calls DebugService on the nodes of a cluster. Nodes don't forward these calls, so each is called at the URL that it
- * advertises.
+ * Calls DebugService on the nodes of a cluster. Nodes don't forward these calls, so each node is called at the URL that
+ * it advertises.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -41,7 +41,8 @@ export async function discover(server: string): Promise<Discovery> {
     );
     return { targets: targetsOf(answer.servers, server), answer };
   } catch (error) {
-    // A node that is still starting can be inspected, and a caller may have `administer` without `observe`.
+    // If a node rejected the call, continue with that node alone. A node that is still starting can be inspected
+    // anyway, and a caller may have `administer` without `observe`.
     const isNode = error instanceof RequestError && error.detail !== undefined;
     if (!isNode || error.code === Code.Unauthenticated) throw error;
     return { targets: [{ id: "", urls: [server] }], answer: error };
@@ -61,7 +62,8 @@ export function targetNamed({ targets, answer }: Discovery, id: string): Target 
 
 /**
  * The nodes that haven't left the cluster.
- * @param entry URL of the node that listed them. It works even if that node's advertised URL is unreachable.
+ * @param entry The URL at which the list was fetched. It is tried first for the node that answered there, because that
+ *   node's advertised URL may be unreachable.
  */
 export function targetsOf(servers: readonly Server[], entry: string): Target[] {
   return servers
@@ -83,7 +85,7 @@ export async function callNode<T>(
   try {
     return await withClient(url, call, options);
   } catch (error) {
-    // A load balancer chose another node.
+    // If a load balancer sent the call to another node, try the next URL.
     const isElsewhere = error instanceof RequestError && error.reason === "CLUSTER_REFUSED";
     if (isElsewhere && others.length > 0) return await callNode({ id, urls: others }, call, options);
     if (!lacksService(error)) throw error;

@@ -7,7 +7,8 @@ import { createFiles } from "../whole-files.ts";
 export const toStandardOutput = "-";
 
 /**
- * The path in `--output`, or a timestamped name in the current folder. Call this first, so that no work is wasted.
+ * The path in `--output`, or a timestamped name in the current folder. Call this before collecting any data, so that an
+ * unusable path wastes no work.
  * @throws {CommandError} The file exists, or the output would go to a terminal.
  */
 export function outputPath(given: string | undefined, kind: string, extension: string): string {

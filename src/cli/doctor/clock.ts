@@ -12,13 +12,13 @@ import { readSystemFile } from "./volume.ts";
 /** The clock of another machine. */
 export interface OtherClock {
   readonly name: string;
-  /** Lower bound of its offset from this machine's clock. Negative if it is behind. */
+  /** The smallest offset from this machine's clock that fits the measurement. Negative if the other clock is behind. */
   readonly aheadMs: number;
 }
 
-/** An earlier time predates tailrace, so the clock was never set. */
+/** Any earlier time predates tailrace, and means that the clock was never set. */
 const earliestMs = Date.UTC(2025, 0);
-/** Synchronized clocks differ by far less. */
+/** Larger differences are reported. Synchronized clocks differ by far less. */
 const differenceMaxMs = 2_000;
 /** Process names as in /proc, which truncates them to 15 characters. */
 const timeServices = ["chronyd", "ntpd", "ntpd-rs", "ntp-daemon", "systemd-timesyn", "phc2sys"];

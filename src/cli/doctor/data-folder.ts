@@ -59,7 +59,10 @@ export async function checkDataFolder(
   return { findings, nodeId };
 }
 
-/** @returns The id of the node that owns the folder. @throws {DataFolderError} A node would reject the folder. */
+/**
+ * @returns The id of the node that owns the folder.
+ * @throws {DataFolderError} A node would reject the folder.
+ */
 async function checkContents(folder: string, nodeId: string | undefined): Promise<string | undefined> {
   const disk = readOnlyDisk();
   const names = await disk.list(folder);

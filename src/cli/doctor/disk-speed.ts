@@ -32,7 +32,7 @@ export async function measureDisk(
 ): Promise<Finding[]> {
   const chunks = Math.min(chunksMax, Math.floor(availableBytes / 2 / chunkBytes));
   if (chunks === 0) return [];
-  // Random, because some file systems compress.
+  // Use random data, because some file systems compress what is written.
   const chunk = randomBytes(chunkBytes);
   const timeSyncs = async (count: number, bytes: number) => {
     const timesMs: number[] = [];
@@ -66,8 +66,8 @@ function checkSyncs(syncs: number, writes: number | undefined): Finding {
     };
   }
   const measured = { syncs, deviceWrites: writes };
-  // Each sync writes a new page. Require only half as many writes, because the kernel may merge some with those of
-  // other processes.
+  // Each sync should cause a device write, since it writes a new page. Require only half as many writes as syncs,
+  // because the kernel may merge some of them with the writes of other processes.
   if (writes < syncs / 2) {
     const message = `${syncs} syncs caused only ${writes} device writes: a power cut can lose acknowledged records`;
     const hint = "Remove what disables syncs, such as eatmydata, a system call filter or a setting of the sandbox";

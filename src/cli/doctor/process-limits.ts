@@ -1,5 +1,6 @@
 /**
- * Checks the user and the resource limits of this process. A node that is started in the same way has the same ones.
+ * Checks the user and the resource limits of this process. A node that is started in the same way gets the same user
+ * and limits.
  * @module
  */
 import { diskAdvice } from "../../base/disk-advice.ts";

@@ -15,7 +15,7 @@ import { type Credentials, openCredentials } from "../../start-checks.ts";
 import type { ServedNodeOptions } from "../serve/serve.ts";
 import { type Finding, problemOf } from "./finding.ts";
 
-/** @param known.addresses IP addresses of the port for clients. */
+/** @param known.addresses The IP addresses at which the node listens for clients. */
 export async function checkSecurity(
   node: ServedNodeOptions,
   known: { readonly addresses: readonly string[]; readonly nodeId: string | undefined },
@@ -27,7 +27,8 @@ export async function checkSecurity(
     return { findings: [problemOf("certificates", error)] };
   }
   const { tls, peerTls, tokens } = credentials;
-  // A node doesn't wait for its key server.
+  // Like a starting node, `openCredentials` doesn't wait for the key server. Wait here, so that a failed fetch is
+  // reported.
   if (node.tokens !== undefined && "url" in node.tokens.keySet) await tokens?.nextKeySetStatus();
   const security = new NodeSecurity(
     {
@@ -67,7 +68,7 @@ export async function checkSecurity(
 }
 
 function checkNodeId(files: TlsFiles, nodeId: string | undefined): Finding[] {
-  // A random id that is not chosen yet can only match a certificate for all nodes.
+  // If the node will pick a random id, only a certificate for all nodes can match it. So check with any random id.
   const wrong = whyNotOwn(files.keys.cert, nodeId ?? crypto.randomUUID());
   if (wrong === undefined) return [];
   if (nodeId !== undefined) return [{ check: "certificates", status: "problem", message: wrong.why, hint: wrong.todo }];

@@ -28,7 +28,7 @@ export async function checkSeeds(
   keys: TlsKeys | undefined,
 ): Promise<{ findings: Finding[]; clocks: OtherClock[] }> {
   const results = await Promise.all(seeds.map((seed) => probeSeed(seed, keys)));
-  // One seed is enough to find the cluster.
+  // One seed is enough to find the cluster, so unresolved names are a problem only if no seed resolves.
   const status = results.every((result) => result instanceof NameNotFoundError) ? "problem" : "warning";
   const probes = results.flatMap((result, i): Probe[] => {
     if (!(result instanceof NameNotFoundError)) return result;

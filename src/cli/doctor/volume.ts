@@ -16,7 +16,10 @@ export interface Mount {
 /** Mount options with which a sync returns before the data is durable. */
 const unsafeOptions = ["nobarrier", "barrier=0", "volatile", "fsync=volatile", "fsync_mode=nobarrier", "nostrictsync"];
 
-/** Finds the mount of a path without symbolic links (proc_pid_mountinfo(5)). Undefined on systems other than Linux. */
+/**
+ * Finds the mount that contains a folder (see proc_pid_mountinfo(5)). The path must not contain symbolic links.
+ * Undefined on systems other than Linux.
+ */
 export function mountOf(folder: string): Mount | undefined {
   let found: { mount: Mount; point: string } | undefined;
   for (const line of readSystemFile("/proc/self/mountinfo")?.trim().split("\n") ?? []) {

@@ -3,7 +3,7 @@
  * @module
  */
 
-/** Scripts depend on these, so they never change. `--help` lists them. */
+/** Scripts depend on these codes, so they must never change. `--help` lists them. */
 export const exitCodes = {
   ok: 0,
   failed: 1,

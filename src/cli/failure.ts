@@ -28,7 +28,7 @@ export function endingOf(error: unknown): Ending {
   return { message: `this is a bug in tailrace, please report it: ${stack}`, exitCode: exitCodes.failed };
 }
 
-/** Whether the error has a hint, as when a node can't use its data folder or port. */
+/** Whether the error has a hint in `todo`, as the errors about an unusable data folder or port do. */
 function hasHint(error: unknown): error is Error & { readonly todo: string } {
   return error instanceof Error && "todo" in error && typeof error.todo === "string";
 }
@@ -38,7 +38,7 @@ export function requestMessage(error: RequestError): string {
   return sentences(whatFailed(error), hintOf(error));
 }
 
-/** What happened, without a hint. */
+/** Describes the failure, without a hint on what to do. */
 export function whatFailed(error: RequestError): string {
   if (isUnknownServer(error)) return `the server is not the API port of a tailrace node: ${error.message}`;
   if (isWebPage(error)) return `the server answered with a web page (${error.message})`;
@@ -124,7 +124,6 @@ function isWebPage({ detail, cause }: RequestError): boolean {
   return cause.metadata.get("content-type")?.startsWith("text/html") === true;
 }
 
-/** The exit code that goes with a request's failure. */
 export function requestExitCode(error: RequestError): number {
   if (isUnknownServer(error)) return exitCodes.failed;
   if (error.isPassing || error.kind === "unreachable") return exitCodes.unreachable;

@@ -99,7 +99,10 @@ export function parseSeconds(text: string): number {
   return ms / 1000;
 }
 
-/** Returns a parser that yields milliseconds. @param range The bounds for the error message, such as `1s to 7d`. */
+/**
+ * Returns a parser for a duration within bounds. The parser yields milliseconds.
+ * @param range The bounds as text for the error message, such as `1s to 7d`.
+ */
 export function durationBetween(minMs: number, maxMs: number, range: string): (text: string) => number {
   return (text) => {
     const ms = parseDurationMs(text);
@@ -108,7 +111,10 @@ export function durationBetween(minMs: number, maxMs: number, range: string): (t
   };
 }
 
-/** `--expires`. @param defaultValue Such as `1h`. */
+/**
+ * The `--expires` flag.
+ * @param defaultValue A duration, such as `1h`.
+ */
 export function lifetimeOption(help: string, defaultValue: string): Option {
   return new Option("--expires <time>", help)
     .default(parseLifetime(defaultValue), defaultValue)

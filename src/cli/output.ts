@@ -16,7 +16,7 @@ const ignore = () => {};
 
 export function standardOutput(): Output {
   const { stdout } = process;
-  // Each write reports its own failure. Without a listener the stream would end the process as well.
+  // Each write reports its own failure. Without a listener, the stream's `error` event would also crash the process.
   if (!stdout.listeners("error").includes(ignore)) stdout.on("error", ignore);
   return {
     async write(bytes) {
@@ -31,7 +31,7 @@ export function standardOutput(): Output {
   };
 }
 
-/** Prints the result of a command, or one of its results: as a line of JSON with `--json`, otherwise as the text. */
+/** Prints the result of a command, or one of its results: `facts` as a line of JSON with `--json`, otherwise `text`. */
 export function printResult({ json }: { readonly json?: boolean }, facts: object, text: string): Promise<void> {
   return standardOutput().write(`${json ? terminalSafeJson(JSON.stringify(facts)) : text}\n`);
 }

@@ -66,7 +66,7 @@ export async function runProgram(args: readonly string[]): Promise<number> {
   }
 }
 
-/** The message and exit code for an error. Loads the client only if that is needed. */
+/** The message and exit code for an error. `failure.ts` loads the client, so it is imported only when needed. */
 async function endingOf(error: unknown): Promise<Ending> {
   if (error instanceof OutputClosedError) return { message: "", exitCode: exitCodes.ok };
   if (error instanceof CommandError) return error;

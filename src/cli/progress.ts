@@ -9,7 +9,7 @@ export interface Progress {
 }
 
 const silent: Progress = { update: () => {}, stop: () => {} };
-/** The rate is averaged over one to two windows of this length. */
+/** The rate is averaged over a period of between one and two times this length. */
 const rateWindowMs = 2_000;
 
 /** Shows a bar if the input size is known, and counters otherwise. Shows nothing unless stderr is a terminal. */

@@ -15,8 +15,8 @@ export function exitOnSignals(): void {
 }
 
 /**
- * The kernel drops signals that process 1 of a container doesn't handle. This restores the default behaviour, unless
- * the command has its own listener.
+ * The kernel ignores signals to process 1 of a container unless the process handles them. This function makes SIGINT
+ * and SIGTERM end the process as usual, unless the command has its own listener.
  */
 export function exitOnSignalsAsInit(): void {
   if (process.pid !== 1) return;
@@ -33,9 +33,9 @@ export const devProcessVariable = "TAILRACE_DEV_PROCESS";
 const parentPollMs = 250;
 
 /**
- * Sends SIGTERM to this process when its parent exits without stopping it. This covers two parents: `tailrace dev`,
- * which may be killed, and the shell of `npx tailrace` or of an npm script, which doesn't forward the signals that it
- * gets from npm.
+ * Sends SIGTERM to this process when its parent exits without stopping it. This can happen with two kinds of parent:
+ * `tailrace dev`, which may be killed, and the shell of `npx tailrace` or of an npm script, which doesn't forward the
+ * signals that it gets from npm.
  */
 export function endWithParent(): void {
   const { [devProcessVariable]: devProcess, npm_lifecycle_script: script } = process.env;
@@ -60,8 +60,8 @@ function runsInForeground(script = ""): boolean {
 const sameSignalMs = 1_000;
 
 /**
- * Listens for SIGINT and SIGTERM. The caller handles the first signal. A second one ends the process at once, unless it
- * is the same signal within a second.
+ * Listens for SIGINT and SIGTERM. The caller handles the first signal. A second signal ends the process immediately,
+ * unless it is a repeat of the first within one second.
  */
 export function stopSignal(): Stop {
   const abort = new AbortController();

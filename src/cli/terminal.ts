@@ -13,12 +13,12 @@ export function isTerminal(): boolean {
   return process.stdout.isTTY === true && process.env["TERM"] !== "dumb";
 }
 
-/** Whether standard output gets colours. A `NO_COLOR` that isn't empty turns them off: https://no-color.org. */
+/** Whether standard output gets colours. A non-empty `NO_COLOR` turns them off: https://no-color.org. */
 export function usesColor(): boolean {
   return isTerminal() && !process.env["NO_COLOR"];
 }
 
-/** The label in a colour that is the same in each run. */
+/** Colours a label. The same label gets the same colour in every run. */
 export function colored(label: string): string {
   let sum = 0;
   for (let at = 0; at < label.length; at++) sum += label.charCodeAt(at);

@@ -3,7 +3,7 @@
  * @module
  */
 
-/** `1234567` as `1,234,567`. */
+/** Adds thousands separators: `1,234,567`. */
 export function formatCount(count: number): string {
   return String(count).replace(/\B(?=(\d{3})+$)/g, ",");
 }
@@ -31,7 +31,7 @@ export function formatSeconds(milliseconds: number): string {
   return `${seconds < 10 ? seconds.toFixed(2) : seconds.toFixed(0)} s`;
 }
 
-/** Roughly: `12 s`, `5 min`, `3 h`, `2 d`. */
+/** An approximate duration: `12 s`, `5 min`, `3 h`, `2 d`. */
 export function formatDuration(milliseconds: number): string {
   const seconds = Math.max(milliseconds, 0) / 1000;
   if (seconds < 10) return `${seconds.toFixed(1)} s`;
@@ -53,7 +53,7 @@ const unitBytes: ReadonlyMap<string, number> = new Map([
   ["tib", 2 ** 40],
 ]);
 
-/** `64MiB`, `1GB`, `1048576` as bytes; undefined if the text is invalid. */
+/** Parses a size such as `64MiB`, `1GB` or `1048576` into bytes; undefined if the text is invalid. */
 export function parseBytes(text: string): number | undefined {
   const [, digits, unit = ""] = /^(\d+)\s*([a-z]*)$/i.exec(text) ?? [];
   const scale = unitBytes.get(unit.toLowerCase());
@@ -69,7 +69,7 @@ const unitMilliseconds: ReadonlyMap<string, number> = new Map([
   ["w", 7 * 86400e3],
 ]);
 
-/** `90s`, `10m`, `2h`, `7d` as milliseconds; undefined if the text is invalid. */
+/** Parses a duration such as `90s`, `10m`, `2h` or `7d` into milliseconds; undefined if the text is invalid. */
 export function parseDurationMs(text: string): number | undefined {
   const [, digits, unit = ""] = /^(\d+)\s*([a-z]+)$/i.exec(text) ?? [];
   // Other programs read a capital M as months. Reading it as minutes could make a retention setting delete records.

@@ -16,7 +16,9 @@ export interface WholeFile {
   readonly mode: number;
 }
 
-/** Creates files and their folders, and never overwrites a file. If one fails, the files created so far are removed. */
+/**
+ * Creates files and their folders, and never overwrites a file. After a failure, the files created so far are removed.
+ */
 export async function createFiles(files: readonly WholeFile[]): Promise<void> {
   const created: string[] = [];
   try {
@@ -40,7 +42,7 @@ export async function replaceFiles(files: readonly WholeFile[]): Promise<void> {
   const written: { readonly from: string; readonly to: string }[] = [];
   try {
     for (const file of files) {
-      // Keep a symbolic link, and replace its target.
+      // If the path is a symbolic link, keep the link and replace its target.
       const to = await fs.realpath(file.path).catch(() => file.path);
       const from = `${to}.${randomBytes(4).toString("hex")}.tmp`;
       written.push({ from, to });
@@ -78,7 +80,10 @@ async function writeNew(file: string, text: WholeFile["text"], mode: number, own
   }
 }
 
-/** Root must preserve the file's owner, so that a node that runs as another user can still read it. */
+/**
+ * The owner for the replacement file. When running as root, keep the existing owner, so that a node that runs as
+ * another user can still read the file.
+ */
 async function ownerOf(file: string): Promise<Owner | undefined> {
   if (process.getuid?.() !== 0) return undefined;
   return fs.stat(file).catch(() => undefined);

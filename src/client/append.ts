@@ -46,7 +46,10 @@ export interface AppendOptions {
 
 const producerIdBytes = 16;
 
-/** Timeout of one try with a producer, after which the batch is sent again. Nodes also give up on slower requests. */
+/**
+ * Timeout of one attempt of an append that has a producer. After it, the batch is sent again. Nodes also give up on
+ * requests that take longer.
+ */
 export const tryMaxMs = 60_000;
 
 /**
@@ -108,8 +111,8 @@ interface NumberedBatch extends Numbering {
 /** Appends a batch that an earlier run of the program may have stored. @throws {RequestError} */
 export async function appendNumbered(client: TailraceClient, batch: NumberedBatch): Promise<AppendResponse> {
   const { stream, payload, sequence, signal } = batch;
-  // Programs that take the name from an unset variable would share a producer, and their appends would be dropped as
-  // duplicates.
+  // Reject an empty name. Programs that take the name from an unset variable would all share one producer, and their
+  // appends would be dropped as duplicates.
   if (typeof batch.producer !== "string" || batch.producer === "") throw new TypeError("producer must be a name");
   const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(batch.producer));
   const producer = { id: new Uint8Array(digest, 0, producerIdBytes), sequence };
@@ -137,8 +140,8 @@ export async function appendNumbered(client: TailraceClient, batch: NumberedBatc
 }
 
 /**
- * The stream doesn't compare a duplicate with the original batch, but reports the original's offsets. A different
- * number of records shows that the batches differ.
+ * Throws if a batch that was reported as a duplicate differs from the original. The stream doesn't compare the two, but
+ * it reports the original's offsets, so a different number of records can be detected.
  */
 export function checkDuplicate(
   { records, sequence }: { readonly records: number; readonly sequence: number },
@@ -166,14 +169,15 @@ export function acknowledged(answer: AppendResponse): AppendResponse {
   throw new RequestError("lost", Code.DataLoss, "the answer to the append is incomplete");
 }
 
-/** A sequence that no producer reaches. */
+/** A sequence number so high that no producer ever reaches it. */
 const unreachableSequence = positionLimit - 1;
 /** Serialized Records: one empty record. */
 const emptyRecord = Uint8Array.of(0x0a, 0);
 
 /**
  * The epoch and sequence of the batch that the stream expects next from a producer; sequence 0 if it doesn't know the
- * producer. Appends nothing: it sends a batch that must be rejected, and takes the position from the error.
+ * producer. This function appends nothing: it sends a batch that is certain to be rejected, and reads the position from
+ * the error.
  * @throws {RequestError} with the conflict `staleEpoch` if the producer is in a higher epoch.
  */
 export async function producerPlace(
@@ -201,7 +205,7 @@ export async function producerPlace(
 
 /**
  * Takes over a stream: from now on appends without this token are rejected. Safe to repeat.
- * @param token At most 64 bytes. An empty one removes the token, so that appends without one are accepted again.
+ * @param token At most 64 bytes. An empty token clears the fence, so that appends without a token are accepted again.
  * @returns the stream's id, and the first offset that the token protects.
  * @throws {RequestError}
  */
@@ -221,7 +225,7 @@ export async function fenceStream(
 
 /**
  * Builds the `Producer` message of a request.
- * @param firstTryAtMs Set if an earlier try may have stored the batch.
+ * @param firstTryAtMs The time of the first try. Set only if an earlier try may have stored the batch.
  */
 export function producerMessage({ id, epoch = 0 }: Producer, sequence: number, firstTryAtMs?: number): ProducerMessage {
   const isRetry = sequence === 0 && firstTryAtMs !== undefined;

@@ -1,8 +1,10 @@
 /**
  * Appends batches to one stream without waiting for each response.
  * - At most `maxInFlight` batches are unacknowledged at a time. Only those are kept in memory.
- * - Each batch needs its own response. The end of the call proves nothing: a broken connection can look the same.
- * - Without a producer, a batch that may be stored is never sent again. Its outcome is unknown, and the caller decides.
+ * - A batch counts as acknowledged only when its own response arrives. A normal end of the call proves nothing, because
+ *   a broken connection can look the same.
+ * - Without a producer, a batch that may have been stored is never sent again. Its outcome is unknown, and the caller
+ *   decides.
  * - If the node throttles a batch, the appender waits as long as the node asks, then resends that batch and the later
  *   ones. The node has stored none of them.
  * - With a producer, the appender reconnects and resends all unacknowledged batches in order, with the same sequence
@@ -40,7 +42,7 @@ export interface AppenderOptions<B extends AppendBatch> {
   readonly maxInFlight?: number;
   /** The producer. Its batches are numbered from `sequence`, which defaults to 0. */
   readonly producer?: (Producer & { readonly sequence?: number | undefined }) | undefined;
-  /** Append only if this fence token is set. Absent: only if none is set. */
+  /** Append only if the stream has this fence token. Without a token, append only if the stream has none. */
   readonly fence?: Uint8Array | undefined;
   /** Reject the batches if another node leads the stream; the error has the leader's address. */
   readonly refuseElsewhere?: boolean | undefined;
@@ -49,18 +51,19 @@ export interface AppenderOptions<B extends AppendBatch> {
   /** Time without a response after which the connection counts as lost. Default: 60,000. */
   readonly answerMaxMs?: number | undefined;
   /**
-   * Whether the transport has a newer credential than it last sent. A call expires with its credential, so later
-   * batches then go into a new call, once all earlier ones are acknowledged.
+   * Whether the transport has a newer credential than it last sent. A call ends when its credential expires. So if this
+   * returns true, the appender waits until the batches already sent are acknowledged, and sends later batches in a new
+   * call.
    */
   readonly hasNewCredential?: (() => boolean) | undefined;
   /**
-   * Whether the transport gets a new credential after a node rejects one. The call is then retried, at most once
-   * between two responses.
+   * Whether the transport fetches a new credential after a node has rejected the current one. If so, the call is
+   * retried, but at most once between two responses.
    */
   readonly renewsCredential?: (() => boolean) | undefined;
   /**
    * Called for each batch when it is durable, in order.
-   * @param wasThere An earlier run had stored the batch, as far as the appender knows.
+   * @param wasThere Whether an earlier run had already stored the batch, as far as the appender can tell.
    */
   readonly onAppended?: (batch: B, appended: AppendResponse, wasThere: boolean) => void;
   /** Called before each attempt to reconnect, which follows after `delayMs`. */
@@ -71,7 +74,7 @@ export interface AppenderOptions<B extends AppendBatch> {
   readonly onReconnected?: (() => void) | undefined;
 }
 
-/** An appender failed. Batches are acknowledged in order, so the unacknowledged ones are the last that were sent. */
+/** An appender failed. Batches are acknowledged in order, so the unacknowledged batches are the most recently sent. */
 export class AppendError extends Error {
   override readonly name = "AppendError";
   override readonly cause: RequestError;
@@ -120,7 +123,10 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   #watchdog: Watchdog | undefined;
   /** Number of in-flight batches that were written to the current call. */
   #sent = 0;
-  /** Limit of `#sent`. Restarts at 1 after throttling, because the node discards all batches after a rejected one. */
+  /**
+   * Upper limit for `#sent`. It is reset to 1 after throttling, because the node discards all batches that follow a
+   * rejected batch.
+   */
   #sentMax = Number.POSITIVE_INFINITY;
   /** Wakes the `send` that waits for room. */
   #wake: (() => void) | undefined;
@@ -128,13 +134,16 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   #acknowledged = 0;
   /** Tries since the last answer. */
   #failedTries = 0;
-  /** Once a batch was new to the stream, all later ones are too. A later duplicate was resent by a forwarding node. */
+  /**
+   * Whether this appender has stored a new batch. If so, no earlier run can have stored the later batches: one that is
+   * reported as a duplicate must have been resent by a forwarding node.
+   */
   #hasAppended = false;
-  /** Set by the first response, so that a recreated stream with the same name is not appended to. */
+  /** Set by the first response, so that later calls don't append to a recreated stream with the same name. */
   #streamId: bigint | undefined;
   /** The next request is the first of its call, and must name the stream. */
   #isFirst = true;
-  /** A call was repeated with another credential since the last answer. */
+  /** Whether a call was retried with a new credential since the last response. */
   #wasRenewed = false;
   #isFinished = false;
   #failure: AppendError | undefined;
@@ -190,7 +199,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     if (this.#failure) throw this.#failure;
   }
 
-  /** Gives up: closes the call and forgets what is in flight. */
+  /** Gives up: closes the call and abandons the batches in flight. */
   close(): void {
     this.#isFinished = true;
     this.#abort.abort();
@@ -231,7 +240,10 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     }
   }
 
-  /** Whether the call ended because its credential expired, there is a newer one, and nothing would be stored twice. */
+  /**
+   * Whether to retry with a new credential: the call ended because its credential expired, a newer credential is
+   * available, and the retry would store nothing twice.
+   */
   #isRenewable({ code, nothingWritten }: RequestError): boolean {
     const { producer, hasNewCredential, renewsCredential } = this.#options;
     if (code !== Code.Unauthenticated) return false;

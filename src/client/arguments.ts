@@ -1,6 +1,6 @@
 /**
- * Validates the arguments of applications. Otherwise a value that can't be serialized would look like a lost
- * connection, and be retried for a minute.
+ * Validates the arguments that applications pass to the client. Otherwise a value that can't be serialized would look
+ * like a lost connection, and be retried for a minute.
  * @module
  */
 import type { Timestamp } from "@bufbuild/protobuf/wkt";

@@ -36,7 +36,7 @@ export function createClient(transport: Transport): NodeClient {
 
 type Message = Record<string, unknown>;
 
-/** Replaces Connect's `createClient`, which is larger and leaves a call open when its messages are no longer read. */
+/** Replaces Connect's `createClient`, which is larger and leaves a call open when the caller stops reading it. */
 function serviceClient<Service extends DescService>(service: Service, transport: Transport): Client<Service> {
   const calls = service.methods.map((method) => [
     method.localName,
@@ -69,7 +69,7 @@ function stream(transport: Transport, method: DescMethodStreaming, input: Messag
   })();
 }
 
-/** A message as a stream of one. */
+/** Wraps a single message as a stream. */
 export async function* once<T>(message: T): AsyncGenerator<T, void> {
   yield message;
 }

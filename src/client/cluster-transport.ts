@@ -1,7 +1,8 @@
 /**
  * Routes each call to the best node, and fails over to another node.
- * - The resolver discovers nodes while there are calls. A discovered address is used once the expected node has
- *   answered there. Until then, or if none does, calls go to the configured addresses, and those nodes forward them.
+ * - The resolver discovers nodes while the client is making calls. A discovered address is used only after the expected
+ *   node has answered there. As long as no address is confirmed, calls go to the configured addresses, and the nodes
+ *   there forward them.
  * - A client reads its own appends, whichever node answers.
  * - A call is retried only if it changes nothing, or never reached a node.
  * - An idle client has no timers and no open connections, so it doesn't keep its process alive.
@@ -32,23 +33,26 @@ export interface ClusterTransportOptions {
 
 /** Maximum number of discovered nodes. */
 const nodesMax = 100;
-/** Maximum number of streams whose leader and reader are cached. */
+/** Maximum number of streams for which the leader and the node chosen for reads are cached. */
 const streamsMax = 1_000;
-/** Delays before the resolver is called again: after it has ended, and after a call has failed. */
+/** Delays before the resolver runs again: the first applies after a normal run, the second after a call has failed. */
 const resolveAgainMs = 10_000;
 const resolveSoonMs = 1_000;
 /** Timeout for checking a node that is no longer listed. Shorter than `checkMaxMs`. */
 const unlistedCheckMaxMs = 3_000;
 /** The delay between checks of an address starts at one second, and doubles up to this limit. */
 const checkAgainMaxMs = 60_000;
-/** A streaming call waits this long for the first discovery, because it stays on the node where it starts. */
+/**
+ * A streaming call waits this long for the first discovery, because it can't move to another node once it has started.
+ */
 const nodesMaxWaitMs = 500;
 /** The resolver and the checks stop after this time without calls. */
 const idleMs = 1_000;
 /** Maximum redirects for one append. After that, the client lets a node forward it. */
 const redirectsMax = 2;
 /**
- * A healthy follower has an append within this time. Until then, the client's reads of that stream are linearizable.
+ * A healthy follower receives an append within this time. For this long after an append, the client's reads of that
+ * stream are linearizable.
  */
 const readOwnAppendsMs = 5_000;
 /** If the known leader is unreachable, the client asks for the leader again after this time. */
@@ -63,7 +67,7 @@ class Node implements ReachableNode {
   found: FoundNode | undefined;
   /** No call has failed since the last answer. */
   isUp = true;
-  /** NaN until the right node has answered. */
+  /** NaN until the expected node has answered at this address. */
   latencyMs = Number.NaN;
   readonly calls = new Set<AbortController>();
   failedChecks = 0;
@@ -96,10 +100,10 @@ class Node implements ReachableNode {
 interface KnownStream {
   leaderUrl?: string;
   leaderAtMs?: number;
-  /** When an append of this client was answered. */
+  /** When this client's latest append to the stream was acknowledged. */
   appendedAtMs?: number;
   reader?: Node;
-  /** The value of `#recoveries` when the reader was picked. */
+  /** The value of `#recoveries` when `reader`, the node for reads of this stream, was picked. */
   recoveries?: number;
 }
 
@@ -113,7 +117,10 @@ export class ClusterTransport implements Transport {
   /** Ends the resolver and the checks. */
   #background = new AbortController();
   #isResolving = false;
-  /** Counts how often a node became reachable. Such a node may be a better reader, so readers are picked again. */
+  /**
+   * Counts how often any node has become reachable. Such a node may be better for reads, so each increment makes the
+   * client pick the nodes for reads again.
+   */
   #recoveries = 0;
   #resolveAtMs = 0;
   /** Resolves when the first discovery and its checks have finished or failed. */
@@ -202,7 +209,8 @@ export class ClusterTransport implements Transport {
         const failure = toRequestError(error, signal);
         if (isAfterAppend && failure.detail?.reason === Reason.NOT_READY) {
           tried.add(node);
-          // One node may be stopping. If another one isn't ready either, the stream has no leader.
+          // One node may be stopping. If a second node isn't ready either, assume that the stream has no leader, and
+          // fall back to a local read.
           if (isWithoutLeader || tried.has(this.#anyNode(tried))) {
             isAfterAppend = false;
             tried.clear();
@@ -287,7 +295,7 @@ export class ClusterTransport implements Transport {
   /** Registers a call at a node. The call aborts with the caller's signal, or when the node stops responding. */
   #enter(node: Node, callerSignal: AbortSignal | undefined): { signal: AbortSignal; leave: () => void } {
     const call = new AbortController();
-    // Avoid AbortSignal.any(): a long-lived signal for all calls of a node would keep each of them in memory.
+    // Avoid AbortSignal.any(): a long-lived signal shared by all calls to a node would keep every call in memory.
     const abort = () => call.abort(callerSignal?.reason);
     callerSignal?.addEventListener("abort", abort);
     if (callerSignal?.aborted) abort();
@@ -313,7 +321,7 @@ export class ClusterTransport implements Transport {
     if (this.#nodes.size > 1) for (const node of this.#nodes.values()) void this.#check(node);
   }
 
-  /** Keeps the nodes up to date until there are no calls. */
+  /** Keeps the list of nodes up to date until the client is idle. */
   async #resolve(): Promise<void> {
     const { signal } = this.#background;
     this.#isResolving = true;
@@ -334,7 +342,7 @@ export class ClusterTransport implements Transport {
       } catch (error) {
         const failure = toRequestError(error, signal);
         if (this.#failed(anyNode, failure)) void this.#check(anyNode);
-        // This caller may not list the nodes, so don't retry soon.
+        // The caller is not allowed to list the nodes, so don't retry soon.
         if (failure.kind === "refused") this.#resolveAtMs = Date.now() + resolveAgainMs;
         this.#onDiscovered();
       }
@@ -351,7 +359,8 @@ export class ClusterTransport implements Transport {
       if (found !== undefined && !listed.has(url)) {
         node.isUp = false;
         node.checkAtMs = 0;
-        // The listing node may just be partitioned from this one, so check before removing it.
+        // The node that sent the list may only be partitioned from the missing node, so check the missing node before
+        // removing it.
         void this.#check(node, unlistedCheckMaxMs).then(() => {
           if (!node.isUp && !node.isGiven && node.found === found) this.#nodes.delete(url);
         });
@@ -365,8 +374,8 @@ export class ClusterTransport implements Transport {
   }
 
   /**
-   * Checks the identity of a node that is not known to be reachable. After a timeout its calls are aborted, because
-   * they would hang forever.
+   * Checks the identity of a node that is not known to be reachable. If the check times out, the node's open calls are
+   * aborted, because they would hang forever.
    */
   async #check(node: Node, maxMs = checkMaxMs): Promise<void> {
     const beginMs = Date.now();
@@ -386,7 +395,8 @@ export class ClusterTransport implements Transport {
       if (!signal.aborted) {
         node.isUp = false;
         delayMs = Math.min(checkAgainMaxMs, 1_000 * 2 ** node.failedChecks++);
-        // Any other error comes from something that answers, such as a proxy that doesn't pass on this request.
+        // Abort the open calls only after a timeout. Other errors may come from a server that does respond, such as a
+        // proxy that doesn't forward this particular request.
         if ((error as RequestError).code === Code.DeadlineExceeded) {
           node.transport = this.#options.transportOf(node.url);
           for (const call of node.calls) call.abort();
@@ -397,7 +407,7 @@ export class ClusterTransport implements Transport {
   }
 }
 
-/** Whether followers may not have the client's last append to the stream yet. */
+/** Whether the client's last append to the stream is so recent that followers may not have it yet. */
 function isJustAppended({ appendedAtMs = 0 }: KnownStream): boolean {
   return Date.now() - appendedAtMs < readOwnAppendsMs;
 }
@@ -423,8 +433,8 @@ function withFields<Message>(input: Message, fields: object): Message {
 }
 
 /**
- * Puts the first result back in front of an iterator. Not a generator, which can't be closed while it waits for a
- * request.
+ * Returns an iterable that yields `first`, then the results of `rest`. It is not a generator, because a generator can't
+ * be closed while it waits for the next request.
  */
 function resumed<T>(first: IteratorResult<T>, rest: AsyncIterator<T>): AsyncIterable<T> {
   let next: (() => Promise<IteratorResult<T>>) | undefined = async () => first;

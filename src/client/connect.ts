@@ -39,7 +39,10 @@ export interface ConnectOptions {
   readonly picker?: Picker | undefined;
 }
 
-/** The result of `http2()`. Its members are internal, and are passed in so that browser bundles don't include them. */
+/**
+ * The result of `http2()`. Its members are internal. They are passed in instead of imported, so that browser bundles
+ * don't include their code.
+ */
 export interface Http {
   readonly postTo: (address: string) => Post;
   readonly pipeline: Pipeline;
@@ -142,7 +145,7 @@ export class Tailrace {
     checkOpen(closed, `follow "${prefix}"`);
     const signal = options.signal ? AbortSignal.any([options.signal, closed]) : closed;
     const follower = new PrefixFollower(this.services, { ...options, prefix, signal });
-    /** Only for streams with something to commit. */
+    /** Has an entry only for the streams that have an offset to commit. */
     const committers = new Map<bigint, Committer>();
     const committerOf = (stream: string, streamId: bigint) => {
       const send = (offset: number) => follower.commit({ stream, streamId }, offset);
@@ -176,7 +179,7 @@ export class Tailrace {
   async close(): Promise<void> {
     while (this.#appending.size > 0) await Promise.allSettled(this.#appending);
     this.#closed.abort();
-    // If that fails, the reader gets the error.
+    // A failed commit is reported to its reader, so `close` ignores it.
     await Promise.allSettled([...this.#committing].map((committer) => committer.end()));
   }
 
@@ -187,8 +190,8 @@ export class Tailrace {
 
 /**
  * Returns a client. It connects at the first request.
- * @param address URL of a node or load balancer, or several. One that answers is enough: the client finds the other
- * nodes.
+ * @param address The URL of a node or load balancer, or a list of URLs. Only one of them needs to answer: the client
+ *   discovers the other nodes.
  */
 export function connect(address: Address | readonly Address[], options?: ConnectOptions): Tailrace {
   return new Tailrace(address, options);
@@ -198,7 +201,7 @@ function isHttp(address: string): boolean {
   return /^https?:\/\//i.test(address) && URL.canParse(address);
 }
 
-/** Whether nobody on the network can read what is sent there. */
+/** Whether nobody on the network can read what is sent to this address. */
 function isPrivate(address: string): boolean {
   const { protocol, hostname } = new URL(address);
   return protocol === "https:" || isLoopback(hostname);

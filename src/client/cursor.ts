@@ -1,5 +1,5 @@
 /**
- * Cursors: named positions in streams, which the cluster keeps.
+ * Cursors: named positions in streams, stored by the cluster.
  * @module
  */
 import { fromPosition, toPosition } from "../wire/position.ts";
@@ -65,7 +65,7 @@ export class Committer {
 
   /**
    * @param send Commits an offset.
-   * @param committing Contains this committer while it has something to commit.
+   * @param committing A shared set. This committer is in the set while it has an offset to commit.
    * @param onIdle Called when everything processed is committed.
    */
   constructor(
@@ -104,7 +104,7 @@ export class Committer {
         await this.#send(offset, this.#streamId);
         this.#committed = offset;
       } catch (error) {
-        // Ignore a transient failure: reading continues, and a later commit covers this one.
+        // Ignore a transient failure: reading continues, and a later commit includes this offset.
         if (isLast || !toRequestError(error).isPassing) this.#failure = error;
       }
     }

@@ -43,7 +43,7 @@ export class RequestError extends Error {
   override readonly name = "RequestError";
   readonly kind: FailureKind;
   readonly code: Code;
-  /** The node's own detail. Absent if the error came from a proxy, another server or the connection. */
+  /** The error details that the node sent. Absent if the error came from a proxy, another server or the connection. */
   readonly detail: ErrorDetail | undefined;
   /** Milliseconds that the node or a proxy asks the client to wait before retrying, or 0. */
   readonly retryAfterMs: number;
@@ -78,9 +78,9 @@ export class RequestError extends Error {
   }
 
   /**
-   * Whether the append certainly had no effect. Only a node's own detail can say so: an answer without one may come
-   * from a proxy that lost the node's answer. `false` means that the outcome is unknown. Says nothing about other
-   * requests.
+   * Whether the append certainly had no effect. If the request may have reached a node, only the node's `detail` can
+   * confirm this: a response without `detail` may come from a proxy that lost the node's response. `false` means that
+   * the outcome is unknown. This property says nothing about other requests.
    */
   get nothingWritten(): boolean {
     if (this.kind === "unreachable") return true;
@@ -88,8 +88,8 @@ export class RequestError extends Error {
   }
 
   /**
-   * Whether the failure is transient: the connection failed, or the node was not ready. A mismatch in the use of TLS is
-   * not transient.
+   * Whether the failure is transient: the connection failed, or the node was not ready. A TLS mismatch between client
+   * and node is not transient.
    */
   get isPassing(): boolean {
     if (this.kind === "unreachable") return !isLasting(tlsProblem(this));
@@ -111,12 +111,15 @@ export class RequestError extends Error {
   }
 }
 
-/** Limits that clear only when calls end. Those may be the caller's own calls, so waiting could deadlock. */
+/**
+ * Limits that clear only when calls end. The open calls may be the caller's own, so waiting for the limit to clear
+ * could deadlock.
+ */
 const openCallLimits = new Set(["client_connections_max", "client_calls_max", "client_tails_max"]);
 
 /**
- * Whether the client has too many open calls or connections. Those of a lost connection count until the node notices
- * the loss.
+ * Whether the client has too many open calls or connections. A lost connection and its calls count toward the limits
+ * until the node notices the loss.
  */
 export function hasTooManyOpen({ nothingWritten, detail }: RequestError): boolean {
   return nothingWritten && openCallLimits.has(detail?.limit?.name ?? "");
@@ -146,7 +149,10 @@ export function checkOpen(closed: AbortSignal, call: string): void {
   if (closed.aborted) throw new RequestError("unreachable", Code.Canceled, `Cannot ${call}: the client is closed`);
 }
 
-/** Nothing has arrived for too long. As an abort reason, it marks the node as failed, unlike an abort by the caller. */
+/**
+ * Nothing has arrived for too long. A call that is aborted with this error counts as a failure of the node, unlike a
+ * call that the caller aborts.
+ */
 export class SilenceError extends RequestError {
   constructor(silenceMaxMs: number) {
     super("lost", Code.DeadlineExceeded, `nothing arrived for ${silenceMaxMs / 1_000} s`);
@@ -165,8 +171,8 @@ export class NotConnectedError extends Error {
 }
 
 /**
- * Codes that Connect and the runtimes give to a broken connection, a truncated response or a proxy's error page. In an
- * error without a node's detail they don't tell whether the request had an effect.
+ * Codes that Connect and the runtimes give to a broken connection, a truncated response or a proxy's error page.
+ * Without error details from a node, these codes don't show whether the request had an effect.
  */
 const brokenCodes: readonly Code[] = [
   Code.Canceled,
@@ -201,7 +207,8 @@ export function toRequestError(error: unknown, signal?: AbortSignal): RequestErr
 }
 
 /**
- * Whether Connect received a response without a message. A server's own Unimplemented error differs in having headers.
+ * Whether Connect received a response without a message. Connect reports that as Unimplemented. A real Unimplemented
+ * error from a server can be told apart because it has headers.
  */
 function isWithoutMessage({ code, metadata }: ConnectError): boolean {
   return code === Code.Unimplemented && metadata.entries().next().done === true;

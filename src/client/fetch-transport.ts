@@ -1,7 +1,7 @@
 /**
- * A Connect transport over `fetch`, in protobuf: unary and server-streaming calls, on every runtime. Connect's own
- * transport for browsers also supports JSON, which makes a bundle a third larger. With HTTP/2 in place of `fetch`, this
- * transport supports request streams too.
+ * A Connect transport that uses `fetch` and binary protobuf. It supports unary and server-streaming calls on every
+ * runtime. Connect's own transport for browsers also supports JSON, which makes a bundle a third larger. With HTTP/2 in
+ * place of `fetch`, this transport supports request streams too.
  * @module
  */
 import {
@@ -23,14 +23,14 @@ import { NotConnectedError } from "./errors.ts";
 import type { Token } from "./token.ts";
 
 export interface FetchTransportOptions {
-  /** Address of a node or load balancer, with any path in front of the API. */
+  /** Address of a node or load balancer, including any path prefix. */
   readonly baseUrl: string;
   readonly token?: Token | undefined;
   /** Used instead of `fetch`. */
   readonly post?: Post | undefined;
 }
 
-/** As `fetch` for a POST, but the body may be sent in parts while the response arrives. */
+/** Like `fetch` for a POST, but the body may be sent in parts while the response arrives. */
 export type Post = (url: string, request: PostRequest) => Promise<Answer>;
 
 export type Answer = Pick<Response, "status" | "headers"> &
@@ -48,7 +48,7 @@ const flagCompressed = 1;
 const flagEnd = 2;
 const prefixBytes = 5;
 const lengthDelimited = 2;
-/** The largest message of a node: a batch of 8 MiB, with room for the fields beside it. */
+/** Upper bound for a message from a node: a batch of 8 MiB, with room for the other fields. */
 const messageMaxBytes = 16 << 20;
 
 interface Call {
@@ -58,7 +58,7 @@ interface Call {
   readonly header: HeadersInit | undefined;
   readonly timeoutMs: number | undefined;
   readonly signal: AbortSignal;
-  /** The token. */
+  /** The bearer token that is sent with this call. */
   readonly shown: string | undefined;
 }
 
@@ -136,7 +136,8 @@ class CallLimit {
 
   /** Runs a unary call, or opens a stream. A failure ends the call. */
   async before<T>(call: () => Promise<T>): Promise<T> {
-    // The token provider doesn't receive the signal.
+    // Race the call against the signal: the call may be waiting for the token provider, which doesn't receive the
+    // signal.
     const ended = new Promise<never>((_, reject) => {
       const end = () => reject(this.signal.reason);
       this.signal.addEventListener("abort", end);
@@ -234,7 +235,9 @@ async function* enveloped<I extends DescMessage>(
   }
 }
 
-/** A message in parts. The batch of an append is a part of its own, because `toBinary` would copy it twice. */
+/**
+ * Serializes a message into parts. The batch of an append is a separate part, because `toBinary` would copy it twice.
+ */
 function serialized<I extends DescMessage>(schema: I, input: MessageInitShape<I>): Uint8Array[] {
   const message = create(schema, input);
   const batch = "batch" in message && message.batch;
@@ -255,7 +258,7 @@ async function joined(body: AsyncIterable<Uint8Array>): Promise<Uint8Array<Array
 interface Receiving {
   readonly trailer: Headers;
   readonly limit: CallLimit;
-  /** The node has rejected the token. */
+  /** Called when the node has rejected the token. */
   readonly rejected: () => void;
 }
 
@@ -268,7 +271,7 @@ async function* messagesOf<O extends DescMessage>(
   const reader = response.body?.getReader();
   const frames = new Frames();
   const cancel = () => void reader?.cancel().catch(() => {});
-  // After a garbage collection, the `fetch` of Node 20 and 22 no longer follows its signal.
+  // After a garbage collection, the `fetch` of Node 20 and 22 no longer reacts to its abort signal.
   limit.signal.addEventListener("abort", cancel);
   if (limit.signal.aborted) cancel();
   try {
@@ -303,7 +306,9 @@ async function* messagesOf<O extends DescMessage>(
 class Frames {
   #parts: Uint8Array[] = [];
   #bytes = 0;
-  /** Size of the next frame, or of its prefix until that has arrived. */
+  /**
+   * Bytes needed to continue: the size of the prefix until the prefix has arrived, then the size of the whole frame.
+   */
   #due = prefixBytes;
 
   add(part: Uint8Array): void {
@@ -348,8 +353,8 @@ function failureOf(error: unknown, signal: AbortSignal): ConnectError {
 }
 
 /**
- * How the runtimes report that no connection was made. Browsers give no reason. Other errors may come from an open
- * connection.
+ * Matches the errors by which runtimes report that no connection was made. Browsers give no reason, so their errors
+ * never match. After any other error, a connection may have been open.
  */
 const withoutServer = /ECONNREFUSED|Connection ?refused|ENOTFOUND|EAI_AGAIN/i;
 

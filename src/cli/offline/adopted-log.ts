@@ -7,8 +7,8 @@ import type { ReadFolder } from "./open-folder.ts";
 import type { SegmentPlaces } from "./segment-places.ts";
 
 /**
- * Describes a log that a corrupt journal doesn't mention, from its first segment file. Returns `undefined` if it has no
- * segment, or that file doesn't begin with a valid header.
+ * Reconstructs the state of a log from its first segment file, for a log that a corrupt journal doesn't mention.
+ * Returns `undefined` if the log has no segment, or if that file doesn't begin with a valid header.
  */
 export async function adoptedLog(
   { disk, path }: ReadFolder,
@@ -17,7 +17,7 @@ export async function adoptedLog(
 ): Promise<KnownLog | undefined> {
   const numbers = ((await disk.list(`${path}/groups/${group}`)) ?? []).filter((name) => /^\d+$/.test(name)).map(Number);
   const logNumber = Math.max(0, ...numbers);
-  // A file without a segment's name may be a copy of a segment that was trimmed since.
+  // Skip files that are not named like a segment: such a file may be a copy of a segment that has since been trimmed.
   const [found] = [...places.segmentsOf({ group, logNumber })].filter(([, { named }]) => named !== undefined);
   if (!found) return undefined;
   const [first, { file: name }] = found;

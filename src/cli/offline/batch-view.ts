@@ -9,7 +9,7 @@ import type { BatchPlace } from "./log-findings.ts";
 import { kindName, messageOf, timeOf } from "./stream-facts.ts";
 import { metaGroup } from "./streams-seen.ts";
 
-/** One batch as `inspect --batch` prints it. Its records have the form of `read --json`. */
+/** One batch as `inspect --batch` prints it. Its records are formatted as by `read --json`. */
 export function batchView(batch: StoredBatch, { file, position }: BatchPlace): object {
   const view = viewOf(batch.header);
   const producerId = batch.header.subarray(batchHeader.producerIdAt, batchHeader.sequenceAt);

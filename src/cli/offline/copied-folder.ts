@@ -1,6 +1,6 @@
 /**
- * A data folder that was marked as a copy of another node's stays out of the cluster. `repair --keep-disk-id` removes
- * the mark.
+ * A node doesn't join its cluster while its data folder is marked as a copy of another node's folder.
+ * `repair --keep-disk-id` removes that marker.
  * @module
  */
 import * as path from "node:path";

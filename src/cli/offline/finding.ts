@@ -15,7 +15,8 @@ export interface Lost {
 export interface Finding {
   /**
    * - `damage`: synced bytes are corrupt or missing.
-   * - `crash`: left by an unclean stop, and cleaned up by the next start. Corruption of the last writes looks the same.
+   * - `crash`: left by an unclean stop, and cleaned up at the next startup. Corruption of the most recent writes can't
+   *   be distinguished from this.
    * - `note`: harmless.
    */
   readonly kind: "damage" | "crash" | "note";

@@ -16,7 +16,7 @@ import type { VotersSeen } from "./voters.ts";
 
 /**
  * Flushes the kept batches of each log to its segments, and returns the logs for a new journal's snapshot. The old
- * journal stays valid meanwhile.
+ * journal remains valid throughout.
  */
 export async function flushLogs(
   disk: Disk,
@@ -37,7 +37,7 @@ export async function flushLogs(
     const known = journal?.groups.get(group)?.state;
     const flushed = { ...place, commitIndex: place.end.index };
     const state: GroupState = {
-      // The new disk keeps the term, but not the vote: that was cast by another replica.
+      // Keep the term, but not the vote. With a new disk id this is a different replica, which has not voted.
       vote: { term: Math.max(known?.vote.term ?? 0, place.end.term) },
       life: 0,
       floor: known?.floor ?? { term: 0, index: 0 },

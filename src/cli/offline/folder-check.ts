@@ -22,17 +22,17 @@ import type { ReadFolder } from "./open-folder.ts";
 import { SegmentPlaces } from "./segment-places.ts";
 import { StreamsSeen } from "./streams-seen.ts";
 
-/** Logs that are checked concurrently: while one waits for the disk, another is hashed. */
+/** Number of logs that are checked concurrently: while one log waits for the disk, another is hashed. */
 const atOnce = 4;
 
-/** Callbacks during the check. */
+/** The hash implementation, and the callbacks that are called during the check. */
 export interface CheckOptions {
   readonly hash: Hash;
   readonly visit?: (batch: StoredBatch, place: BatchPlace) => void;
   readonly visitFrame?: (frame: PlacedFrame) => void;
   /** Selects the logs to check; by default all. The catalogue is always checked. */
   readonly wants?: (group: number, names: StreamsSeen) => boolean;
-  /** Called once with the total number of bytes. `progress` then gets the bytes of each step. */
+  /** Called once with the total bytes to check. `progress` then reports the bytes checked since its last call. */
   readonly sized?: (bytes: number) => Promise<void>;
   readonly progress?: (bytes: number) => void;
 }
@@ -41,11 +41,11 @@ export interface CheckOptions {
 export interface CheckedFolder {
   readonly path: string;
   readonly id: CheckedId;
-  /** Undefined if `id` can't be read, because the journal needs it. */
+  /** Undefined if the `id` file is unreadable, because the journal can't be read without that file. */
   readonly journal: CheckedJournal | undefined;
-  /** In the order of their ids. */
+  /** Sorted by stream id. */
   readonly logs: readonly CheckedLog[];
-  /** Segment files with wrong paths. The logs are reported as if these were renamed. */
+  /** Segment files with wrong paths. `logs` is reported as if these files had already been renamed. */
   readonly misplaced: readonly Misplaced[];
   readonly names: StreamsSeen;
   readonly findings: readonly Finding[];
@@ -56,7 +56,7 @@ export interface CheckedFolder {
 /**
  * Checks a folder.
  * @param use Gets the result while the journal's files are still open.
- * @throws {DataFolderError} It is not a data folder, or was written by a newer version.
+ * @throws {DataFolderError} The folder is not a data folder, or was written by a newer version.
  */
 export async function checkFolder<T>(
   folder: ReadFolder,
@@ -141,7 +141,10 @@ async function checkLogs(
   return logs.sort((a, b) => a.known.group - b.known.group);
 }
 
-/** The logs in the journal, `_meta` first. If the journal is corrupt, also those that only have files. */
+/**
+ * The logs in the journal, `_meta` first. If the journal is corrupt, the result also includes logs that exist only as
+ * segment files.
+ */
 async function knownLogs(
   { disk, path }: ReadFolder,
   { journal, places }: { journal: CheckedJournal; places: SegmentPlaces },

@@ -10,12 +10,13 @@ export interface CheckedId {
   /** Undefined if more than one byte is corrupt. Then the rest of the folder can't be checked. */
   readonly id: FolderId | undefined;
   readonly finding: Finding | undefined;
-  /** The file's bytes, with a corrupt one corrected. */
+  /** The file's bytes. If a single byte was corrupt, it is corrected here. */
   readonly bytes: Uint8Array;
 }
 
 /**
- * Reads a folder's `id` file. One corrupt byte is corrected: only one change of one byte matches the checksum.
+ * Reads a folder's `id` file. A single corrupt byte is corrected, because only one single-byte change makes the
+ * checksum match.
  * @throws {DataFolderError} The folder is not a data folder, or was written by a newer version.
  */
 export async function checkId(disk: DiskReads, path: string, hash: Hash): Promise<CheckedId> {
@@ -45,13 +46,13 @@ export async function checkId(disk: DiskReads, path: string, hash: Hash): Promis
   return { id: readId(corrected, `${path}/id`, hash), finding, bytes: corrected };
 }
 
-/** Position of the one corrupt byte; `undefined` if there are more. */
+/** Position of the corrupt byte; `undefined` if more than one byte is corrupt. */
 function wrongByte(file: Uint8Array, hash: Hash): number | undefined {
   for (let at = 0; at < file.length; at++) if (isValidId(withCorrectedByte(file, at, hash), hash)) return at;
   return undefined;
 }
 
-/** The file with the byte at `at` changed to match the checksum, or unchanged if no value does. */
+/** The file with the byte at `at` changed to match the checksum, or unchanged if no byte value matches. */
 function withCorrectedByte(file: Uint8Array, at: number, hash: Hash): Uint8Array {
   const changed = file.slice();
   for (let value = 0; value < 256; value++) {

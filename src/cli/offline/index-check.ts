@@ -14,8 +14,8 @@ export interface IndexedSegment {
 }
 
 /**
- * Compares a segment's index file with its batches. The index is only a cache, so a wrong one loses nothing.
- * @param expected The index of the segment's valid batches.
+ * Compares a segment's index file with its batches. The index is only a cache, so a wrong index means no data loss.
+ * @param expected An index that was built from the segment's valid batches.
  */
 export async function findingOfIndex(
   { disk, hash, path }: { disk: DiskReads; hash: Hash; path: string },
@@ -40,7 +40,7 @@ export async function findingOfIndex(
   return isPart ? undefined : note("the index doesn't match its segment. It is rebuilt when needed");
 }
 
-/** Whether an index file is valid and belongs to a segment. Its entries are not compared with the batches. */
+/** Whether an index file is valid and belongs to the given segment. Its entries are not compared with the batches. */
 export async function isIndexOf(
   { disk, hash, path }: { disk: DiskReads; hash: Hash; path: string },
   { name, group, first }: { name: string; group: number; first: number },

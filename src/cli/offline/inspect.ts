@@ -90,7 +90,7 @@ function viewOf(checked: CheckedFolder, collected: Collected, options: InspectOp
   );
 }
 
-/** The user may give a stream's name or its id. */
+/** Whether `stream`, as given by the user, is the name or the id of this group. */
 function isNamed(stream: string, group: number, names: StreamsSeen): boolean {
   return names.of(group) === stream || String(group) === stream;
 }

@@ -1,6 +1,6 @@
 /**
- * Reads the frames of a journal for a check. An intact journal is read as a start reads it. From a corrupt one, which a
- * start rejects, all surviving frames are salvaged.
+ * Reads the frames of a journal for a check. An intact journal is read in the same way as at node startup. A node
+ * refuses to start with a corrupt journal; here, all its surviving frames are salvaged.
  * @module
  */
 import { getU64, roundUp, viewOf } from "../../base/bytes.ts";
@@ -17,12 +17,14 @@ export interface PlacedFrame {
   readonly records: readonly FrameRecord[];
 }
 
-/** The file size for ring positions: that of the largest file, rounded up to a MiB. */
+/** The file size used to compute ring positions: the size of the largest file, rounded up to a whole MiB. */
 export function ringFileBytes(runs: readonly Run[]): number {
   return roundUp(Math.max(1, ...runs.map(({ sizeBytes }) => sizeBytes)), 1 << 20);
 }
 
-/** Converts a ring position to a file, by its number and its path within the data folder, and a position there. */
+/**
+ * Converts a ring position to a journal file (its number, and its path in the data folder) and a position in that file.
+ */
 export function locate(ringPosition: number, fileBytes: number): { slot: number; file: string; position: number } {
   const slot = Math.floor(ringPosition / fileBytes);
   return { slot, file: `journal/${slot}`, position: ringPosition % fileBytes };
@@ -36,7 +38,7 @@ export function framesToReplay(place: RingPlace, ring: SurveyedRing, fileBytes: 
   return ring.corruptions.length === 0 ? replay(place, ring, fileBytes) : salvage(place, ring, fileBytes);
 }
 
-/** Every valid frame that was not freed, wherever it is in its file. */
+/** Yields every valid frame that has not been reclaimed, wherever it is in its file. */
 async function* salvage({ owner, hash }: RingPlace, ring: SurveyedRing, fileBytes: number): AsyncGenerator<Frame> {
   const found: { reader: FrameReader; slot: number; position: number; number: number; freed: number }[] = [];
   for (const { file, slot } of ring.runs) {
@@ -56,7 +58,7 @@ async function* salvage({ owner, hash }: RingPlace, ring: SurveyedRing, fileByte
   }
 }
 
-/** Position of a torn frame after the newest valid one; `undefined` if there is none. */
+/** Position of a torn frame after the newest valid frame; `undefined` if there is none. */
 export async function tornFrameAt({ newest }: SurveyedRing): Promise<number | undefined> {
   if (!newest) return undefined;
   const position = endOf(newest);
@@ -68,7 +70,8 @@ export async function tornFrameAt({ newest }: SurveyedRing): Promise<number | un
 }
 
 /**
- * Whether a frame's records match its length and count. Its checksum is valid, so a mismatch is a bug of the writer.
+ * Whether a frame's records match the length and record count in its header. The frame's checksum is valid, so a
+ * mismatch means a bug in the writer.
  */
 export function hasValidLayout({ bytes }: Frame): boolean {
   const view = viewOf(bytes);

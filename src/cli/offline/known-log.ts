@@ -13,7 +13,7 @@ export interface JournaledBatch {
 export interface JournaledBatches {
   /** Index after the last batch; 0 if there is none. */
   readonly endIndex: number;
-  /** The batches with this index, newest first. Only a corrupt journal can have more than one. */
+  /** The batches with this index, newest first. Only a corrupt journal can have several batches with one index. */
   at(index: number): Promise<JournaledBatch[]>;
 }
 
@@ -23,7 +23,7 @@ export interface KnownLog {
   readonly logNumber: number;
   readonly base: { readonly index: number; readonly offset: number };
   readonly flushed: SegmentPosition;
-  /** A truncation may not be applied to the files yet. Then bytes above the flushed position are obsolete. */
+  /** A truncation may not have been applied to the files yet. If so, bytes above the flushed position are obsolete. */
   readonly hasOpenTruncation: boolean;
   readonly journaled: JournaledBatches;
 }

@@ -11,7 +11,7 @@ import type { CheckedLog } from "./log-check.ts";
 import { draftName } from "./new-journal.ts";
 
 const ours = new Set(["id", "lock", "journal", "groups", "bootstrap", "bootstrap.new", "policy"]);
-/** Names that a start removes. */
+/** Files that a node removes at startup. */
 const temporary = new Set(["leftover", "id.new"]);
 
 /** Reports unexpected names at the top level of the folder. */
@@ -31,7 +31,7 @@ export async function foreignFiles(disk: DiskReads, path: string): Promise<Findi
 
 /**
  * Reports files in a group's folder that don't belong to its log.
- * @param misplaced Files that are a segment of some log, and are reported as such.
+ * @param misplaced Misplaced segment files of any log. They are skipped here, because they are reported separately.
  */
 export async function leftoverFiles(
   disk: DiskReads,

@@ -1,9 +1,10 @@
 /**
- * Checks one log by the rules of recovery. Unlike a start, it reads all batches from the base on, and continues after
- * corruption to determine what is lost.
- * - Below the flushed position, every batch must follow the previous one.
- * - Above it, the first batch that doesn't follow ends the segments, unless it is known to have been synced.
- * - The batches that only the journal has come last.
+ * Checks one log by the rules of recovery. Unlike recovery at startup, the check reads all batches from the log's base
+ * onward, and continues after corruption to determine what is lost.
+ * - Below the flushed position, every batch must continue the chain of the batches before it.
+ * - Above the flushed position, the first batch that breaks the chain is a torn write, and marks the end of the
+ *   segments. But if the batch is known to have been synced, it is corrupt.
+ * - Batches that exist only in the journal are checked last.
  * @module
  */
 import { type BatchHeader, BatchKind } from "../../base/batch.ts";
@@ -51,12 +52,12 @@ export interface CheckedLog {
   readonly batches: number;
   readonly records: number;
   readonly bytes: number;
-  /** How many of the batches only the journal has. */
+  /** How many of the valid batches exist only in the journal. */
   readonly tailBatches: number;
   readonly segments: readonly CheckedSegment[];
   /** End of the log's intact prefix; `undefined` if its first batch is lost. */
   readonly end: LogPosition | undefined;
-  /** End of the part of that prefix that is in segments; `undefined` if there is none. */
+  /** End of the part of the intact prefix that is stored in segments; `undefined` if no part of it is. */
   readonly inSegments: SegmentPosition | undefined;
   /** End of the log before the loss, as far as the segments and the journal show. */
   readonly knownEnd: { readonly index: number; readonly offset: number };
@@ -78,7 +79,7 @@ class LogCheck {
   readonly #segmentFiles: readonly SegmentFile[];
   #intactInSegments: SegmentPosition | undefined;
   #tailBatches = 0;
-  /** Corruption was found above the flushed position, so that position can't end a later gap. */
+  /** Corruption was found above the flushed position, so the check must not resume at that position after a gap. */
   #isCorruptAboveFlushed = false;
 
   constructor(known: KnownLog, context: CheckContext) {
@@ -88,7 +89,8 @@ class LogCheck {
     this.#files = context.places.segmentsOf(known);
     this.#segmentFiles = [...this.#files].map(([firstIndex, file]) => asSegmentFile(firstIndex, file));
     const start = { index: base.index, offset: base.offset, appendTimeMicros: 0, term: 0 };
-    // Batch 0 follows a digest of zeros. A later first checkpoint contains the digest of its predecessor.
+    // Batch 0 follows a digest of zeros. A log that begins at a later index begins with a checkpoint, which contains
+    // the digest of its predecessor.
     const digest = base.index === 0 ? new Uint8Array(32) : undefined;
     this.#found = new LogFindings(known.group, { ...start, digest }, context);
   }
@@ -113,7 +115,8 @@ class LogCheck {
   }
 
   /**
-   * Checks the segment that begins at `first`. Returns the first index of the next one; `undefined` if there is none.
+   * Checks the segment that begins at `first`. Returns the first index of the next segment; `undefined` if there is
+   * none.
    */
   async #segment(first: number): Promise<number | undefined> {
     const { disk, path, hash } = this.#context;
@@ -197,7 +200,7 @@ class LogCheck {
     }
   }
 
-  /** Whether a misplaced file continues the log above the flushed position. If not, it was never part of the log. */
+  /** Whether a misplaced file continues the log above the flushed position. If not, the file is not part of the log. */
   async #continuesIn(segment: CheckedFile, { named }: PlacedFile): Promise<boolean> {
     if (this.#context.isClean || this.#known.hasOpenTruncation || named === undefined) return false;
     return (await this.#next(new ChainReader(segment), 0)).batch !== undefined;
@@ -271,14 +274,17 @@ class LogCheck {
     return found;
   }
 
-  /** The next segment up to the flushed position. If there is none, the check continues at that position. */
+  /**
+   * Returns the first index of the next segment, up to the one that contains the flushed position. If there is no such
+   * segment, the check continues at the flushed position.
+   */
   #fileAfter(first: number): number | undefined {
     const { flushed } = this.#known;
     const next = [...this.#files.keys()].find((index) => {
       return index > first && index >= this.#found.end.index && index <= flushed.segment;
     });
     if (next !== undefined) {
-      // If the next file has the expected index, no batch is missing: the corrupt bytes came after the last one.
+      // If the next file has the expected index, no batch is missing: the corrupt bytes followed the last batch.
       if (next !== this.#found.end.index) this.#found.end = { ...this.#found.end, digest: undefined };
       return next;
     }
@@ -287,7 +293,7 @@ class LogCheck {
     return this.#files.has(flushed.end.index) ? flushed.end.index : undefined;
   }
 
-  /** The next segment after corruption above the flushed position. */
+  /** Returns the first index of the next segment, after corruption above the flushed position. */
   #laterFile(first: number): number | undefined {
     const { end } = this.#found;
     const next = [...this.#files.keys()].find((index) => index > first && index >= end.index);
@@ -296,7 +302,7 @@ class LogCheck {
     return next;
   }
 
-  /** Checks the batches that only the journal has. */
+  /** Checks the batches that exist only in the journal. */
   async #journaledBatches(): Promise<void> {
     const { journaled, group } = this.#known;
     while (this.#found.end.index < journaled.endIndex) {

@@ -24,7 +24,6 @@ export interface Excess {
   readonly position: number;
 }
 
-/** Gets every valid batch. */
 export interface BatchVisitor {
   /** Called for each valid batch, in order. The batch is a view of a large buffer: copy what you keep. */
   readonly visit?: (batch: StoredBatch, place: BatchPlace) => void;
@@ -32,9 +31,9 @@ export interface BatchVisitor {
   readonly progress?: (bytes: number) => void;
 }
 
-/** Missing batches, up to the next valid one. */
+/** A run of missing batches, which ends at the next valid batch. */
 interface Gap {
-  /** The log is intact before this gap. */
+  /** Whether the log is intact before this gap. */
   readonly isFirst: boolean;
   readonly from: { readonly index: number; readonly offset: number };
   readonly finding: Finding & { lost?: Lost };
@@ -65,7 +64,7 @@ export class LogFindings {
     return this.#isIntact;
   }
 
-  /** Whether corruption was found, and no valid batch after it yet. */
+  /** Whether corruption was found, and no valid batch has been found after it yet. */
   get isInGap(): boolean {
     return this.#gap !== undefined;
   }
@@ -102,7 +101,8 @@ export class LogFindings {
     const { finding, from, isFirst } = this.#gap;
     this.#gap = undefined;
     if (at.index <= from.index) {
-      // No batch is missing: the corrupt bytes come after the last batch of their file, and the next file continues.
+      // No batch is missing: the corrupt bytes come after the last batch of their file, and the log continues in the
+      // next file.
       this.#isIntact = isFirst && this.end.digest !== undefined;
       if (this.#isIntact) this.excess.push({ file: finding.file, position: finding.position });
       return;

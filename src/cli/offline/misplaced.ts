@@ -31,7 +31,7 @@ export function misplacedOf(logs: readonly CheckedLog[], places: SegmentPlaces):
   return all.map((one) => ({ ...one, isNameTaken: one.isNameTaken && !moved.has(one.rightFile) }));
 }
 
-/** Their current paths. */
+/** The current paths of the misplaced files. */
 export function filesOf(misplaced: readonly Misplaced[]): ReadonlySet<string> {
   return new Set(misplaced.map(({ file }) => file));
 }
@@ -42,8 +42,8 @@ export function findingOf({ group, firstIndex, file, rightFile }: Misplaced): Fi
 }
 
 /**
- * Adds findings for files that have a segment's name but are not part of any log. A start keeps such files, because
- * they may be the only copy of their data.
+ * Adds findings for files that have a segment's name but are not part of any log. A node keeps such files at startup,
+ * because they may be the only copy of their data.
  */
 export function withStrayFiles(log: CheckedLog, places: SegmentPlaces, moved: ReadonlySet<string>): CheckedLog {
   const { known, segments } = log;

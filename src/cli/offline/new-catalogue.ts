@@ -1,6 +1,7 @@
 /**
- * Rebuilds a catalogue that lost part of its log from the remaining streams. The new log begins with a checkpoint that
- * lists them. Its index is above every stream id so far, so no id is reused.
+ * Rebuilds the catalogue from the remaining streams after part of its log was lost. The new log begins with a
+ * checkpoint that lists those streams. A stream's id is an index in this log, so the checkpoint gets an index above
+ * every existing stream id, and no id is reused.
  * @module
  */
 import { BatchKind } from "../../base/batch.ts";
@@ -31,8 +32,8 @@ const defaultSettings: VersionedSettings = {
 };
 
 /**
- * The checkpoint as a stored batch.
- * @param voter The only voter of the catalogue, and of the streams that start again empty.
+ * Builds the first checkpoint of the new catalogue, encoded as a stored batch.
+ * @param voter The only voter of the catalogue, and of the streams that are recreated empty.
  */
 export function catalogueCheckpoint(
   plan: NewCatalogue,
@@ -72,7 +73,7 @@ export function catalogueCheckpoint(
   return batch;
 }
 
-/** Changes the voters with which a stream's log will be created again. */
+/** Returns the stream with `voter` as the only voter in its creation record, from which its log will be recreated. */
 function votedBy(stream: StoredStream, voter: StoredReplica): StoredStream {
   const { creation } = stream;
   const state = decodeCheckpoint(creation.checkpoint.subarray(checkpointPrefixBytes));

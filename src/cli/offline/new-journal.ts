@@ -19,14 +19,16 @@ export interface SnapshotLog {
 }
 
 const mebibyte = 1 << 20;
-/** The file is zero-filled to this size, as by a first start. */
+/** The journal file is zero-filled to this size, as it is at a node's first startup. */
 const filledBytes = 4 * mebibyte;
 
-/** The folder that holds the new `id` file and journal until they replace the old ones. */
+/** The draft: a folder that holds the new `id` file and journal until they replace the old ones. */
 export const draftName = "repair.new";
 const readyName = `${draftName}/ready`;
 
-/** Writes and syncs a new `id` file and journal beside the old ones. They have no effect until `exchange`. */
+/**
+ * Writes and syncs a new `id` file and journal beside the old ones. They have no effect until `exchange` installs them.
+ */
 export async function writeDraft(
   disk: Disk,
   path: string,
@@ -54,7 +56,7 @@ export async function isExchangeOpen(disk: Disk, path: string): Promise<boolean>
 /**
  * Installs the result of `writeDraft`. Each step is durable before the next begins, so an interrupted exchange can be
  * run again.
- * @param removeOld Moves the old journal away.
+ * @param removeOld Moves the old journal out of the way.
  */
 export async function exchange(disk: Disk, path: string, removeOld: () => Promise<void>): Promise<void> {
   const draft = `${path}/${draftName}`;

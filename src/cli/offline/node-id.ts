@@ -3,7 +3,7 @@ import { systemHash } from "../../host/hash.ts";
 import { readOnlyDisk } from "../../host/read-only-disk.ts";
 import { loadId } from "../../log/folder-id.ts";
 
-/** The id of the node whose data is in a folder. Undefined if there is no data, or its id can't be read. */
+/** The id of the node whose data is in a folder. Undefined if there is no data, or the `id` file can't be read. */
 export async function nodeIdIn(folder: string): Promise<string | undefined> {
   try {
     return (await loadId(readOnlyDisk(), folder, systemHash))?.nodeId;

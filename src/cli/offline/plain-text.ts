@@ -48,7 +48,7 @@ export function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
 }
 
-/** `firstIndex` as `FIRST INDEX`. */
+/** Turns a member name into a column title: `firstIndex` becomes `FIRST INDEX`. */
 function headOf(name: string): string {
   return name.replace(/[A-Z]/g, (letter) => ` ${letter}`).toUpperCase();
 }

@@ -14,7 +14,7 @@ import type { JournaledBatches } from "./known-log.ts";
 import type { CheckedLog } from "./log-check.ts";
 import type { LogPlan } from "./repair-plan.ts";
 
-/** Bytes that are copied at once. */
+/** Files are copied in chunks of this size. */
 const pieceBytes = 1 << 20;
 
 /** The quarantine folder of one repair. */
@@ -88,12 +88,16 @@ export class Quarantine {
     await file.close();
   }
 
-  /** Quarantines the part of a log that its plan drops. The last kept segment is only copied, and truncated later. */
+  /**
+   * Quarantines the part of a log that its plan drops. The dropped end of the last kept segment is only copied here;
+   * the segment is truncated later.
+   */
   async takeDropped({ log, end, inSegments }: LogPlan): Promise<void> {
     const { group, logNumber, base, journaled } = log.known;
     const folder = `groups/${group}/${logNumber}`;
     for (const { file, position } of log.excess) {
-      // Truncating it would leave an empty file, which would pass for a segment.
+      // If the whole file is excess, move it. Truncating it would leave an empty file, which would be mistaken for a
+      // segment.
       if (position === 0) await this.move(file);
       else await this.copyFrom(file, position);
     }
@@ -137,8 +141,8 @@ export class Quarantine {
 }
 
 /**
- * Disk ids that a folder had before earlier repairs. Those of other node ids are left out: they belong to the original
- * of a copied folder.
+ * Disk ids that a folder had before earlier repairs. Disk ids that were stored with a different node id are left out:
+ * this folder is then a copy, and they belong to the original.
  */
 export async function formerDisks(
   disk: DiskReads,

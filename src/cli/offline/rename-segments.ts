@@ -1,6 +1,6 @@
 /**
- * Renames misplaced segments. It identifies files by their content, so it can be run again after a kill. A start
- * neither removes files from a log with a misnamed file nor appends to it.
+ * Renames misplaced segments. Files are identified by their content, so this step can be run again after a kill. If a
+ * node starts in between, it neither removes files from a log that has a misnamed file, nor appends to that log.
  * @module
  */
 import { present } from "../../base/assert.ts";
@@ -16,7 +16,9 @@ interface Rename {
   readonly to: string;
 }
 
-/** Returns the quarantine folder, if files that occupied a needed name were moved there. */
+/**
+ * Renames the files. If other files had the target names, they are quarantined, and the quarantine folder is returned.
+ */
 export async function renameSegments(
   disk: Disk,
   path: string,
@@ -40,7 +42,7 @@ export async function renameSegments(
       waiting = waiting.filter((one) => one !== free);
       continue;
     }
-    // The remaining renames form cycles. A temporary name breaks one.
+    // The remaining renames form cycles. Break one cycle by giving a file a temporary name.
     const [first] = waiting;
     const { from, to } = present(first, "no rename is waiting");
     const spare = await spareName(disk, path, folderOf(to));
@@ -50,7 +52,9 @@ export async function renameSegments(
   return quarantine ? [quarantine.name] : [];
 }
 
-/** An unused segment name. A start treats a file with this name as misplaced, and keeps it. */
+/**
+ * An unused segment name. If a node starts while a file has this name, it treats the file as misplaced, and keeps it.
+ */
 async function spareName(disk: Disk, path: string, folder: string): Promise<string> {
   const names = new Set(await disk.list(`${path}/${folder}`));
   let index = Number.MAX_SAFE_INTEGER;
@@ -58,7 +62,7 @@ async function spareName(disk: Disk, path: string, folder: string): Promise<stri
   return `${folder}/${segmentName(index)}`;
 }
 
-/** Removes index files that belong to another segment than their name says. They are only caches. */
+/** Removes index files that don't belong to the segment that they are named after. They are only caches. */
 async function removeWrongIndexes(
   disk: Disk,
   path: string,

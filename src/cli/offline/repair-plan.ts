@@ -1,5 +1,6 @@
 /**
- * Plans a repair: what it keeps of each log, what it quarantines, and what is lost. Nothing here writes.
+ * Plans a repair: what it keeps of each log, what it quarantines, and what is lost. This module doesn't write to the
+ * disk.
  * @module
  */
 import { sameBytes } from "../../base/bytes.ts";
@@ -37,11 +38,11 @@ export interface LogPlan {
 export interface NewCatalogue {
   /** The remains of the old catalogue, which are copied to quarantine. */
   readonly old: CheckedLog | undefined;
-  /** First index of its log. It is above all stream ids so far. */
+  /** First index of the new catalogue's log. It is above all existing stream ids. */
   readonly index: number;
   readonly offset: number;
   readonly term: number;
-  /** Lower bound for its append time. */
+  /** Lower bound for the append time of the new checkpoint. */
   readonly sinceMicros: number;
   readonly streams: readonly StoredStream[];
   /** Ids of the streams whose logs are lost completely. */
@@ -56,22 +57,25 @@ export interface RepairPlan {
   readonly checked: CheckedFolder;
   /** These files are renamed first. Then the folder is checked again. */
   readonly misplaced: readonly Misplaced[];
-  /** One byte of `id` is corrected. */
+  /** The repair corrects one corrupt byte in the `id` file. */
   readonly correctsId: boolean;
   /** The journal is rebuilt, and the folder gets a new disk id. */
   readonly isNewDisk: boolean;
   /**
-   * Disk ids that the folder had. Logs whose only voter is one of them get this disk as voter. Empty for a copied
-   * folder.
+   * The folder's previous disk ids. If a log's only voter is on one of these disks, the current disk replaces it as
+   * voter. Empty for a copied folder.
    */
   readonly formerDisks: readonly Uint8Array[];
-  /** Such logs exist already, because an earlier repair was interrupted after it changed the disk id. */
+  /**
+   * Some logs already have one of `formerDisks` as their only voter, because an earlier repair was interrupted after it
+   * changed the disk id.
+   */
   readonly takesOver: boolean;
-  /** The folder leaves its cluster, and becomes the only voter of all its logs in a new one. */
+  /** The folder leaves its cluster, and becomes the only voter of all its logs in a new cluster. */
   readonly isAlone: boolean;
   /** The plans of all logs, changed or not. */
   readonly logs: readonly LogPlan[];
-  /** Set if the catalogue is rebuilt. Then `logs` doesn't include it. */
+  /** Set if the catalogue is rebuilt. In that case, `logs` doesn't include the catalogue. */
   readonly catalogue: NewCatalogue | undefined;
   /** Streams in the catalogue whose logs are lost completely. The node creates them again, empty. */
   readonly emptied: readonly number[];
@@ -97,8 +101,8 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   const isJournalLost = journal?.isCorrupt === true;
   const own = [...(id.id ? [id.id.diskId] : []), ...former];
   const isShared = votersOf(checked).some(({ diskId }) => !own.some((disk) => sameBytes(disk, diskId)));
-  // The original of a copy may be running. If it can elect itself, the copy needs a new cluster. Otherwise the copy
-  // gets no votes.
+  // The node whose folder was copied may still be running. If it is the only voter, the copy must start a new cluster.
+  // Otherwise the copy stays in the cluster, but doesn't inherit the original's role as a voter.
   const alone = request.alone === true || (request.newDiskId === true && !isShared);
   const formerDisks = request.newDiskId ? [] : isJournalLost ? own : former;
   const takesOver = !isJournalLost && journal !== undefined && hasVoterOf(journal, formerDisks);
@@ -107,7 +111,7 @@ export function planRepair(checked: CheckedFolder, request: RepairRequest, forme
   const isCatalogueCorrupt = isJournalLost || (meta !== undefined && isCorruptLog(meta));
   const { deleted, catalogue: listed } = names;
   // A stream's id is the index of its creation in the catalogue's log. If that batch is kept and the catalogue lacks
-  // the stream, the stream was deleted, even if the journal lost that record.
+  // the stream, the stream was deleted, even if the journal lost the record of the deletion.
   const isDeleted = (group: number) => deleted.has(group) || (!listed.has(group) && group < (meta?.end?.index ?? 0));
   const living = checked.logs.filter(({ known }) => !isDeleted(known.group));
   const newestOf = new Map(living.map(({ known: { group } }) => [names.of(group), group]));
@@ -155,7 +159,7 @@ function isBare({ known, end }: CheckedLog, journal: CheckedJournal | undefined)
   return known.group !== metaGroup && end?.index === 1 && (journal?.groups.get(known.group)?.state.life ?? 0) > 0;
 }
 
-/** Turns a catalogue into that of a new cluster: it gets a new cluster id, and its streams are placed on no node. */
+/** Adapts a catalogue for a new cluster: it gets a new cluster id, and the placements of its streams are cleared. */
 function forNewCluster(catalogue: NewCatalogue): NewCatalogue {
   return {
     ...catalogue,
@@ -270,7 +274,7 @@ function votersOf({ journal, names }: CheckedFolder): readonly StoredReplica[] {
   return note && note.length > 0 ? votersIn(note) : names.voters;
 }
 
-/** Whether the only voter of a log is one of these disks. */
+/** Whether any log has one of these disks as its only voter. */
 function hasVoterOf(journal: CheckedJournal, disks: readonly Uint8Array[]): boolean {
   return [...journal.groups.values()].some(({ state }) => isOnlyVoter(state.note, disks));
 }

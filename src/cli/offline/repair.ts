@@ -1,16 +1,17 @@
 /**
- * `tailrace repair DIR`: shows what a corrupt folder can keep, and repairs it on request. A repair deletes nothing, and
- * can be run again after a kill at any step:
+ * `tailrace repair DIR`: shows which data of a corrupt folder can be kept, and repairs the folder on request. A repair
+ * deletes nothing, and can be run again after a kill at any step:
  * - Misplaced segments are renamed, and the folder is checked again.
- * - Data that is not kept is moved or copied to `aside/`. The folder is still as corrupt as before.
- * - If the journal is intact, the log truncates each corrupt stream in its usual way.
+ * - Data that is not kept is moved or copied to `aside/`. This step doesn't fix the corruption yet.
+ * - If the journal is intact, each corrupt stream is truncated by the log's normal truncation code.
  * - If the journal is corrupt, or the folder needs a new disk id, the journaled batches are flushed to segments. A new
  *   journal and `id` file are written beside the old ones, and replace them. Moving the old journal to quarantine is
  *   the commit point.
- * - Logs whose only voter was the folder's old disk get the new disk as voter. With `--alone`, all logs do.
+ * - Logs whose only voter was the folder's old disk get the new disk as voter. With `--alone`, this applies to all
+ *   logs.
  *
- * The original of a copied folder may be running. So the copy gets no votes, or starts a new cluster if the original
- * was the only voter.
+ * If the folder is a copy, the original node may still be running. So the copy doesn't inherit the original's role as a
+ * voter. If the original was the only voter, the copy starts a new cluster.
  * @module
  */
 import * as path from "node:path";
@@ -62,7 +63,7 @@ export interface RepairOptions extends RepairRequest {
 /** Receives the command's output. */
 interface Report {
   print(lines: readonly string[]): Promise<void>;
-  /** The check behind a plan, in the form of `verify --json`. */
+  /** The result of the check that the plan is based on, in the format of `verify --json`. */
   check?: object;
 }
 
@@ -234,7 +235,7 @@ async function nextStep(
   });
 }
 
-/** The steps before the commit point: quarantines the dropped data, and writes the new journal if there is one. */
+/** The steps before the commit point: quarantines the dropped data, and writes the new journal if one is needed. */
 async function prepare(
   disk: Disk,
   folder: string,

@@ -1,6 +1,6 @@
 /**
- * Finds the file of each segment by its first header. After a restore, a segment may have another segment's name, or be
- * in another stream's folder.
+ * Finds the file of each segment by reading the first batch header of every file. After a restore, a segment may have
+ * another segment's name, or be in another stream's folder.
  * @module
  */
 import { DiskError } from "../../base/disk-errors.ts";
@@ -23,21 +23,21 @@ export interface PlacedFile {
   readonly file: string;
   readonly folder: LogFolder;
   readonly sizeBytes: number;
-  /** The first index according to its name; `undefined` if that is not a segment's name. */
+  /** The first index according to the file's name; `undefined` if the file is not named like a segment. */
   readonly named: number | undefined;
-  /** The segment that it holds; `undefined` if it doesn't begin with a valid header of a checkpoint. */
+  /** The segment that the file contains; `undefined` if the file doesn't begin with a valid checkpoint header. */
   readonly segment: { readonly group: number; readonly firstIndex: number } | undefined;
-  /** Set if it holds another segment than its name says. */
+  /** Describes the mismatch if the file contains a different segment than its name says. */
   readonly misnamed: string | undefined;
 }
 
-/** Folders that are read concurrently. */
+/** Number of folders that are read concurrently. */
 const atOnce = 16;
 
 /** All files in the folders of logs. */
 export class SegmentPlaces {
   readonly #byFolder = new Map<string, PlacedFile[]>();
-  /** By the group in each file's first header. */
+  /** The files, keyed by the group in their first header. */
   readonly #byGroup = new Map<number, PlacedFile[]>();
 
   private constructor(files: readonly PlacedFile[]) {
@@ -66,15 +66,15 @@ export class SegmentPlaces {
     return [...this.#byFolder.values()].flat();
   }
 
-  /** The files in a log's folder that have a segment's name. */
+  /** The files in a log's folder that are named like a segment. */
   namedIn(log: LogFolder): readonly PlacedFile[] {
     return (this.#byFolder.get(logFolderPath(log)) ?? []).filter(({ named }) => named !== undefined);
   }
 
   /**
    * The file of each segment of a log, by first index in ascending order. A file with the right name is preferred.
-   * Otherwise the longest misplaced one is taken, because segments only grow. If there is neither, a file with an
-   * invalid first header is trusted to be what its name says.
+   * Otherwise the longest misplaced file is used, because segments only grow. As a last resort, a file with an invalid
+   * first header is assumed to be the segment that it is named after.
    */
   segmentsOf(log: LogFolder): ReadonlyMap<number, PlacedFile> {
     const found = new Map<number, PlacedFile>();
@@ -83,7 +83,7 @@ export class SegmentPlaces {
     const inPlace = new Set(found.keys());
     for (const file of this.#byGroup.get(log.group) ?? []) {
       const { folder, segment } = file;
-      // Segments of the stream's other logs were replaced.
+      // Segments under another log number of this stream are obsolete: that log was replaced.
       const isReplaced = folder.group === log.group && folder.logNumber !== log.logNumber;
       if (!segment || isReplaced || inPlace.has(segment.firstIndex)) continue;
       const other = found.get(segment.firstIndex);
@@ -94,7 +94,7 @@ export class SegmentPlaces {
   }
 }
 
-/** A file as recovery would see it under the name of the segment that begins at `firstIndex`. */
+/** Describes a file as recovery would see it, if it were named after the segment that begins at `firstIndex`. */
 export function asSegmentFile(firstIndex: number, { sizeBytes, segment, misnamed }: PlacedFile): SegmentFile {
   return { firstIndex, sizeBytes, misnamed, hasValidStart: segment !== undefined && misnamed === undefined };
 }
@@ -128,7 +128,7 @@ async function filesIn(
     try {
       start = await readFileStart(disk, `${path}/${file}`);
     } catch (error) {
-      // An entry without a segment's name may be unreadable, for example because it is a folder.
+      // An entry that is not named like a segment may be unreadable, for example because it is a folder.
       if (named !== undefined || !(error instanceof DiskError)) throw error;
     }
     if (!start) continue;

@@ -56,7 +56,7 @@ export class StreamFacts {
     }
     if (batch.recordCount > 0) return;
     const { index, baseOffset: offset, appendTimeMicros } = batch;
-    // Copies, so that the read buffer is not kept.
+    // Copy the bytes, so that the large read buffer is not retained.
     const kept = {
       ...batch,
       header: batch.header.slice(),
@@ -83,7 +83,7 @@ export class StreamFacts {
     return this.#checkpoint && messageOf(this.#checkpoint);
   }
 
-  /** The control batches after it, each with its message. */
+  /** The control batches after the last checkpoint, each with its message. */
   get later(): object[] {
     return this.#later.map((batch) => ({ index: batch.index, kind: kindName(batch.kind), says: messageOf(batch) }));
   }

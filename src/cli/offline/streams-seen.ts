@@ -6,14 +6,16 @@ import { checkpointPrefixBytes, decodeCheckpoint, decodeVoters, type StoredRepli
 /** The group of `_meta`, the catalogue of streams. */
 export const metaGroup = 0;
 
-/** Fields that a stream's own log doesn't have. */
+/** Defaults for the fields that only the catalogue stores. They are used for a stream that is found in its own log. */
 const catalogueOnly = { nodes: [], isDeleting: false } as const;
 
 /** Collects the streams of a folder from the batches that it visits. */
 export class StreamsSeen {
   /** The catalogue at the end of the intact prefix of its log. */
   readonly catalogue = new Map<number, StoredStream>();
-  /** Streams found elsewhere: in their own checkpoints, or in an intact part of the catalogue's log. */
+  /**
+   * All streams found so far: in their own checkpoints, or in any valid batch of the catalogue's log, even after a gap.
+   */
   readonly #seen = new Map<number, StoredStream>();
   /** Streams whose deletion was seen. Ids are never reused. */
   readonly deleted = new Set<number>();
@@ -36,7 +38,8 @@ export class StreamsSeen {
       else if (batch.kind === BatchKind.records) this.#change(batch, isConnected);
       else if (batch.kind === BatchKind.voters) this.voters = decodeVoters(batch.payload);
     } catch {
-      // This version can't decode the batch, so it names no stream. Its bytes are checked elsewhere.
+      // This version can't decode the batch, so no stream can be learned from it. The batch's bytes are checked
+      // elsewhere.
     }
   }
 
@@ -101,7 +104,7 @@ export class StreamsSeen {
         this.#notePolicy(change.policy);
         return;
       case "chosen":
-      // The revocation of a token may be lost, so a new catalogue has none.
+      // The record of a token's revocation may be lost, so a rebuilt catalogue keeps no tokens.
       case "tokenCreated":
       case "tokenRevoked":
       case undefined:
@@ -115,7 +118,7 @@ export class StreamsSeen {
 
   #note(found: StoredStream, isConnected: boolean): void {
     const { id, creation } = found;
-    // A copy, so that the read buffer is not kept.
+    // Copy the checkpoint, so that the large read buffer is not retained.
     const stream = { ...found, creation: { ...creation, checkpoint: creation.checkpoint.slice() } };
     this.#seen.set(id, stream);
     if (isConnected) this.catalogue.set(id, stream);

@@ -14,10 +14,10 @@ import {
   type StoredReplica,
 } from "../../wire/checkpoint.ts";
 
-/** Logs that are changed concurrently. Their batches share the journal's frames. */
+/** Number of logs that are changed concurrently. Their batches share the journal's frames. */
 const atOnce = 500;
 
-/** The voters in a log's note; empty if it can't be decoded. */
+/** Decodes a log's note, the field in which the journal stores the log's voters. Empty if the note can't be decoded. */
 export function votersIn(note: Uint8Array): StoredReplica[] {
   try {
     return decodeVoters(note).filter(({ diskId }) => diskId.length === 16);
@@ -48,8 +48,8 @@ export class VotersSeen {
 }
 
 /**
- * Makes the folder's disk the only voter of logs, with a new term and a voters batch in each. Returns the number of
- * those logs.
+ * Makes the folder's disk the only voter of the selected logs, by starting a new term and appending a voters batch in
+ * each. Returns the number of logs that were changed.
  * @param former Selects the logs whose only voter is one of these disks.
  * @param alone Selects all logs instead.
  */

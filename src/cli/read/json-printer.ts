@@ -1,6 +1,6 @@
 /**
  * Prints records as JSON, one per line. The members, in this order:
- * - `stream`: only from `tailrace tail`.
+ * - `stream`: only in the output of `tailrace tail`.
  * - `offset`: a number.
  * - `time`: the record's timestamp, or the append time if it has none; ISO 8601, UTC.
  * - `appendTime`: only if the record has a timestamp.
@@ -34,7 +34,7 @@ export class JsonPrinter implements RecordPrinter {
   }
 }
 
-/** The lines of `take` records of the batch after the first `skip`. */
+/** Formats `take` records of the batch as JSON lines, after skipping the first `skip` records. */
 export function jsonLines(batch: Batch, skip: number, take: number, stream?: string): string {
   const firstOffset = toPosition(batch.startOffset, "start_offset") + skip;
   const appended = batch.appendTime === undefined ? "" : isoOf(batch.appendTime);

@@ -1,6 +1,6 @@
 /**
- * Prints records as lines: each value and a newline. A record whose line had no newline gets none, so a file comes out
- * as it went in.
+ * Prints records as lines: each value is followed by a newline. If the appended line had no trailing newline, none is
+ * printed, so a file is read back exactly as it was appended.
  * @module
  */
 import { recordAt, recordHeader, recordValue } from "../../base/records.ts";
@@ -17,10 +17,10 @@ const none = Buffer.from("none");
 
 export class LinePrinter implements RecordPrinter {
   readonly #out = new OutputBuffer();
-  /** The last line got no newline; it comes before the next record, if there is one. */
+  /** The last line was printed without a newline. If another line follows, the newline is printed before it. */
   #owesNewline: boolean;
 
-  /** @param owesNewline The state of the printer whose output this one continues. */
+  /** @param owesNewline The final state of an earlier printer, if this printer continues its output. */
   constructor(owesNewline = false) {
     this.#owesNewline = owesNewline;
   }

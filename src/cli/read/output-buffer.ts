@@ -2,10 +2,10 @@ import { borrowBytes } from "../../base/buffer-pool.ts";
 
 /** Room for the lines of one full batch of `tailrace append`. */
 const pieceBytes = 272 << 10;
-/** Up to this many bytes are handed over as a copy, and the piece is used again. */
+/** If the current piece holds at most this many bytes, `takeAll` returns a copy of them and reuses the piece. */
 const fewBytes = 16 << 10;
 
-/** Collects bytes in large pieces, for few and large writes. */
+/** Collects bytes in large pieces, so that the output needs only a few large writes. */
 export class OutputBuffer {
   #full: Uint8Array[] = [];
   #piece: Uint8Array = borrowBytes(pieceBytes);

@@ -1,9 +1,9 @@
 /**
  * Follows all streams that match some patterns, for `tailrace tail`.
- * - A watch finds the streams. Each tail carries as many as the node allows, so no record waits for a poll. (The
- *   client's `follow()` opens one tail and polls the other streams, because a browser has few connections.)
- * - When a tail ends, the next one resumes at the same positions: no record is lost or duplicated.
- * - A problem with one stream is reported on stderr, and doesn't end the others.
+ * - A watch call finds the streams. Each tail call carries as many streams as the node allows, so no record waits for a
+ *   poll. (The client's `follow()` opens one tail and polls the other streams, because a browser has few connections.)
+ * - When a tail ends, the next tail resumes at the same positions: no record is lost or duplicated.
+ * - A problem with one stream is reported on stderr, and the other streams continue.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -28,7 +28,7 @@ export interface PatternFollowerOptions {
   readonly patterns: readonly string[];
   /** Where to start in existing streams. Streams that are created later are read from their first record. */
   readonly start: StartPosition;
-  /** The stream's next batch waits until this has resolved. */
+  /** The stream's next batch is not delivered until the returned promise has resolved. */
   readonly onBatch: (stream: string, batch: Batch) => Promise<void>;
 }
 
@@ -46,17 +46,20 @@ interface Place {
 /** Streams that share a tail. */
 interface Group {
   readonly places: Set<Place>;
-  /** False for the group of an unavailable stream, which would block others. */
+  /** False if the group is reserved for one unavailable stream, which would block other streams in the same tail. */
   readonly isShared: boolean;
   /** Ends the open tail, so that it is reopened with the current streams. */
   outdated: AbortController;
 }
 
-/** The default of `tail_max_streams`. A node with a lower limit names it. */
+/** The default of `tail_max_streams`. A node with a lower limit reports that limit in its error. */
 const groupMaxStreams = 100;
 /** Streams that are found within this time share one new call. */
 const gatherMs = 50;
-/** Most positions that are kept for ended streams. A lagging node or a new policy may list such a stream again. */
+/**
+ * Maximum number of ended streams whose positions are remembered. Such a stream may be listed again by a lagging node,
+ * or after a change of the access policy.
+ */
 const endedMax = 10_000;
 /** After this many failures, a stream gets a tail of its own. */
 const failuresMax = 2;
@@ -69,7 +72,7 @@ export class PatternFollower {
   #failure: unknown;
   /** The streams that are followed, by name. */
   readonly #places = new Map<string, Place>();
-  /** Ids of recreated streams, by name. Each waits until its predecessor has ended. */
+  /** Ids of recreated streams, by name. A recreated stream is followed only after its predecessor has ended. */
   readonly #successors = new Map<string, bigint>();
   readonly #ended = new RecentValues<Place>(endedMax);
   readonly #groups = new Set<Group>();
@@ -80,7 +83,10 @@ export class PatternFollower {
     this.#options = options;
   }
 
-  /** Resolves after `stop`. @throws {RequestError} No node answers at first, or the node rejects the caller. */
+  /**
+   * Resolves after `stop` is called.
+   * @throws {RequestError} No node answers the first request, or the node rejects the caller.
+   */
   async run(): Promise<void> {
     const { patterns } = this.#options;
     // System streams need a separate watch: other watches omit them.
@@ -122,7 +128,8 @@ export class PatternFollower {
         const failure = toRequestError(error, watchdog.signal);
         if (isUnknownServer(failure)) throw withoutWatch();
         const canWait = isListed && (failure.isPassing || hasTooManyOpen(failure));
-        // A call ends when a right is revoked or a credential expires. A retry shows whether the caller has others.
+        // The node ends a call when a permission is revoked or a credential expires. Retry such a call, because the
+        // caller may have other permissions or a new credential.
         if (!canWait && !wasAnswered && !failure.isThrottled) throw failure;
         if (canWait) notices.onDisconnected(failure);
         isLost ||= canWait;
@@ -216,7 +223,7 @@ export class PatternFollower {
         if (!signal.aborted && !this.#adapt(group, failure)) {
           const isRenewable = failure.code === Code.Unauthenticated && wasAnswered;
           if (!failure.isPassing && !failure.isThrottled && !hasTooManyOpen(failure) && !isRenewable) throw failure;
-          // The watch reports failures of the whole node.
+          // Report only failures that are specific to this tail. If the whole node has failed, the watch reports that.
           if (failure.detail?.stream || hasTooManyOpen(failure)) notices.onDisconnected(failure);
           waitMs = Math.max(failure.retryAfterMs, backoffMs(failedTries++));
         }
@@ -240,7 +247,7 @@ export class PatternFollower {
       case "gap":
         return skipTo(place, frame.value.nextOffset);
       case "end":
-        // After any other reason, the node ends the call.
+        // For any reason other than a deletion, the node ends the whole call.
         if (frame.value.reason === TailEndReason.DELETED) this.#end(group, place, "was deleted");
         return;
       case undefined:

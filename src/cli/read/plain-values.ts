@@ -9,9 +9,9 @@ const valueTag = 0x1a;
 const newline = 0x0a;
 
 /**
- * Prints the values of the records from `records[start]` on, up to the first one that has another field, or 16 KiB or
- * more. Returns where that one begins. Overwrites the records that it prints: moving a value within its array allocates
- * no view.
+ * Prints the values of the records from `records[start]` onward. Stops at the first record that has a field other than
+ * the value, or a size of 16 KiB or more, and returns that record's position. The printed records are overwritten:
+ * their values are moved together within `records`, which avoids allocating a view for each value.
  */
 export function printPlainValues(records: Uint8Array, start: number, asLines: boolean, out: OutputBuffer): number {
   let printedEnd = start;

@@ -6,7 +6,6 @@ import { type Command, Option } from "commander";
 import { type Ended, exitCodeHelp, parseCount, parseFile, parseOffset, serverOption } from "../options.ts";
 import type { ReadCommandOptions } from "./read.ts";
 
-/** Adds `read`. */
 export function addRead(program: Command, ended: Ended): void {
   program
     .command("read")

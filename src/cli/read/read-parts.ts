@@ -1,5 +1,5 @@
 /**
- * Fetches the records for `tailrace read`, through restarts of the node.
+ * Fetches the records for `tailrace read`, and continues if the node restarts.
  * @module
  */
 import {
@@ -21,7 +21,10 @@ export interface ReadRange extends Freshness {
   readonly stream: string;
   readonly streamId?: bigint;
   readonly start: StartPosition;
-  /** Earlier batches are skipped. Needed because a start time in the future resolves to the end of the stream. */
+  /**
+   * Batches appended before this time are skipped. This is needed because a start time in the future resolves to the
+   * current end of the stream.
+   */
   readonly notBeforeMicros: number;
   /** Exclusive. */
   readonly untilOffset: number | undefined;
@@ -32,12 +35,17 @@ export interface ReadRange extends Freshness {
   readonly signal?: AbortSignal;
 }
 
-/** How long to keep following after the time of `--until`, for earlier appends that were not committed yet. */
+/** How long to keep following after the `--until` time, to receive earlier appends that were not yet committed. */
 const untilGraceMs = 1_000;
-/** How often the wall clock is read: it may be adjusted, and timers can't wait for months. */
+/**
+ * How often the wall clock is checked. One timer won't do: the clock may be adjusted, and timers can't wait for months.
+ */
 const clockCheckMs = 60_000;
 
-/** Yields parts without gaps from the start of the range. They may go beyond its end. @throws {RequestError} */
+/**
+ * Yields consecutive parts from the start of the range. The parts may extend beyond the end of the range.
+ * @throws {RequestError}
+ */
 export async function* partsOf({ client, hasNewCredential }: Connection, range: ReadRange): AsyncGenerator<ReadPart> {
   const { stream, maxRecords, untilMicros, atLeastOffset, signal } = range;
   let { start, streamId, linearizable } = range;
@@ -51,7 +59,7 @@ export async function* partsOf({ client, hasNewCredential }: Connection, range: 
       yield part;
     }
     if (signal?.aborted) return;
-    // The tail may have been behind.
+    // The tail may have been lagging when `--until` ended it, so fetch the remaining records with a linearizable read.
     linearizable = true;
   }
   const options = { stream, start, streamId, linearizable, atLeastOffset, maxRecords, signal, isPatient: true };

@@ -100,7 +100,9 @@ function printerOf({ json, raw }: ReadCommandOptions, earlier?: ReadProgress): R
   return raw ? new RawPrinter() : new LinePrinter(earlier?.owesNewline);
 }
 
-/** Begins the file, or continues it. SIGINT and SIGTERM end this after a last checkpoint. */
+/**
+ * Writes a new output file, or resumes an existing one. On SIGINT or SIGTERM, it saves a final checkpoint and returns.
+ */
 async function readToFile(
   connection: Connection,
   whole: ReadRange,
@@ -158,7 +160,7 @@ function restOf(whole: ReadRange, { nextOffset, records, untilMicros }: ReadProg
   return { ...whole, start: atOffset(nextOffset), untilMicros, maxRecords };
 }
 
-/** The file, with a progress bar on a terminal. */
+/** Wraps the file as a `Destination` that also shows a progress bar on a terminal. */
 function withProgress(file: OutputFile, range: ReadRange, highWatermark: number, isQuiet: boolean) {
   const { follows, untilOffset = Number.POSITIVE_INFINITY, untilMicros, maxRecords = Number.POSITIVE_INFINITY } = range;
   let bar: Awaited<ReturnType<typeof openBar>> | undefined;
@@ -196,7 +198,10 @@ function explainTrimmed(error: unknown, path: string, progress: ReadProgress | u
   );
 }
 
-/** Prints the records that are in the range. @param earlier The progress of an earlier run. */
+/**
+ * Prints the records that are in the range.
+ * @param earlier The progress of an earlier run.
+ */
 async function print(
   parts: AsyncGenerator<ReadPart>,
   range: ReadRange,
@@ -221,7 +226,7 @@ async function print(
   try {
     for (let isFirst = true; left > 0; isFirst = false) {
       const next = parts.next();
-      next.catch(() => {}); // The `await` below throws it, unless the write fails first.
+      next.catch(() => {}); // The `await` below throws the error, unless the write fails first.
       if (printer.byteLength >= writeBytes || !(await isSettled(next))) await flush();
       const { done, value: part } = await next;
       if (done) break;
@@ -231,7 +236,7 @@ async function print(
         await destination.begin?.(progress());
       }
       for (const batch of part.batches) {
-        // Append times never go back within a stream.
+        // Append times never decrease within a stream.
         const micros = batch.appendTime === undefined ? 0 : toMicros(batch.appendTime, "append_time");
         if (untilMicros !== undefined && micros >= untilMicros) return;
         const isEarly = micros < range.notBeforeMicros;

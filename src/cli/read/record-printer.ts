@@ -3,7 +3,7 @@ import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 
 /** Turns records into output, and keeps it in memory until it is taken. */
 export interface RecordPrinter {
-  /** Prints `take` records of the batch after the first `skip`. May overwrite them in the payload. */
+  /** Skips `skip` records of the batch, and prints the next `take`. May overwrite those records in the payload. */
   add(batch: Batch, skip: number, take: number): void;
   /** Buffered bytes. */
   readonly byteLength: number;
@@ -13,7 +13,7 @@ export interface RecordPrinter {
   takeAll(): Uint8Array[];
 }
 
-/** The bytes of `take` records after the first `skip`. */
+/** Skips `skip` records of the batch, and returns the bytes of the next `take`. */
 export function recordsToPrint({ payload, recordCount }: Batch, skip: number, take: number): Uint8Array {
   return take === recordCount ? payload : cutRecords(payload, skip, take);
 }

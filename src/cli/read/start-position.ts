@@ -32,7 +32,10 @@ export function startOf(text: string, nowMs: number): StartPosition {
   return start;
 }
 
-/** The time that `--from` names, or 0. Unlike an age, it is the same in every run, and may be in the future. */
+/**
+ * The absolute time given in `--from`, or 0 for any other kind of position. Unlike an age, an absolute time is the same
+ * in every run, and may be in the future.
+ */
 export function notBeforeOf(text: string): number {
   const time = parseWrittenTime(text);
   return time === undefined || time.fault !== undefined ? 0 : time.micros;

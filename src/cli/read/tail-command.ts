@@ -6,7 +6,6 @@ import type { Command } from "commander";
 import { type Ended, exitCodeHelp, parseCount, serverOption } from "../options.ts";
 import type { TailCommandOptions } from "./tail.ts";
 
-/** Adds `tail`. */
 export function addTail(program: Command, ended: Ended): void {
   program
     .command("tail")

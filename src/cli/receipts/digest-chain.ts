@@ -1,6 +1,6 @@
 /**
- * Recomputes the digests of the stored batches that a node sends. It follows docs/format.md and shares no code with the
- * log, so that the proof is independent of it.
+ * Recomputes the digests of the stored batches that a node sends. This module follows docs/format.md and shares no code
+ * with the log, so that the check is independent of the log's implementation.
  * @module
  */
 import { createHash } from "node:crypto";
@@ -77,7 +77,7 @@ export class DigestChain {
   }
 }
 
-/** The digest before the first batch, if it is known: zeros for batch 0, or the one that a checkpoint contains. */
+/** The digest before the first batch, if it is known: zeros for batch 0, or the digest stored in a checkpoint. */
 function digestBefore(index: number, head: Uint8Array, payload: Uint8Array): Uint8Array | undefined {
   if (index === 0) return new Uint8Array(32);
   return head[kindAt] === checkpointKind ? copyOf(payload, 8, 40) : undefined;
@@ -89,7 +89,7 @@ function digestOf(head: Uint8Array, payload: Uint8Array, before: Uint8Array): Bu
   return createHash("sha256").update(covered).update(payload).digest();
 }
 
-/** Not `slice`: a transport may return a Buffer, whose `slice` is a view. */
+/** Copies a range of bytes. `slice` won't do: a transport may return a Buffer, whose `slice` returns a view. */
 function copyOf(bytes: Uint8Array, start: number, end?: number): Uint8Array {
   return Uint8Array.from(bytes.subarray(start, end));
 }

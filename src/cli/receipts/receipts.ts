@@ -16,7 +16,7 @@ export interface Receipt {
   readonly digest: Uint8Array;
 }
 
-/** Largest file of receipts. */
+/** Maximum size of a receipts file. */
 const fileMaxBytes = 256 << 20;
 
 /**
@@ -86,7 +86,7 @@ function parsed(json: string): unknown {
   try {
     return JSON.parse(json);
   } catch {
-    return undefined; // Reported like JSON that is not an object.
+    return undefined; // The caller reports invalid JSON as "not a JSON object".
   }
 }
 

@@ -3,7 +3,10 @@ import * as path from "node:path";
 import type { Settings } from "../settings/schema.ts";
 import { shellWord } from "../shell-word.ts";
 
-/** Certificate files for the commands that a secured node suggests: as environment variables, and as flags of curl. */
+/**
+ * The credential files to use in the example commands that a secured node prints: as environment variables, and as curl
+ * flags.
+ */
 export interface ClientFiles {
   readonly variables: readonly string[];
   readonly curlFlags: readonly string[];

@@ -26,7 +26,7 @@ export interface DevNodeOptions {
   readonly stop: AbortSignal;
 }
 
-/** Delay before a restart. It doubles each time that the node exits again soon. */
+/** Delay before a restart. It doubles each time the node exits soon after a restart. */
 const restartMinMs = 1_000;
 const restartMaxMs = 30_000;
 /** A process that ran this long resets the delay. */
@@ -74,8 +74,8 @@ export class DevNode {
   async #runOnce(): Promise<ExitStatus> {
     const { serveArgs, log, pidFile } = this.#options;
     const [command, ...args] = tailraceCommand();
-    // Use a separate process group. Otherwise Ctrl-C would reach the node directly, and our SIGTERM would be its second
-    // signal.
+    // Use a separate process group. Otherwise Ctrl-C would reach the node directly, and our SIGTERM would be a second
+    // signal, which ends the node without a clean stop.
     const child = spawn(command, [...args, "serve", ...serveArgs], {
       stdio: ["ignore", "pipe", "pipe"],
       detached: true,

@@ -50,7 +50,8 @@ async function runNodes(options: DevOptions, folder: string, stopRequested: Abor
   // The nodes have their own process groups, so closing the terminal doesn't stop them.
   process.once("SIGHUP", () => aborted.abort());
   const addresses = await addressesOf(options);
-  // Another node on one of these ports would answer our readiness checks, and a failed start would look like a crash.
+  // Another node on one of these ports would answer our readiness checks, so our node's failure to start would look
+  // like a later crash.
   const used = await usedPort(
     host,
     addresses.flatMap(({ port, peerPort }) => [port, peerPort]),
@@ -76,7 +77,7 @@ async function runNodes(options: DevOptions, folder: string, stopRequested: Abor
       stop: AbortSignal.any([stopRequested, aborted.signal]),
     });
     const endedCleanly = await node.run();
-    // A node that fails to start stops the others, so that its error is among the last lines.
+    // If a node fails to start, stop the other nodes, so that its error is among the last lines of output.
     aborted.abort();
     return endedCleanly;
   });

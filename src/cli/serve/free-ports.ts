@@ -1,7 +1,7 @@
 import { randomInt } from "node:crypto";
 import * as net from "node:net";
 
-/** Below the ephemeral range, in which an outgoing connection could take a port at any time. */
+/** These ports are below the ephemeral range, where an outgoing connection could take a free port at any time. */
 const ports = { first: 20_000, last: 32_000 };
 const attemptsMax = 100;
 

@@ -27,7 +27,10 @@ import { announceReady } from "./banner.ts";
 import { clientFiles } from "./client-files.ts";
 import { createLogger } from "./logger.ts";
 
-/** Runs the command; resolves with the exit code. @param read Reads the settings again. */
+/**
+ * Runs the command; resolves with the exit code.
+ * @param read Rereads the settings.
+ */
 export async function serve(settings: ResolvedSettings, read: () => Promise<ResolvedSettings>): Promise<number> {
   checkCombination(settings);
   const { values: options, warnings } = settings;
@@ -42,13 +45,13 @@ export async function serve(settings: ResolvedSettings, read: () => Promise<Reso
   const stop = stopSignal();
   // SIGUSR2, because Node.js opens its debugger on SIGUSR1.
   const stopAnnounced = new Promise((resolve) => process.on("SIGUSR2", resolve));
-  // The start may wait indefinitely for other nodes.
+  // Startup may wait indefinitely for other nodes, so a stop signal must be able to interrupt it.
   const node = await Promise.race([
     start(options, cluster, logger, { lostLogLines: () => output.lost, debug }),
     aborted(stop.signal),
   ]);
   if (node === undefined) {
-    // The node has acknowledged nothing yet. The next start recovers the data folder as after a kill.
+    // The node has acknowledged nothing yet. The next startup recovers the data folder as it would after a kill.
     logger.info("Stopped before the node was ready");
     return exitCodes.ok;
   }
@@ -57,7 +60,7 @@ export async function serve(settings: ResolvedSettings, read: () => Promise<Reso
   const isReady = await Promise.race([node.ready.then(() => true), ended.then(() => false)]);
   if (isReady) announceReady(node, logger, output, clientFiles(options));
   const failure = await ended;
-  // The node has logged the failure, which should remain the last line.
+  // The node has already logged the failure. Log nothing more, so that the failure remains the last line.
   if (failure !== undefined) return exitCodes.failed;
   await node.close();
   return exitCodes.ok;
@@ -74,7 +77,7 @@ function start(
   return createNode({ ...node, ...more });
 }
 
-/** A node that the command line starts always has a port and a logger. */
+/** A node that is started from the command line always has a port and a logger. */
 export type ServedNodeOptions = NodeOptions & Required<Pick<NodeOptions, "listen" | "logger">>;
 
 /** Converts the settings to the options of a node. `checkCombination` must have accepted them. */
@@ -130,7 +133,7 @@ function aborted(signal: AbortSignal): Promise<undefined> {
   });
 }
 
-/** A bug must not leave the node half working. Log it and exit; the next start recovers. */
+/** A bug must not leave the node half working. Log the error and exit; the node recovers at its next startup. */
 function exitOnUncaughtErrors(logger: Logger): void {
   const end = (error: unknown) => {
     const why = isOutOfMemory(error) ? outOfMemoryMessage : "The node failed because of a bug: please report it";

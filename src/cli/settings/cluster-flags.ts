@@ -10,7 +10,7 @@ import { SettingsConflict } from "./conflict.ts";
 import { parseAddress } from "./listen-address.ts";
 import type { Settings } from "./schema.ts";
 
-/** An address of other nodes. The port defaults to this node's peer port. */
+/** An address at which other nodes can be found. The port defaults to this node's peer port. */
 export interface Seed {
   readonly host: string;
   readonly port: number | undefined;

@@ -1,7 +1,7 @@
 import { CommandError, exitCodes } from "../exit.ts";
 import type { SettingKey } from "./schema.ts";
 
-/** Settings that are valid individually conflict with each other. The message refers to them by their flags. */
+/** A conflict between settings that are each valid on their own. The message refers to the settings by their flags. */
 export class SettingsConflict extends CommandError {
   readonly keys: readonly SettingKey[];
 

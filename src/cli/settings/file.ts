@@ -91,8 +91,8 @@ const readFailures: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * Windows PowerShell writes UTF-16. As YAML specifies, detect it by the byte-order mark, or by the zero byte of an
- * initial ASCII character.
+ * Windows PowerShell writes UTF-16. As the YAML specification says, detect that encoding by the byte-order mark, or by
+ * the zero byte of an initial ASCII character.
  */
 function decode(bytes: Buffer): string {
   const [first, second] = bytes;
@@ -107,8 +107,8 @@ function decode(bytes: Buffer): string {
 
 function parse(file: string, text: string): ParsedFile {
   const lineCounter = new LineCounter();
-  // With the failsafe schema every value stays text, as in a flag: the node id 007 is not 7. Pretty errors would quote
-  // secrets.
+  // With the failsafe schema every value stays text, as in a flag: the node id 007 is not 7. `prettyErrors` is off,
+  // because it quotes the source, which may contain secrets.
   const document = parseDocument(text, { schema: "failsafe", lineCounter, prettyErrors: false, uniqueKeys: false });
   const placeAt = (offset: number): FilePlace => {
     const { line, col } = lineCounter.linePos(offset);
@@ -132,7 +132,7 @@ function syntaxHint({ code }: YAMLError): string {
 }
 
 function settingNamed(given: string, place: FilePlace, isSection: boolean): Setting {
-  // Errors spell the limits with underscores.
+  // Accept underscores too, because error messages spell the names of limits that way.
   const name = given.trim().replaceAll("_", "-");
   const setting = settings.find((known) => known.name === name);
   if (setting !== undefined) return setting;

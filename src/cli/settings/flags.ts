@@ -18,7 +18,10 @@ export function addSettingFlags(command: Command): void {
   for (const setting of settings) command.addOption(optionOf(setting));
 }
 
-/** Commander gets the variable, the default and the choices only for the help: `resolveSettings` applies them. */
+/**
+ * The variable, the default and the choices are passed to Commander only for the help text. `resolveSettings` applies
+ * them.
+ */
 function optionOf(setting: Setting): Option {
   const option = new Option(flagOf(setting), setting.help).env(setting.variable).helpGroup(`${groups[setting.group]}:`);
   if (setting.default !== undefined && option.required) option.default(setting.default, setting.default);
@@ -28,7 +31,8 @@ function optionOf(setting: Setting): Option {
 }
 
 /**
- * Resolves the settings of a command with these flags, and warns about unknown variables. Each call rereads the file.
+ * Resolves the settings of a command that has the flags of `addSettingFlags`, and warns about unknown variables. Each
+ * call rereads the file.
  * @throws {CommandError} A value or the file is invalid.
  */
 export async function settingsOf(command: Command): Promise<ResolvedSettings> {

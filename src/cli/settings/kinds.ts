@@ -16,7 +16,7 @@ export interface Kind {
   readonly placeholder: string | undefined;
   /** The value is a comma-separated list or a YAML sequence. `parse` is called for each item. */
   readonly isList?: true;
-  /** Whether an empty list differs from no list. */
+  /** Whether an empty list is kept as a value. Otherwise it counts as not set. */
   readonly keepsEmpty?: true;
   /**
    * @param folder Folder of the config file that contains the value. Undefined for a flag or a variable.
@@ -61,7 +61,9 @@ export type ValueOfKind<Name extends KindName> = (typeof kinds)[Name] extends { 
   ? readonly string[]
   : ReturnType<(typeof kinds)[Name]["parse"]>;
 
-/** People write `10_000`, programs `5000.0`, and Helm `1.048576e+06`. */
+/**
+ * Converts a number to plain digits. People write `10_000`, programs write `5000.0`, and Helm writes `1.048576e+06`.
+ */
 function plainDigits(text: string): string {
   if (/^\d+(_\d{3})+$/.test(text)) return text.replaceAll("_", "");
   return /^\d+(\.0+|(\.\d+)?e\+?\d+)$/i.test(text) ? String(Number(text)) : text;
@@ -93,7 +95,7 @@ function formatSwitch(isOn: boolean): string {
 /** A path in the config file is relative to that file, so that it doesn't depend on the working directory. */
 function pathFrom(folder: string | undefined, given: string): string {
   if (folder === undefined) return given;
-  // Otherwise the node would create a folder with that literal name.
+  // Reject `~` and variables. They are not expanded, so the node would create a folder with that literal name.
   if (/^~(\/|$)|^\$\w|\$\{/.test(given)) {
     throw new InvalidArgumentError("Give the whole path: ~ and variables are not expanded in the file.");
   }
@@ -152,7 +154,7 @@ export function parseHeader(text: string): [name: string, value: string] {
   }
 }
 
-/** A node can listen on these, but nobody can connect to them. */
+/** A node can listen on a wildcard address, but nobody can connect to it. */
 function isWildcard(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
 }
@@ -167,7 +169,7 @@ function checkSeed(text: string): string {
   return text;
 }
 
-/** An origin as browsers send it. */
+/** Normalizes an origin to the form in which browsers send it. */
 function parseOrigin(text: string): string {
   const origin = text.replace(/\/$/, "");
   if (origin === "*") return origin;

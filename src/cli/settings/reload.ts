@@ -1,5 +1,6 @@
 /**
- * The settings of a running node. SIGHUP reads them again and applies the log level; the others need a restart.
+ * The settings of a running node. On SIGHUP, the node rereads them and applies the log level. Changes to other settings
+ * need a restart.
  * @module
  */
 import * as fs from "node:fs";
@@ -20,7 +21,7 @@ export interface ReloadOptions {
   readonly logger: { warn(message: string): void; error(message: string): void };
 }
 
-/** The kernel sends SIGHUP a moment before it detaches a terminal. */
+/** The kernel sends SIGHUP shortly before it detaches a closed terminal, so wait this long before checking for one. */
 const detachMaxMs = 200;
 
 /** Listens for SIGHUP. Returns a function that lists the effective settings, without secrets. */

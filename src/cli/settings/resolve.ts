@@ -12,7 +12,7 @@ import { parseValue, type Source } from "./values.ts";
 
 export interface SettingsInput {
   readonly flags: Partial<Record<SettingKey, string>>;
-  /** After `tidyEnvironment`. */
+  /** The environment, already cleaned up by `tidyEnvironment`. */
   readonly environment: NodeJS.ProcessEnv;
   readonly file?: {
     readonly path: string;
@@ -47,7 +47,8 @@ export async function resolveSettings(input: SettingsInput): Promise<ResolvedSet
       if (flag === undefined || !(error instanceof CommandError)) throw error;
       warnings.push(`--${setting.name} overrides an invalid value: ${error.message}`);
     }
-    // Validate the file's value even if it is overridden, because it would break a later start.
+    // Validate the file's value even if it is overridden, because an invalid value would break a later startup without
+    // the override.
     const file = fromFile(setting, inFile.get(setting));
     const standard = () => fromStandardVariables(setting, input.environment, (warning) => warnings.push(warning));
     const found = flag ?? variable ?? file ?? standard() ?? fromText(setting, setting.default, "default");

@@ -1,6 +1,6 @@
 /**
- * Every setting of a node. An entry yields its flag, its variable, its name in the file, and its rows in `tailrace
- * config show` and docs/settings.md. After a change, run `npm run generate`.
+ * Every setting of a node. Each entry defines the setting's flag, its variable, its name in the config file, and its
+ * rows in `tailrace config show` and docs/settings.md. After a change, run `npm run generate`.
  * @module
  */
 import { defaultLimits, type Limits, limitsAtMost, optionalLimits } from "../../base/limits.ts";
@@ -22,26 +22,27 @@ export const groups = {
 export interface Entry {
   readonly group: keyof typeof groups;
   readonly kind: KindName;
-  /** As a user would write it. Without one, the setting may be unset. */
+  /** The default value, as a user would write it. A setting without a default may be unset. */
   readonly default?: string;
   readonly help: string;
   /** Replaces `help` in the docs. Markdown. */
   readonly docs?: string;
   /** Overrides the kind's placeholder in the help. */
   readonly placeholder?: string;
-  /** The values of the kind `choice`. */
+  /** The allowed values, for a setting of kind `choice`. */
   readonly choices?: readonly string[];
   /** Bounds of a number, in bytes, seconds or as a count. */
   readonly min?: number;
   readonly max?: number;
-  /** `none` and 0 turn it off. */
+  /** Whether `none` and 0 are accepted, which turn the setting off. */
   readonly takesNone?: boolean;
   /** Neither `config show` nor an error prints the value. */
   readonly isSecret?: boolean;
 }
 
 /**
- * The key `logLevel` is the flag `--log-level`, the variable `TAILRACE_LOG_LEVEL` and the name `log-level` in the file.
+ * Names are derived from the keys: `logLevel` becomes the flag `--log-level`, the variable `TAILRACE_LOG_LEVEL` and the
+ * name `log-level` in the file.
  */
 const entries = {
   data: { group: "node", kind: "folder", default: "./data", help: "data folder, created if it does not exist" },
@@ -305,7 +306,7 @@ export type Settings = { readonly [Key in KeyWithDefault]: ValueOf<Entries[Key]>
   readonly [Key in Exclude<SettingKey, KeyWithDefault>]?: ValueOf<Entries[Key]>;
 };
 
-/** An entry with its names. */
+/** An entry, with the names that are derived from its key. */
 export interface Setting extends Entry {
   readonly key: SettingKey;
   /** The name in the config file, and the flag without its `--`. */
@@ -321,7 +322,7 @@ export const settings: readonly Setting[] = Object.entries<Entry>(entries).map((
 
 type LimitEntry = Entry & { readonly kind: "size" | "count"; readonly default: string };
 
-/** The defaults and bounds of limits are those of `createNode`. */
+/** Builds the entries for the limits. Their defaults and bounds are the ones that `createNode` uses. */
 function limitEntries(texts: Record<keyof Limits, Pick<Entry, "help" | "docs">>): Record<keyof Limits, LimitEntry> {
   const all = (Object.keys(texts) as (keyof Limits)[]).map((limit): [string, LimitEntry] => {
     const kind = /Bytes(PerS)?$/.test(limit) ? "size" : "count";

@@ -1,6 +1,6 @@
 /**
  * OpenTelemetry's standard variables, the source with the lowest precedence for the tracing settings. A platform sets
- * them for all its programs, so an unusable value causes a warning and never prevents a start.
+ * them for all its programs, so an unusable value causes a warning and never prevents the node from starting.
  * @module
  */
 import { CommandError } from "../exit.ts";

@@ -45,7 +45,7 @@ const hidden = "***";
 const quotedMaxChars = 200;
 
 /**
- * @param given An array for the items of a YAML sequence.
+ * @param given The text of the value, or an array with the items of a YAML sequence.
  * @returns Undefined for an empty list that counts as not set.
  * @throws {CommandError} The value is invalid. The message names its source.
  */
@@ -120,13 +120,13 @@ export function publicValue(setting: Entry, value: Value): Value {
   return typeof value === "string" ? withoutUrlSecrets(value) : value;
 }
 
-/** Such as `--data <folder>`. */
+/** The flag with its placeholder, such as `--data <folder>`. */
 export function flagOf({ name, kind, placeholder }: Setting): string {
   const shown = placeholder ?? kinds[kind].placeholder;
   return shown === undefined ? `--${name}` : `--${name} <${shown}>`;
 }
 
-/** The flag, the variable, the place in the file, or `default`. */
+/** Names the source of a value: the flag, the variable, the position in the file, or `default`. */
 export function sourceText(setting: Setting, source: Source): string {
   switch (source.kind) {
     case "flag":

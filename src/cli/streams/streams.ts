@@ -168,7 +168,9 @@ function aligned([records = "", stored = "", last = "", name = ""]: readonly str
   return [records.padStart(13), stored.padStart(9), ...(withTime ? [last.padEnd(20)] : []), name].join("  ");
 }
 
-/** Append times never decrease, so after a node ran with a wrong clock, the last one may be years in the future. */
+/**
+ * Append times never decrease, so after a node ran with a wrong clock, the last append time may be years in the future.
+ */
 function aheadOfClock({ seconds }: Timestamp): string {
   const isAhead = Number(seconds) * 1e6 > systemClock.nowMicros() + clockToleranceMicros;
   return isAhead ? " (in the future: a node ran with a wrong clock)" : "";

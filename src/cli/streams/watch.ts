@@ -15,10 +15,13 @@ import { isTerminal, redrawn } from "../terminal.ts";
 import { formatBytes, formatCount } from "../units.ts";
 import { isUnavailable, jsonOf, type ListOptions, tableHead, tableRow } from "./streams.ts";
 
-/** A stream at one point in time. Rates refer to the previous sample, and are undefined if they can't be computed. */
+/**
+ * A stream at one point in time. Rates are measured since the previous sample, and are undefined if they can't be
+ * computed.
+ */
 interface Sample {
   readonly stream: Stream;
-  /** Monotonic. */
+  /** Read from the monotonic clock. */
   readonly atMs: number;
   readonly recordsPerS?: number | undefined;
   readonly bytesPerS?: number | undefined;
@@ -92,18 +95,21 @@ function jsonLine(time: string, { stream, recordsPerS, bytesPerS }: Sample): str
   return `${terminalSafeJson(JSON.stringify(line))}\n`;
 }
 
-/** For a pipe: each line has the time, so that it can be filtered. */
+/** Formats samples for a pipe. Each line includes the time, so that the output can be filtered line by line. */
 function lines(time: string, samples: readonly Sample[], withHead: boolean): string {
   const rows = samples.map((sample) => `${time}  ${row(sample)}\n`);
   return `${withHead ? `${"TIME".padEnd(time.length)}  ${head}\n` : ""}${rows.join("")}`;
 }
 
-/** For a terminal. If not all streams fit, it shows the busiest: lines that scroll or wrap can't be redrawn. */
+/**
+ * Formats samples for a terminal. If not all streams fit, only the busiest are shown, because lines that scroll or wrap
+ * can't be redrawn.
+ */
 function screen(title: string, samples: readonly Sample[]): string {
   const [height, width] = [process.stdout.rows || 24, process.stdout.columns || 80];
   const room = Math.max(height - 4, 1);
   const busiest = new Set(samples.toSorted((a, b) => (b.recordsPerS ?? 0) - (a.recordsPerS ?? 0)).slice(0, room));
-  // The name matters more than the time of the last append.
+  // If the rows are too wide, drop the time of the last append: the stream's name matters more.
   const withTime = samples.every((sample) => row(sample).length < width);
   const rows = samples.filter((sample) => busiest.has(sample)).map((sample) => row(sample, withTime));
   const more = samples.length > room ? [`and ${formatCount(samples.length - room)} more that are not busier`] : [];

@@ -7,7 +7,7 @@ import { formatBytes, formatCount, formatDuration } from "../units.ts";
 import type { LaggingConsumer, LaggingFollower, NodeView, SlowStream, View } from "./view.ts";
 
 export interface Window {
-  /** Infinite in a pipe, as is `rows`. */
+  /** `Infinity` if the output is a pipe. The same goes for `rows`. */
   readonly columns: number;
   readonly rows: number;
   readonly hasColor: boolean;
@@ -21,7 +21,7 @@ interface Line {
 interface Column<Row> {
   readonly title: string;
   readonly cell: (row: Row) => string | undefined;
-  /** The column with the highest number is left out first. Without one, it stays. */
+  /** The column with the highest number is left out first. A column without a number is always shown. */
   readonly dropOrder?: number;
   readonly isText?: true;
 }
@@ -32,7 +32,7 @@ const findingsMax = 3;
 const nameMinWidth = 16;
 const gap = "  ";
 
-/** @param alarm Why the view is out of date. */
+/** @param alarm If the view is out of date, a message that says why. */
 export function layout(view: View, window: Window, alarm?: string): string {
   const { cluster, findings, nodes } = view;
   const counted = (count: number, noun: string) => `${formatCount(count)} ${noun}${count === 1 ? "" : "s"}`;
@@ -48,7 +48,7 @@ export function layout(view: View, window: Window, alarm?: string): string {
   }
   const errors = nodes.flatMap(({ id, error }) => (error === undefined ? [] : [{ text: `${id}: no rates: ${error}` }]));
   const nodeLines = table(nodes, nodeColumns, window.columns);
-  // The nodes matter more than the notes about them.
+  // The node table matters more than findings and errors, so those get at most half of the remaining rows.
   const noteRows = Math.max(Math.floor((window.rows - head.length - nodeLines.length) / 2), 0);
   const upper = [...head, ...[...findingLines, ...errors].slice(0, noteRows), { text: "" }, ...nodeLines];
   const lists = [

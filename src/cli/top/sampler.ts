@@ -1,5 +1,6 @@
 /**
- * Samples the activity of all nodes. If the node that lists the cluster goes away, another one is used.
+ * Samples the activity of all nodes. If the node that provides the list of nodes goes away, the sampler switches to
+ * another node.
  * @module
  */
 import { RequestError } from "../../client/index.ts";
@@ -12,11 +13,11 @@ export interface Sample {
   /** Milliseconds since 1970. */
   readonly atMs: number;
   readonly overview: Overview;
-  /** By the id of the node. */
+  /** Keyed by node id. */
   readonly activities: ReadonlyMap<string, Outcome<GetActivityResponse>>;
 }
 
-/** A node that hangs delays an update by this time. */
+/** Timeout of a request to one node. A node that hangs delays an update by this long. */
 const askMaxMs = 3000;
 
 export class Sampler {

@@ -7,7 +7,7 @@ import { exitCodes } from "../exit.ts";
 import { redrawn, usesColor } from "../terminal.ts";
 import type { Window } from "./layout.ts";
 
-/** The alternate screen, without a cursor and without line wrap. */
+/** Switches to the alternate screen, hides the cursor, and turns off line wrapping. */
 const enterCodes = "\u001b[?1049h\u001b[?25l\u001b[?7l";
 const leaveCodes = "\u001b[?7h\u001b[?25h\u001b[?1049l";
 const [controlC, controlZ] = ["\u0003", "\u001a"];
@@ -16,7 +16,7 @@ export class Screen {
   #draw: (window: Window) => string = () => "";
   #isEntered = false;
 
-  /** Takes the terminal. `q` and Ctrl-C end the process. */
+  /** Takes over the terminal. `q` and Ctrl-C end the process. */
   constructor() {
     process.once("exit", () => this.leave());
     process.stdout.on("resize", () => this.#redraw());
@@ -61,7 +61,8 @@ export class Screen {
 
   #redraw(): void {
     if (!this.#isEntered) return;
-    // A terminal without a size reports 0. Writing to the last row would scroll, and the last column would be erased.
+    // A terminal without a size reports 0. Leave the last row and column unused: writing to the last row would scroll,
+    // and `redrawn` would erase the last column.
     const [columns, rows] = [(process.stdout.columns || 80) - 1, (process.stdout.rows || 24) - 1];
     process.stdout.write(redrawn(this.#draw({ columns, rows, hasColor: usesColor() })));
   }

@@ -31,7 +31,7 @@ export interface NodeView {
   /** Explains why `usage` and `rates` are missing. */
   readonly error?: string | undefined;
   readonly usage?: Usage;
-  /** Absent until the node has answered twice since its start. */
+  /** Absent until the node has answered twice since it started. */
   readonly rates?: Rates | undefined;
 }
 
@@ -50,9 +50,9 @@ export interface Rates {
   readonly appendedBytesPerS: number;
   readonly readRecordsPerS: number;
   readonly readBytesPerS: number;
-  /** Undefined without appends. */
+  /** Undefined if there were no appends. */
   readonly meanAppendMs: number | undefined;
-  /** 100 is one core. */
+  /** 100 means one fully used core. */
   readonly cpuPercent: number;
 }
 
@@ -150,7 +150,8 @@ function usageOf({ uptimeMs, residentBytes, diskAvailableBytes, connections, tai
 type Counter = { [Field in keyof Activity]-?: Activity[Field] extends bigint ? Field : never }[keyof Activity];
 
 /**
- * Uses the node's uptime, so that network delays don't distort the rates. Undefined if the node restarted in between.
+ * Computes the rates between two samples. Time is measured by the node's uptime, so that network delays don't distort
+ * the rates. Undefined if the node restarted between the samples.
  */
 function ratesOf(now: Activity, before: Activity): Rates | undefined {
   const grown = (counter: Counter) => Number(now[counter] - before[counter]);

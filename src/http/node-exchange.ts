@@ -10,7 +10,7 @@ import { type BodyReader, Exchange, type ExchangeOptions, type ResetReason, type
 export type Incoming = http.IncomingMessage | http2.Http2ServerRequest;
 export type Outgoing = http.ServerResponse | http2.Http2ServerResponse;
 
-/** Most unprocessed bytes that are delivered to a paced reader. */
+/** Maximum number of unprocessed bytes that are delivered to a paced reader. */
 const aheadMaxBytes = 256 << 10;
 const http2Codes = { answered: 0, "internal error": 2, unavailable: 7, canceled: 8 } as const;
 
@@ -73,7 +73,8 @@ export class NodeExchange extends Exchange {
   }
 
   /**
-   * `headers` keeps only the first of several credentials, but a proxy may have checked another. So all are returned.
+   * `headers` keeps only the first of several `authorization` headers, but a proxy may have checked a different one. So
+   * this returns all of them.
    */
   override header(name: string): string | undefined {
     const first = super.header(name);

@@ -23,13 +23,16 @@ import {
 
 /** Limits of a port. */
 export interface PortSettings {
-  /** Most connections. Any more are closed at once. */
+  /** Maximum number of connections. Further connections are closed at once. */
   readonly connectionsMax: number;
-  /** Most open calls on one HTTP/2 connection. */
+  /** Maximum number of open calls on one HTTP/2 connection. */
   readonly callsPerConnectionMax: number;
-  /** Most bytes of the headers of one request. */
+  /** Maximum size of the headers of one request. */
   readonly headersMaxBytes: number;
-  /** A connection is closed after this time without a call. That includes a request whose headers are not complete. */
+  /**
+   * A connection is closed after this time without a call. A request whose headers are incomplete doesn't count as a
+   * call.
+   */
   readonly idleTimeoutMs: number;
   /**
    * Interval between pings to an HTTP/2 client. A client that neither sends nor reads for several intervals is
@@ -61,7 +64,10 @@ export interface Address {
 
 /** How a connection counts towards the limits of its client. */
 export interface ClientConnection {
-  /** The client has too many connections: its requests are marked, and this one closes after the first response. */
+  /**
+   * The client has too many connections: requests on this connection are marked as excess, and the connection closes
+   * after the first response.
+   */
   readonly isExcess: boolean;
   closed(): void;
 }
@@ -71,24 +77,24 @@ interface Connection {
   readonly isExcess: boolean;
   /** Calls that are open; HTTP/1.1 only. */
   calls: number;
-  /** It closes after the next answer; HTTP/1.1 only. */
+  /** The connection closes after the next response; HTTP/1.1 only. */
   isClosing: boolean;
   /** The client was asked to connect again: see `#leave`. */
   isLeaving: boolean;
   /** `bytesRead` of the socket when the last call ended; HTTP/1.1 only. */
   bytesRead: number;
-  /** When the last call ended. For HTTP/2, when the last check found one. */
+  /** When the last call ended. For HTTP/2, the time of the last sweep that found the connection in use. */
   idleSinceMs: number;
   certificate: ClientCertificate | undefined;
   /** Lets calls end, then closes. */
   close(): void;
-  /** Closes after a long time without a call. Called again if the connection is still open after as long again. */
+  /** Called after the idle timeout to close the connection. Called again if it is still open after another timeout. */
   closeIdle(why: string): void;
   destroy(): void;
   http2?: Http2ServerSocket;
 }
 
-/** The preface of HTTP/2 begins with it, but no method of HTTP/1.1 does. */
+/** The HTTP/2 preface begins with these letters, and no HTTP/1.1 method does. */
 const http2Start = "PRI";
 /** Initial flow-control window of an HTTP/2 call. It counts toward the memory for requests. */
 const firstWindowBytes = 1 << 20;
@@ -100,16 +106,19 @@ const sweepIntervalMs = 5_000;
  * How long before its certificate expires a client is asked to reconnect. At least two sweeps must fit into this time.
  */
 const leaveBeforeExpiryMs = 3 * sweepIntervalMs;
-/** When a port stops, a client that gets no response within this time is told to reconnect without one. */
+/**
+ * When a port stops, the request to reconnect normally goes with a response. A client that gets no response within this
+ * time is notified anyway.
+ */
 const leaveMaxMs = 2_000;
 /** Time for the last responses to be sent: on Deno, a closed session drops what was written just before. */
 const flushMs = 100;
-/** Most excess connections that are kept open to get an error response, and for how long. */
+/** How many excess connections are kept open so that they can get an error response, and for how long. */
 const excessMax = 100;
 const excessMaxMs = 5_000;
 /**
  * How long connections may take to close before they are destroyed. A distant or busy client sends requests until it
- * learns that the port is closing. If it were disconnected earlier, their outcome would be unknown.
+ * learns that the port is closing. If it were disconnected earlier, the outcome of those requests would be unknown.
  */
 const closeMaxMs = 2_500;
 
@@ -123,7 +132,7 @@ export interface PortOptions extends ExchangeOptions {
   readonly settings: PortSettings;
   /** Serves each request. */
   readonly listener: (exchange: Exchange) => void;
-  /** Whether HTTP/2 connections stay open without a call, once they had one. */
+  /** Whether HTTP/2 connections stay open while idle, once they have carried a call. */
   readonly keepsHttp2?: boolean;
   /** Whether connections close before the client's certificate expires, so that the client can show a renewed one. */
   readonly closesBeforeExpiry?: boolean;
@@ -131,7 +140,7 @@ export interface PortOptions extends ExchangeOptions {
   readonly onRejected: () => void;
   /** Counts a connection from this address. By default, clients are not limited. */
   readonly connected?: (address: string) => ClientConnection;
-  /** Without it, the port rejects TLS connections. */
+  /** If undefined, the port rejects TLS connections. */
   readonly tls?: TlsFrontOptions | undefined;
   /** Reports data that is not HTTP, with the sender's address. */
   readonly onGarbage?: (remote: string, why: string) => void;
@@ -143,7 +152,7 @@ export class Port {
   readonly #settings: PortSettings;
   readonly #clock: Clock;
   readonly #options: PortOptions;
-  /** One for each address. */
+  /** One server for each address. */
   #servers: readonly net.Server[] = [];
   readonly #http1: http.Server;
   readonly #tls: TlsFront | undefined;
@@ -373,9 +382,9 @@ export class Port {
     const { headersMaxBytes } = this.#settings;
     const options = {
       maxHeaderSize: headersMaxBytes,
-      // Some load balancers send none in their health checks.
+      // Some load balancers send no Host header in their health checks.
       requireHostHeader: false,
-      // The sweep checks timeouts: this server doesn't listen itself, so it checks none.
+      // The sweep enforces the timeouts. This server never listens itself, so it doesn't check them.
       ...{ requestTimeout: 0, headersTimeout: 0, keepAliveTimeout: 0 },
     };
     const server = http.createServer(options);
@@ -428,8 +437,9 @@ export class Port {
 
   /**
    * Asks a client to reconnect, to reach another node or to present a renewed certificate. The notice goes with the
-   * next response, because many clients lose calls if it arrives while they send one, or while others are open. If the
-   * client is still connected the second time, it is notified at once, and an idle HTTP/1.1 connection is destroyed.
+   * next response, because many clients lose calls if it arrives while they are sending a request, or while other calls
+   * are open. If this method runs again for the same connection, the client is notified at once, and an idle HTTP/1.1
+   * connection is destroyed.
    */
   #leave(connection: Connection): void {
     const isOverdue = connection.isLeaving;

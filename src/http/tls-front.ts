@@ -12,7 +12,7 @@ import type { ClientCertificate } from "./exchange.ts";
 import { rejectHttp1, rejectionBody } from "./rejections.ts";
 
 export interface TlsFrontOptions {
-  /** With an authority, clients are asked for a certificate. The port also serves those without one. */
+  /** If the files include a CA, clients are asked for a certificate. Clients without a certificate are still served. */
   readonly files: Pick<TlsFiles, "keys" | "onChange">;
   /** Whether connections without TLS are rejected. */
   readonly isRequired: boolean;
@@ -36,8 +36,8 @@ export type TlsFailure =
   /** The client sent an alert that rejects the port's certificate. */
   | "certificate_rejected"
   /**
-   * The connection ended in the handshake, or after it without a request. Many clients reject a certificate like that:
-   * curl if it lacks the host name, and those of Node.js for any reason.
+   * The connection ended in the handshake, or after it without a request. Many clients reject a certificate this way:
+   * curl if the certificate lacks the host name, and Node.js clients for any certificate problem.
    */
   | "disconnected"
   | "handshake_failed";
@@ -77,7 +77,7 @@ export class TlsFront {
         ALPNProtocols: ["h2", "http/1.1"],
         handshakeTimeout: handshakeMaxMs,
         requestCert: hasAuthority,
-        // A browser has no certificate, but may have a token. Probes have neither.
+        // A browser has no certificate, but may have a token. Health probes have neither.
         rejectUnauthorized: false,
       },
       (socket) => {

@@ -27,7 +27,7 @@ export interface OpenSegment {
   readonly firstIndex: number;
   readonly sizeBytes: number;
   readonly hash: Hash;
-  /** Digests of the journal's batches with an index. Only a corrupt journal can have more than one. */
+  /** Returns the digests of the journal's batches at this index. Only a corrupt journal can have more than one. */
   readonly journaled: (index: number) => Promise<readonly Uint8Array[]>;
 }
 
@@ -45,7 +45,7 @@ export class ChainReader {
 
   /**
    * Reads the batch at `position`, which must follow `end`.
-   * @param isUnflushed The position is at or above the flushed one, so the journal's batches take precedence.
+   * @param isUnflushed `position` is at or above the flushed position, so the journal's batches take precedence.
    * @throws {DataFolderError} The batch was written by a newer version.
    */
   async next(position: number, end: ChainEnd, isUnflushed: boolean): Promise<NextBatch> {
@@ -77,7 +77,7 @@ function noBatch(why: string, header?: BatchHeader): NextBatch {
 
 function whyMisplaced({ kind }: StoredBatch, position: number): string | undefined {
   const isCheckpoint = kind === BatchKind.checkpoint;
-  // rule segments-begin-with-checkpoint: and no checkpoint is anywhere else
+  // rule segments-begin-with-checkpoint: a checkpoint is at position 0, and nowhere else
   if (isCheckpoint !== (position === 0)) {
     return isCheckpoint
       ? "a checkpoint is in the middle of the segment"
@@ -103,7 +103,7 @@ export function whyNotAfter(end: ChainEnd, batch: StoredBatch, hash: Hash): stri
   return whyOtherHistory(end, batch, hash);
 }
 
-/** Why a batch with a fitting index and offset was not appended after `end`. */
+/** Why a batch with the expected index and offset can't have been appended after `end`; `undefined` if it can. */
 function whyOtherHistory(end: ChainEnd, batch: StoredBatch, hash: Hash): string | undefined {
   const { index, term, appendTimeMicros } = batch;
   if (term < end.term) return `batch ${index} has term ${term}, but the one before it has ${end.term}`;

@@ -1,5 +1,5 @@
 /**
- * Reads and verifies batches. The bytes may be anything: a torn write, a batch of another log, or one of a newer
+ * Reads and verifies batches. The bytes may be anything: a torn write, a batch of another log, or a batch from a newer
  * version.
  * @module
  */
@@ -22,8 +22,8 @@ import {
 const kinds: readonly (BatchKind | undefined)[] = Object.values(BatchKind).sort((a, b) => a - b);
 
 /**
- * Reads a header of `group` at the start of `bytes`; `undefined` if there is none with a valid checksum. Its digest is
- * a view.
+ * Reads a header of `group` at the start of `bytes`; `undefined` if there is none with a valid checksum. The header's
+ * digest is a view of `bytes`.
  * @throws {DataFolderError} The header is valid, but has a version or flags of a newer tailrace.
  */
 export function readHeader(bytes: Uint8Array, group: number, hash: Hash): BatchHeader | undefined {
@@ -40,8 +40,8 @@ export function hasValidHeader(bytes: Uint8Array, start: number, hash: Hash): bo
 }
 
 /**
- * As `readHeader`, but without verifying the checksum, for bytes in a valid frame. Recovery reads the whole journal, so
- * nothing is verified twice.
+ * As `readHeader`, but without verifying the checksum, for bytes in a valid frame. The frame's checksum already covers
+ * them, and verifying them twice would slow down recovery, which reads the whole journal.
  */
 export function readHeaderInFrame(bytes: Uint8Array, group: number): BatchHeader | undefined {
   if (bytes.length < at.bytes || readU16(bytes, at.magicAt) !== at.magic) return undefined;
@@ -146,8 +146,8 @@ export function whyNoHeader(bytes: Uint8Array, group: number, hash: Hash): strin
 }
 
 /**
- * Describes a file that holds another segment than its name says. Returns `undefined` if the name is right, or if the
- * first header is invalid.
+ * Describes a file that holds a different segment from the one that its name indicates. Returns `undefined` if the name
+ * is right, or if the first header is invalid.
  * @param bytes The beginning of the file.
  */
 export function whyMisnamed(
@@ -200,8 +200,8 @@ export function digestFollows(batch: StoredBatch, previousDigest: Uint8Array, ha
 }
 
 /**
- * As `digestFollows`, for a batch whose header and payload are contiguous at the start of `bytes`. That takes one hash
- * call.
+ * As `digestFollows`, for a batch whose header and payload are contiguous at the start of `bytes`. They are hashed as a
+ * single buffer.
  */
 export function digestInFrameFollows(
   bytes: Uint8Array,

@@ -21,7 +21,7 @@ export interface BatchFields {
 
 /**
  * Writes the header of a batch into `header`, and computes its digest. The digest covers the batch from byte 4 on, with
- * `previousDigest` in the place of its own.
+ * `previousDigest` in the digest field.
  * @param batch The whole batch, if header and payload are contiguous. Then one call hashes it without a copy.
  */
 export function writeBatchHeader(

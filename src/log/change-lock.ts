@@ -1,6 +1,6 @@
 /**
- * Serializes the operations that change a log other than by appending, and keeps writes out while one runs. A read sees
- * the log before or after a change, never a mix of both.
+ * Serializes the operations that change a log other than by appending, and blocks writes while such a change runs. A
+ * read sees the log before or after a change, never a mix of both.
  * @module
  */
 import { DiskError } from "../base/disk-errors.ts";
@@ -54,8 +54,8 @@ export class ChangeLock {
   }
 
   /**
-   * Runs a read, and repeats it if a change began during it. If the log was removed, throws that error, whatever the
-   * read found in the files.
+   * Runs a read, and repeats it if a change began during it. If the log was removed, throws the error that it was
+   * closed with, whatever the read found in the files.
    */
   async read<T>(read: () => Promise<T>): Promise<T> {
     for (;;) {

@@ -17,7 +17,7 @@ import type { LogPosition } from "./types.ts";
 const tornMaxBytes = 2 * batchMaxBytes;
 
 const windowBytes = 4 << 20;
-/** Bytes of the magic number in batch headers. */
+/** The two bytes of the magic number in batch headers. */
 const [first, second] = [batchHeader.magic & 0xff, batchHeader.magic >>> 8];
 
 /** The end of the valid batches in a segment. */

@@ -51,7 +51,7 @@ export interface DataFolderOptions {
   readonly settings?: LogOptions;
   /** Id of the node that owns the folder. Defaults to the id stored in the folder, or a random one for a new folder. */
   readonly nodeId?: string;
-  /** The group whose batches create the other groups. The id of a group is the index of its batch there. */
+  /** The group whose batches create the other groups. A group's id is the index of the batch that created it. */
   readonly idsFrom?: number;
   /** Called during recovery with the number of groups recovered so far and the total. */
   readonly progress?: (done: number, all: number) => void;
@@ -144,7 +144,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
       logs: () => this.#logs.values(),
     });
     this.#roomWatch = new RoomWatch(disk, clock, path, settings.freeSpaceReserve, failed);
-    // Summed up at intervals, because there may be thousands of logs.
+    // The unflushed bytes are summed only at each check, because there may be thousands of logs.
     this.#roomWatch.onCheck = () => {
       this.#unflushedAtCheck = { bytes: this.#sumUnflushedBytes(), appendedBytes: counters.appendedBytes };
     };
@@ -314,7 +314,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   writeSnapshot(frame: FrameBuilder): void {
     for (const { state } of this.#logs.values()) {
-      // rule snapshot-has-unflushed-groups: they exist only in the journal
+      // rule snapshot-has-unflushed-groups: a group that was never flushed exists only in the journal
       if (!isJournaled(state)) continue;
       const group = groupStateOf(state);
       const at = frame.add(RecordKind.state, state.group, state.logNumber, stateBytes(group));
@@ -348,7 +348,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     replayed.groups.clear();
     // rule remove-index-before-writing: if the next frame were lost, the index would hide all later frames
     counts.folder += await removeJournalIndex(disk, `${path}/journal`);
-    // rule start-with-a-frame: needed even after a clean stop, or the next crash could lose later writes
+    // rule start-with-a-frame: write a frame even after a clean stop, or the next crash could lose later writes
     await this.#journal.open(new StartRecords(recovered.logs, kind === "recovered"));
     this.report = {
       ...this.report,
@@ -373,7 +373,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
     if (this.#logs.get(log.group) !== log) return;
     this.#logs.delete(log.group);
     log.removed();
-    // rule forget-lost-position: the next log of the group must not inherit it
+    // rule forget-lost-position: the group's next log must not inherit this log's flushed position
     this.flushedPositions.forget(log.group);
     this.#snapshotBytes -= recordBytes(stateBytes(log.state));
   }
@@ -467,13 +467,13 @@ class OpenFolder implements RepairableFolder, JournalHost {
       await this.#reclamation.stop();
       for (const log of logs) await log.idle();
       for (const log of logs) await log.segments.close();
-      // rule corruption-is-no-clean-stop: corruption beyond the flushed position is found only if the next start reads
-      // the segments
+      // Corruption beyond the flushed position is found only if recovery reads the segments at the next startup.
+      // rule corruption-is-no-clean-stop
       const isClean = !logs.some(({ isIncomplete }) => isIncomplete);
-      // rule failure-is-no-clean-stop: after a failure the next start must read the segments
+      // rule failure-is-no-clean-stop: after a failure, recovery must read the segments at the next startup
       if (!this.#failure) await this.#writeIndex(await this.#journal.close({ isClean }));
     } catch (error) {
-      // An unclean stop loses nothing: the next start only has more to read. A permanent failure was already reported.
+      // An unclean stop loses nothing: recovery only has more to read. A permanent failure was already reported.
       const isKnown = error instanceof NoRoomError || (error instanceof DiskError && this.#failure !== undefined);
       if (!isKnown) throw error;
     } finally {
@@ -482,7 +482,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   /**
-   * Writes the index that lets the next start skip the replay. Skipped if a log is corrupt: the corruption may be in
+   * Writes the index that lets the next startup skip the replay. Skipped if a log is corrupt: the corruption may be in
    * the journal, where only a replay finds all of it.
    */
   async #writeIndex(stopped: StoppedJournal | undefined): Promise<void> {

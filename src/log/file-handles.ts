@@ -53,8 +53,8 @@ export class FileHandles {
   async remove(path: string): Promise<void> {
     await this.close(path);
     await this.#disk.remove(path);
-    // A read may have opened the file again. The handle would keep its disk space in use, and writes to the next file
-    // of this name would be lost.
+    // A read may have opened the file again. That handle would keep the file's disk space in use, and writes to a new
+    // file with the same name would be lost.
     await this.close(path);
   }
 

@@ -1,6 +1,6 @@
 import type { DiskFile } from "../host/disk.ts";
 
-/** Reads a file sequentially in large pieces, so that small reads need no system call each. */
+/** Reads a file sequentially in large pieces, to avoid a system call for each small read. */
 export class FileWindow {
   readonly #file: DiskFile;
   readonly #fileBytes: number;

@@ -25,7 +25,10 @@ import type { Segments } from "./segments.ts";
 /** Limits of a direct write. */
 export interface DirectWriteLimit {
   readonly roomBytes: number;
-  /** The write begins a segment. Then its first batch must be a checkpoint, otherwise none may be. */
+  /**
+   * Whether the write begins a segment. If so, its first batch must be a checkpoint. If not, it must contain no
+   * checkpoint.
+   */
   readonly begins: boolean;
   /** The flush has no other batches, so the first one may exceed `roomBytes`. */
   readonly alone: boolean;
@@ -47,7 +50,7 @@ interface Flush {
   readonly direct: boolean;
   /** Whether it begins a segment. */
   begins: boolean;
-  /** Index after its last batch, known when the batches were taken. */
+  /** Index after the flush's last batch. Undefined until the flush has taken its batches. */
   unflushedEnd: number | undefined;
   /** Size of the segment after the write. */
   endPosition: number;
@@ -66,7 +69,7 @@ function signal(): { promise: Promise<void>; resolve: () => void } {
 }
 
 const flushesAtOnce = 2;
-/** Delay before a rollback is tried again. It fails while the process has too many open files. */
+/** Delay before a rollback is tried again. A rollback fails while the process has too many open files. */
 const rollBackRetryMs = 100;
 
 /** Maximum number of unflushed batches in one flush. They are listed synchronously, which blocks all other work. */
@@ -275,7 +278,7 @@ export class Flusher {
     return Math.max(this.#log.unflushed.startIndex, ...taken);
   }
 
-  /** Selects its batches before the first `await`, because the next flush begins where this one ends. */
+  /** Selects the flush's batches before the first `await`, because the next flush begins where this one ends. */
   async #take(flush: Flush, before: readonly Flush[], begins: boolean): Promise<FlushContents | undefined> {
     const { unflushed } = this.#log;
     const startIndex = this.#nextIndex(before);
@@ -302,7 +305,7 @@ export class Flusher {
     const limit = { roomBytes: batchMaxBytes - bytes, begins: mayBegin && flush.begins, alone: bytes === 0 };
     const direct = flush.direct && isAllUnflushed ? this.#source.takeDirectWrite(limit) : undefined;
     if (entries.length === 0 && !direct) {
-      // The next flush may check this before the current one has ended.
+      // Reset `begins`, because the next flush may read it before this flush has ended.
       flush.begins = false;
       flush.endPosition = start;
       return undefined;
@@ -321,8 +324,8 @@ export class Flusher {
   }
 
   /**
-   * The flushed position and the index are taken from these headers, which recovery may not have checked. Payloads keep
-   * their checksums, and are checked when they are read.
+   * Verifies the headers' checksums. The flushed position and the segment index are taken from these headers, which
+   * recovery may not have checked. Payloads keep their checksums, and are checked when they are read.
    * @throws {DiskError} A header is corrupt.
    */
   #checkHeaders(entries: readonly { ringPosition: number; bytes: number }[], bytes: Uint8Array, index: number): void {
@@ -359,7 +362,10 @@ export class Flusher {
     this.#context.failed(this.#broken);
   }
 
-  /** Runs after the last flush that found the disk full. Rolls back their bytes, then reports the rejection. */
+  /**
+   * Runs when the disk was found full and all running flushes have ended. Rolls back their bytes, then reports the
+   * rejection.
+   */
   #endRejection(rejection: NoRoomError): void {
     this.#rollingBack ??= this.#rollBack()
       .then(() => {

@@ -55,8 +55,8 @@ export class FlushedPositions {
       this.#placedInFrame.push(group);
     }
     for (const group of this.#waiting) {
-      // A flushed position that doesn't fit can be recorded later. Until then, recovery reads the segments from the
-      // previous one on.
+      // A flushed position that doesn't fit can be recorded later. Until then, recovery reads the segments starting at
+      // the previous flushed position.
       if (!this.writeOne(group, frame)) return;
     }
   }

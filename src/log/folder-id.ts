@@ -1,6 +1,6 @@
 /**
- * The `id` file, which identifies a data folder. A first start writes it last, so it commits the creation of the
- * folder.
+ * The `id` file, which identifies a data folder. It is the last file written when a folder is created, so writing it
+ * commits the creation.
  * @module
  */
 import { putU32, readU32, viewOf } from "../base/bytes.ts";
@@ -14,7 +14,7 @@ import { idFile as at, formatVersion } from "./format.ts";
 /** Identity of a data folder. */
 export interface FolderId {
   readonly nodeId: string;
-  /** 16 random bytes. Replicas are identified by it, so another disk is another replica. */
+  /** 16 random bytes. Replicas are identified by it, so a replica on a different disk is a different replica. */
   readonly diskId: Uint8Array;
   /**
    * Initial value of the frames' checksums. It is secret, so that clients can't store payloads that look like frames.

@@ -1,7 +1,7 @@
 import type { Disk } from "../host/disk.ts";
 import type { SyncCounts } from "./types.ts";
 
-/** Syncs folders. Calls that arrive during a sync of the same folder share the next one. */
+/** Syncs folders. Calls that arrive during a sync of the same folder all wait for a single follow-up sync. */
 export class FolderSyncs {
   readonly #disk: Disk;
   readonly #counts: SyncCounts;

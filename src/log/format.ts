@@ -154,8 +154,8 @@ export const stateBody = {
   /** Flag: the folder and the first segment exist. */
   placed: 1,
   /**
-   * Flag: a truncation of segments may not be applied to the files yet. Its 88 bytes follow the note, at the next
-   * multiple of 8.
+   * Flag: a truncation of segments may not be applied to the files yet. The truncation's position (88 bytes) follows
+   * the note, at the next multiple of 8.
    */
   openCut: 2,
 } as const;
@@ -249,7 +249,7 @@ export const idFile = {
   magic: 0x44495254,
 } as const;
 
-/** Path of a group's file within the data folder. Error messages don't show the rest of the path. */
+/** Path of a group's file within the data folder. Error messages show only this part of the path. */
 export function inDataFolder(path: string): string {
   return path.slice(path.lastIndexOf("/groups/") + 1);
 }

@@ -96,7 +96,7 @@ export class FrameArena {
   readonly #memory: Uint8Array;
   readonly #capacity: number;
   readonly #frameMaxBytes: number;
-  /** Logical positions whose bytes are in the slack. The first one is a multiple of the capacity. */
+  /** Logical positions whose bytes are in the slack. `#slackStart` is a multiple of the capacity. */
   #slackStart = -1;
   #slackEnd = -1;
   /** Logical position of the frame that is being built. */
@@ -133,8 +133,8 @@ export class FrameArena {
 
   /** A view of the bytes at a logical position, valid until the next `await`; `undefined` if overwritten. */
   bytesAt(position: number, length: number): Uint8Array | undefined {
-    // The readable window is two frames smaller than the capacity: the frame being built, and one whose part in the
-    // slack may be overwritten.
+    // The readable window is two frames smaller than the capacity. That excludes the frame being built, and an old
+    // frame whose part in the slack area may have been overwritten.
     if (position < this.#first || position < this.#head - this.#capacity + 2 * this.#frameMaxBytes) return undefined;
     const inSlack = position >= this.#slackStart && position < this.#slackEnd;
     const start = (position % this.#capacity) + (inSlack ? this.#capacity : 0);

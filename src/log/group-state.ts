@@ -1,6 +1,6 @@
 /**
  * The state that the journal keeps for a group besides its batches, and its encoding in records (docs/format.md,
- * "Journal records"). The format calls a segment position a *mark*, and a truncation a *cut*.
+ * "Records"). The format calls a segment position a *mark*, and a truncation a *cut*.
  * @module
  */
 import { allZero, getU64, putU32, putU64, roundUp, viewOf } from "../base/bytes.ts";

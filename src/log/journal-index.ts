@@ -1,9 +1,10 @@
 /**
  * The journal's index: where the frame of a clean stop is, and where the unflushed batches are (docs/format.md, "The
- * journal's index"). With it, a start reads that one frame instead of replaying the journal.
+ * journal's index"). With the index, a starting node reads that one frame instead of replaying the journal.
  *
- * - It is a cache. Without a valid one, the start replays the journal.
- * - It counts only while the clean frame is the newest one. A start removes it before it writes a frame.
+ * - The index is a cache. If it is missing or invalid, the node replays the journal.
+ * - The index is valid only while the clean frame is the newest frame. At startup, the node removes the index before it
+ *   writes a frame.
  * @module
  */
 import { putU32, putU64, readU32, readU64, roundUp } from "../base/bytes.ts";
@@ -26,7 +27,7 @@ export interface StoppedJournal {
   readonly firstFrames: ReadonlyMap<number, number>;
 }
 
-/** Writes the index, without a sync. If the disk rejects it, the next start replays the journal. */
+/** Writes the index, without a sync. If the write fails, the journal is replayed at the next startup. */
 export async function writeJournalIndex(
   place: RingPlace,
   stopped: StoppedJournal,
@@ -81,7 +82,7 @@ export async function readJournalIndex(
   const frame = file && (await new FrameReader(file, place.owner, place.hash).frameAt(position));
   if (!file || frame?.kind !== FrameKind.clean) return undefined;
   const fingerprint = await fingerprintOf(place, files, { slot, position, bytes: frame.bytes.length });
-  // rule index-matches-journal: a version that doesn't know the index leaves it in place, and continues the journal
+  // rule index-matches-journal: an older version ignores the index, leaves it in place, and appends to the journal
   if (fingerprint !== readU32(bytes, at.fingerprintAt)) return undefined;
 
   const firstFrames = new Map<number, number>();

@@ -32,7 +32,7 @@ interface FileReclamation {
   /** Logs to flush, largest first. */
   readonly toFlush: JournaledLog[];
   readonly relocation: Relocation;
-  /** Bytes to flush in total, and those whose flush has not begun. */
+  /** Bytes to flush in total (`allBytes`), and bytes whose flush has not begun (`leftBytes`). */
   readonly allBytes: number;
   leftBytes: number;
   running: number;
@@ -174,8 +174,9 @@ export class JournalReclamation {
     if (this.#current !== reclamation) return;
     this.#current = undefined;
     const { journal } = this.#context;
-    // rule free-files-without-tails: a log may still have batches here if it was being flushed or has grown. They wait
-    // for the reclamation that the next frame begins. Beginning it at once could loop without progress.
+    // A log may still have batches in this file if it was being flushed or has grown. Those batches wait for the next
+    // reclamation, which begins after the next frame. Beginning it at once could loop without progress.
+    // rule free-files-without-tails
     if (journal.oldestSlot !== reclamation.slot || this.#pinning(reclamation.slot).length > 0) return;
     journal.free(reclamation.slot);
     this.step();

@@ -32,11 +32,14 @@ export interface ReplayedGroup {
   logNumber: number;
   state: ReplayedState;
   unflushed: UnflushedBatches;
-  /** End of its journaled batches, or the flushed position. */
+  /** End of the group's journaled batches, or its flushed position if it has none. */
   end: LogPosition;
-  /** End according to a snapshot, while the relocation of unflushed batches over several frames is incomplete. */
+  /** The end that a snapshot recorded. Set only while a relocation that spans several frames is incomplete. */
   expectedEnd: LogPosition | undefined;
-  /** Indexes of journaled batches without a predecessor. Those below the flushed position were flushed. */
+  /**
+   * Indexes of journaled batches without a predecessor. An orphan below the flushed position is not lost, because it is
+   * in a segment.
+   */
   orphans: number[];
 }
 
@@ -60,7 +63,7 @@ export class JournalReplay {
   }
 
   /**
-   * @param frame Its position is the one in the ring.
+   * @param frame A frame whose `position` is a ring position.
    * @param records The records to apply, with ring positions; by default all.
    * @throws {DataFolderError} A record was written by a newer version.
    */
@@ -73,7 +76,7 @@ export class JournalReplay {
       else this.#change(record);
     }
     if (!named) return;
-    // A snapshot contains every group, so all others were deleted.
+    // A snapshot contains every group, so any group that it doesn't mention was deleted.
     for (const group of this.groups.keys()) if (!named.has(group)) this.groups.delete(group);
   }
 
@@ -110,7 +113,7 @@ export class JournalReplay {
         return;
       }
     }
-    // Batches between the flushed position and the snapshot's end that no frame has were flushed. A later record
+    // If batches between the flushed position and the snapshot's end are in no frame, they were flushed. A later record
     // confirms that, or recovery finds them in the segments.
     const [unflushed, { logNumber }] = [new UnflushedBatches(end.index), record];
     this.groups.set(record.group, {
@@ -224,19 +227,22 @@ function push(group: ReplayedGroup, batch: BatchHeader, ringPosition: number): v
   if (group.expectedEnd && group.end.index >= group.expectedEnd.index) group.expectedEnd = undefined;
 }
 
-/** Whether a snapshot came between two frames of one relocation. Then the rest of the batches follows. */
+/**
+ * Whether a snapshot came between two frames of one relocation. If so, the remaining batches follow in later frames.
+ */
 function isPartlyRelocated({ unflushed, state }: ReplayedGroup): boolean {
   return unflushed.count > 0 && unflushed.startIndex === state.flushed.end.index;
 }
 
-/** Truncates the log. If segments are truncated, the files must follow. */
+/** Truncates the log. If the truncation reaches into the segments, it must still be applied to the files. */
 function truncate(group: ReplayedGroup, flushed: SegmentPosition, intoSegments: boolean): void {
   group.end = flushed.end;
   group.expectedEnd = undefined;
   // Orphans are truncated, too.
   group.orphans = [];
   if (!intoSegments) {
-    // Earlier batches may have left the journal's frames, or have been relocated to a later one.
+    // The list may begin above the new end: earlier batches may no longer be in the journal, or may have been relocated
+    // to a later frame.
     if (flushed.end.index < group.unflushed.startIndex) group.unflushed = new UnflushedBatches(flushed.end.index);
     else if (flushed.end.index < group.unflushed.endIndex) group.unflushed.truncateTo(flushed.end.index);
     return;

@@ -39,9 +39,9 @@ export interface ChangedLog {
 }
 
 /**
- * Removes all batches from `index` on. Unflushed batches take one record. For segments, the record is synced first.
- * Then the files are shortened and synced, and a second record marks the truncation as complete. Nothing is written to
- * the segments before that.
+ * Removes all batches from `index` on. If only unflushed batches are removed, one journal record is enough. If segments
+ * are affected, that record is synced first. Then the files are shortened and synced, and a second record marks the
+ * truncation as complete. Nothing is written to the segments until then.
  */
 export async function truncateSuffix(log: ChangedLog, index: number, note?: Uint8Array): Promise<void> {
   const { state, segments, reader, context } = log;
@@ -143,8 +143,8 @@ export async function finishTruncation({ state, segments, context }: Omit<Change
   const place = state.openTruncation;
   if (!place) return;
   const hasSegment = await truncateFiles(context.disk, segments.folder, place);
-  // rule close-truncated-segments: a read may have opened a file just before its removal, and writes through that
-  // handle would be lost
+  // A read may have opened a file just before its removal, and writes through that handle would be lost.
+  // rule close-truncated-segments
   await context.handles.closeBelow(segments.folder);
   if (!hasSegment)
     throw new DiskError(`Cannot truncate the log in ${segments.folder}: segment ${place.segment} is missing`);
@@ -168,7 +168,8 @@ export async function truncatePrefix(log: ChangedLog, checkpointIndex: number): 
   assert(checkpointIndex < state.committed, `the checkpoint at ${checkpointIndex} is not committed`);
   if (checkpointIndex <= state.base.index) return;
   const segment = segments.beginningAt(checkpointIndex);
-  // Throws if the segment is missing. Otherwise, no segment ever began at this index.
+  // This read throws if the segment's file is missing. If it succeeds, no segment ever began at this index, and the
+  // assertion below fails.
   if (!segment) await reader.read({ from: { index: checkpointIndex }, belowIndex: checkpointIndex + 1, maxBytes: 1 });
   assert(segment !== undefined, `no segment of group ${state.group} begins at ${checkpointIndex}`);
   const base = { index: checkpointIndex, offset: (await segment.first()).baseOffset };

@@ -18,7 +18,7 @@ import { copyOf, type Unsynced } from "./unsynced.ts";
 
 /** Bytes of unflushed batches that are read at once for their headers. */
 const headerScanBytes = 256 << 10;
-/** From this size on, a read that is nearly full doesn't try another batch. */
+/** After a batch of at least this size, a read stops if another batch of the same size would exceed its limit. */
 const largeBatchBytes = 32 << 10;
 
 /** Reads one log. */
@@ -68,7 +68,7 @@ export class LogReader {
         batches.push(batch);
         bytes += batchBytes(batch);
       }
-      // The next batch is probably as large: it would be read and checked only to be dropped.
+      // The next batch is probably just as large, so it would be read and checked only to be dropped.
       if (batchBytes(last) >= largeBatchBytes && bytes + batchBytes(last) > request.maxBytes) break;
       wanted = wantedFrom({ index: last.index + 1 });
     }
@@ -257,7 +257,8 @@ export class LogReader {
   }
 
   /**
-   * Batches that are being written, copied in this turn of the event loop: later they may be durable, or rolled back.
+   * Returns copies of batches that are still being written. They are copied synchronously, because after an `await`
+   * they may be durable or rolled back.
    */
   #readUnsynced(wanted: Wanted, limit: { belowIndex: number; maxBytes: number; isFirst: boolean }): StoredBatch[] {
     const batches: StoredBatch[] = [];

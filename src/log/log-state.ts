@@ -36,12 +36,12 @@ export interface LogState {
   commit: { index: number; offset: number };
   /** The highest commit index recorded or set. It may be above `commit` while the offset there is being read. */
   committed: number;
-  /** Why appends are rejected. Reads end at the corrupt batch. */
+  /** Describes the log's corruption, if any. Appends are then rejected, and reads end at the corrupt batch. */
   corruption: string | undefined;
   machine: StateMachine;
 }
 
-/** The state machine of a log that has none. */
+/** The no-op state machine that a log uses until a real one is attached. */
 export const stateless: StateMachine = {
   admit: () => undefined,
   apply: () => {},

@@ -5,7 +5,7 @@ import type { AppendedBatch, Proposal, StoredAppendOptions } from "./types.ts";
 /** An append as the caller requested it. */
 export interface RequestedAppend {
   readonly batch: Proposal;
-  /** Set for a batch from the leader. It has a position, and its header is copied. */
+  /** Set for a batch from the leader. Such a batch already has a position, and its header is copied. */
   readonly stored: VerifiedBatch | undefined;
   readonly bytes: number;
   /** The batch must go through the journal whatever the size of the write, because other records accompany it. */

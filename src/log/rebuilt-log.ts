@@ -43,8 +43,9 @@ export class RebuiltLog implements Contributor {
   ) {
     assert(group.note.length <= noteMaxBytes, `the note of group ${group.group} is too long`);
     this.#old = old;
-    // rule new-log-number: the lost log's files and journal records must not be mistaken for this log's. One number is
-    // skipped, because an interrupted or rejected installation may have left files under it.
+    // The lost log's files and journal records must not be mistaken for this log's. One number is skipped, because an
+    // interrupted or rejected installation may have left files under it.
+    // rule new-log-number
     this.#logNumber = old.logNumber + 2;
     // rule new-replica-generation
     this.#life = old.life + 1;

@@ -91,8 +91,9 @@ interface StoppedLog {
 }
 
 /**
- * After a clean stop, the journal refers to all segments. If there are others, the journal is an old one, for example
- * from a backup that copied it before the segments. The start must fail then, because it would remove those segments.
+ * After a clean stop, the journal refers to all segments. If other segments exist, the journal is outdated, for example
+ * because a backup copied it before the segments. Startup must then fail, because recovery would otherwise remove those
+ * segments.
  */
 async function rejectOlderJournal(
   { disk, hash, groupsFolder, replayed, idsFrom }: RecoveryInput,
@@ -153,15 +154,18 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
     return [header.slice(batchHeader.digestAt, batchHeader.digestAt + digestBytes)];
   };
   await removeOtherLogs(disk, `${input.groupsFolder}/${group}`, logNumber);
-  // rule finish-truncation: a crash may have interrupted it, and truncating twice is harmless.
-  // The scan below reports a missing file.
+  // A crash may have interrupted the truncation, and truncating twice is harmless. The scan below reports a missing
+  // file.
+  // rule finish-truncation
   if (state.openTruncation) await truncateFiles(disk, folder, state.openTruncation);
   const recovered = await scanSegments(disk, hash, { ...files, journaled });
   const syncs = await recoverSegments(disk, files, recovered);
   const log = logStateOf(group, logNumber, { ...state, flushed: recovered.flushed }, unflushed);
   log.corruption = recovered.corruption;
   const moved = recovered.flushed.end.index > state.flushed.end.index;
-  // rule recovered-batches-leave-tail: they are in segments. If the unflushed batches begin later, some are lost.
+  // The recovered batches are in segments, so they are no longer unflushed. If the unflushed batches begin after the
+  // end of the segments, the batches in between are lost.
+  // rule recovered-batches-leave-tail
   if (moved) unflushed.removeBefore(recovered.flushed.end.index);
   const { keptBytes, truncatedBytes, segments } = recovered;
   setEnd(log, replayed);
@@ -198,7 +202,7 @@ function countOrphans(log: LogState, { orphans }: ReplayedGroup): number {
 
 const noSegments: ListedSegments = { segments: [], corruption: undefined, leftovers: [], beyond: undefined };
 
-/** Sets the end of the log: that of its journaled batches, or of its segments. */
+/** Sets the end of the log to the end of its journaled batches or of its segments, whichever is later. */
 function setEnd(log: LogState, replayed: ReplayedGroup): LogState {
   const { end } = replayed.end.index > log.flushed.end.index ? replayed : log.flushed;
   log.durable = end;

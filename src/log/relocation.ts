@@ -1,9 +1,9 @@
 /**
  * Relocates the unflushed batches of small logs to the newest journal file, so that an old file can be reused.
  *
- * All unflushed batches of a log are copied together and in order, before anything new of that log in the frame.
- * Corrupt logs can't be flushed, so theirs are relocated whatever their size. That may take several frames. Such logs
- * get no new batches in the meantime.
+ * All unflushed batches of a log are copied together and in order, and precede any new batches of that log in the
+ * frame. Corrupt logs can't be flushed, so their unflushed batches are relocated whatever their size. That may take
+ * several frames. Such logs get no new batches in the meantime.
  * @module
  */
 import type { NoRoomError } from "../base/disk-errors.ts";
@@ -56,7 +56,7 @@ export class Relocation implements Contributor {
   }
 
   /**
-   * Resolves when all batches that can be relocated have been.
+   * Resolves when every batch that can be relocated has been copied.
    * @throws {NoRoomError}
    */
   async run(): Promise<void> {
@@ -75,7 +75,7 @@ export class Relocation implements Contributor {
     for (let log = this.#logs[0]; log; log = this.#logs[0]) {
       const batches = this.#allUnflushed(log);
       if (batches && !this.#copy(log, batches, frame)) return false;
-      // A log that was copied in part may have left the file in the meantime. Then the rest is not needed.
+      // A partly copied log may no longer have batches in the file. Then the rest need not be copied.
       if (!batches) this.#copies = this.#copies.filter((copy) => copy.log !== log);
       this.#logs.shift();
     }
@@ -85,7 +85,8 @@ export class Relocation implements Contributor {
   }
 
   written(): void {
-    // The positions of a log change together: a file is free when the first unflushed batch of each log has left it.
+    // Update all ring positions of a log together, because a file counts as free as soon as the first unflushed batch
+    // of each log has left it.
     for (const { log, startIndex, ringPositions } of this.#copies.filter(({ isComplete }) => isComplete)) {
       const { unflushed } = log.state;
       ringPositions.forEach((ringPosition, i) => {
@@ -125,7 +126,7 @@ export class Relocation implements Contributor {
     const batches: Uint8Array[] = [];
     for (let index = unflushed.startIndex; index < unflushed.endIndex; index++) {
       const entry = unflushed.entry(index);
-      // rule relocate-whole-tail: batches that were appended since they were read are still in memory
+      // rule relocate-whole-tail: batches appended after `#readUnflushed` ran are still in memory
       const bytes = read.get(entry.ringPosition) ?? this.#journal.bytesAt(entry.ringPosition, entry.bytes);
       if (!bytes) return undefined;
       // A corrupt batch must not get the valid checksum of a new frame.
@@ -137,11 +138,13 @@ export class Relocation implements Contributor {
     return batches;
   }
 
-  /** Adds the batches to the frame, or continues with the rest. Returns false if some don't fit. */
+  /**
+   * Adds the batches to the frame, except those that an earlier frame already holds. Returns false if some don't fit.
+   */
   #copy(log: JournaledLog, batches: readonly Uint8Array[], frame: FrameBuilder): boolean {
     const { group, logNumber, unflushed, corruption } = log.state;
-    // rule relocate-tail-after-position: recovery needs the flushed position first, because the unflushed batches begin
-    // there
+    // Recovery needs the flushed position first, because the unflushed batches begin there.
+    // rule relocate-tail-after-position
     if (!this.#writeFlushedPosition(group, frame)) return false;
     const begun = this.#copies.find((copy) => copy.log === log);
     if (!begun && corruption === undefined && !frame.fits(...batches.map(({ length }) => length))) return false;

@@ -61,7 +61,7 @@ async function createRing(input: RingOptions): Promise<OpenedRing> {
   const settings = logSettings(await fittedTo(disk, path, options));
   const folder = `${path}/journal`;
   await disk.makeFolder(folder, { isPrivate: true });
-  // An interrupted first start may have left it.
+  // An interrupted first startup may have left this file behind.
   await disk.remove(`${folder}/0`);
   const first = present(
     await disk.open(`${folder}/0`, { create: true }),
@@ -82,11 +82,11 @@ async function createRing(input: RingOptions): Promise<OpenedRing> {
   return { id, ring, settings, replayed: new JournalReplay(hash), kind: "created", isIndexed: false };
 }
 
-/** Syncs the parent folders, which this start or an interrupted one may have created. */
+/** Syncs the parent folders, which may have been created by this startup or by an earlier, interrupted one. */
 async function syncNamesAbove(disk: Disk, path: string): Promise<void> {
   for (let end = path.lastIndexOf("/"); end >= 0; end = path.lastIndexOf("/", end - 1)) {
     await disk.syncFolder(path.slice(0, Math.max(end, 1))).catch((error: unknown) => {
-      // The owner of a parent folder that this process can't sync is responsible for it.
+      // If this process can't sync a parent folder, that folder's owner is responsible for its durability.
       if (!(error instanceof DiskError && ["EACCES", "EPERM", "EINVAL"].includes(error.code ?? ""))) throw error;
     });
     if (end === 0) return;
@@ -124,7 +124,7 @@ async function findRing(input: RingOptions, id: FolderId): Promise<OpenedRing> {
   const found = indexed ?? (await replayJournal(place, files, fileBytes));
   const { newest, firstFrames, replayed } = found;
   const clean = newest.lastKind === FrameKind.clean;
-  // Also after a clean stop, because its frame may be in the page cache only.
+  // This is needed even after a clean stop, because the clean frame may be in the page cache only.
   await rewriteNewestFrame(found);
   // rule sync-found-names: the names of the id file and of the newest journal file may be in the page cache only, too
   for (const folder of [path, place.folder]) await disk.syncFolder(folder);
@@ -162,7 +162,8 @@ async function rewriteNewestFrame({ newest }: FoundJournal): Promise<void> {
 }
 
 /**
- * A folder without an `id` file may contain only the volume's own entries, and leftovers of an interrupted first start.
+ * A folder without an `id` file may contain only the volume's own entries, and leftovers of an interrupted first
+ * startup.
  */
 export async function rejectForeignFiles(disk: DiskReads, path: string): Promise<void> {
   const ours = new Set(["lock", "journal", "groups", "id.new"]);
@@ -186,7 +187,7 @@ export async function rejectForeignFiles(disk: DiskReads, path: string): Promise
   );
 }
 
-/** Whether a journal has more than its first frame. An interrupted first start wrote only that and zeros. */
+/** Whether a journal has more than its first frame. An interrupted first startup leaves only that frame and zeros. */
 async function isUsedJournal(disk: DiskReads, path: string): Promise<boolean> {
   const file = await disk.open(path, { create: false });
   if (!file) return false;
@@ -202,7 +203,7 @@ async function isUsedJournal(disk: DiskReads, path: string): Promise<boolean> {
   }
 }
 
-/** Limits a new journal to 1/16 of the volume, but at least 4 MiB. An existing one keeps its file size. */
+/** Limits a new journal to 1/16 of the volume, but allows at least 4 MiB. An existing journal keeps its file size. */
 async function fittedTo(
   disk: Disk,
   path: string,

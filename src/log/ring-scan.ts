@@ -1,8 +1,8 @@
 /**
- * Finds the end of the journal at a start, and distinguishes a torn write from corruption. Nothing here writes.
+ * Finds the end of the journal at startup, and distinguishes a torn write from corruption. Nothing here writes.
  *
  * - The files are in the order of the numbers of their first valid frames.
- * - Every frame above `freed` must exist. An invalid one is the torn end of the journal if no later frame is valid,
+ * - Every frame above `freed` must exist. An invalid frame is the torn end of the journal if no later frame is valid,
  *   because each frame was written only after the previous one was synced. Otherwise it is corrupt.
  * @module
  */
@@ -70,7 +70,7 @@ export interface RingPlace {
   readonly hash: Hash;
 }
 
-/** The state that a start needs to continue a journal. */
+/** The state that a starting node needs to continue writing a journal. */
 export interface FoundJournal {
   /** For each file that was ever used, by file number: the number of its first frame, or 0 if it is free. */
   readonly firstFrames: ReadonlyMap<number, number>;
@@ -162,8 +162,9 @@ export async function surveyRing(place: RingPlace, files?: readonly JournalFile[
 /**
  * Whether a file begins with the remains of a frame whose number was used again.
  *
- * A power failure can tear the first frame of a file. The next start then uses its number for another frame. If the
- * next write over the remains is torn, too, sectors of both writes can form the old frame again.
+ * A power failure can tear the first frame of a file. After the restart, the node uses that frame's number for another
+ * frame. If the next write over the remains is also torn, sectors of the two writes can combine into the old frame
+ * again.
  */
 function isSuperseded({ first, incarnation }: Run, runs: readonly Run[]): boolean {
   // rule ignore-superseded-frames
@@ -171,7 +172,8 @@ function isSuperseded({ first, incarnation }: Run, runs: readonly Run[]): boolea
 }
 
 function missingFiles(place: RingPlace, runs: readonly Run[], newest: Run): RingCorruption[] {
-  // Files are created in the order of their numbers. One may be newer than the last valid frame.
+  // Files are created in the order of their numbers. A file may have been created after the last valid frame was
+  // written.
   const made = Math.max(newest.files, ...runs.map(({ slot }) => slot + 1));
   // rule find-missing-journal-files
   if (made <= runs.length) return [];

@@ -160,7 +160,7 @@ export class Ring {
     return { file, position: ringPosition - slot * journalFileBytes };
   }
 
-  /** Reads from the file. It isn't reused as long as the caller's batches are unflushed. */
+  /** Reads from a journal file. The file isn't reused as long as the caller's batches are unflushed. */
   async read(ringPosition: number, length: number): Promise<Uint8Array> {
     const { file, position } = this.locate(ringPosition);
     const bytes = new Uint8Array(length);
@@ -176,8 +176,8 @@ export class Ring {
 
   /**
    * Writes and syncs the next frame.
-   * @param reserveBytes Bytes to allocate after the frame, so that the next start can write its records even if the
-   * disk is full.
+   * @param reserveBytes Bytes to allocate after the frame, so that the node can write its startup records after a
+   *   restart even if the disk is full.
    * @throws {NoRoomError} The frame was not written, or was rolled back.
    */
   async append(frame: Uint8Array, reserveBytes: number, onSync?: () => void): Promise<void> {
@@ -267,7 +267,10 @@ export class Ring {
     file.filledBytes = filledBytes;
   }
 
-  /** Removes the header of a frame that was rejected for lack of space. Without it, recovery ignores the rest. */
+  /**
+   * Removes the header of a frame that was rejected for lack of space. Without the header, recovery ignores the rest of
+   * the frame.
+   */
   async #rollBack(file: RingFile, frame: Uint8Array, position: number): Promise<void> {
     const header = new Uint8Array(frameHeader.bytes);
     await file.file.readRecent(header, position);

@@ -37,8 +37,8 @@ export class Rolling {
   }
 
   /**
-   * Whether the next batch must be a checkpoint. Never true right after one, because a checkpoint may be larger than
-   * the limit.
+   * Whether the next batch must be a checkpoint. Never true right after a checkpoint, because a checkpoint may be
+   * larger than the limit.
    */
   get isDue(): boolean {
     if (!this.limits || !this.isBegun) return false;
@@ -54,7 +54,10 @@ export class Rolling {
     return { kind: BatchKind.checkpoint, payload, recordCount: 0 };
   }
 
-  /** The state is too large for a checkpoint: lets the segment grow by its limits once more. */
+  /**
+   * Called when the state is too large for a checkpoint. Resets the segment's size and age, so that the next attempt
+   * comes when a limit is reached again.
+   */
   postpone(): void {
     this.#bytes = 0;
     this.#sinceMicros = this.#clock.nowMicros();
@@ -83,8 +86,8 @@ export class Rolling {
   }
 
   /**
-   * Append times never decrease, even if the clock is set back. With a time in the future, the segment would never
-   * reach its age limit.
+   * An append time may be in the future, because append times never decrease, even if the clock is set back. With a
+   * time in the future, the segment would never reach its age limit.
    */
   #clampToNow(appendTimeMicros: number): number {
     return Math.min(appendTimeMicros, this.#clock.nowMicros());

@@ -10,8 +10,8 @@ import type { Disk, DiskSpace } from "../host/disk.ts";
 const checkEveryMs = 500;
 const gibibyte = 1 << 30;
 /**
- * After the disk has rejected an append, it counts as full for this long. Quotas and limits on open files can't be
- * detected otherwise.
+ * After rejecting an append, the disk counts as full for this long. Quotas and limits on open files can't be detected
+ * otherwise.
  */
 const rejectedForMs = 30_000;
 
@@ -72,7 +72,7 @@ export class RoomWatch {
     this.#newestRejection = { error, atMs: this.#clock.monotonicMs() };
   }
 
-  /** Why some or all appends are rejected now. Without free inodes, only those that need a new file fail. */
+  /** Why some or all appends are rejected now. Without free inodes, only appends that need a new file fail. */
   lack(unflushedBytes: number): NoRoomError | undefined {
     const rejection = this.rejection(unflushedBytes);
     if (rejection) return rejection;

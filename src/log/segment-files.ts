@@ -31,8 +31,8 @@ export interface SegmentSize {
 /** A file with the name of a segment. */
 export interface SegmentFile extends SegmentSize {
   /**
-   * Set if it holds another segment than its name says. Such a file is never changed or removed, because it may be the
-   * only copy.
+   * Set if the file holds a different segment from the one that its name indicates. Such a file is never changed or
+   * removed, because it may be the only copy.
    */
   readonly misnamed: string | undefined;
   /** Whether it begins with a valid header of the right checkpoint. */
@@ -45,7 +45,7 @@ export interface ListedSegments {
   readonly corruption: string | undefined;
   /** Files that were removed earlier, and reappeared after a power failure. */
   readonly leftovers: readonly string[];
-  /** First index of a segment beyond the end of the log. Then the journal is older than the segments. */
+  /** First index of a segment beyond the end of the log. If there is one, the journal is older than the segments. */
   readonly beyond: number | undefined;
 }
 
@@ -117,7 +117,10 @@ export async function firstHeader(file: DiskFile): Promise<Uint8Array> {
   return bytes.subarray(0, await file.read(bytes, 0));
 }
 
-/** Describes a file that holds another segment than its name says; `undefined` if the name is right. */
+/**
+ * Describes a file that holds a different segment from the one that its name indicates; `undefined` if the name is
+ * right.
+ */
 export function whyNotSegment(
   header: Uint8Array,
   hash: Hash,
@@ -166,8 +169,8 @@ export function sealedSegments(files: readonly SegmentFile[], { baseIndex, flush
 }
 
 /**
- * Files beyond the end of the log, from a segment that was never completed, or below its base, from a trim. An index
- * and its segment are listed separately, because a crash may have left only one of them.
+ * Lists leftover files: those beyond the end of the log (from a segment that was never completed), and those below its
+ * base (from a trim). An index and its segment are listed separately, because a crash may have left only one of them.
  */
 export function leftoversIn(names: readonly string[], kept: readonly { firstIndex: number }[]): string[] {
   const needed = new Set(kept.flatMap(({ firstIndex }) => [segmentName(firstIndex), indexName(firstIndex)]));

@@ -61,7 +61,7 @@ export class SegmentIndex {
     return this.#controls;
   }
 
-  /** Adds a batch. It gets an entry if it is 4 KiB or more after the last one. Control batches are always listed. */
+  /** Adds a batch. It gets an entry if it is 4 KiB or more after the last entry. Control batches are always listed. */
   add({ isControl, ...entry }: IndexedBatch): void {
     // A scan that continues from the last entry adds that batch again.
     if (isControl && (this.#controls.at(-1) ?? -1) < entry.index) this.#controls.push(entry.index);

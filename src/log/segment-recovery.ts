@@ -28,7 +28,7 @@ export async function recoverSegments(disk: Disk, log: FlushedLog, scanned: Scan
 async function syncSegment(disk: Disk, { path, from, read, sizeBytes }: UnsyncedSegment): Promise<void> {
   const file = present(await disk.open(path, { create: false }), `${path} has disappeared`);
   try {
-    // rule rewrite-recovered-batches: they may be in the page cache only, and a sync alone would not write them again
+    // rule rewrite-recovered-batches: the batches may be only in the page cache, and a sync alone may not write them
     await rewrite(file, from, read.position);
     // rule shorten-recovered-segment
     if (sizeBytes > read.position) await file.truncate(read.position);
@@ -46,7 +46,7 @@ async function rewrite(file: DiskFile, from: number, to: number): Promise<void> 
   }
 }
 
-/** Syncs the folder of a log, that of its group, and `groups`. Returns the number of syncs. */
+/** Syncs a log's folder, its group's folder, and `groups`. Returns the number of syncs. */
 export async function syncNames(disk: Disk, logFolder: string): Promise<number> {
   const group = logFolder.slice(0, logFolder.lastIndexOf("/"));
   const folders = [logFolder, group, group.slice(0, group.lastIndexOf("/"))];

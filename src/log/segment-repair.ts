@@ -1,8 +1,9 @@
 /**
  * Repairs corrupt bytes in a log's segments with batches from another replica.
  *
- * - Batches are accepted only if the digest chain proves that they are the lost ones. They must continue the batch
- *   before them, and the next batch, or the flushed position in the journal, must continue them.
+ * - Batches are accepted only if the digest chain proves that they are the lost ones. The first of them must follow the
+ *   preceding stored batch. The last must be followed by the next stored batch, or match the flushed position in the
+ *   journal.
  * - So they have the same length as the corrupt bytes, and need no journal record. A crash during the repair leaves
  *   each sector either corrupt or repaired.
  * @module
@@ -89,7 +90,8 @@ function beginningAt({ segments }: ChangedLog, index: number): Place | undefined
 }
 
 /**
- * Whether the next stored batch, or the flushed position, continues this batch. That proves that it is the lost one.
+ * Whether the next stored batch, or the flushed position, continues this batch. If so, this batch is proven to be the
+ * lost one.
  */
 async function isFollowed(log: ChangedLog, { end }: VerifiedBatch, following: Place): Promise<boolean> {
   const { flushed } = log.state;

@@ -96,7 +96,7 @@ export async function scanSegments(
         break;
       }
       truncatedBytes += sizeBytes - read.position;
-      // Its first batch was never written completely, so the segment does not exist.
+      // The file's first batch was never written completely, so the segment does not exist.
       if (read.position === 0) break;
       if (sizeBytes > from) unsynced.push({ path, from, read, sizeBytes });
       keptBytes += read.position - from;

@@ -98,8 +98,9 @@ export class SegmentWriter {
   }
 
   /**
-   * Removes the bytes of rejected flushes, and syncs that: otherwise they could reappear after a power failure.
-   * @throws {NoRoomError} Must be tried again before anything else is written.
+   * Removes the bytes of rejected flushes, and syncs the removal: otherwise the bytes could reappear after a power
+   * failure.
+   * @throws {NoRoomError} The rollback must be retried before anything else is written.
    */
   async rollBack(): Promise<void> {
     const { handles, counters, folderSyncs } = this.#context;

@@ -44,7 +44,10 @@ interface ScanStart {
 const scanBytes = 1 << 20;
 /** How often an incomplete index is rebuilt before the segment counts as corrupt. */
 const loadsMax = 3;
-/** Most entries, for 64 KiB of batches, that a read adds to an index without writing its file. */
+/**
+ * Maximum number of entries that a read may add to an index without writing the index file. They cover about 64 KiB of
+ * batches.
+ */
 const unsavedMaxEntries = 16;
 
 /** One segment of a log. */
@@ -147,9 +150,8 @@ export class Segment {
   }
 
   /**
-   * Scans from an entry of the index. The index file may describe other batches than the segment, for
-   * example after a restore. So if the scan finds corruption, the index is rebuilt from the segment, and the scan
-   * repeated.
+   * Scans from an entry of the index. The index file may not match the segment's batches, for example after a restore.
+   * So if the scan finds corruption, the index is rebuilt from the segment, and the scan repeated.
    */
   async #scanFrom<T>(
     startIn: (index: SegmentIndex) => ScanStart | undefined,
@@ -264,18 +266,18 @@ export class Segment {
     });
   }
 
-  /** The index: from its file if that is valid, completed from the segment. */
+  /** Returns the index. Loads it from its file if that is valid, and completes it by scanning the segment. */
   async index(): Promise<SegmentIndex> {
     while (!this.#index) {
       this.#loading ??= this.#load();
       const loading = this.#loading;
       try {
         const index = await loading;
-        // After a truncation, the index would be obsolete.
+        // If the segment was truncated during the load, this index is obsolete.
         if (this.#loading !== loading) continue;
         this.#loading = undefined;
         this.#index = index;
-        // Otherwise the scan would be repeated each time the index was dropped.
+        // Save the index, or the scan would be repeated each time the index was dropped.
         if (this.#indexChanged) await this.#writeToFile(index);
       } finally {
         if (this.#loading === loading) this.#loading = undefined;
@@ -374,7 +376,7 @@ export class Segment {
   }
 
   async #writeToFile(index: SegmentIndex): Promise<void> {
-    // The file would stay behind when the segment is removed.
+    // An index file that is written for a removed segment would be left behind.
     if (this.#isGone) return;
     const bytes = index.toFile(this.group, this.firstIndex, this.#context.hash);
     try {
@@ -504,7 +506,7 @@ function readStart(index: SegmentIndex, { key, value }: { key: IndexKey; value: 
   return before !== undefined && at?.index === before.index + 1 ? at : before;
 }
 
-/** Whether the system rejected a call. An index file is treated as missing then. */
+/** Whether a system call failed. After such an error, an index file is treated as missing. */
 function isDiskFailure(error: unknown): boolean {
   return error instanceof NoRoomError || error instanceof DiskError;
 }

@@ -116,7 +116,7 @@ export class Segments {
 
   /** Reads batches from the first one wanted on, up to the end of its segment. */
   async read(from: Wanted, limit: { belowIndex: number; maxBytes: number }): Promise<StoredBatch[]> {
-    // Removing segments replaces the array, so this one loses none during the read.
+    // Removing segments replaces the array, so this reference keeps all its segments during the read.
     const segments = this.#segments;
     for (let at = await lastBelow(segments, from); at < countNonEmpty(segments); ) {
       const segment = present(segments[at], "the segment found by the search is missing");
@@ -204,7 +204,7 @@ function countNonEmpty(segments: readonly Segment[]): number {
   return segments.length - (segments.at(-1)?.sizeBytes === 0 ? 1 : 0);
 }
 
-/** Number of the last segment whose first batch has a smaller key, or 0. Unreadable segments are skipped. */
+/** Array index of the last segment whose first batch has a key below `value`, or 0. Unreadable segments are skipped. */
 async function lastBelow(segments: readonly Segment[], { key, value }: Pick<Wanted, "key" | "value">): Promise<number> {
   let low = 0;
   let high = countNonEmpty(segments);
@@ -220,8 +220,8 @@ async function lastBelow(segments: readonly Segment[], { key, value }: Pick<Want
 }
 
 /**
- * Number of the next readable segment, if the wanted batch can't come before it: the read then doesn't need the corrupt
- * batches in between. Doesn't apply to append times, which two segments may share.
+ * Array index of the next readable segment, provided that the wanted batch can't be in an earlier segment. The read can
+ * then skip the corrupt batches in between. This doesn't apply to append times, which two segments may share.
  */
 async function skipCorrupt(
   segments: readonly Segment[],

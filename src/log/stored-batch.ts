@@ -1,7 +1,7 @@
 /**
  * Verifies batches from another replica before they are appended. They are stored byte for byte, or not at all.
  *
- * The digest of a batch covers that of the batch before it (docs/format.md, "Batch"). So a batch fits only one
+ * The digest of a batch covers the digest of the previous batch (docs/format.md, "Batch"). So a batch fits only one
  * position. It is hashed once, here. When it is appended, comparing positions is enough.
  * @module
  */
@@ -57,7 +57,8 @@ export interface VerifiedRun {
   /** Their total length. */
   readonly bytes: number;
   /**
-   * The first batch that doesn't fit; `undefined` if all do. `isShort`: its end is missing, but the rest may be valid.
+   * The first batch that doesn't continue the log; `undefined` if all do. `isShort` is true if the bytes end within
+   * that batch, which may otherwise be valid.
    */
   readonly rejected: { readonly index: number; readonly why: string; readonly isShort: boolean } | undefined;
 }
@@ -146,7 +147,8 @@ function headerMismatch(header: BatchHeader, due: LogPosition): string | undefin
 }
 
 /**
- * Whether a checkpoint has the right term and digest of the previous batch. Logs may begin with it (docs/format.md).
+ * Whether a checkpoint has the right term and digest of the previous batch. This matters because a log may later begin
+ * with that checkpoint (docs/format.md).
  */
 function hasPreviousDigest({ kind, payload }: StoredBatch, { term, digest }: LogPosition): boolean {
   if (kind !== BatchKind.checkpoint) return true;

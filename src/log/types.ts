@@ -39,8 +39,8 @@ export interface Vote {
 }
 
 /**
- * The last batch of a log that this replica deliberately discarded. The replica must not campaign until its log reaches
- * this batch again.
+ * If this replica deliberately discarded its log, the floor is the last batch of that log. The replica must not
+ * campaign until its log reaches this batch again.
  */
 export interface Floor {
   readonly term: number;
@@ -52,7 +52,10 @@ export interface HardState {
   /** A higher term, or the first vote in the current one. */
   readonly vote?: Vote;
   readonly floor?: Floor;
-  /** The group's voters: opaque to the log, at most `noteMaxBytes`. Saved when a truncation restores an earlier set. */
+  /**
+   * The group's voters: opaque to the log, at most `noteMaxBytes`. Saved when a truncation restores an earlier set of
+   * voters.
+   */
   readonly note?: Uint8Array;
 }
 
@@ -74,8 +77,8 @@ export interface Proposal {
   /** The group's voters from this batch on, written in the same frame: opaque to the log, at most `noteMaxBytes`. */
   readonly note?: Uint8Array;
   /**
-   * Called synchronously if the log rejects the append without queueing it. The promise rejects too late for a caller
-   * that must hold back its later appends.
+   * Called synchronously if the log rejects the append without queueing it. A caller that must hold back its later
+   * appends needs this, because the promise's rejection would arrive too late.
    */
   readonly notQueued?: () => void;
   /** Set if the append is traced. */
@@ -170,7 +173,8 @@ export interface GroupLog {
   readonly durableEnd: LogPosition;
   /**
    * End of all batches that have a position, durable or not. The next replicated batch must continue the log here. It
-   * moves back when the suffix is truncated, and when unflushed batches are rolled back (`onRolledBack`).
+   * moves back when the suffix is truncated, and when batches that are not durable yet are rolled back
+   * (`onRolledBack`).
    */
   readonly end: LogPosition;
   /** Index after the last batch that was applied to the state machine. */
@@ -192,8 +196,8 @@ export interface GroupLog {
   /** Attaches the state machine. Without one, the log accepts every proposal, and its checkpoints are empty. */
   attach(machine: StateMachine): void;
   /**
-   * Sets the limits of segments, also for the active one. They apply from the next append on. Without limits, only a
-   * proposal with `startsSegment` begins a segment.
+   * Sets the size and age limits for all segments, including the active one. They apply from the next append on.
+   * Without limits, only a proposal with `startsSegment` begins a segment.
    */
   setSegmentLimits(limits: SegmentLimits | undefined): void;
   /**
@@ -212,7 +216,7 @@ export interface GroupLog {
    * @throws {TailraceError} As `append`.
    */
   appendStored(batch: VerifiedBatch, options?: StoredAppendOptions): Promise<AppendedBatch>;
-  /** Resolves when the batch at `index`, which must have its position, is durable. Rejects if its append does. */
+  /** Resolves when the batch at `index`, which must have its position, is durable. Rejects if its append fails. */
   whenDurable(index: number): Promise<void>;
   /**
    * Resolves when the state is durable and applied.
@@ -227,9 +231,9 @@ export interface GroupLog {
   /** Calls `listener` whenever the durable end has advanced, until the returned function is called. */
   onDurable(listener: () => void): () => void;
   /**
-   * Calls `listener` after unflushed batches were rolled back because the disk rejected them, until the returned
-   * function is called. `end` is lower then, and other batches will get the same positions. A leader that already sent
-   * such a batch to a follower must step down.
+   * Calls `listener` after batches that were not durable yet were rolled back because the disk rejected them, until the
+   * returned function is called. `end` is lower then, and other batches will get the same positions. A leader that
+   * already sent such a batch to a follower must step down.
    */
   onRolledBack(listener: () => void): () => void;
   /** Calls `listener` whenever `commit` has advanced, until the returned function is called. */
@@ -338,7 +342,7 @@ export interface RecoveryReport {
   readonly durationMs: number;
 }
 
-/** File and folder syncs since the start, by purpose. */
+/** File and folder syncs since startup, by purpose. */
 export interface SyncCounts {
   /** Frames of the journal. */
   journal: number;
@@ -395,8 +399,8 @@ export interface DataFolder {
   readonly report: RecoveryReport;
   readonly metrics: LogMetrics;
   /**
-   * Why the disk rejects appends; `undefined` if it has room. Up to half a second old. All appends are rejected if the
-   * code is `free_space_reserve`, otherwise only some.
+   * Why the disk rejects appends; `undefined` if it has room. The value may be up to half a second old. All appends are
+   * rejected if the code is `free_space_reserve`, otherwise only some.
    */
   readonly noRoom: NoRoomError | undefined;
   /**

@@ -31,7 +31,7 @@ export class ConnectionError extends Error {
   }
 }
 
-/** Ends one stream, with RST_STREAM, which has no room for a message. */
+/** Ends one stream with RST_STREAM. That frame can't carry an error message. */
 export class StreamError extends Error {
   override readonly name = "StreamError";
   readonly streamId: number;

@@ -1,5 +1,6 @@
 /**
- * The meaning of header fields, checked as RFC 9113 requires (sections 8.2 and 8.3), except for blanks around values.
+ * The meaning of header fields, checked as RFC 9113 requires (sections 8.2 and 8.3), except that whitespace around
+ * values is accepted.
  * @module
  */
 import type { HeaderField } from "./header-table.ts";
@@ -17,7 +18,7 @@ export const Role = {
   status: 8,
 } as const;
 
-/** Whether fields may follow a body. */
+/** Whether these fields are valid as trailers. */
 export function areTrailers(fields: readonly HeaderField[]): boolean {
   return fields.every((field) => roleOf(field) === Role.regular);
 }
@@ -33,7 +34,7 @@ export function roleOf(field: HeaderField): number {
 
 /**
  * Trims spaces and tabs around a value, as HTTP/1.1 does. RFC 9113 forbids them, but curl sends values unchanged, such
- * as `authorization: Bearer ` followed by an empty variable. A stream error wouldn't tell its user what is wrong.
+ * as `authorization: Bearer ` followed by an empty variable. A stream error wouldn't tell the curl user what is wrong.
  */
 function withoutBlanks(value: string): string {
   let start = 0;

@@ -1,5 +1,5 @@
 /**
- * Collects the frames that a connection has to write, in few large arrays.
+ * Collects the frames that a connection has to write, in a few large arrays.
  * @module
  */
 import { writeUint32 } from "../../base/big-endian.ts";
@@ -7,7 +7,7 @@ import { borrowBytes } from "../../base/buffer-pool.ts";
 import { FrameType, frameHeaderBytes, writeFrameHeader } from "./frames.ts";
 
 const blockMinBytes = 4096;
-/** A larger block is not kept between writes: the connection may be idle for long. */
+/** A larger block is not kept between writes: the connection may be idle for a long time. */
 const keptMaxBytes = 1 << 16;
 const copiedMaxBytes = 1 << 14;
 /** Size of the blocks for bulk output: a little more than a connection collects for one write. */
@@ -20,7 +20,10 @@ export class FrameWriter {
   block = noBytes;
   /** Bytes that were written since the last `take`. */
   bytes = 0;
-  /** Bytes that the last `take` returned. The next one is expected to be similar, and should need only one write. */
+  /**
+   * Number of bytes that the last `take` returned. The next `take` is expected to return about as many, and they should
+   * fit into one block, so that they need only one socket write.
+   */
   #lastBytes = 0;
   #full: Uint8Array[] = [];
   /**
@@ -79,7 +82,7 @@ export class FrameWriter {
 
   #addBlock(bytes: number): void {
     let written = this.block.subarray(this.#start, this.#end);
-    // Another write costs more than a copy of few bytes.
+    // Copying a few bytes into the new block is cheaper than an extra socket write.
     if (written.length > copiedMaxBytes) {
       this.#full.push(written);
       written = noBytes;
@@ -87,7 +90,8 @@ export class FrameWriter {
     const expectedBytes = Math.max(this.bytes, this.#lastBytes);
     const neededBytes = written.length + bytes;
     const isBulk = bytes > copiedMaxBytes || expectedBytes >= keptMaxBytes;
-    // A bulk block is not kept between writes, so it has only one part, which its socket can recycle.
+    // A bulk block is not kept between writes, so `take` returns only one part of it, and the socket can recycle the
+    // block after sending that part.
     if (isBulk) this.#begin(borrowBytes(Math.max(neededBytes, bulkBytes)));
     else this.#begin(new Uint8Array(Math.max(neededBytes, blockMinBytes, Math.min(4 * expectedBytes, keptMaxBytes))));
     this.block.set(written);

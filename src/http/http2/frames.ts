@@ -32,8 +32,8 @@ export const max31Bits = 0x7fff_ffff;
 const noBytes: Uint8Array = new Uint8Array(0);
 
 /**
- * Finds the frames in received data. A frame in one piece is not copied. One that is split is assembled in an array of
- * its own, which is never reused. So views of a payload stay valid.
+ * Finds the frames in received data. A frame that arrives in one chunk is not copied. A frame that is split across
+ * chunks is assembled in a new array, which is never reused. So views of a payload stay valid.
  */
 export class FrameReader {
   /** The frame that `next` found. Its payload is `bytes[start, end)`. */
@@ -105,7 +105,7 @@ export class FrameReader {
     return true;
   }
 
-  /** Releases the input: a connection may be idle for long. */
+  /** Releases the input: a connection may be idle for a long time. */
   #needMore(): false {
     this.#input = noBytes;
     this.#at = 0;

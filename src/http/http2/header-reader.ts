@@ -20,7 +20,7 @@ export class HeaderReader {
 
   readonly #headersMaxBytes: number;
   readonly #decoder: HeaderDecoder;
-  /** Whether CONTINUATION must follow. Then `#block` has the parts so far. */
+  /** Whether a CONTINUATION frame must follow. If so, `#block` holds the fragments received so far. */
   #isCut = false;
   #block = noBytes;
   #blockBytes = 0;

@@ -9,9 +9,11 @@
  */
 export class HeaderField {
   readonly name: string;
-  /** As it was sent, until the role is determined. Then without blanks around it. */
+  /** The value as it was sent. Surrounding whitespace is trimmed when the role is determined. */
   value: string;
-  /** Size of the field as it was sent. It counts in a table and in the limit of a request's headers. */
+  /**
+   * Size of the field as it was sent. It counts toward the table size and toward the size limit of a request's headers.
+   */
   readonly bytes: number;
   /** The meaning of the field; see `field-role.ts`. */
   role = 0;
@@ -110,7 +112,7 @@ export class HeaderTable {
     return this.#bytes;
   }
 
-  /** A field of either table, by its number from 1 on. */
+  /** A field of either table, by its 1-based index. */
   get(index: number): HeaderField | undefined {
     if (index <= staticFields.length) return staticFields[index - 1];
     return this.#fields[this.#fields.length - (index - staticFields.length)];

@@ -1,6 +1,7 @@
 /**
  * HPACK, the compression of headers (RFC 7541).
- * - Requests use all of it. Their fields stay in a table, so that most fields of later ones need one byte.
+ * - Requests use all HPACK features. Their fields stay in the dynamic table, so that most fields of later requests need
+ *   only one byte.
  * - Responses use only the static table. So a header block doesn't depend on the connection, and constant blocks are
  *   encoded once. A dynamic table would save about 50 bytes per response, but cost more than the rest of the encoding.
  * @module
@@ -16,7 +17,7 @@ export const tableDefaultBytes = 4096;
 export interface HeaderDecoderOptions {
   /** Limit for the client's table, as in the server's settings; at least 4096. */
   readonly tableMaxBytes: number;
-  /** Most bytes of the decoded headers of one request, 32 for each field included. */
+  /** Maximum size of the decoded headers of one request, including 32 bytes of overhead per field. */
   readonly headersMaxBytes: number;
 }
 
@@ -170,10 +171,10 @@ function beginsWith(bytes: Uint8Array, start: number, end: number, expected: Uin
   return true;
 }
 
-/** The fields of a request or response, in their order. Names are in lower case; one may come several times. */
+/** The fields of a request or response, in their order. Names are in lower case; a name may occur several times. */
 export type HeaderFields = readonly (readonly [name: string, value: string])[];
 
-/** The headers of a response, encoded. The same ones can be sent again, on any connection. */
+/** The headers of a response, encoded. The same block can be sent again, on any connection. */
 export type HeaderBlock = Uint8Array;
 
 /** Encodes the headers of a response. */
@@ -186,7 +187,7 @@ export function responseTrailers(fields: HeaderFields): HeaderBlock {
   return encode(fields);
 }
 
-/** The index of a name in a table, and those of its values. */
+/** The index of a name in a table, and the indexes of its values. */
 interface Name {
   readonly index: number;
   readonly values: Map<string, number>;
@@ -211,7 +212,8 @@ function encode(fields: HeaderFields): HeaderBlock {
 }
 
 /**
- * Most values of a name that are added to the table. A name with more of them, such as a length, rarely repeats one.
+ * Maximum number of values per name that are added to the table. A header with more distinct values, such as a length,
+ * rarely repeats a value.
  */
 const tableValuesMax = 8;
 
@@ -220,7 +222,10 @@ const tableValuesMax = 8;
  * and never replaces an entry: the fields that all requests share come first.
  */
 export class RequestEncoder {
-  /** Names in the table. Each number counts the fields that were added before. */
+  /**
+   * Names in the dynamic table. Fields are numbered in insertion order, from 0. `#indexOf` converts such a number to an
+   * HPACK index.
+   */
   readonly #names = new Map<string, Name>();
   #fieldCount = 0;
   #leftBytes = tableDefaultBytes;
@@ -277,7 +282,7 @@ export class RequestEncoder {
   }
 }
 
-/** @param nameIndex Index of the name in a table; 0 if it is in none. */
+/** @param nameIndex Index of the name in a table; 0 if the name is in neither table. */
 function putLiteral(into: number[], first: number, mask: number, nameIndex: number, name: string, value: string): void {
   putInteger(into, first, mask, nameIndex);
   if (nameIndex === 0) putText(into, name);

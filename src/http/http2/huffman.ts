@@ -39,8 +39,8 @@ const shortCodes = new Uint16Array(1 << shortMaxBits);
 /** All bytes, in the order of their codes. */
 const byCode = new Uint8Array(256);
 /**
- * For each length: the first 32-bit value after its last code, and the position in `byCode` that a code of 0 would
- * have.
+ * For each code length: `codesEnd` is the first 32-bit value above all left-aligned codes of that length. `codesFrom`
+ * is the number to add to a code of that length to get its position in `byCode`.
  */
 const codesEnd = new Float64Array(longMaxBits + 1);
 const codesFrom = new Float64Array(longMaxBits + 1);

@@ -1,30 +1,33 @@
 /** Limits of one HTTP/2 connection. An error that comes from a limit names it. */
 export interface Http2Options {
   /**
-   * Most concurrent calls (250). A server rejects further ones with REFUSED_STREAM, and clients may retry them. A
-   * canceled call counts until its handler has ended, so opening and canceling calls in a loop can't start more
+   * Maximum number of concurrent calls (250). A server rejects further calls with REFUSED_STREAM, and clients may retry
+   * them. A canceled call counts until its handler has ended, so opening and canceling calls in a loop can't start more
    * handlers than this.
    */
   readonly concurrentStreamsMax: number;
   /**
-   * Most bytes of decoded headers, with 32 for each field (65,536). Requests with larger ones are answered with status
-   * 431.
+   * Maximum size of the decoded headers, including 32 bytes per field (65,536). Requests with larger headers are
+   * answered with status 431.
    */
   readonly headersMaxBytes: number;
   /** Largest header table that the other side may use (4096, which is also the minimum). */
   readonly headerTableMaxBytes: number;
   /** Initial receive window of each call (1 MiB; at least 65,535). */
   readonly streamWindowBytes: number;
-  /** Size to which that window grows if the call is read as fast as data arrives (8 MiB). Distant peers need it. */
+  /**
+   * Size to which a call's receive window grows if its data is read as fast as it arrives (8 MiB). Peers with a long
+   * round-trip time need a large window.
+   */
   readonly streamWindowMaxBytes: number;
   /** Receive window of the connection (8 MiB; at least 65,535). If unread calls fill it, the others wait too. */
   readonly connectionWindowBytes: number;
   /**
-   * Most unsent replies to pings, settings and invalid frames when more data arrives (10,000). Beyond that, the other
-   * side isn't reading, and the connection ends with ENHANCE_YOUR_CALM.
+   * Maximum number of replies to pings, settings and invalid frames that may still be unsent when more data arrives
+   * (10,000). If there are more, the other side isn't reading, and the connection ends with ENHANCE_YOUR_CALM.
    */
   readonly controlFramesMax: number;
-  /** Most bytes that are collected for one write (256 KiB). The rest waits, and `write` returns false. */
+  /** Maximum number of bytes that are collected for one write (256 KiB). The rest waits, and `write` returns false. */
   readonly outputMaxBytes: number;
 }
 

@@ -8,7 +8,7 @@ import type { HeaderField } from "./header-table.ts";
 /** The head of a request. */
 export class RequestHead {
   readonly method: string;
-  /** With its query. Empty only for CONNECT. */
+  /** The path, including the query string. Empty only for CONNECT. */
   readonly path: string;
   readonly scheme: string;
   readonly authority: string | undefined;

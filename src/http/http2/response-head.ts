@@ -10,7 +10,7 @@ export interface ResponseHead {
   readonly status: number;
   /** The value of `content-length`, if present. */
   readonly contentLength: number | undefined;
-  /** All but the status. */
+  /** All fields except `:status`. */
   readonly fields: readonly HeaderField[];
 }
 

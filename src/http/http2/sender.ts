@@ -12,7 +12,7 @@ import type { Stream, StreamEvents } from "./stream.ts";
 /** The flow-control window of a connection or stream, until a setting or a WINDOW_UPDATE changes it. */
 export const windowDefaultBytes = 65_535;
 
-/** Most bytes that a call sends before other waiting calls get their turn. */
+/** Maximum number of bytes that a call sends before other waiting calls get their turn. */
 const turnMaxBytes = 4 * frameMinMaxBytes;
 
 const noBytes: HeaderBlock = new Uint8Array(0);
@@ -21,7 +21,7 @@ export class Sender<Events extends StreamEvents> {
   readonly #writer: FrameWriter;
   readonly #outputMaxBytes: number;
   readonly #onSent: (stream: Stream<Events>) => void;
-  /** Precedes the next header block. */
+  /** Bytes to prepend to the next header block. */
   #blockStart: HeaderBlock;
   /** Send window of the connection. */
   #window = windowDefaultBytes;
@@ -29,7 +29,7 @@ export class Sender<Events extends StreamEvents> {
   readonly #waiting = new Set<Stream<Events>>();
 
   /**
-   * @param blockStart Precedes the first header block.
+   * @param blockStart Bytes to prepend to the first header block.
    * @param onSent Called when all output of a stream is in the output buffer.
    */
   constructor(
@@ -50,7 +50,7 @@ export class Sender<Events extends StreamEvents> {
 
   /** Sends the output of `stream`, or keeps it until there is room. */
   send(stream: Stream<Events>, maxBytes = Number.POSITIVE_INFINITY): void {
-    // An event of another stream may have closed it.
+    // An event of another stream may have closed this stream.
     if (stream.isClosed) return;
     if (this.isFull) this.#waiting.add(stream);
     else if (this.#sendParts(stream, maxBytes)) this.#onSent(stream);
@@ -75,7 +75,7 @@ export class Sender<Events extends StreamEvents> {
     if (this.#waiting.size > 0) this.#waiting.delete(stream);
   }
 
-  /** The other side extends the connection's window; returns false if it would be larger than allowed. */
+  /** Applies the other side's WINDOW_UPDATE to the connection's window. Returns false if the window would overflow. */
   extendWindow(moreBytes: number): boolean {
     if (this.#window + moreBytes > max31Bits) return false;
     this.#window += moreBytes;

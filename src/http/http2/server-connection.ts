@@ -1,7 +1,7 @@
 /**
  * The server's side of an HTTP/2 connection.
  *
- * The owner answers calls by `respond`, or by `start`, `write` and `end`.
+ * The code that owns the connection answers each call with `respond`, or with `start`, `write` and `end`.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -24,8 +24,9 @@ import { Stream, type StreamEvents } from "./stream.ts";
  */
 export interface CallEvents extends StreamEvents {
   /**
-   * The response is handed over for writing, but the client is still sending its request. `onData` continues to receive
-   * that: some clients lose a response if their request is stopped at once. `reset` with `noError` stops it.
+   * The response has been handed over for writing, but the client is still sending its request. `onData` continues to
+   * receive the request body, because some clients lose the response if their request is stopped at once. To stop the
+   * request, call `reset` with `noError`.
    */
   onAnswered(): void;
 }
@@ -42,7 +43,7 @@ export interface ServerEvents extends ConnectionEvents {
 export interface LeaveOptions {
   /** Closes the connection when its calls have ended. */
   readonly closes: boolean;
-  /** Tells the client at once, whatever is open. */
+  /** Sends the GOAWAY at once, whether or not calls are open. */
   readonly isOverdue: boolean;
 }
 
@@ -55,17 +56,20 @@ const tableUpdate = Uint8Array.of(0x20);
 /** The data of the ping that follows the first GOAWAY. */
 const drainMark = encoder.encode("  drain ");
 
-/** Streams that were reset while the client could still send. Frames of older ones are answered with STREAM_CLOSED. */
+/**
+ * Number of remembered streams that were reset while the client could still send. Frames for older reset streams are
+ * answered with STREAM_CLOSED.
+ */
 const resetStreamsMax = 1000;
 
 export class ServerConnection extends Http2Connection<CallEvents> {
   protected readonly events: ServerEvents;
   protected readonly peer = "client";
   #prefaceBytes = 0;
-  /** Stream ids that the client skipped last: `[start, end)`. */
+  /** The range of stream ids that the client most recently skipped: `[start, end)`. */
   #skippedStart = 0;
   #skippedEnd = 0;
-  /** Streams that this side has reset. Frames that the client sent before it knew are dropped. */
+  /** Streams that this side has reset. Frames that the client sent before it saw the reset are dropped. */
   readonly #reset = new Set<number>();
   /**
    * The pending GOAWAY: it asks the client to open its next calls elsewhere, or announces that the connection closes.
@@ -118,7 +122,8 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   }
 
   /**
-   * Answers a call completely; its handler has ended. Does nothing if the call is over, like the methods below.
+   * Sends the complete response, and marks the call's handler as ended. Like the methods below, it does nothing if the
+   * call is over.
    * @param body Must not change afterwards: it may have to wait for the client's window.
    */
   respond(streamId: number, headers: HeaderBlock, body: Uint8Array, trailers?: HeaderBlock): void {
@@ -163,8 +168,8 @@ export class ServerConnection extends Http2Connection<CallEvents> {
 
   /**
    * Asks the client to open its next calls on another connection, but keeps serving calls that arrive on this one. The
-   * GOAWAY is sent when the client's last open call ends, or its next one if none is open. It is sent earlier to
-   * clients that are known not to lose calls by it.
+   * GOAWAY is sent when the client's last open call ends. If no call is open, it is sent when the next call ends.
+   * Clients that are known not to lose calls on a GOAWAY get it earlier.
    */
   leave({ closes, isOverdue }: LeaveOptions): void {
     this.#notice = closes ? "close" : (this.#notice ?? "avoid");
@@ -174,7 +179,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   /** Whether the client is known to lose no call if it gets a GOAWAY now. */
   #losesNothing(): boolean {
     const request = this.#lastRequest;
-    // connect-node keeps the calls that are open. Without any, it fails the next one, and may end its process.
+    // On a GOAWAY, connect-node keeps its open calls. If it has none, it fails its next call, and its process may exit.
     if (request?.header("user-agent")?.startsWith("connect-es/")) return this.streams.size > 0;
     return request?.header("content-type")?.startsWith("application/grpc") === true;
   }
@@ -189,7 +194,8 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   }
 
   /**
-   * Stops the client from opening more calls, without losing any in flight. The connection ends with the last one.
+   * Stops the client from opening more calls, without losing any in flight. The connection closes when the last call
+   * has ended.
    * @param why Message for the client.
    */
   drain(why = ""): void {
@@ -202,8 +208,8 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   }
 
   /**
-   * The client has half-closed the connection. It may be waiting for responses, so the connection ends with the last
-   * one. But if it has sent GOAWAY, it is not waiting: that is how `node:http2` destroys a session.
+   * The client has half-closed the connection. It may be waiting for responses, so the connection closes after the last
+   * response. But a client that has sent GOAWAY is not waiting: that is how `node:http2` destroys a session.
    */
   inputEnded(): void {
     if (this.isClosed) return;
@@ -295,7 +301,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     this.#acceptNoMore();
   }
 
-  /** Accepts no more calls. The connection ends with the last open one. */
+  /** Accepts no more calls. The connection closes when the last open call has ended. */
   #acceptNoMore(): void {
     if (this.#acceptedMax < max31Bits) return;
     this.#acceptedMax = this.lastStreamId;

@@ -1,5 +1,5 @@
 /**
- * One call of a connection, on either side: its windows, and the output that waits.
+ * One call of a connection, on either side: its windows, and its queued output.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -38,7 +38,7 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   sendWindow: number;
   /** How much the other side may send until the window is extended. */
   receiveWindow: number;
-  /** The receive window when all received data is processed. */
+  /** Full size of the receive window, which applies once all received data has been processed. */
   receiveWindowFull: number;
   /** Bytes that were received, but not processed. */
   unreadBytes = 0;
@@ -47,7 +47,7 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   /** Bytes that are still missing according to `content-length`. */
   missingBytes: number | undefined;
 
-  /** Whether this side has provided its headers, and its end. */
+  /** Whether this side has provided its headers (`hasBegun`), and whether it has ended its output (`isOutputOver`). */
   hasBegun = false;
   isOutputOver = false;
   /** All output has been handed over for writing. */

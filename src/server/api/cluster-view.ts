@@ -1,5 +1,6 @@
 /**
- * The cluster, as the API port uses it. `standalone-cluster.ts` implements it for a standalone node.
+ * The interface through which the API port's handlers use the cluster. `standalone-cluster.ts` implements it for a
+ * standalone node.
  * @module
  */
 
@@ -26,7 +27,7 @@ export interface ClusterStatus {
   readonly streams: number;
   /** Streams without a known leader: `_meta`, those on this node, and those whose nodes are all down. */
   readonly leaderless: Some<LeaderlessStream>;
-  /** Names of streams that this node leads, and that lack replicas. Absent for a standalone node. */
+  /** Names of streams that this node leads and that have too few replicas. Absent for a standalone node. */
   readonly underReplicated?: Some<string>;
   /** All known nodes, ordered by id. */
   readonly servers: readonly ServerStatus[];
@@ -34,7 +35,7 @@ export interface ClusterStatus {
   readonly downgrade?: Downgrade;
 }
 
-/** The first items of a long list, and how many there are. */
+/** The first items of a long list, and the length of the whole list. */
 export interface Some<T> {
   readonly count: number;
   readonly first: readonly T[];
@@ -51,19 +52,21 @@ export interface LeaderlessStream {
 /** A member, with its load and health. */
 export interface ServerStatus extends Member {
   /**
-   * When the state began, in microseconds since 1970 by this node's clock. Undefined if it began before this node
-   * started.
+   * When the member entered its current state, in microseconds since 1970 by this node's clock. Undefined if that was
+   * before this node started.
    */
   readonly stateSinceMicros: number | undefined;
-  /** Names of the streams that it leads, among those that this node holds. */
+  /** Names of the streams that the member leads. Only streams with a replica on this node are included. */
   readonly leads: Some<string>;
-  /** Number of streams placed on it. */
+  /** Number of streams placed on the member. */
   readonly holds: number;
   /** Undefined if unknown. */
   readonly health: ServerHealth | undefined;
-  /** Its largest lag in a stream that this node leads. Undefined if it doesn't lag. */
+  /** The member's largest lag among the streams that this node leads. Undefined if the member doesn't lag. */
   readonly lag: ServerLag | undefined;
-  /** Serial number of its certificate, if this node rejects it because the access policy blocks it. */
+  /**
+   * Serial number of the member's certificate, if this node rejects that certificate as blocked by the access policy.
+   */
   readonly blockedSerialNumber?: string | undefined;
 }
 
@@ -82,7 +85,7 @@ export type ServerHealth = SecurityReport &
   (
     | { readonly kind: "serving" }
     | { readonly kind: "starting"; readonly why: string }
-    /** `rejectsAppends`: its disk is full, so that another node should lead. */
+    /** `rejectsAppends`: the node's disk is full, so another node should lead its streams. */
     | { readonly kind: "degraded"; readonly why: string; readonly rejectsAppends?: boolean }
     | { readonly kind: "stopping"; readonly why: string }
   );
@@ -95,19 +98,19 @@ export interface ServerLag {
   readonly batches?: number;
   /** Approximate size of these batches. */
   readonly bytes?: number;
-  /** Time since the first of them was appended. */
+  /** Time since the first missing batch was appended. */
   readonly ms?: number;
   readonly reason: LagReason;
   /** Number of streams in which it lags. */
   readonly streams: number;
 }
 
-/** `catching_up`: it is receiving missing batches. `slow`: its flow-control window is used up. */
+/** `catching_up`: the node is receiving missing batches. `slow`: its flow-control window is used up. */
 export type LagReason = "catching_up" | "not_following" | "slow";
 
 /**
- * Streams that should get another leader. `to`: the new leader. If undefined, it is the eligible node that leads the
- * fewest streams.
+ * Streams that should get another leader. `to` names the new leader. If it is undefined, the eligible node that leads
+ * the fewest streams is chosen.
  */
 export type LeadershipRequest =
   | { readonly kind: "stream"; readonly name: string; readonly to: string | undefined }
@@ -130,16 +133,16 @@ export interface RecoveredStream {
   readonly endOffset: number;
   /** Nodes whose copies are lost. */
   readonly lost: readonly string[];
-  /** Nodes with other copies that don't answer. The recovery waits for them. */
+  /** Nodes that hold other copies, but don't answer. The recovery waits for them. */
   readonly missing: readonly string[];
   /** The stream accepts appends again. */
   readonly isRecovered: boolean;
 }
 
 /**
- * Changes to a cluster, through any node. Each succeeds, or is rejected with `cluster_refused` (impossible in the
- * current state), `invalid_field` (no such node or stream) or `not_ready` (outcome unknown, or not complete yet). A
- * forwarded request is never forwarded again.
+ * Changes to a cluster, which any node accepts. Each change succeeds, or is rejected with `cluster_refused` (impossible
+ * in the current state), `invalid_field` (no such node or stream) or `not_ready` (outcome unknown, or not complete
+ * yet). A forwarded request is never forwarded again.
  */
 export interface ClusterChanges {
   /** Resolves with the voters once `node` is one of them. */
@@ -148,8 +151,8 @@ export interface ClusterChanges {
   removeVoter(node: string, force: boolean, client: Client): Promise<readonly string[]>;
   transferLeadership(request: LeadershipRequest, client: Client): Promise<LeadershipMoved>;
   /**
-   * Recovers the streams that lost a majority of their copies with the disks of these nodes; resolves with all such
-   * streams. If `acceptLoss` is false, it only reports them.
+   * Recovers the streams that had a majority of their copies on the lost disks of `lostNodes`, and resolves with all
+   * such streams. If `acceptLoss` is false, the streams are only reported.
    */
   recoverStreams(
     lostNodes: readonly string[],
@@ -157,22 +160,22 @@ export interface ClusterChanges {
     client: Client,
   ): Promise<readonly RecoveredStream[]>;
   /**
-   * Replaces the access policy. Fails with `policy_changed` unless the new version is the next one. The first policy is
-   * rejected until every node can read it.
+   * Replaces the access policy. Fails with `policy_changed` unless the new version directly follows the current
+   * version. The cluster's first policy is rejected until every node supports policies.
    */
   setPolicy(policy: StoredPolicy, client: Client): Promise<void>;
-  /** Stores an access token. The first one is rejected until every node can read it. */
+  /** Stores an access token. The cluster's first token is rejected until every node supports access tokens. */
   createToken(token: StoredToken, client: Client): Promise<void>;
   revokeToken(id: string, client: Client): Promise<void>;
 }
 
 /** The cluster, as a node sees and changes it. */
 export interface ClusterView extends ClusterChanges {
-  /** @param namesMax Most streams in each list. */
+  /** @param namesMax Limit on the number of streams in each list of the status. */
   describe(namesMax: number): Promise<ClusterStatus>;
   /** Calls `listener` when nodes, voters or leaders change, until the returned function is called. */
   onChange(listener: () => void): () => void;
-  /** The access policy with all changes that were made before the call. Undefined until one is set. */
+  /** Returns the access policy, including all changes made before the call. Undefined until a policy is set. */
   policy(client: Client): Promise<StoredPolicy | undefined>;
   readonly tokens: ClusterTokens;
 }

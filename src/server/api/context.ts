@@ -25,7 +25,7 @@ import type { ClusterView } from "./cluster-view.ts";
 import type { Drain } from "./drain.ts";
 import type { ErrorMapper } from "./errors.ts";
 
-/** The state of a node between start and stop. */
+/** The state of a node between startup and shutdown. */
 export type NodeState =
   | { readonly kind: "recovering"; readonly progress: string }
   | {
@@ -83,7 +83,7 @@ export interface ApiContext {
   readonly reports: CallReports;
 }
 
-/** When a client should retry while a node starts or stops. */
+/** How long a client should wait before it retries, while the node is starting or stopping. */
 const retryAfterMs = 1000;
 
 /**

@@ -34,7 +34,7 @@ export class Drain {
     return () => this.#listeners.delete(listener);
   }
 
-  /** Rejects new calls from now on; resolves when the last open one has ended. */
+  /** Rejects new calls from now on; resolves when the last open call has ended. */
   begin(): Promise<void> {
     this.#isDraining = true;
     for (const listener of this.#listeners) listener();

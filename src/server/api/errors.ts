@@ -36,13 +36,16 @@ export interface ErrorContext {
   readonly rpc: string;
   /** The outcome of the failed append. Absent for other requests. */
   readonly fate?: "nothing_written" | "unknown" | undefined;
-  /** The error ended the whole call and says nothing about the append, so the outcome is taken from `fate`. */
+  /**
+   * True if the error ended the whole call. Such an error says nothing about the append, so the client is given the
+   * outcome in this context's `fate` field.
+   */
   readonly endsCall?: boolean;
   /** The invalid field of the request, if the error doesn't name it. */
   readonly field?: string;
   /** The number of the failed request in an AppendStream call. */
   readonly requestNumber?: number;
-  /** The message limit of the RPC, if it has one of its own. */
+  /** The message limit of the RPC, if it differs from the default limit. */
   readonly requestMaxBytes?: number;
 }
 
@@ -89,7 +92,7 @@ export function withDetail(
   ]);
 }
 
-/** Codes on the wire. */
+/** Maps each error code to its Connect code. */
 export const codes: Record<ErrorCode, Code> = {
   invalid_argument: Code.InvalidArgument,
   not_found: Code.NotFound,
@@ -104,7 +107,7 @@ export const codes: Record<ErrorCode, Code> = {
   permission_denied: Code.PermissionDenied,
 };
 
-/** Reasons on the wire. */
+/** Maps each reason to its protobuf enum value. */
 export const reasons: Record<Reason, WireReason> = {
   invalid_field: WireReason.INVALID_FIELD,
   stream_not_found: WireReason.STREAM_NOT_FOUND,
@@ -162,17 +165,20 @@ function fromConnect({ code, rawMessage }: ConnectError, context: ErrorContext, 
   });
 }
 
-/** Converts an error outside any call, such as for a peer that rethrows it as its own. */
+/**
+ * Converts an error without the context of a call, for example to send it to a peer that rethrows it as its own error.
+ */
 export function rejectionOf(error: TailraceError): ConnectError {
   return fromTailraceError(error, { callId: "", rpc: "", fate: "unknown" });
 }
 
 function fromTailraceError(error: TailraceError, context: ErrorContext): ConnectError {
   const { facts } = error;
-  // A rejection that doesn't state the outcome had no effect, even if the call's outcome was unknown before.
+  // If a rejection doesn't state an outcome, the request had no effect. This overrides an unknown outcome in the
+  // context.
   const rejected = facts.fate ?? "nothing_written";
   const fate = context.fate === undefined ? "none" : context.endsCall === true ? context.fate : rejected;
-  // A client that sends too slowly should see a timeout, not a node without resources.
+  // A client that sends too slowly should get DEADLINE_EXCEEDED, because RESOURCE_EXHAUSTED would blame the node.
   const isTimeout = facts.limit?.name === bodyTimeoutName;
   return withDetail(isTimeout ? Code.DeadlineExceeded : codes[error.code], error.message, {
     ...common(context),

@@ -1,6 +1,6 @@
 /**
  * The app for mounting in a host server. It turns each request into an exchange, which gets the same checks and
- * handlers as one from the node's own port.
+ * handlers as a request to the node's own port.
  * @module
  */
 import { Code } from "@connectrpc/connect";
@@ -90,7 +90,7 @@ function exchangeOf(c: Context, api: ApiContext, url: string): Exchange | undefi
   return new FetchExchange(c.req.raw, { ...options, remoteAddress });
 }
 
-/** Rejects the call before it has any effect, because its client could not learn the outcome. */
+/** Rejects a gRPC call before it has any effect, because without trailers the client could not learn the outcome. */
 function withoutTrailers(api: ApiContext): Response {
   const error = withDetail(Code.Unimplemented, "gRPC needs trailers, which this server can't send", {
     requestId: api.nextCallId(),

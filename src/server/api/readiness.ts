@@ -38,7 +38,7 @@ export function readinessOf({ state, drain }: Pick<ApiContext, "state" | "drain"
  */
 const pollIntervalMs = 200;
 
-/** Reports changes of readiness. All listeners share one timer, which runs only while there are any. */
+/** Reports changes of readiness. All listeners share one timer, which runs only while there are listeners. */
 export class ReadinessWatch {
   readonly #api: Pick<ApiContext, "state" | "drain" | "clock">;
   /** The last value reported to each listener. */

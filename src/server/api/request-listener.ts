@@ -1,5 +1,5 @@
 /**
- * Routes the requests of the port: rejects calls from disallowed origins, and passes RPCs to their handlers and
+ * Routes the requests to the API port: rejects calls from disallowed origins, and passes RPCs to their handlers and
  * everything else to Hono.
  * @module
  */
@@ -22,7 +22,7 @@ import { webRequest } from "./web-request.ts";
 /** Limit on the rejected origins that are logged, so that web pages can't flood the log. */
 const loggedOriginsMax = 20;
 
-/** The method name in the audit for a call that was rejected because of its origin. */
+/** The method name that audit entries use for a call that was rejected because of its origin. */
 const pageCall = "page of another origin";
 
 export interface ListenerOptions {
@@ -51,7 +51,7 @@ export function createRequestListener({ api, app, rpcs, origins, isBehindProxies
     const error = withDetail(Code.PermissionDenied, message, { requestId: ids.requestId, todo });
     api.audit.ended({ ...ids, rpc: pageCall, exchange, failure: error }, "permission_denied");
     const response = restError(error);
-    // Connect's clients read an error only if it has this type.
+    // Connect's clients read an error only if the response has this content type.
     if (rpcs.accepts(exchange)) response.headers.set("content-type", "application/json");
     void exchange.respond(response);
   };

@@ -1,5 +1,5 @@
 /**
- * Settings of the API port, apart from the node's limits.
+ * Settings of the API port, excluding the node's limits.
  * @module
  */
 import type { PortSettings } from "../../http/port.ts";

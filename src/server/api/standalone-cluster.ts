@@ -18,7 +18,10 @@ export interface StandaloneNode {
   readonly health: () => ServerHealth;
 }
 
-/** The cluster of a node without a peer port: only the node itself. It can't be changed. */
+/**
+ * The cluster of a standalone node, which has no peer port. The node is its only member, and the membership can't
+ * change.
+ */
 export class StandaloneCluster implements ClusterView {
   readonly tokens: ClusterTokens;
   readonly #node: StandaloneNode;

@@ -5,7 +5,7 @@
 import { invalidField } from "../../base/errors.ts";
 import type { Exchange } from "../../http/exchange.ts";
 
-/** The part of a `Request` that Hono and the routes use, at a fifth of its cost. */
+/** Implements only the part of `Request` that Hono and the routes use, at a fifth of the cost of a real `Request`. */
 class ExchangeRequest implements Pick<Request, "method" | "url" | "body"> {
   readonly method: string;
   readonly url: string;
@@ -50,8 +50,9 @@ export function hostOf(exchange: Exchange): string | undefined {
 }
 
 /**
- * The host of a request. Only the start page shows it, so it need not be exact: gRPC clients send a list of addresses,
- * or the path of a socket. Over HTTP/1.1 the standard requires status 400 for an invalid host.
+ * The host of a request. Only the page at `/` shows it, so it need not be exact. Over HTTP/2, an invalid host is
+ * replaced with `localhost`, because gRPC clients may send a list of addresses or the path of a socket. Over HTTP/1.1,
+ * the standard requires status 400 for an invalid host.
  * @throws {TailraceError} `invalid_field`
  */
 function hostIn(exchange: Exchange): string {

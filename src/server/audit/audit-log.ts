@@ -21,7 +21,9 @@ export interface RequestIds {
   readonly traceId?: string | undefined;
 }
 
-/** The audit of a node. Each entry is a line of its log and a record of the stream `_audit`. */
+/**
+ * A node's audit trail. Each entry is written both as a line of the node's log and as a record of the stream `_audit`.
+ */
 export class AuditLog {
   readonly #options: AuditLogOptions;
   readonly #repetitions = new Repetitions();

@@ -16,7 +16,10 @@ const batchMaxEntries = 100;
 /** Pause after a failed append. */
 const retryAfterMs = 1_000;
 
-/** Limits on the size of one append. Other limits clear with time or when an operator acts, so they are retried. */
+/**
+ * The limits on the size of one append. An append that hits any other limit is retried, because those limits clear with
+ * time or when an operator acts.
+ */
 const sizeLimits: readonly string[] = [
   ...(["batchMaxBytes", "batchMaxRecords", "recordMaxBytes"] as const).map(limitName),
   "stored_batch_max_bytes",
@@ -51,7 +54,7 @@ export class AuditStream {
     this.#producer = this.#newProducer();
   }
 
-  /** Entries that are only in the log. */
+  /** The number of entries that were dropped, and so appear only in the node's log. */
   get dropped(): number {
     return this.#dropped;
   }
@@ -99,7 +102,8 @@ export class AuditStream {
       }
       if (outcome === "too large") {
         this.#dropped++;
-        // An earlier attempt may have stored the entry. The next entries would then be dropped as its duplicates.
+        // An earlier attempt may have stored the entry. Switch to a new producer, or the stream would discard the next
+        // entries as duplicates of that attempt.
         this.#producer = this.#newProducer();
       }
       this.#queue.splice(0, entries.length);

@@ -1,6 +1,6 @@
 /**
- * Decides which calls are audited: all that change anything other than records, whatever their outcome, and all that
- * are denied. The node that the client called records them when they end.
+ * Decides which calls are audited: every call that changes anything other than records, whatever its outcome, and every
+ * call that is denied. The node that the client called records the call when it ends.
  * @module
  */
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
@@ -31,7 +31,7 @@ export interface EndedCall extends RequestIds {
   readonly failure: ConnectError | undefined;
 }
 
-/** The method name in the audit for a request that the peer port rejected. */
+/** The method name that audit entries use for a request that the peer port rejected. */
 const peerRequest = "request to the peer port";
 
 /** Operations whose success is not recorded. */
@@ -92,7 +92,7 @@ export class CallAudit {
     const isDenied =
       failure?.code === Code.Unauthenticated || failure?.code === Code.PermissionDenied || isLoginLimited;
     if (!isDenied && !changes.has(rpc)) return;
-    // An open node doesn't know its callers, so it has no audit.
+    // An open node doesn't authenticate its callers, so it keeps no audit trail.
     if (this.#log === undefined || this.#callers.isOpen || exchange.isForwarded) return;
     const detail = failure && detailOf(failure);
     const remote = exchange.clientAddress;

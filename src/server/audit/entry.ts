@@ -1,5 +1,5 @@
 /**
- * An entry of the audit: who did what to which stream, and the outcome. docs/security.md describes its fields.
+ * An audit entry: who did what to which stream, and the outcome. docs/security.md describes its fields.
  * @module
  */
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
@@ -25,7 +25,7 @@ export interface AuditedFacts {
   readonly outcome: string;
   /** Why authentication failed, such as an expired token. Empty for other outcomes. */
   readonly why: string;
-  /** The request id in the client's error. In an aggregated entry, that of the last call. */
+  /** The request id in the client's error. An aggregated entry has the id of its last call. */
   readonly requestId: string;
 }
 
@@ -94,7 +94,7 @@ function timeOf(micros: number): string {
   return new Date(Math.floor(micros / 1000)).toISOString();
 }
 
-/** The entry as a log message. Names are quoted, so that they can't forge other parts of it. */
+/** The entry as a log message. Names are quoted, so that a crafted name can't forge other parts of the message. */
 export function entryMessage(entry: AuditEntry): string {
   const { address, subject, unverified, method, stream, target, outcome, why, count } = entry;
   if (outcome === othersOutcome) return `Audit: ${count} calls were denied or failed, too many to list`;

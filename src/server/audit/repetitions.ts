@@ -1,17 +1,21 @@
 /**
- * Aggregates repeated calls, so that a client can't fill the disk. The first calls of a kind get an entry each, and
- * later ones share one entry per interval. The table of kinds is bounded. When it is full, failed calls of new kinds
- * are counted together, but successful ones still get an entry each, so a flood of denials can't hide a change.
+ * Aggregates repeated calls, so that a client can't fill the disk. The first few calls of a kind (see `Kind`) get an
+ * entry each, and later calls share one entry per interval. The table of kinds is bounded. When it is full, failed
+ * calls of new kinds are counted together, but successful calls still get an entry each, so a flood of denials can't
+ * hide a change.
  * @module
  */
 import { type AuditEntry, type AuditedFacts, type CountedCalls, othersOutcome } from "./entry.ts";
 
 /** Limit on the kinds of calls that are counted separately. */
 export const kindsMax = 200;
-/** How many calls of a kind get an entry at once. The allowance resets after an interval without such calls. */
+/**
+ * How many calls of a kind immediately get an entry of their own. The allowance resets after an interval without such
+ * calls.
+ */
 const atOnceMax = { ok: 10, failed: 1 };
 
-/** Calls of one client to one method, on one stream, with one outcome. */
+/** A kind of call: the calls of one client to one method, on one stream, with the same outcome. */
 interface Kind {
   /** The facts of the last call. */
   facts: AuditedFacts;
@@ -24,7 +28,7 @@ export class Repetitions {
   readonly #kinds = new Map<string, Kind>();
   #others: CountedCalls | undefined;
 
-  /** Whether there is anything to count or forget at the end of the interval. */
+  /** True if there is nothing to report or forget at the end of the interval. */
   get isEmpty(): boolean {
     return this.#kinds.size === 0 && this.#others === undefined;
   }
@@ -36,7 +40,8 @@ export class Repetitions {
   add(facts: AuditedFacts, client: string, nowMicros: number): AuditEntry | undefined {
     const isOk = facts.outcome === "ok";
     const once = { count: 1, firstMicros: nowMicros, lastMicros: nowMicros };
-    // Not aggregated: each such call changes a different token or policy version, and an entry names only one.
+    // Successful calls with a target aren't aggregated: each changes a different token or policy version, and an entry
+    // can name only one target.
     if (isOk && facts.target !== "") return { ...facts, ...once };
     const { serial, unverified, method, stream, outcome, why } = facts;
     const key = JSON.stringify([client, serial, unverified, method, stream, outcome, why]);

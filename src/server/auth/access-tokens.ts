@@ -1,6 +1,7 @@
 /**
  * Authenticates callers by the cluster's access tokens. Every node has all tokens in its catalogue, so it verifies them
- * locally. It regularly confirms that the catalogue is current, because a partitioned node would miss revocations.
+ * locally. The node regularly confirms that the catalogue is current, because a partitioned node would miss
+ * revocations.
  * @module
  */
 import { hasSecret, parseAccessToken } from "../../access/access-token.ts";
@@ -14,7 +15,7 @@ import type { Caller } from "./caller.ts";
 
 /** This node's view of the access tokens in the catalogue. */
 export interface ClusterTokens {
-  /** By id. Undefined until the first one is created. */
+  /** The tokens by id. Undefined until the first token is created. */
   readonly all: StoredTokens | undefined;
   /**
    * Resolves once `all` reflects every change that was acknowledged before the call. Rejects if the cluster can't be
@@ -25,7 +26,10 @@ export interface ClusterTokens {
   onChange(listener: () => void): () => void;
 }
 
-/** A node that has been partitioned from the cluster for longer rejects access tokens, and ends their calls. */
+/**
+ * A node that has been partitioned from the cluster for longer than this rejects access tokens, and ends the open calls
+ * that use them.
+ */
 export const tokensCutOffMaxMs = 10_000;
 /** How often the node confirms that its catalogue is current, once tokens are in use. */
 const checkIntervalMs = 1_000;
@@ -59,7 +63,7 @@ export class AccessTokens {
     this.#onRevoked = onRevoked;
   }
 
-  /** @param find Returns the tokens once the node serves. */
+  /** @param find Returns the tokens once the node is serving requests. */
   follow(find: () => ClusterTokens | undefined): void {
     this.#find = find;
   }
@@ -72,8 +76,8 @@ export class AccessTokens {
 
   /**
    * Returns the caller, or a promise if this node has to ask the cluster first.
-   * @throws {TokenError} Also from the promise.
-   * @throws {TailraceError} `not_ready`, also from the promise.
+   * @throws {TokenError} The token is not valid. The promise may reject with this error too.
+   * @throws {TailraceError} `not_ready`. The promise may reject with this error too.
    */
   verify(text: string): Caller | Promise<Caller> {
     const token = parseAccessToken(text);
@@ -97,8 +101,8 @@ export class AccessTokens {
   }
 
   /**
-   * The error for a caller whose access token is no longer accepted. Undefined if it still is, or for other
-   * credentials.
+   * The error for a caller whose access token is no longer accepted. Undefined if the token is still accepted, or if
+   * the caller used another kind of credential.
    */
   whyNot({ subject }: Caller): TailraceError | undefined {
     if (subject.creator === undefined) return undefined;
@@ -157,7 +161,10 @@ export class AccessTokens {
     }
   }
 
-  /** Catches up with the cluster. Callers that arrive during a running request share the next one. */
+  /**
+   * Catches up with the cluster. While a request to the cluster is in flight, all new callers share one follow-up
+   * request.
+   */
   #caughtUp(): Promise<void> {
     if (this.#running === undefined) {
       this.#running = this.#ask().finally(() => {
@@ -183,7 +190,10 @@ export class AccessTokens {
     this.#schedule();
   }
 
-  /** Starts the periodic checks, which open calls need once the first token was used. */
+  /**
+   * Starts checking periodically that the catalogue is current. Open calls depend on these checks once any token has
+   * been used.
+   */
   #schedule(): void {
     if (this.#isClosed) return;
     this.#timer ??= this.#clock.after(checkIntervalMs, () => {

@@ -23,7 +23,7 @@ const cookieMaxBytes = 4096;
 const cookieMaxAgeMs = 399 * 86_400_000;
 const attributes = { path: "/", secure: true, httpOnly: true, sameSite: "Strict" } as const;
 
-/** Begins a session with the bearer token of the request. It ends when the token expires. */
+/** Begins a session with the bearer token of the request. The session ends when the token expires. */
 export async function beginSession(c: Context<ApiEnv>, { clock }: ApiContext, call: Call): Promise<Response> {
   const site = c.req.header("sec-fetch-site");
   const isFromBrowser = site !== undefined || c.req.header("origin") !== undefined;

@@ -12,8 +12,8 @@ export interface Caller {
 }
 
 /**
- * The latest expiry of a cookie or access token that is derived from the caller's credential. It excludes the clock
- * tolerance.
+ * The latest time at which a cookie or access token derived from the caller's credential may expire. This is the
+ * credential's expiry without the tolerance for clock skew.
  * @throws {TailraceError} `unauthenticated`: that time has passed.
  */
 export function grantsEndMicros(caller: Caller, clock: Clock): number {
@@ -26,7 +26,7 @@ export function grantsEndMicros(caller: Caller, clock: Clock): number {
   });
 }
 
-/** Caches encodings, because a certificate's caller makes many requests. */
+/** Caches encoded callers, because all requests of a connection with a client certificate share one `Caller`. */
 const encoded = new WeakMap<Caller, string>();
 
 /** Encodes a caller as a header value for another node. The credential is not included. */

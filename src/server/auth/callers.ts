@@ -30,7 +30,7 @@ export interface CallersOptions {
   readonly acceptsCertificates: boolean;
   /** If absent, the node accepts only the cluster's access tokens. */
   readonly tokens?: JwtVerifier | undefined;
-  /** Whether an access policy may exist that the node hasn't loaded yet while it starts. Default: false. */
+  /** Whether an access policy may exist, although the node hasn't loaded it yet during startup. Default: false. */
   readonly expectsPolicy?: boolean | undefined;
   readonly permissions: Pick<Permissions, "hasPolicy" | "servesAnonymous" | "isStarting" | "isOnCopy" | "whyBlocked">;
   readonly openCalls: Pick<OpenCalls, "renewals" | "accessTokens">;
@@ -123,7 +123,7 @@ export class Callers {
 
   /**
    * Returns the caller, or a promise if a token has to be checked.
-   * @throws {TailraceError} `unauthenticated`, also from the promise.
+   * @throws {TailraceError} `unauthenticated`. The promise may reject with this error too.
    */
   identify(credentials: Credentials): Caller | Promise<Caller> {
     const { tokens, acceptsCertificates } = this.#options;
@@ -132,7 +132,8 @@ export class Callers {
     const byToken = shown === undefined ? undefined : this.#fromToken(shown);
     if (byToken !== undefined) return byToken;
     const knowsCallers = acceptsCertificates || tokens !== undefined;
-    // Rejected even with a certificate: a gateway forwards the headers of its users, who must not get its permissions.
+    // Reject the request even if it has a certificate. A gateway forwards the headers of its users, and they must not
+    // get the permissions of the gateway's certificate.
     if (header !== undefined && knowsCallers) {
       const todo = "Leave out the header authorization, or send a token from tailrace tokens create";
       throw unauthenticated("this node accepts only access tokens of the cluster", todo);
@@ -203,7 +204,7 @@ export function unverifiedNames(credentials: Credentials): string {
   const names = id === undefined ? [] : [`token:${id}`];
   if (certificate !== undefined) {
     const { name, serialNumber } = subjectOf(certificate, []);
-    // The name comes last, because only it can contain spaces.
+    // The name comes last, because it is the only part that can contain spaces.
     names.push(`${serialPrefix}${serialNumber}`, name);
   }
   return names.join(" ");

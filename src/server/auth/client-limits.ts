@@ -22,7 +22,7 @@ import { type Callers, proxiesBypassed } from "./callers.ts";
 const clientsMax = 10_000;
 /** Limit on failed logins per second and address: verifying a signature takes up to 0.3 ms. */
 const failedLoginsMaxPerS = 1_000;
-/** When a client should retry after it has reached a concurrency limit. */
+/** How long a client should wait before it retries, after it has reached a concurrency limit. */
 const retryAfterMs = 1_000;
 
 /** Hints for clients that reach a limit. */
@@ -73,7 +73,7 @@ export class ClientLimits {
     };
   }
 
-  /** Connections of the client that has the most. */
+  /** The highest number of connections that any one client has open. */
   get mostConnections(): number {
     let most = 0;
     for (const { connections } of this.#connected) most = Math.max(most, connections);
@@ -98,7 +98,10 @@ export class ClientLimits {
     else this.#authenticate(request, begin, reject);
   }
 
-  /** Like `admit`, for requests that need no credential. None is checked, so the client is the address. */
+  /**
+   * Like `admit`, for requests that need no credential. No credential is checked, so the client is identified by its
+   * address.
+   */
   admitAnonymous(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
     const error = exchange.isExcess ? this.#error("clientConnectionsMax", retryAfterMs) : this.#begin(exchange);
     if (error === undefined) serve();
@@ -143,7 +146,10 @@ export class ClientLimits {
     };
   }
 
-  /** Counts a request, and its call while that is open. Returns the error if a limit is reached. */
+  /**
+   * Charges a request to its client's request rate, and counts the call until it closes. Returns the error if a limit
+   * is reached.
+   */
   #begin(exchange: Exchange): TailraceError | undefined {
     const name = clientOf(this.#callers.of(exchange)?.subject ?? anonymous);
     const client = name === undefined ? this.#byAddress(exchange.clientAddress) : this.#byName(name);
@@ -160,7 +166,7 @@ export class ClientLimits {
 
   /**
    * Failed logins and requests of blocked callers are charged to the request rate of the address, at a higher cost.
-   * Once that is used up, no tokens from the address are verified for a while.
+   * Once that rate is exhausted, no tokens from the address are verified for a while.
    */
   #authenticate(exchange: Exchange, serve: () => void, reject: (error: unknown) => void): void {
     const hasToken = exchange.header("authorization") !== undefined || sessionToken(exchange) !== undefined;

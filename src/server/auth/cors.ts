@@ -67,7 +67,8 @@ export function createCors(origins: PageOrigins): Cors {
       return undefined;
     },
     headersFor(origin) {
-      // Also needed without an origin: a cache may return the same response to a page.
+      // `Vary` is needed even if the request has no origin, because a cache could later serve the same response to a
+      // web page.
       const varies = origins.isOpen ? undefined : varyByOrigin;
       return origin === undefined ? varies : { ...varies, ...grant(origin) };
     },

@@ -75,7 +75,9 @@ export class NodeSecurity {
     };
   }
 
-  /** Warns if nobody can administer the cluster: a token grants that only through a rule of the policy. */
+  /**
+   * Warns if nobody can administer the cluster: a caller with a token can do so only if a rule of the policy allows it.
+   */
   async checkAdministrators(cluster: Pick<ClusterView, "describe">): Promise<void> {
     const { tokens, permissions, logger } = this.#options;
     if (tokens === undefined || permissions.namesAdministrators) return;

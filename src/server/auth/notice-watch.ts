@@ -2,9 +2,9 @@ import type { Logger } from "pino";
 import type { Notice } from "../../base/notice.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 
-/** How often notices are checked. Certificates and key sets are read as often. */
+/** How often notices are checked. Certificates and key sets are reloaded at the same interval. */
 const checkIntervalMs = 5_000;
-/** A lasting notice is logged again at this interval, because logs are rotated. */
+/** A notice that still applies is logged again at this interval, because logs are rotated. */
 export const repeatIntervalMs = 86_400_000;
 
 export interface NoticeWatchOptions {

@@ -21,11 +21,11 @@ interface Use {
   stop: () => void;
 }
 
-/** Longest delay of a runtime's timer. */
+/** The longest delay that the runtime's timers support. */
 const timerMaxMs = 2 ** 31 - 1;
 /**
- * How long before a token expires the node looks for a newer one. This leaves time for the call's forwarded reads to
- * finish.
+ * How long before a token expires the node looks for a newer token of the same subject. This leaves time for the call's
+ * forwarded reads to finish.
  */
 const renewBeforeMicros = 3e6;
 /** Limit on the calls checked in one turn of the event loop. A check against a new policy takes up to 0.1 ms. */
@@ -150,11 +150,11 @@ export class OpenCalls {
 
   /**
    * Switches the call to a newer credential of its caller, and to that credential's permissions. Returns false if there
-   * is none.
+   * is no newer credential.
    */
   #renew(use: Use, expiring: Caller): boolean {
     const { call } = use;
-    // The call may have several uses, and the first one renews it.
+    // A call may have several `Use` entries. The first to get here renews the credential for the whole call.
     const caller = call.caller === expiring ? this.renewals.after(expiring) : call.caller;
     if (caller === undefined) return false;
     use.stop();

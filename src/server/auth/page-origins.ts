@@ -60,7 +60,8 @@ export class PageOrigins {
 
   /**
    * The origin of a page whose owner has pointed its host name at this machine (DNS rebinding). The browser believes
-   * that such a page calls its own server, but `Host` reveals it. A proxy sends another port there, or none.
+   * that such a page calls its own server, but the `Host` header reveals the foreign name. Requests through a proxy are
+   * not mistaken for this, because their `Host` has a different port, or no port.
    */
   #reboundOrigin(host: string | undefined): string | undefined {
     if (this.#loopbackPort === undefined) return undefined;
@@ -72,8 +73,9 @@ export class PageOrigins {
 }
 
 /**
- * Browsers treat only localhost and TLS hosts as secure. To other hosts they send no `Sec-Fetch-…` and offer no Brotli,
- * but they always send `Accept-Language`. That distinguishes them from `fetch()` in Node and Deno.
+ * Browsers treat only localhost and TLS hosts as secure. To other hosts they send no `Sec-Fetch-…` headers and don't
+ * offer Brotli, but they always send `Accept-Language`. That combination distinguishes browsers from `fetch()` in Node
+ * and Deno.
  */
 function isFromBrowser(exchange: Exchange): boolean {
   if (exchange.header("origin") !== undefined || exchange.header("sec-fetch-site") !== undefined) return true;
@@ -90,7 +92,7 @@ function isByCertificate(exchange: Exchange): boolean {
   return exchange.certificate !== undefined && exchange.header("authorization") === undefined && !isPreflight;
 }
 
-/** The user followed a link: the user sees the response, but the page with the link doesn't. */
+/** Whether the user followed a link. If so, the user sees the response, but the page with the link doesn't. */
 function isNavigation(exchange: Exchange): boolean {
   const isRead = exchange.method === "GET" || exchange.method === "HEAD";
   const isFollowed = exchange.header("sec-fetch-mode") === "navigate";

@@ -16,9 +16,9 @@ type Called = Pick<Call, "caller">;
 
 export class Permissions {
   readonly checkedCredentials: CheckedCredentials;
-  /** The node may not have the latest policy yet, so denials are reported as retryable. */
+  /** True during startup. The node may not have the latest policy yet, so denials are reported as retryable. */
   isStarting = false;
-  /** The node stays out of its cluster, because its data folder is a copy. */
+  /** True if the node doesn't join its cluster, because its data folder is a copy. */
   isOnCopy = false;
   readonly #access: Access = createAccess(noPolicy);
   #hasPolicy = false;
@@ -51,7 +51,7 @@ export class Permissions {
     return this.#namesAdministrators;
   }
 
-  /** The entry of the policy that blocks a subject. Undefined if none does. */
+  /** The entry of the policy that blocks a subject. Undefined if the subject is not blocked. */
   blockOf(subject: Subject): string | undefined {
     return this.#access.blockOf(subject);
   }

@@ -10,7 +10,7 @@ import type { Caller } from "./caller.ts";
 
 /** Limit on the subjects whose newest token is remembered. */
 const subjectsMax = 10_000;
-/** Lookups within this time are batched, because many calls may share one token. */
+/** Lookups within this time are combined into one query, because many calls may share one token. */
 const batchDelayMs = 100;
 /** Limit on the subjects in one query. */
 export const querySubjectsMax = 200;
@@ -26,9 +26,9 @@ interface Query {
 export class Renewals {
   readonly #clock: Clock;
   readonly #latest = new RecentValues<Caller>(subjectsMax);
-  /** The query that is being batched. */
+  /** The query that is still collecting names, and has not been sent yet. */
   #next: Query | undefined;
-  /** A cluster node replaces this. */
+  /** The default suits a standalone node. In a cluster, it is replaced with a function that queries the peers. */
   askOthers: AskOthers = async () => [];
 
   constructor(clock: Clock) {
@@ -76,8 +76,8 @@ export class Renewals {
 }
 
 /**
- * Whether the credential is a JWT. A certificate is bound to its connection, and an access token has a subject of its
- * own.
+ * Whether the credential is a JWT. Other credentials can't be renewed: a certificate is bound to its connection, and
+ * each access token has a subject of its own.
  */
 export function isRenewable({ subject }: Caller): boolean {
   return subject.name.startsWith("jwt:");

@@ -6,10 +6,10 @@ import type { KeySetStatus } from "../../access/key-set.ts";
 import type { Notice } from "../../base/notice.ts";
 import type { TlsFiles, Validity } from "../../host/tls-files.ts";
 
-/** The flag that names a certificate's file, as a label. */
+/** The command-line flag that names a certificate's file, written as a metric label value. */
 export type CertificateName = "tls_cert" | "client_ca" | "peer_cert" | "peer_ca";
 
-/** A certificate in use. For a file with several authorities, the one that expires next. */
+/** A certificate in use. For a file with several authorities, this is the authority that expires next. */
 export interface UsedCertificate extends Validity {
   readonly name: CertificateName;
   readonly path: string;
@@ -70,7 +70,7 @@ export function exposedKeyNotices(ports: {
   return notices;
 }
 
-/** An expired authority is harmless if its successor is present. */
+/** Skips expired authorities unless all have expired: an expired authority is harmless if its successor is present. */
 function nextToExpire(authorities: readonly Validity[], nowMs: number): Validity | undefined {
   const inOrder = authorities.toSorted((a, b) => a.endMs - b.endMs);
   return inOrder.find(({ endMs }) => endMs > nowMs) ?? inOrder.at(-1);

@@ -11,7 +11,10 @@ import { toMicros } from "../../wire/timestamp.ts";
 
 export const appendPath = "/tailrace.v1.LogService/Append";
 
-/** A serialized AppendRequest. @param payload A serialized Records. */
+/**
+ * Returns a serialized AppendRequest.
+ * @param payload A serialized `Records` message.
+ */
 export function appendMessage(stream: string, payload: Uint8Array, options: AppendOptions): Uint8Array {
   const request = create(AppendRequestSchema, { stream, batch: payload, ...conditions(options) });
   return toBinary(AppendRequestSchema, request);

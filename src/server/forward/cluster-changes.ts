@@ -14,7 +14,7 @@ import { callPeer, type Peers, type UnaryMethod } from "./peers.ts";
 
 /** The leader responds when the change is complete, which may take seconds. */
 const answerMaxMs = 15_000;
-/** A recovery makes several changes. */
+/** Recovering streams gets more time, because it makes several changes. */
 const recoveryMaxMs = 60_000;
 
 /** Returns operations that run on `node`. They throw the errors of `Peers.call`. */

@@ -1,6 +1,6 @@
 /**
  * One stream of a cluster, as this node serves it to one client. Changes go to the leader. Reads are served locally, or
- * by another node if this one has no complete copy.
+ * by another node if this node has no complete copy.
  * The log may move to or from this node at any time. While the local copy is behind what clients have already seen,
  * reads go to other nodes. Requests in progress when the log moves away are retried on another node.
  * See also `leader-route.ts` (finding the leader), `remote-view.ts` (copies on other nodes), `pipelined-appends.ts`
@@ -29,7 +29,7 @@ export interface ClusterStreamOptions {
   readonly context: RouteContext;
   /** The stream as this node knows it. */
   readonly local: LogStream;
-  /** Returns the view of its copies on other nodes, and creates it if necessary. */
+  /** Returns the view of the stream's copies on other nodes. Creates the view if necessary. */
   readonly view: () => RemoteView;
   /** Returns that view only if it exists. */
   readonly existingView: () => RemoteView | undefined;
@@ -95,7 +95,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
       label,
       () => this.#local.ready(),
       async () => {
-        // The node that forwarded the request tries the next one.
+        // Fail, so that the node that forwarded the request tries the next node that has a copy.
         if (this.#client.routing === "forwarded") throw noHolder(label);
       },
     );
@@ -122,7 +122,10 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     await this.confirm(label);
   }
 
-  /** A node without the group's log doesn't report why. A read by name finds out whether the stream was deleted. */
+  /**
+   * Asks `node` for the read index. A node that lacks the stream's log answers `not_ready` without saying why. In that
+   * case, a read by name finds out whether the stream was deleted.
+   */
   async #confirmedAt(node: string, callOptions: PeerCallOptions): Promise<number> {
     try {
       const { peers } = this.#context;
@@ -161,7 +164,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
         return await this.#local.resolve(start);
       },
       async () => {
-        // The end offset is the start, so no records are returned.
+        // The end offset is not past the start, so no records are returned.
         const endOffset = start.at === "offset" ? start.offset : 0;
         const read = { start, endOffset, maxBytes: 1, controlBatches: false };
         return (await this.#view().read(label, read, this.#client)).nextOffset;
@@ -200,7 +203,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     });
   }
 
-  /** Serves a request at a node that has a copy, preferably this one. */
+  /** Serves a request at a node that has a copy, preferably at this node. */
   atHolder<T>({ verb, here, there }: StreamRequest<T>): Promise<T> {
     const label = this.#label(verb);
     const forward = (node: string, callOptions: PeerCallOptions) => this.#forward(node, there, callOptions);
@@ -279,11 +282,14 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     return true;
   }
 
-  /** Runs `here` on the local log. Runs `there` if there is none, or if it moves away meanwhile. */
+  /**
+   * Runs `here` on the local log. Runs `there` instead if this node has no usable replica, or if the log moves to
+   * another node meanwhile.
+   */
   async #hereOrThere<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const replica = this.#replica;
     if (replica === undefined) return await this.#there(label, here, there);
-    // Only the catalogue gets here with an incomplete log.
+    // `#replica` returns an incomplete replica only for the catalogue.
     if (replica.isIncomplete) await this.confirm();
     try {
       const answer = await here();
@@ -296,8 +302,8 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
 
   /**
    * Asks other nodes. If none responds, falls back to a local copy that was once complete, though it may lag.
-   * The first request after this node's start goes to the leader, because a follower may be behind what this node
-   * served before the restart.
+   * The first request after startup checks with the leader, because a follower may be behind what this node served
+   * before the restart.
    */
   async #there<T>(label: RequestLabel, here: () => Promise<T>, there: () => Promise<T>): Promise<T> {
     const isFirst = this.#client.routing !== "forwarded" && !this.#view().isKnown;
@@ -352,7 +358,10 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
     return replica.isIncomplete || replica.commit.offset < seenOffset ? undefined : replica;
   }
 
-  /** The view of the copies on other nodes. They must have at least what this node has already served. */
+  /**
+   * The view of the copies on other nodes. It is told which offsets this node has already served, because those copies
+   * must have at least as much.
+   */
   #view(): RemoteView {
     const view = this.#parts.view();
     view.saw(this.#local.log.lastOffsets);

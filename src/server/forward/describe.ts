@@ -1,5 +1,6 @@
 /**
- * Streams as GetStream describes them. A node without a copy of the stream asks one that has it.
+ * Builds the stream descriptions that GetStream returns. A node without a copy of the stream asks a node that has a
+ * copy.
  * @module
  */
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -22,7 +23,7 @@ import { pathOf } from "./peers.ts";
 import { behindCatalogue } from "./rejections.ts";
 import { atHolder, atLeader, type ServedStream, type StreamRequest } from "./served-stream.ts";
 
-/** Describes a stream at a node that has a copy, preferably this one. */
+/** Describes a stream at a node that has a copy, preferably at this node. */
 export function describe(stream: ServedStream): Promise<StreamMessage> {
   return atHolder(stream, describeRequest(stream));
 }

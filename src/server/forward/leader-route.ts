@@ -1,10 +1,10 @@
 /**
- * Routes a request to the leader of its group: this node, or another one, which never forwards it again.
+ * Routes a request to the leader of its group: this node or another node. A forwarded request is never forwarded again.
  * - A request is retried only if all earlier attempts certainly had no effect, or if it is idempotent, like an append
  *   with a producer sequence. Otherwise its outcome is reported as unknown.
  * - The leader is found through the local replica, through the hint in another node's error, or by trying the nodes
  *   that hold the stream. Without a voting replica, this node caches the node that last responded, and relies on gossip
- *   to learn that it is down.
+ *   to learn when that node is down.
  * - Every wait ends with an event: a new leader, the time limit, or the shutdown of this node.
  * @module
  */
@@ -36,7 +36,7 @@ export interface RouteContext {
   readonly leaders: Map<number, string>;
 }
 
-/** The group whose leader is wanted. */
+/** The Raft group to whose leader a request is routed. */
 export interface RoutedGroup {
   readonly id: number;
   /** Undefined if its log is not on this node. */
@@ -126,7 +126,8 @@ export class LeaderRoute {
       return await this.#unlessDeposed(here());
     } catch (error) {
       if (!(error instanceof ClosedError)) throw error;
-      // The deletion is reported only once the closing batch is committed. Until then that batch may be truncated.
+      // Report the stream as deleted only once the batch that closed its log is committed. Until then, that batch may
+      // still be truncated.
       await this.#group.replica?.whenCommitted(error.end - 1);
       throw this.#group.gone();
     }
@@ -178,13 +179,14 @@ export class LeaderRoute {
         }
       }
       if (clock.monotonicMs() >= endMs || waits.isEnded) break;
-      // The first hint is followed at once. Later ones wait: nodes that name each other don't know the leader yet.
+      // Follow the first leader hint at once, but pause before later attempts: nodes that point to each other don't
+      // know the leader yet.
       if (named === undefined || attempt > 0) await this.#pause(node, attempt);
     }
     throw mayBeDone ? outcomeUnknown(work.label) : noLeader(work.label, limits);
   }
 
-  /** The node to ask next; undefined if none is found in time. */
+  /** The node to ask next; undefined if no node is found in time. */
   async #find(endMs: number, attempt: number): Promise<string | undefined> {
     const { clock, isAlive, waits } = this.#context;
     const { replica } = this.#group;
@@ -205,7 +207,8 @@ export class LeaderRoute {
   }
 
   /**
-   * Gives up after a timeout once this node is deposed: without a new leader it can't learn the outcome of its appends.
+   * Waits for `work`, but gives up after a timeout once this node is deposed. Without a new leader, this node can't
+   * learn the outcome of its appends.
    */
   #unlessDeposed<T>(work: Promise<T>): Promise<T> {
     const { clock, waits, limits } = this.#context;
@@ -279,7 +282,10 @@ export class LeaderRoute {
     };
   }
 
-  /** Caches a leader. The cache evicts the least recently used, because this node isn't notified of deleted streams. */
+  /**
+   * Caches a leader. This node isn't notified when a stream is deleted, so the cache evicts its least recently used
+   * entry instead.
+   */
   #remember(node: string): void {
     const { leaders, limits } = this.#context;
     leaders.delete(this.#group.id);
@@ -328,7 +334,10 @@ export class LeaderRoute {
     return node === undefined || this.#isSilent(node) ? undefined : node;
   }
 
-  /** Whether a node is down. Only used without a voting replica, which would learn of a new leader itself. */
+  /**
+   * Whether a node is down. Always false if this node has a voting replica, because that replica learns of a new leader
+   * by itself.
+   */
   #isSilent(node: string | undefined): boolean {
     return node !== undefined && !this.#hearsOfLeaders && isSilent(this.#context, this.#group, node);
   }

@@ -26,7 +26,7 @@ export class NoResponseError extends Error {
   override readonly name = "NoResponseError";
 }
 
-/** The client of requests that this node makes itself. They have no deadline. */
+/** The `Client` for requests that this node makes on its own behalf. Such requests have no deadline. */
 export const itself: Client = { address: "", identity: nodeIdentity };
 
 /** The client of a forwarded request, and how long to wait for the response. */
@@ -47,7 +47,10 @@ export interface StreamRef {
 
 /** A read that another node may serve. */
 export interface ServedRead extends ReadRequest {
-  /** The client's request, if the other node's response can be passed on unchanged. A larger response is decoded. */
+  /**
+   * The client's request, if the other node's response can be passed on unchanged. A response larger than
+   * `responseMaxBytes` is decoded instead.
+   */
   readonly forClient?: { readonly request: ReadMessage; readonly responseMaxBytes: number };
 }
 
@@ -61,7 +64,7 @@ export interface PeerRead extends Omit<ServedRead, "startOffset"> {
   readonly start: Start;
   /** The node must have everything below this offset. */
   readonly atLeastOffset?: number;
-  /** How long the node may wait for that. */
+  /** How long the node may wait to reach `atLeastOffset`. */
   readonly waitMs?: number;
   readonly linearizable?: boolean;
 }
@@ -92,7 +95,7 @@ export interface Peers {
   /** This node's id. */
   readonly self: string;
   readonly clusterId: string;
-  /** The address of a node for clients. */
+  /** The address at which clients can reach a node. */
   addressOf(node: string): NodeAddress;
   /** A unary RPC with a serialized request and response. @param path `/package.Service/Method`. */
   call(node: string, path: string, message: Uint8Array, callOptions: PeerCallOptions): Promise<Uint8Array>;

@@ -1,9 +1,9 @@
 /**
- * Pipelined appends to a stream whose leader may be another node, or change at any time. They stay in order, and none
- * is stored after a rejected one.
+ * Pipelined appends to a stream whose leader may be another node, or change at any time. The appends stay in order, and
+ * no append is stored after an earlier append was rejected.
  * - They are sent without waiting for responses, through a pipeline that keeps their order.
  * - If the leader is lost, the unanswered appends wait. The first is sent alone to the next leader, then the others
- *   follow through a new pipeline. So none overtakes an earlier one that may still be stored.
+ *   follow through a new pipeline. So no append overtakes an earlier append that may still be stored.
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -14,7 +14,7 @@ import { afterUnknownOutcome, type RequestLabel } from "./rejections.ts";
 /** The outcome of an append that failed. */
 export type FailureKind = "no effect" | "unknown" | "rejected";
 
-/** Appends to one leader, in order. After a rejected append it accepts no more. */
+/** Sends appends to one leader, in order. After a rejected append it accepts no more. */
 export interface Pipeline {
   /** Whether its node is still the leader. */
   readonly isCurrent: boolean;
@@ -28,7 +28,7 @@ export interface Pipeline {
 
 export interface PipelinedAppendsOptions {
   readonly label: RequestLabel;
-  /** Opens a pipeline to the current leader. Undefined if none is known. */
+  /** Opens a pipeline to the current leader. Undefined if no leader is known. */
   readonly open: () => Pipeline | undefined;
   /** Sends one append to the leader, whichever node that is or becomes. */
   readonly appendOne: (payload: Uint8Array, options: AppendOptions) => Promise<AppendAnswer>;
@@ -52,7 +52,7 @@ export class PipelinedAppends {
   #pipeline: Pipeline | undefined;
   #isRunning = false;
   #isEnded = false;
-  /** Some appends have lost their leader and must be retried. Later ones wait for them. */
+  /** True while appends that have lost their leader must be retried. Later appends wait for them. */
   #isRetrying = false;
 
   /** @param state Shared with the caller. */
@@ -75,7 +75,8 @@ export class PipelinedAppends {
   }
 
   /**
-   * Sends an append. A new pipeline opens only when all earlier appends are answered, because it could overtake them.
+   * Sends an append. A new pipeline opens only when all earlier appends are answered, because its appends could
+   * otherwise overtake them.
    */
   #start(entry: Entry, isFirst: boolean): void {
     if (this.#pipeline?.isCurrent !== true && isFirst) this.#reopen();
@@ -154,7 +155,8 @@ export class PipelinedAppends {
         entry.mayBeDone = entry.options.producer !== undefined;
         return entry.mayBeDone;
       case "rejected":
-        // An append is also rejected when an earlier one has lost its leader.
+        // An append is also rejected if an earlier append in its pipeline has lost its leader. It can then be retried
+        // too.
         return (
           (this.#isRetrying || this.#state.isBroken) && error instanceof TailraceError && error.reason === "not_ready"
         );

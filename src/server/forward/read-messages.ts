@@ -1,5 +1,5 @@
 /**
- * Converts reads at another node to and from messages of the API.
+ * Encodes the requests and decodes the responses of reads that another node serves.
  * @module
  */
 import { clone, create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
@@ -20,9 +20,9 @@ import { fromMicros, toMicros } from "../../wire/timestamp.ts";
 import type { PeerRead, PeerReadAnswer, StreamRef } from "./peers.ts";
 
 /**
- * Serializes a ReadRequest for another node. If the response will go to the client unchanged, it is the client's
- * request with some fields replaced. Otherwise it asks for payloads, or for stored batches if control batches are
- * needed.
+ * Serializes a ReadRequest for another node. If the response will go to the client unchanged, the request is the
+ * client's own, with some fields replaced. Otherwise the request asks for payloads, or for stored batches if control
+ * batches are needed.
  */
 export function readRequest({ name, id }: StreamRef, read: PeerRead): Uint8Array {
   const { start, endOffset, startIndex, maxRecords, maxBytes, controlBatches, atLeastOffset, forClient } = read;
@@ -73,7 +73,10 @@ export function readBatches(response: Uint8Array, group: number): BatchSlice[] {
   return fromBinary(ReadResponseSchema, response).batches.map((batch) => sliceOf(batch, group));
 }
 
-/** Converts a batch to the type that a local read returns. It has a header only in form STORED. */
+/**
+ * Converts a batch to the type that a local read returns. The batch has a header only if it was read in the form
+ * STORED.
+ */
 function sliceOf(message: Batch, group: number): BatchSlice {
   const { recordCount, records, header, digest, skip, take, kind, codec, appendTime } = message;
   const payload = records.length > 0 ? toBinary(RecordsSchema, create(RecordsSchema, { records })) : message.payload;

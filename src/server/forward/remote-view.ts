@@ -69,8 +69,8 @@ export class RemoteView {
   }
 
   /**
-   * Whether the leader was asked since this node started. If so, the view is at least as new as anything ever served
-   * here.
+   * Whether the leader was asked since this node started. If so, the view is at least as recent as anything that this
+   * node has ever served.
    */
   get isKnown(): boolean {
     return this.#isKnown;
@@ -92,7 +92,10 @@ export class RemoteView {
     return await this.ask(label, (node, callOptions) => this.readAt(node, { ...seen, ...read }, callOptions), client);
   }
 
-  /** The result of the last long poll, if the read would return the same. A large result serves only one reader. */
+  /**
+   * The result of the last long poll, if `read` would return the same records. A large result is dropped from the cache
+   * after its first reader.
+   */
   #takeNewest(read: PeerRead): PeerReadAnswer | undefined {
     if (this.#newest === undefined || !isAnsweredBy(this.#newest, read)) return undefined;
     const { answer } = this.#newest;
@@ -110,14 +113,15 @@ export class RemoteView {
     this.#logStart = Math.max(this.#logStart, ends.logStart);
     this.#highWatermark = Math.max(this.#highWatermark, ends.highWatermark);
     this.#lagMs = ends.lagMs;
-    // The other node's log start may be older than the one served here, because it only had to reach an offset.
+    // The other node only had to catch up to an offset, so its log start may be older than the log start that this node
+    // has already reported. Such a response can't be passed on unchanged.
     const isUnchanged = response.length <= (read.forClient?.responseMaxBytes ?? -1) && ends.logStart === this.#logStart;
     return isUnchanged
       ? { batches: [], response, ...ends }
       : { batches: readBatches(response, this.#stream.id), ...ends };
   }
 
-  /** Gets the end of the stream from its leader: it includes everything that was acknowledged before the call. */
+  /** Gets the end of the stream from its leader. That end includes everything that was acknowledged before the call. */
   async confirmAt(node: string, callOptions: PeerCallOptions): Promise<void> {
     try {
       await this.readAt(node, { ...nothing, linearizable: true }, callOptions);

@@ -1,6 +1,6 @@
 /**
- * Serves a request for a stream, either locally or by forwarding it to another node. The request is forwarded as its
- * message, and the response comes back unchanged.
+ * Serves a request for a stream, either locally or by forwarding it to another node. The request is forwarded as a
+ * serialized protobuf message, and the response comes back unchanged.
  * @module
  */
 import { clone, type DescMessage, fromBinary, type MessageShape, toBinary } from "@bufbuild/protobuf";
@@ -45,7 +45,7 @@ export function atLeader<T>(stream: ServedStream, request: LeaderRequest<T>): Pr
   return stream instanceof ClusterStream ? stream.atLeader(request) : request.here(stream);
 }
 
-/** Serves a request at a node that has a copy of the stream, preferably this one. @throws {TailraceError} */
+/** Serves a request at a node that has a copy of the stream, preferably at this node. @throws {TailraceError} */
 export function atHolder<T>(stream: ServedStream, request: StreamRequest<T>): Promise<T> {
   return stream instanceof ClusterStream ? stream.atHolder(request) : request.here(stream);
 }

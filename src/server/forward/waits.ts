@@ -16,7 +16,7 @@ export class Waits {
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    // Every forwarded request listens.
+    // Remove the listener limit, because every forwarded request listens to this signal.
     setMaxListeners(0, this.#ended.signal);
   }
 
@@ -58,7 +58,7 @@ export class Waits {
     return () => this.#onEnd.delete(entry);
   }
 
-  /** Ends all waits, now and later. */
+  /** Ends all current waits. Later waits end at once. */
   end(): void {
     this.#ended.abort();
     for (const listener of [...this.#onEnd]) listener();

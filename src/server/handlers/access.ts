@@ -135,7 +135,7 @@ function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy
   const isMajority = (count: number) => count > voters.length / 2;
   const hasMajority = isMajority(left.length);
   if (blocked.length === 0 || (hasMajority && !blocked.some(({ isSelf }) => isSelf))) return;
-  // Voters that an earlier policy blocks don't respond either, but they won't come back.
+  // Exclude voters that an earlier policy already blocks: they don't respond either, but waiting won't bring them back.
   const silent = others.filter(({ health, blockedSerialNumber }) => !health && blockedSerialNumber === undefined);
   const missed = !hasMajority && isMajority(left.length + silent.length) ? silent.map(({ id }) => id).join(", ") : "";
   const because = missed === "" ? "" : `, because ${missed} did not answer`;
@@ -151,7 +151,7 @@ function checkNodesNotBlocked({ voters, servers }: ClusterStatus, policy: Policy
   });
 }
 
-/** Caches parsed policies: parsing a large one takes longer than a decision. */
+/** Caches parsed policies: parsing a large policy takes longer than a decision. */
 const accesses = new WeakMap<StoredPolicy, Access>();
 
 function accessOf(policy: StoredPolicy): Access {

@@ -1,6 +1,6 @@
 /**
  * Pipelined appends in one call: requests are accepted while earlier ones are being written, and answered in order.
- * - An invalid request is rejected before the next one is read, and no later one is stored.
+ * - An invalid request is rejected before the next request is read, and no later request is stored.
  * - At most `append_stream_max_in_flight` requests are unanswered. Beyond that, the client's next request is not read.
  * - When the node stops, it accepts no more requests, and the call ends after the last response.
  * @module
@@ -19,8 +19,8 @@ import { findSuccessor } from "./stream-by-name.ts";
 import { streamForAppend } from "./stream-for-append.ts";
 
 /**
- * A rejection arrives within this many microtask turns. The next request waits that long, so that a rejection that is
- * already decided (a limit, a deleted stream, a full disk) stops it.
+ * An immediate rejection (a limit, a deleted stream, a full disk) arrives within this many microtask turns. The next
+ * request waits that long, so that such a rejection stops it from being appended.
  */
 const rejectionTurns = 16;
 
@@ -55,8 +55,8 @@ export async function* appendStream(
     if (intake.failure !== undefined) throw intake.failure.error;
     if (call.ended !== undefined) throw call.ended;
   } catch (error) {
-    // An append that was passed to the stream may be stored, whatever ended the call. One that was rejected earlier is
-    // not.
+    // An append that was passed to the stream may be stored, whatever ended the call. An append that was rejected
+    // before it reached the stream is not stored.
     const endsCall = error === call.ended;
     const isAnswered = endsCall ? intake.isAnswered : error === intake.failure?.error;
     const fate = isAnswered ? "nothing_written" : "unknown";
@@ -120,7 +120,7 @@ class Intake {
     this.#filled.wake();
   };
 
-  /** The oldest request in flight. `undefined` if there is none and none will follow. */
+  /** The oldest request in flight. `undefined` if no request is in flight and no more will be accepted. */
   async next(): Promise<InFlight | undefined> {
     for (;;) {
       const first = this.#inFlight.shift();
@@ -130,7 +130,7 @@ class Intake {
     }
   }
 
-  /** The oldest request is answered, so there is room for another one. */
+  /** Records that the oldest request was answered, which makes room for another request. */
   answered(): void {
     this.#unanswered--;
     this.#first = undefined;
@@ -139,8 +139,8 @@ class Intake {
 
   /**
    * The error for a client whose first request failed. If the stream was deleted and recreated, the client should
-   * resend the records: this node now knows the new stream. They aren't resent here, because later requests may be in
-   * flight.
+   * resend the records: this node now knows the new stream. This node doesn't resend them itself, because later
+   * requests may be in flight.
    */
   async firstRequestError(error: unknown): Promise<unknown> {
     const stream = this.#stream;
@@ -154,7 +154,7 @@ class Intake {
     return streamRecreated(stream.name);
   }
 
-  /** Accepts requests until there are no more, one fails, or it is stopped. Never rejects. */
+  /** Accepts requests until there are no more, a request fails, or the intake is stopped. Never rejects. */
   async run(): Promise<void> {
     try {
       while (!this.#isStopped) {

@@ -13,7 +13,7 @@ import { knownStream, streamForAppend } from "./stream-for-append.ts";
 type Appended = AppendAnswer | Uint8Array;
 
 /**
- * Appends one batch; resolves with a serialized AppendResponse. Fails with a ConnectError that has the append's
+ * Appends one batch; resolves with a serialized AppendResponse. Fails with a ConnectError that states the append's
  * outcome.
  * @param request Returns the command, or throws if the request is invalid.
  */

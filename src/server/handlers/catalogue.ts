@@ -81,7 +81,7 @@ export async function changeStream<T>(
   }
 }
 
-/** The stream for a caller without read permission: only its id and the fields of the request. */
+/** The stream description for a caller without read permission: only its id and the fields of the request. */
 function givenStream({ name, settings }: CreateStreamRequest | UpdateStreamRequest, id: number): StreamMessage {
   return create(StreamSchema, { name, id: fromPosition(id), ...(settings === undefined ? {} : { settings }) });
 }
@@ -134,7 +134,7 @@ export async function listStreams(
   request: ListStreamsRequest,
   call: Call,
 ): Promise<ListStreamsResponse> {
-  // Accepts a trailing `*`, as in policy patterns. Names can't contain one.
+  // Accepts a trailing `*`, as in policy patterns. Stream names can't contain `*`.
   const prefix = request.prefix.replace(/\*$/, "");
   const limit = pageSizeOf(request);
   const client = pageClient(api, call);
@@ -157,7 +157,8 @@ export function pageSizeOf({ pageSize }: { readonly pageSize: number }): number 
 }
 
 /**
- * Describes the streams of a page, which must be bound to a `pageClient`. Omits streams that were deleted meanwhile.
+ * Describes the streams of a page. They must have been looked up with a client from `pageClient`. Omits streams that
+ * were deleted meanwhile.
  */
 export async function describeAll(page: readonly ServedStream[], call: Call): Promise<StreamMessage[]> {
   const streams: StreamMessage[] = [];
@@ -234,7 +235,9 @@ export async function trimStream(api: ApiContext, request: TrimStreamRequest, ca
   );
 }
 
-/** A client for one page: all its streams share one `leaderMaxWaitMs`. */
+/**
+ * Returns the `Client` for one page of a list. All streams of the page share a single time budget of `leaderMaxWaitMs`.
+ */
 export function pageClient({ clock, limits }: ApiContext, call: Call): Client {
   const endMs = clock.monotonicMs() + limits.leaderMaxWaitMs;
   return {
@@ -251,7 +254,10 @@ export function pageClient({ clock, limits }: ApiContext, call: Call): Client {
   };
 }
 
-/** Undefined if the stream was deleted or denied meanwhile. If no node answers, returns what this node knows. */
+/**
+ * Undefined if the stream was deleted meanwhile, or if access to it is denied. If no node answers, returns what this
+ * node knows.
+ */
 async function describeInList(stream: ServedStream, call: Call): Promise<StreamMessage | undefined> {
   try {
     return await call.race(describe(stream));

@@ -68,7 +68,8 @@ function servedBy<T>(log: ServedStream, call: Call, request: ConsumerRequest<T>)
 }
 
 /**
- * Lists the cursors or groups of one stream or of all. Resolves with undefined if the caller may see none.
+ * Lists the cursors or groups of one stream or of all. Resolves with undefined if `_consumers` doesn't exist, or if the
+ * caller may not read the named stream.
  * @param list Builds the request for one page.
  */
 export async function listConsumers<T>(

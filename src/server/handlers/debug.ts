@@ -69,7 +69,8 @@ export async function getActivity(
   call: Call,
 ): Promise<GetActivityResponse> {
   const { started, registry, inspection } = debugContext(api, request, call, "observe");
-  // Read first, because it may wait for other nodes, and the counters and the time must be from the same moment.
+  // Read the lags first, because that may wait for other nodes. The counters and the time below must be from the same
+  // moment.
   const laggingConsumers = await laggingConsumersIn(registry);
   const samples = (name: string) => samplesOf(registry, name);
   const sum = (some: readonly { value: number }[]) => some.reduce((total, { value }) => total + value, 0);

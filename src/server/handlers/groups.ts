@@ -138,7 +138,8 @@ export async function setGroup(api: ApiContext, request: SetGroupRequest, call: 
       if (offset !== undefined && call.routing !== "forwarded") {
         await call.race(checkEnd(api, stream, Number(offset), "the group"));
       }
-      // Uses the node's identity: it may have to ask another node, and the caller may lack read permission.
+      // Uses the node's own identity, because the lookup may go to another node, and the caller may lack read
+      // permission.
       const findLogStart = () => openStreams(api).get(stream.name, stream.id, itself).resolve({ at: "earliest" });
       const response = await atConsumersLeader(api, call, {
         here: async (log) => {
@@ -254,7 +255,7 @@ function messageOf(group: Group): GroupMessage {
 
 /**
  * Releases leased records that never reached a client. If that fails, they are redelivered when the lease expires. Dead
- * letters stay leased, because this node may be moving them.
+ * letters stay leased, because this node may be moving them to the dead-letter stream.
  */
 export function releaseUnread(api: ApiContext, name: GroupName, granted: LeaseRecordsResponse): void {
   const { leaseId } = granted;
@@ -269,7 +270,7 @@ export function releaseUnread(api: ApiContext, name: GroupName, granted: LeaseRe
   released.catch(() => {});
 }
 
-/** Acknowledges a record that is in the dead-letter stream. */
+/** Acknowledges a record that has been moved to the dead-letter stream. */
 export async function acknowledgeDead(
   api: ApiContext,
   name: GroupName,

@@ -13,8 +13,8 @@ import { findSuccessor } from "./stream-by-name.ts";
 export interface ReadAnswer {
   readonly batches: readonly BatchSlice[];
   /**
-   * A serialized ReadResponse of another node. It has the batches, and `batches` is empty. Only for queries with a
-   * `message`.
+   * A serialized ReadResponse from another node. If it is present, it holds the batches and `batches` is empty. Only
+   * queries with a `message` get such a response.
    */
   readonly response?: Uint8Array | undefined;
   readonly streamId: number;
@@ -25,12 +25,12 @@ export interface ReadAnswer {
   readonly lagMs: number | undefined;
   /** True if every later read with the same stream id, start and end returns the same records. */
   readonly isImmutable: boolean;
-  /** The stream's setting; 0: no limit. */
+  /** The stream's retention age in seconds. 0 means no limit. */
   readonly retentionAgeS: number;
 }
 
 /**
- * Reads committed records once, and waits for the first one as long as the query allows. Fails with a ConnectError.
+ * Reads committed records once, and waits for the first record as long as the query allows. Fails with a ConnectError.
  * @param request Returns the query, or throws if the request is invalid.
  */
 export async function read(api: ApiContext, request: () => ReadQuery, call: Call): Promise<ReadAnswer> {
@@ -92,7 +92,7 @@ function retainedBytes({ batches }: ReadAnswer): number {
   return bytes;
 }
 
-/** Whether a read would return records now, or never will. */
+/** Whether waiting is over: a read would return records now, or it will never return any. */
 function isReadable(stream: ServedStream, startOffset: number, { endOffset }: ReadQuery): boolean {
   return stream.deleted || stream.highWatermark > startOffset || (endOffset !== undefined && endOffset <= startOffset);
 }
@@ -118,8 +118,9 @@ async function readOnce(
   const batches = fitting(found.batches, form, fitsBytes);
   const nextOffset = batches === found.batches ? found.nextOffset : endOf(batches, startOffset);
   const { id, logStart, highWatermark, lagMs } = stream;
-  // The response may lack batches that were committed during the read. If another node served it, this node may know
-  // the high watermark only from the response.
+  // The response may lack batches that were committed during the read, so compare with the high watermark from before
+  // the read. Also compare with `nextOffset`: if another node served the read, this node may have learned the high
+  // watermark only from the response.
   const isBounded = query.start.at === "offset" && endOffset !== undefined;
   const isWhole = isBounded && (endOffset <= seenBefore || endOffset <= nextOffset);
   // The response to a linearizable read also reports the current end of the stream, which changes.
@@ -170,7 +171,7 @@ async function waitUntil(
   try {
     while (!isOver && !holds()) {
       if (call.ended !== undefined) throw call.ended;
-      // A stopping node returns no records at once, so that the client asks another node.
+      // A stopping node answers at once without records, so that the client asks another node.
       if (api.drain.isDraining) return;
       await waker.sleep();
     }
@@ -189,7 +190,7 @@ function deleted({ name }: ServedStream): TailraceError {
   return new TailraceError("stream_not_found", words, { stream: name });
 }
 
-/** When a client should retry if this node lags. */
+/** How long a client should wait before it retries, if this node lags. */
 const lagRetryAfterMs = 200;
 
 export function notHereYet(

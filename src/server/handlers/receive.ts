@@ -51,12 +51,15 @@ interface ReceiveQuery {
   readonly maxRecords: number;
   readonly maxBytes: number;
   readonly leaseMs: number;
-  /** When to answer without records. */
+  /** The monotonic time at which to stop waiting and answer without records. */
   readonly endMs: number;
 }
 
 const defaultMaxRecords = 100;
-/** Smallest window. It exceeds small requests, because records whose key is already leased must be skipped. */
+/**
+ * The minimum size of the window. It may be larger than the number of requested records, because records whose key is
+ * already leased must be skipped.
+ */
 const windowMinRecords = 100;
 /** Limit on the stored bytes of one read. */
 const readMaxBytes = 1 << 20;
@@ -66,10 +69,12 @@ const recordFieldsMaxBytes = 48;
 const movingMax = 100;
 /**
  * A worker that keeps losing records to other workers retries for at least this long, because clients take an empty
- * response to mean that there are none.
+ * response to mean that no records are available.
  */
 const contentionRetryMs = 1_000;
-/** How often to poll while records are unacknowledged. An acknowledgement through another node may unblock more. */
+/**
+ * How often to poll while records are unacknowledged. An acknowledgement through another node may unblock more records.
+ */
 const pollMs = 250;
 
 export async function receiveRecords(
@@ -123,7 +128,7 @@ type StoredRecords = Map<number, StoredRecord>;
 /** The group's state when nothing could be leased. */
 interface Idle {
   readonly open: number;
-  /** When to retry even without a known change. Undefined means never. */
+  /** The delay after which to retry, even if no change is known. Undefined means never. */
   readonly retryMs: number | undefined;
 }
 
@@ -140,7 +145,7 @@ class Receiver {
     const { call, stream } = this.#options;
     const received = await this.#lease();
     if (received !== undefined) return received;
-    // This node may lag.
+    // This node may lag, so catch up with the leader and check again.
     await call.race(stream.confirm());
     return this.#hasNew ? await this.#lease() : undefined;
   }
@@ -215,7 +220,7 @@ class Receiver {
       response = await this.#leaseNow();
       return response;
     } finally {
-      // Otherwise the call's next reservation would wait for this one.
+      // Release the reserved memory. Otherwise the call's next reservation would wait for this reservation.
       if (response === undefined) api.answerMemory.correct(call.exchange, 0);
       receivers.turns.release();
     }
@@ -312,7 +317,7 @@ class Receiver {
       releaseUnread(api, name, granted);
       throw error;
     }
-    // Trimmed records block later records with their key. Once they are released, the next lease drops them.
+    // Trimmed records block later records with the same key. Once they are released, the next lease drops them.
     const trimmed = granted.offsets.filter((offset) => !records.has(Number(offset)));
     releaseUnread(api, name, { ...granted, offsets: trimmed });
     const dead = new Set(granted.deadOffsets.map(Number));
@@ -332,8 +337,8 @@ class Receiver {
       received.push(record);
     }
     const moves = Promise.allSettled([...dead].map((offset) => this.#moveDead(granted, offset, records.get(offset))));
-    // A worker that has other records doesn't wait for the moves. A failed move is reported only to a worker without
-    // any.
+    // A worker that received other records doesn't wait for the moves to the dead-letter stream, unless too many are in
+    // progress. A failed move is reported only to a worker that received no records.
     if (received.length === 0 || receivers.moving.size > movingMax) {
       const failed = (await call.race(moves)).find(({ status }) => status === "rejected");
       if (failed?.status === "rejected" && received.length === 0) throw failed.reason;
@@ -344,8 +349,8 @@ class Receiver {
   }
 
   /**
-   * Moves a record to the dead-letter stream, even if the call ends. It may be duplicated there if this node fails
-   * meanwhile.
+   * Moves a record to the dead-letter stream, even if the call ends. The record may be stored there twice if this node
+   * fails meanwhile.
    */
   async #moveDead(granted: LeaseRecordsResponse, offset: number, stored: StoredRecord | undefined): Promise<void> {
     const { api, stream, group, receivers } = this.#options;
@@ -369,8 +374,8 @@ class Receiver {
   }
 
   /**
-   * Reads the records at these ascending offsets into `records`, unless they are there. Only trimmed records stay
-   * missing.
+   * Reads the records at these ascending offsets into `records`, unless they are there already. Only trimmed records
+   * stay missing.
    */
   async #read(offsets: readonly number[], records: StoredRecords): Promise<void> {
     const { call, stream, receivers } = this.#options;

@@ -30,11 +30,11 @@ export interface AppendCommand {
   readonly streamId?: number;
   /** A serialized Records, not validated. */
   readonly payload: Uint8Array;
-  /** The serialized AppendRequest, if there was one: it can be forwarded unchanged. */
+  /** The serialized AppendRequest, if the append arrived in that form. It can be forwarded unchanged. */
   readonly message?: Uint8Array | undefined;
   /** The append must be rejected instead of forwarded to another node. */
   readonly isRefusedElsewhere: boolean;
-  /** The conditions of the append, and the request's field that had the payload. */
+  /** The conditions of the append, and the name of the request field that held the payload. */
   readonly options: AppendOptions;
 }
 
@@ -68,12 +68,13 @@ export interface TailedStream {
   readonly start: Start;
   readonly endOffset?: number;
   /**
-   * Whether a gap frame reports trimmed records, instead of an error. Always true for a start at the earliest record.
+   * Whether a gap frame reports trimmed records, instead of an error. A tail that starts at the earliest record always
+   * does this.
    */
   readonly skipsGaps?: boolean;
   /**
-   * If no such stream exists: fail (the default), follow it from its first record once it is created, or report it as
-   * deleted.
+   * What to do if the stream doesn't exist: fail (the default), follow it from its first record once it is created, or
+   * report it as deleted.
    */
   readonly ifMissing?: "fail" | "wait" | "end";
 }
@@ -94,12 +95,12 @@ const fenceTokenMaxBytes = 64;
  */
 export const jsonMaxRecords = 10_000;
 
-/** Limit for a response if the request has none. */
+/** The size limit for a response if the request doesn't specify a limit. */
 const defaultMaxBytes = 1 << 20;
 const tailHeartbeatMinMs = 100;
 
 /**
- * @param request Its own `records` are ignored.
+ * @param request The request. Its `records` field is ignored in favor of the next parameter.
  * @param records The records as a serialized Records; empty if there are none.
  * @param message The serialized AppendRequest, if there was one.
  */
@@ -123,7 +124,7 @@ export function appendCommand(
 
 const unconditional: AppendOptions = {};
 
-/** The conditions of an append in its request. */
+/** Extracts the conditions of an append from its request. */
 export function conditionsOf({ producer, expectedOffset, fence }: AppendRequest | AppendStreamRequest): AppendOptions {
   if (producer === undefined && expectedOffset === undefined && fence === undefined) return unconditional;
   return {
@@ -273,7 +274,10 @@ export function formOf(form: Form | number): AnswerForm {
   }
 }
 
-/** Rejects a field that this version doesn't support: ignoring it would do only half of the request. */
+/**
+ * Rejects a field that this version doesn't support: if the field were ignored, only part of the request would be
+ * carried out.
+ */
 export function notBuilt(field: string): TailraceError {
   const words = {
     what: `Cannot use ${field}`,

@@ -1,7 +1,7 @@
 /**
- * Handles calls by name on a lagging node, which may still map the name to a stream that was deleted and recreated. A
- * call that fails for this reason is retried once with the new stream. Calls whose client has seen or waited for the
- * old stream don't switch (`tail.ts`, `read.ts`).
+ * Handles calls that refer to a stream by name. If the stream was deleted and recreated, a lagging node may still map
+ * the name to the old stream. A call that fails for this reason is retried once with the new stream. A call doesn't
+ * switch to the new stream if its client has already seen or waited for the old stream (`tail.ts`, `read.ts`).
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -11,7 +11,8 @@ import { type ApiContext, openStreams } from "../api/context.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
 
 /**
- * Runs `work` on the named stream. If that stream was deleted and the work had no effect, retries with its successor.
+ * Runs `work` on the named stream. If that stream was deleted and the work had no effect, retries with the new stream
+ * of the same name.
  */
 export async function withStream<T>(
   api: ApiContext,
@@ -29,9 +30,9 @@ export async function withStream<T>(
 }
 
 /**
- * Finds the stream that now has the name of a deleted one.
+ * Finds the stream that now has the name of a deleted stream.
  * @param error The error from the deleted stream. Rethrown if it has another cause, if the request may have had an
- * effect, or if no other stream has the name.
+ *   effect, or if no other stream has the name.
  * @param find Finds the stream by its name.
  */
 export async function findSuccessor(

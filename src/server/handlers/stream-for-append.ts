@@ -49,7 +49,7 @@ export async function streamForAppend(api: ApiContext, command: AppendCommand, c
     api.permissions.whyNot(call, "create", name) ?? rejectionByNewStream(command, api.newStreamSettings, api.limits);
   if (rejection === undefined) return await streams.getForAppend(name, undefined, call);
   try {
-    // It may have been created through another node.
+    // The stream may have been created through another node.
     return await streams.find(name, undefined, call);
   } catch (error) {
     throw isNotFound(error) ? rejection : error;

@@ -4,7 +4,7 @@
  * - Streams take turns; in its turn, a stream sends at most `max_bytes` of batches. Nothing is read before the client
  *   has received the previous batches, so a slow client costs the memory of one read.
  * - All tails share the memory for these reads. A tail that waits for memory still sends heartbeats.
- * - Waits end with the call, and when the node stops: then each stream gets a last frame.
+ * - Waiting ends when the call ends or the node stops. If the node stops, each stream gets a last frame.
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -44,20 +44,23 @@ export interface TailHeartbeat {
   readonly logStart: number;
 }
 
-/** When a client should reconnect. */
+/** How long a client should wait before it reconnects. */
 const retryAfterMs = 1000;
 /** How long a stopping node waits for a client that reads nothing. The client can continue at another node. */
 const lastFramesStallMaxMs = 2_000;
-/** Most bytes of small batches that a tail reads at once, because a slow client may hold them for a long time. */
+/**
+ * Limit on the bytes that a tail reads at once if the batches are small. It is low because a slow client may keep them
+ * in memory for a long time.
+ */
 const readMaxBytes = 256 << 10;
 /** A batch that is being sent is in memory several times: as stored, as a message, and encoded. */
 const memoryPerByte = 4;
-/** Large batches that are sent without a copy take their size only once, so the same memory allows a larger read. */
+/** Large batches that are sent without a copy are in memory only once, so the same memory allows a larger read. */
 const bulkReadMaxBytes = memoryPerByte * readMaxBytes;
 const bulkBatchMinBytes = 16 << 10;
 /**
- * A larger read is followed by a heartbeat, because the generators that pass frames to the client keep the last frame
- * in memory.
+ * A read larger than this is followed by a heartbeat. The generators that pass frames to the client keep the last frame
+ * in memory, so the heartbeat lets a large frame be freed.
  */
 const keptMaxBytes = 16 << 10;
 
@@ -77,9 +80,9 @@ interface TailContext {
 
 /**
  * Yields frames until all streams have ended, the node stops, or the call ends. Fails with a ConnectError.
- * The first frames are one for each stream, in order.
+ * The tail begins with one frame for each stream, in the order of the request.
  * @param onSent For a caller that sends payloads without encoding them. Called with the batches of each read, once the
- * caller has consumed their last frame and requests the next one.
+ *   caller has consumed their last frame and requests the next one.
  */
 export async function* tail(
   api: ApiContext,
@@ -161,7 +164,9 @@ class ReadMemory {
     exchange.mayPause = () => !memory.isWanted(exchange);
   }
 
-  /** Returns whether there is memory for batches of `bytes`. If not, wakes the tail when there is. */
+  /**
+   * Returns whether there is memory for batches of `bytes`. If not, wakes the tail when the memory becomes available.
+   */
   take(bytes: number): boolean {
     const { exchange } = this.#call;
     if (this.#state === "none") {
@@ -171,7 +176,7 @@ class ReadMemory {
         this.#state = "held";
         this.#waker.wake();
       };
-      // It fails only if the call ends, which wakes the tail, too.
+      // The reservation fails only if the call ends, which wakes the tail, too.
       room?.then(begin, () => {});
     }
     return this.#state === "held";
@@ -201,7 +206,7 @@ class FollowedStream {
   readonly #query: TailQuery;
   readonly #memory: ReadMemory;
   readonly #onSent: SentListener | undefined;
-  /** Whether the last read had large batches, and they are sent without a copy. */
+  /** Whether the last read had large batches, which are sent without a copy. */
   #isBulk = false;
   #hasEnded = false;
   #nextOffset: number;
@@ -358,7 +363,7 @@ class MissingStream {
     if (this.#request.ifMissing === "end") {
       yield this.end("deleted");
     } else if (this.#exists()) {
-      // All its records were appended after the tail began.
+      // Start at offset 0, because all records of the new stream were appended after the tail began.
       const request = { ...this.#request, start: { at: "offset", offset: 0 } } as const;
       this.successor = (await find(this.#context, this.#number, request)) ?? this;
       yield this.successor.heartbeat();

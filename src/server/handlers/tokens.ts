@@ -143,8 +143,8 @@ function rightsIn({ allow, streams }: CreateTokenRequest): Rights {
 
 /** @throws {TailraceError} `denied`, listing the permissions that the caller lacks. */
 function checkOwnRights({ permissions }: ApiContext, call: Call, { operations, streams }: Rights): void {
-  // The requested pattern is checked as if it were a name. A rule that covers it also covers all its names: `orders/*`
-  // covers `orders/eu/*`.
+  // The requested pattern is checked as if it were a name. A rule that covers the pattern also covers every name that
+  // matches it: `orders/*` covers `orders/eu/*`.
   const missing = operations.flatMap((operation) => {
     if (isClusterOperation(operation)) return permissions.allows(call, operation) ? [] : [`${operation} the cluster`];
     return streams

@@ -1,10 +1,10 @@
 /**
- * The handler of Watch: the streams under a prefix, then their creations and deletions.
+ * The handler of Watch. It lists the streams under a prefix, then reports each creation and deletion.
  * - Each node has the whole catalogue, so nothing is forwarded.
  * - Changes are queued before the first page is listed, and the queue is empty whenever a page is listed. So no change
- *   is missed, and a stream's deletion comes before the next stream of its name.
- * - When the caller's permissions change, the streams are listed again: new permissions add streams, and a lost one
- *   ends the call.
+ *   is missed, and a stream's deletion is sent before the creation of a new stream with the same name.
+ * - When the caller's permissions change, the streams are listed again: new permissions add streams, and losing the
+ *   permission for a stream that was already sent ends the call.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -28,7 +28,10 @@ import { heartbeatMsOf } from "./requests.ts";
 const watchMaxChanges = 10_000;
 /** Limit on the streams that are checked for one frame: a policy decision can take 0.1 ms. */
 const frameMaxChanges = 100;
-/** A watch remembers the streams that it has sent. Each this many count as another tail against the client's limit. */
+/**
+ * A watch remembers the streams that it has sent, so it counts against the client's limit on tails: as one tail per
+ * `streamsPerTail` streams, rounded up.
+ */
 const streamsPerTail = 1_000;
 /** How long a stopping node waits for a client that doesn't read. */
 const lastFrameStallMaxMs = 2_000;
@@ -119,8 +122,8 @@ class WatchedStreams {
   }
 
   /**
-   * The changes of the next frame; there may be none even if `hasMore` is true. @throws {TailraceError} `denied`,
-   * `not_ready`
+   * The changes of the next frame. There may be none even if `hasMore` is true.
+   * @throws {TailraceError} `denied`, `not_ready`
    */
   next(): StreamChange[] {
     const streams = openStreams(this.#api);

@@ -11,7 +11,7 @@ export interface OpenCounts {
   calls(): number;
   connections(): number;
   readonly connectionsMax: number;
-  /** Connections of the client that has the most. */
+  /** The highest number of connections that any one client has open. */
   busiestClientConnections(): number;
   readonly clientConnectionsMax: number;
 }
@@ -71,7 +71,7 @@ export class ApiMetrics {
     scraped.counter("tailrace_connections_refused_total", refusedHelp, () => this.#connectionsRefused);
   }
 
-  /** @param seconds Absent for streams: their duration says nothing about the node. */
+  /** @param seconds Absent for streaming RPCs: their duration says nothing about the node. */
   called(rpc: string, protocol: Protocol, code: string, seconds?: number): void {
     const key = `${rpc} ${protocol} ${code}`;
     const counted = this.#calls.get(key);

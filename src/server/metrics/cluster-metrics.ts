@@ -44,7 +44,7 @@ export interface ClusterFacts {
   nodes(): ReadonlyMap<string, NodeState>;
   /** All groups of this node, by id: `_meta` first. */
   groups(): Iterable<GroupMetrics>;
-  /** Streams without a replica on this node whose nodes are all down. */
+  /** The number of streams that have no replica on this node, and whose nodes are all down. */
   unreachable(): number;
   /** Streams that this node leads, and that have fewer voters than they should. */
   underReplicated(): Promise<number>;
@@ -53,7 +53,7 @@ export interface ClusterFacts {
   members(): { readonly [state in "alive" | "suspect" | "dead" | "left"]: number };
 }
 
-/** Counts since the node's start. */
+/** Counts since the node started. */
 export interface ClusterCounts {
   readonly elections: number;
   readonly electionsWon: number;
@@ -67,11 +67,11 @@ export interface ClusterCounts {
   readonly missed: ReadonlyMap<string, number>;
 }
 
-/** Streams with series of their own, `_meta` included. */
+/** Limit on the streams that get series of their own, including `_meta`. */
 const streamSeriesMax = 20;
 /** Smaller lags don't affect the ranking. Otherwise a busy node would report different streams at each scrape. */
 const notableLagBatches = 100;
-/** Nodes with series of their own. The others share the name `other`. */
+/** Limit on the nodes that get series of their own. The remaining nodes share the label value `other`. */
 const nodeSeriesMax = 100;
 const roles: readonly GroupRole[] = ["leader", "follower", "observer", "candidate", "stopped"];
 
@@ -123,7 +123,8 @@ export function registerClusterMetrics(registry: Registry, facts: ClusterFacts):
 function registerGroups(registry: Registry, facts: ClusterFacts, nodes: BoundedNames): void {
   const gauge = <Label extends string>(name: string, help: string, ...labelNames: Label[]) =>
     new Gauge<Label>({ name, help, labelNames, registers: [registry] });
-  // prom-client collects in order of registration, so this metric scans the groups once for itself and those below.
+  // prom-client collects in order of registration, so this metric scans the groups once, for itself and for the metrics
+  // below.
   const groups = new Gauge({
     name: "tailrace_groups",
     help: "Raft groups with a replica on this node, by the replica's role",
@@ -189,7 +190,10 @@ function registerGroups(registry: Registry, facts: ClusterFacts, nodes: BoundedN
   }
 }
 
-/** `_meta`, then the groups without a leader, then those with the largest lag, then the oldest. */
+/**
+ * Selects the groups that get series of their own: `_meta`, then the groups without a leader, then those with the
+ * largest lag, then the oldest.
+ */
 function namedGroups(groups: readonly GroupMetrics[]): GroupMetrics[] {
   const rankOf = ({ name, hasLeader, applyLag, followers }: GroupMetrics): number => {
     if (name === metaName) return Number.MAX_SAFE_INTEGER;
@@ -252,7 +256,7 @@ class BoundedNames {
     this.#maxCount = most;
   }
 
-  /** Drops all other names, and returns them. */
+  /** Drops the names that are not in `kept`, and returns them. */
   keepOnly(kept: { has(name: string): boolean }): string[] {
     const forgotten = [...this.#known].filter((name) => !kept.has(name));
     for (const name of forgotten) this.#known.delete(name);

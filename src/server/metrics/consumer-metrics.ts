@@ -1,8 +1,9 @@
 /**
  * The lag of cursors and consumer groups. Only the leader of `_consumers` reports it, so each consumer has one series
  * in a cluster.
- * - The ends of streams on this node come from memory: no dormant log is loaded.
- * - Those of other streams come from other nodes, a limited number at each scrape. A stale end understates the lag.
+ * - For streams on this node, the log start and the high watermark come from memory: a scrape loads no log.
+ * - For other streams, they come from other nodes. Each scrape queries a limited number of streams, and a stale high
+ *   watermark understates the lag.
  * @module
  */
 import type { Logger } from "pino";
@@ -21,7 +22,8 @@ import type { ServedStream } from "../forward/served-stream.ts";
 import { ScrapedMetrics } from "./scraped-metrics.ts";
 
 /**
- * Limit on the cursors with series of their own, and likewise on the groups. Those with the largest lag are reported.
+ * Limit on the cursors that get series of their own. The same limit applies to groups. Those with the largest lag are
+ * reported.
  */
 export const consumerSeriesMax = 100;
 /** Limit on the remote streams that one scrape queries. */
@@ -77,7 +79,10 @@ class ConsumerLags {
   readonly #sources: ConsumerSources;
   #cursors: readonly Consumer[] = [];
   #groups: readonly Consumer[] = [];
-  /** Streams with consumers but no replica on this node, by id, least recently queried first. */
+  /**
+   * The ends of the streams that have consumers but no replica on this node, by stream id. The least recently queried
+   * stream comes first.
+   */
   readonly #remote = new Map<number, Ends | undefined>();
   #refreshing: Promise<void> | undefined;
   #scraping: Promise<Lags> | undefined;
@@ -142,7 +147,7 @@ class ConsumerLags {
       const { logStart, highWatermark } = await describe(served.get(names.get(id) ?? "", id));
       this.#remote.set(id, { logStart: Number(logStart), highWatermark: Number(highWatermark) });
     };
-    // A stream whose nodes don't answer keeps its last ends.
+    // A stream whose nodes don't answer keeps its last known log start and high watermark.
     await Promise.allSettled([...unknown, ...this.#remote.keys()].slice(0, remoteStreamsMax).map(ask));
   }
 
@@ -161,7 +166,7 @@ class ConsumerLags {
     const log = this.#sources.local.byId(streamId)?.log;
     if (log === undefined) return undefined;
     if (log.replica === undefined) return this.#remote.get(streamId);
-    // A dormant log knows only where its files begin, not a trim within the first segment.
+    // A log that isn't loaded knows only where its files begin. It doesn't know about a trim within its first segment.
     return { logStart: log.isLoaded ? log.logStart : log.replica.base.offset, highWatermark: log.highWatermark };
   }
 
@@ -178,7 +183,7 @@ class ConsumerLags {
   }
 }
 
-/** A sole voter becomes the leader only when it is needed. */
+/** A sole voter counts as the leader even before an election, because it elects itself only on demand. */
 function isLedHere({ log }: LogStream): boolean {
   if (log.replica === undefined) return false;
   const { kind } = log.replica.leadership;

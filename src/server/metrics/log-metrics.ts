@@ -17,8 +17,8 @@ export interface LogSources {
 
 export function registerLogMetrics(registry: Registry, sources: LogSources): void {
   const { streams, limits, syncSeconds } = sources;
-  // Reading the metrics visits every log. prom-client collects in order of registration, so the first metric reads them
-  // for all.
+  // Reading the metrics visits every log. prom-client collects in order of registration, so the first metric reads all
+  // values, and the later metrics reuse them.
   let metrics: LogMetrics | undefined;
   const log = () => metrics ?? sources.folder.metrics;
   const registers = [registry];

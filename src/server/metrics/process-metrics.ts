@@ -6,8 +6,8 @@ import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.
 export function registerDefaultMetrics(registry: Registry): void {
   collectDefaultMetrics({ register: registry });
   if (process.versions["bun"] === undefined) return;
-  // Bun walks all objects for these, which stalls the node for 30 ms or more, and then reports its whole heap as the
-  // old space.
+  // Replace the heap space metrics. To collect them, Bun walks all objects, which stalls the node for 30 ms or more,
+  // and then reports its whole heap as the old space.
   for (const part of ["total", "used", "available"] as const) {
     const name = `nodejs_heap_space_size_${part}_bytes`;
     registry.removeSingleMetric(name);
@@ -80,8 +80,8 @@ export function registerProcessMetrics(registry: Registry, lostLogLines: () => n
 const delaySampleMs = 50;
 
 /**
- * Registers the process metrics that prom-client lacks. Its own event loop lag resets at each scrape, so two scrapers
- * steal each other's samples, and each runtime measures it differently.
+ * Registers the process metrics that prom-client lacks. The event loop lag metric of prom-client resets at each scrape,
+ * so two scrapers steal each other's samples, and each runtime measures it differently.
  * @returns A function that stops sampling.
  */
 export function registerRuntimeMetrics(registry: Registry, clock: Clock, memoryLimitBytes: () => number): () => void {

@@ -39,7 +39,7 @@ export class ScrapedMetrics {
     });
   }
 
-  /** A scrape has exactly the series that `series` returns for it. */
+  /** Registers a gauge with labels. Each scrape reports exactly the series that `series` returns at that time. */
   gauges<Label extends string>(
     name: string,
     help: string,
@@ -59,7 +59,7 @@ export class ScrapedMetrics {
     });
   }
 
-  /** @param values By the value of `label`. */
+  /** @param values One distribution for each value of `label`. */
   histogram(name: string, help: string, label: string, values: ReadonlyMap<string, Distribution>): void {
     this.#histogram(name, help, [label], () =>
       [...values].flatMap(([value, distribution]) => samplesOf(name, { [label]: value }, distribution)),

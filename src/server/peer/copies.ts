@@ -1,5 +1,5 @@
 /**
- * Lists a node's copies of streams. Each node knows only its own, so recovery from lost copies asks all nodes.
+ * Lists a node's copies of streams. Each node knows only its own copies, so recovery from lost copies asks all nodes.
  * @module
  */
 import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
@@ -12,7 +12,7 @@ import { notInCluster } from "./peer-call.ts";
 export interface StreamCopy {
   readonly group: number;
   readonly replica: ReplicaId;
-  /** According to the log. */
+  /** The voters according to this replica's log. */
   readonly voters: readonly ReplicaId[];
   /** Term of the last batch. */
   readonly term: number;
@@ -34,8 +34,8 @@ const copiesTimeoutMs = 5_000;
 const diskTimeoutMs = 500;
 
 /**
- * @param own Returns this node's copies of the streams with a voter on one of the given nodes, or undefined unless this
- * node belongs to the given cluster.
+ * @param own Returns this node's copies of the streams that have a voter on one of the given nodes. Returns undefined
+ *   if this node doesn't belong to the given cluster.
  */
 export function copiesService(
   own: (clusterId: string, nodes: readonly NodeId[]) => NodeCopies | undefined,
@@ -55,7 +55,7 @@ export function copiesService(
 
 /**
  * Asks a node for its copies of the streams with a voter on one of `nodes`.
- * @returns Undefined if it doesn't respond, or if another node has its address now.
+ * @returns Undefined if the node doesn't respond, or if another node has its address now.
  */
 export async function askCopies(
   transport: Transport,

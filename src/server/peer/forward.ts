@@ -39,7 +39,10 @@ export interface ForwardOptions {
   readonly addressOf: (node: string) => string | undefined;
   /** A node's URL for clients. Empty if it isn't known. */
   readonly apiUrlOf: (node: string) => string;
-  /** Returns a connection to a node at an address. It opens with the first request, and again after it was lost. */
+  /**
+   * Returns a connection to a node at an address. The connection opens with the first request, and reopens after it is
+   * lost.
+   */
   readonly connect: (address: string, node: string) => PeerConnection;
   readonly clock: Clock;
   /** Timeout for each response to pipelined appends. */
@@ -48,11 +51,11 @@ export interface ForwardOptions {
   readonly wasNotProcessed: (error: unknown) => boolean;
 }
 
-/** Limit for cached connections, because nodes come and go. The least recently used one is closed first. */
+/** Limit for cached connections, because nodes come and go. The least recently used connection is closed first. */
 const connectionsMax = 256;
 /** Limit for a response: enough for a read of one 8 MiB batch and the other fields. */
 const answerMaxBytes = 16 << 20;
-/** The header `grpc-timeout` has at most 8 digits. Only this node enforces longer deadlines. */
+/** The header `grpc-timeout` has at most 8 digits. A longer deadline is not sent, so only this node enforces it. */
 const grpcTimeoutMaxMs = 99_999_999;
 
 export class Forward implements Peers {

@@ -1,6 +1,6 @@
 /**
- * Asks other nodes whether the subjects of calls that are open here have presented newer tokens. Only the identified
- * callers are exchanged: a token never leaves the node that verified it.
+ * Asks other nodes whether a subject with an open call on this node has presented a newer token to them. Nodes exchange
+ * only the verified identities: a token never leaves the node that verified it.
  * @module
  */
 import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";

@@ -36,7 +36,8 @@ import { nodeOfReplica } from "./replica-name.ts";
 import type { Transports } from "./transports.ts";
 
 /**
- * A node calls back before it responds to a handshake, so the handshake needs at least twice the time of a callback.
+ * Before a node responds to a handshake, it calls the sender back to check who answers at the sender's address. So a
+ * handshake needs at least twice the time of a callback.
  */
 const greetTimeoutMs = 5_000;
 const callbackTimeoutMs = 2_000;
@@ -60,7 +61,7 @@ export class MemberNetwork implements MemberNet {
       return answer;
     } catch (error) {
       if (!(error instanceof ConnectError)) throw error;
-      // Connecting has a shorter timeout, so the node is connected but slow.
+      // A failure to connect would have timed out earlier, so the node is connected but slow.
       if (error.code === Code.DeadlineExceeded) {
         throw new LateAnswerError(`the node at ${address} gave no answer within ${timeoutMs} ms`, { cause: error });
       }

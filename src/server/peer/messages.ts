@@ -225,7 +225,7 @@ export function callMessage(call: Call): MessageInitShape<typeof CallSchema> {
 /** @throws {TailraceError} `invalid_field`. */
 export function readCall(call: WireCall): Call {
   const { from, to, kind } = call;
-  // A vote for `from` is stored, so the name must be valid. `to` is only compared.
+  // A vote for `from` is stored, so the name must be valid. `to` is never stored, only compared, so it needs no check.
   checkReplica(from, "from");
   const header = { group: toPosition(call.group, "group"), term: toPosition(call.term, "term"), from, to };
   switch (kind.case) {

@@ -32,7 +32,7 @@ export interface CampaignReport {
   readonly seconds: number;
 }
 
-/** This many runs without a profile cover all expected events. The rarest occur about once in 1,000 runs. */
+/** This many runs without a profile cover all expected events. The rarest events occur about once in 1,000 runs. */
 const enoughRuns = 10_000;
 
 /** Shrinking a run costs a few hundred runs, so only the first failures are shrunk. */

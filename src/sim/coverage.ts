@@ -30,12 +30,12 @@ const recordNames = [
 
 const ways = ["flip", "cut", "remove"] as const;
 
-/** May not occur even in 10,000 runs. The profile `full` must produce it. */
+/** An event so rare that even 10,000 runs may miss it. The profile `full` must produce it. */
 export const rarest = "removal rejected";
 
 /** Events that must occur at least once in a set of runs. */
 export const mustHappen: readonly string[] = [
-  // Records that the log wrote, and that starts replayed.
+  // Records that the log wrote, and records that it replayed at startup.
   ...recordNames.map((name) => `record written: ${name}`),
   ...recordNames.map((name) => `record replayed: ${name}`),
   "frame written: frame",
@@ -43,7 +43,7 @@ export const mustHappen: readonly string[] = [
   "frame written: clean",
   "journal file used again",
   "journal file freed",
-  // Starts.
+  // Startup.
   "start: clean",
   "start: by the journal's index",
   "start: clean, without the journal's index",
@@ -122,7 +122,7 @@ export const seldom: readonly string[] = [
 /** Counts for one run. */
 export class Coverage {
   readonly #tally: Tally;
-  /** Records of each frame by its number, as a start replays them. */
+  /** The records of each frame, by frame number, as they would be replayed at startup. */
   readonly #frames = new Map<number, { readonly crc: number; readonly names: readonly string[] }>();
   readonly #filesWritten = new Set<string>();
   #freed = 0;
@@ -175,7 +175,7 @@ export class Coverage {
     if (length > bytes.length) return;
     const number = getU64(view, frameHeader.numberAt);
     const crc = view.getUint32(frameHeader.crcAt, true);
-    // A start writes the newest frame again.
+    // At startup, the log writes the newest frame again. Don't count it twice.
     if (this.#frames.get(number)?.crc === crc) return;
     const kind = bytes[frameHeader.kindAt];
     this.#frame({ number, crc, freed: getU64(view, frameHeader.freedAt), kind }, bytes.subarray(0, length));

@@ -1,8 +1,10 @@
 /**
  * A simulated disk that keeps only the promises of docs/disk.md. The seed decides everything else.
- * - Processes use it through `attach`. Each call takes effect at one moment, and returns at a later one.
- * - A kill ends one process. Its completed writes stay visible. A call in flight has happened completely, partly or not at all.
- * - A power cut ends all processes. Each unsynced sector and each unsynced name survives or is lost on its own.
+ * - Processes use the disk through `attach`. Each call takes effect at one moment, and returns at a later one.
+ * - A kill ends one process. Its completed writes stay visible. A call in flight takes effect completely, partly or not
+ *   at all.
+ * - A power cut ends all processes. Each unsynced sector and each unsynced directory entry survives or is lost
+ *   independently.
  * @module
  */
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
@@ -23,7 +25,7 @@ export interface DiskFaults {
   readonly copyOnWrite: boolean;
 }
 
-/** Lets a test dictate outcomes. Those that it leaves out are random. */
+/** Lets a test dictate outcomes. Outcomes that the test doesn't specify are random. */
 export interface DiskScript {
   /** Whether this sync fails. */
   readonly syncFails?: (path: string) => boolean;
@@ -86,7 +88,7 @@ export class SimDisk {
   powerCut(): void {
     for (const process of this.#processes) process.kill();
     let [unsynced, lost] = [0, 0];
-    // Folders come first, because their names decide which files exist.
+    // Folders come first, because their entries decide which files exist.
     const { survives } = this.script;
     for (const { path, node } of nodesBelow(this.#root)) {
       if (!(node instanceof FolderNode)) continue;
@@ -153,7 +155,7 @@ export class SimDisk {
     return { freeBytes: Math.max(this.totalBytes - this.#usedBytes, 0), totalBytes: this.totalBytes };
   }
 
-  /** The node with this path, if there is one. */
+  /** The file or folder at this path, if there is one. */
   find(path: string): FileNode | FolderNode | undefined {
     let node: FileNode | FolderNode | undefined = this.#root;
     for (const name of partsOf(path)) node = node instanceof FolderNode ? node.names.get(name) : undefined;
@@ -252,7 +254,10 @@ export class SimDisk {
     this.#usedBytes += bytes;
   }
 
-  /** Loses dirty pages in a failed write-back: some of a random file, or all of the file with this path. */
+  /**
+   * Simulates a failed write-back. A random file loses some of its dirty pages. If `only` is given, the file at that
+   * path loses all of them.
+   */
   failWriteBack(only?: string): void {
     const dirty = [...nodesBelow(this.#root)].filter(({ path, node }) => {
       return node instanceof FileNode && node.isDirty && (only === undefined || path === only);

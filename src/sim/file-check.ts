@@ -1,5 +1,6 @@
 /**
- * Checks the files after a clean stop: only those of existing logs may remain, and none of truncated, replaced or deleted ones.
+ * Checks the files after a clean stop. Only the files of existing logs may remain. Files that belong to truncated
+ * ranges, or to replaced or deleted logs, must be gone.
  * @module
  */
 import { BatchKind } from "../base/batch.ts";

@@ -1,7 +1,7 @@
 /**
- * A file of the simulated disk, with its cache, which processes see, and its durable content, which remains after a power cut.
+ * A file of the simulated disk. Processes see its cache, but only its durable content remains after a power cut.
  * - A write changes the cache. Each sector becomes durable with the next sync, or at any time before it.
- * - A sync makes all writes durable that came before its call, and no later ones.
+ * - A sync covers all writes that were made before it was called, and no later writes.
  * - After a failed sync, the affected sectors count as clean, whether they are durable or not.
  * @module
  */
@@ -17,7 +17,7 @@ const versionsMax = 3;
 export interface PendingSync {
   /** Ranges of sectors in order, ends exclusive. */
   readonly runs: readonly { readonly from: number; readonly to: number }[];
-  /** Contents at the time of the call, for sectors that were overwritten since. */
+  /** For sectors that were overwritten after the sync began, their contents when it began. */
   readonly contents: Map<number, Uint8Array>;
   readonly older: Map<number, Uint8Array[]>;
   readonly sizes: readonly number[];
@@ -35,7 +35,7 @@ export interface FileSurvival {
   size(): boolean | "largest";
 }
 
-/** The losses of a file in a power cut. */
+/** How many sectors of a file were unsynced at a power cut, and how many of those were lost. */
 export interface Losses {
   readonly unsynced: number;
   readonly lost: number;
@@ -91,7 +91,7 @@ export class FileNode {
     this.#resize(Math.max(this.#size, end));
   }
 
-  /** Corrupts bytes in the cache and, as far as they are durable, on the disk. */
+  /** Corrupts bytes in the cache, and also on the disk if they are durable. */
   corrupt(at: number, bytes: Uint8Array): void {
     this.#cache.set(bytes, at);
     if (at + bytes.length <= this.#disk.length) this.#disk.set(bytes, at);
@@ -159,7 +159,9 @@ export class FileNode {
     return sync;
   }
 
-  /** The sync succeeded: all writes before its call are durable, including those of earlier syncs in flight. */
+  /**
+   * The sync succeeded: all writes made before it began are durable, including those of earlier syncs still in flight.
+   */
   endSync(sync: PendingSync): void {
     const index = this.#syncs.indexOf(sync);
     for (const done of this.#syncs.splice(0, index + 1)) {
@@ -170,7 +172,10 @@ export class FileNode {
     }
   }
 
-  /** A sync failed: everything that was being synced counts as clean now. Other syncs of the same data don't learn of it. */
+  /**
+   * A sync failed: everything that was being synced now counts as clean. Other syncs of the same data don't report the
+   * failure.
+   */
   failSync(random: SimRandom, survival?: FileSurvival): void {
     for (const failed of this.#syncs.splice(0)) {
       for (const sector of sectorsOf(failed)) {
@@ -191,7 +196,7 @@ export class FileNode {
     for (const handle of this.handles) handle.writeBackFailed = true;
   }
 
-  /** A power cut: only durable content remains. Each unsynced sector survives or is lost on its own. */
+  /** Applies a power cut: only durable content remains. Each unsynced sector survives or is lost independently. */
   powerCut(random: SimRandom, survival?: FileSurvival): Losses {
     const share = random.pick([0, 1, 0.5, random.fraction()]);
     let [unsynced, lost] = [0, 0];
@@ -288,7 +293,7 @@ export class FileNode {
     }
   }
 
-  /** Makes the content of whole sectors durable, from this one on. */
+  /** Makes whole sectors of content durable, starting at `sector`. */
   #persist(sector: number, content: Uint8Array): void {
     const at = sector * sectorBytes;
     if (this.#disk.length < at + content.length) this.#disk = grown(this.#disk, at + content.length);

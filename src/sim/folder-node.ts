@@ -1,15 +1,15 @@
 import { FileNode } from "./file-node.ts";
 import type { SimRandom } from "./random.ts";
 
-/** A name that was set to a file or folder, or removed. */
+/** A change of a directory entry: `name` now refers to `node`, or was removed if `node` is undefined. */
 interface NameChange {
   readonly name: string;
   readonly node: FileNode | FolderNode | undefined;
 }
 
 /**
- * A folder of the simulated disk: the names that processes see, and the durable ones. Each unsynced change of a name survives a power
- * cut or is lost on its own.
+ * A folder of the simulated disk. It tracks the entries that processes see, and the entries that are durable. In a
+ * power cut, each unsynced change of an entry survives or is lost independently.
  */
 export class FolderNode {
   readonly kind = "folder";

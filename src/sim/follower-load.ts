@@ -34,9 +34,11 @@ export class FollowerLoad {
   readonly #context: ProcessContext;
   readonly #folds: FoldTracker;
   readonly #settle: Settle;
-  /** Number of rejections. Each one also rejects all batches that wait behind it. */
+  /** Number of rejections. When a batch is rejected, so are all batches that are queued behind it. */
   #rejections = 0;
-  /** Number of rejected local appends. After one, a leader's batch may fit at its index. */
+  /**
+   * Number of rejected local appends. A rejected append frees its index, so a batch from the leader may then fit there.
+   */
   #ownRejections = 0;
   /** Whether the current batches must be rejected, because pending local appends will take their indexes. */
   #isMisplaced = false;
@@ -118,7 +120,7 @@ export class FollowerLoad {
     const stamp = { kind, group, index, baseOffset, recordCount, term, appendTimeMicros };
     writeBatchHeader(bytes, payload, stamp, end.digest, world.hash);
     const promised = kind === BatchKind.voters ? { note: random.bytes(random.skewed(0, 512)) } : {};
-    // Only one change of this state may be in flight.
+    // Only one change of the hard state may be in flight at a time.
     model.promises.begin(promised);
     if (!isOurs) return { bytes, submission: undefined, promised };
     // A batch that will be rejected changes no state.

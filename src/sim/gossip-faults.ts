@@ -1,5 +1,6 @@
 /**
- * Faults of a gossip cluster. Each one starts when it is called, and ends by itself after the returned time.
+ * Faults of a gossip cluster. Each fault starts when its function is called, and ends by itself after the duration that
+ * the function returns.
  * @module
  */
 import type { NodeId } from "../gossip/types.ts";
@@ -96,7 +97,7 @@ function leaveOne(world: GossipWorld): number {
   return world.net.settings.leaveMs + 1_000;
 }
 
-/** Starts a second process with the name of a member, for a while or until another fault ends it. */
+/** Starts a second process with the name of an existing member. It runs for a while, or until another fault ends it. */
 function startTwin(world: GossipWorld): number {
   const [process] = some(world, 1);
   if (!process || process.state === "ended") return 0;

@@ -11,14 +11,17 @@ import { Timeline } from "./timeline.ts";
 /** Measurements of a cluster of one size. Times are milliseconds. */
 export interface SizeFigures {
   readonly members: number;
-  /** From the start of the last member until every member knows all others. */
+  /** Time from the startup of the last member until every member knows all the others. */
   readonly formedMs: number;
-  /** Sent by one member in a second while nothing changes. */
+  /** Messages and bytes that one member sends per second while nothing changes. */
   readonly messagesPerS: number;
   readonly bytesPerS: number;
   /** The largest message that was sent. */
   readonly largestBytes: number;
-  /** For each killed member: time until the first suspicion, until the first declaration of death, and until all members know. */
+  /**
+   * For each killed member: time until the first suspicion, until the first declaration of death, and until all members
+   * know.
+   */
   readonly deaths: readonly { readonly suspectedMs: number; readonly declaredMs: number; readonly knownMs: number }[];
   /** For each started member: time until all others know it. */
   readonly joinsMs: readonly number[];
@@ -26,13 +29,13 @@ export interface SizeFigures {
 
 /** False positives of the failure detector. */
 export interface FalsePositives {
-  /** How often a healthy member was declared dead. Counted once until the member refutes it. */
+  /** How often a healthy member was declared dead. Repeated declarations count as one until the member refutes them. */
   readonly deaths: number;
   /** For members that were killed afterwards: time until the first declaration of death. */
   readonly declaredMs: readonly number[];
 }
 
-/** The networks of the presets. */
+/** The network conditions for each preset of the gossip settings. */
 const networks = {
   lan: { loss: 0, doubled: 0, delayMinMs: 0.2, delayMaxMs: 2 },
   wan: { loss: 0, doubled: 0, delayMinMs: 10, delayMaxMs: 150 },
@@ -43,7 +46,10 @@ const pollIntervalMs = 10;
 /** Number of members that are killed after the false positives were counted. */
 const killedAfter = 5;
 
-/** Forms a cluster on a network without losses, measures it while idle, then kills members one by one, and starts others. */
+/**
+ * Forms a cluster on a network without losses, measures it while idle, then kills members one by one, and starts
+ * others.
+ */
 export function figuresOfSize(of: {
   members: number;
   deaths: number;
@@ -79,8 +85,8 @@ export function figuresOfSize(of: {
 }
 
 /**
- * Pauses some members repeatedly for 1 to 16 s, as in Lifeguard's experiments, on a network that loses some messages. Then kills some
- * healthy members.
+ * Pauses some members repeatedly for 1 to 16 s, as in Lifeguard's experiments, on a network that loses some messages.
+ * Then kills some healthy members.
  */
 export function falsePositives(of: {
   members: number;

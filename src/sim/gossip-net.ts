@@ -1,6 +1,7 @@
 /**
- * Gossiping processes and the network between them, in virtual time. Messages are lost, duplicated, delayed and reordered. Links fail.
- * Processes are killed, paused, and restarted at other addresses. The seed determines everything.
+ * Gossiping processes and the network between them, in virtual time. Messages are lost, duplicated, delayed and
+ * reordered. Links fail. Processes are killed, paused, and restarted at other addresses. The seed determines
+ * everything.
  * @module
  */
 import { messageBytes } from "../gossip/message-size.ts";
@@ -81,7 +82,7 @@ export class GossipNet {
     return this.processes.filter(({ state }) => state !== "ended");
   }
 
-  /** Starts a process. `seeds`: addresses. */
+  /** Starts a process. @param seeds The addresses that the process contacts to join the cluster. */
   start(id: NodeId, address: string, seeds: readonly string[]): Process {
     must(!this.#byAddress.has(address), `two processes at ${address}`);
     const random = this.#random.fork();
@@ -111,7 +112,7 @@ export class GossipNet {
     this.#end(process);
   }
 
-  /** Pauses a process. Messages wait meanwhile. */
+  /** Pauses a process. Its incoming messages are queued until it resumes. */
   pause(process: Process, forMs: number): void {
     if (process.state !== "runs") return;
     this.#trace(process, `is paused for ${Math.round(forMs)} ms`);
@@ -141,7 +142,7 @@ export class GossipNet {
     this.#trace(process, "resumes");
     process.state = "runs";
     const nowMs = this.timeline.nowMs;
-    // Timers fire before sockets are read, which is the worse order.
+    // Timers fire before sockets are read. This is the worse of the two possible orders for the protocol.
     this.input(process, { kind: "tick", nowMs });
     for (const message of process.unread.splice(0)) this.#deliver(process, message);
   }

@@ -1,6 +1,6 @@
 /**
- * One run of a gossiping cluster, with several faults. After each one, all members must converge to the same view in time. The seed
- * determines the run.
+ * One run of a gossiping cluster, with several rounds of faults. After each round, all members must converge to the
+ * same view within a time limit. The seed determines the run.
  * @module
  */
 import { gossipSettings } from "../gossip/settings.ts";
@@ -21,7 +21,7 @@ export interface GossipRunReport extends SimulationReport<GossipScript> {
 /** Longest time until all members agree after a fault. */
 const agreeMaxMs = 150_000;
 
-/** Time without faults after that. */
+/** How long the cluster is observed without faults once the members agree. */
 const quietMs = 10_000;
 
 const pollIntervalMs = 200;
@@ -100,7 +100,7 @@ function agree(world: GossipWorld): void {
 }
 
 function checkQuiet(world: GossipWorld): void {
-  // Seeds may contain old addresses until names are resolved again.
+  // The seed lists may contain old addresses until the host names are resolved again.
   world.net.run(resolveMs + 2 * world.net.settings.syncTimeoutMs);
   world.net.toNobody.clear();
   const said = world.historyOfHolders.length;

@@ -3,7 +3,7 @@
  * @module
  */
 
-/** Limit for queued small messages. They are sent first, so it is reached only if the peer reads nothing. */
+/** Limit for queued small messages. They are sent first, so the limit is reached only if the peer reads nothing. */
 const smallMax = 100_000;
 /** Large messages are combined with others up to this many bytes. */
 const combinedMaxBytes = 16 * 1024;
@@ -44,7 +44,7 @@ export class Outbox<T> implements AsyncIterable<readonly T[]> {
     this.#wake();
   }
 
-  /** Drops all queued and future messages. It frees them at once, because the consumer may never iterate again. */
+  /** Drops all queued and future messages. The queue is freed at once, because the consumer may never iterate again. */
   end(): void {
     this.#isOver = true;
     this.#small = [];
@@ -67,7 +67,10 @@ export class Outbox<T> implements AsyncIterable<readonly T[]> {
     }
   }
 
-  /** Takes all small messages, and the large ones that fit: a separate envelope would cost more than their content. */
+  /**
+   * Takes all small messages, and as many large ones as fit within `combinedMaxBytes`. For messages that short, a
+   * separate envelope would cost more than the content.
+   */
   #take(): readonly T[] {
     const messages = this.#small;
     this.#small = [];

@@ -10,7 +10,7 @@ import type { NodeId } from "../../raft/types.ts";
 import { codes } from "../api/errors.ts";
 
 export interface PeerCall {
-  /** Whether the message could be parsed. From then on, its handler reports any problem with it. */
+  /** Whether the message was parsed. Once it is, the RPC handler is responsible for reporting any problem with it. */
   isRead: boolean;
   /** Reports an invalid message. */
   readonly onProtocolError: (why: string) => void;

@@ -42,7 +42,10 @@ export function checkPeerServer(
   return undefined;
 }
 
-/** Explains why a certificate, in PEM, is not valid for this node. Other nodes would reject its messages. */
+/**
+ * Explains why a PEM certificate is not valid for this node, or returns undefined if it is valid. With an invalid
+ * certificate, other nodes would reject this node's messages.
+ */
 export function whyNotOwn(pem: string, node: NodeId): { why: string; todo: string } | undefined {
   const ids = nodeIdsIn(urisOf(namesIn(new X509Certificate(pem).raw).alternativeNames));
   const [id = ""] = ids;

@@ -29,11 +29,13 @@ export interface PeerNetworkOptions {
   readonly hash: Hash;
   /** Address of a node's peer port. Undefined if it isn't known. */
   readonly addressOf: (node: NodeId) => string | undefined;
-  /** Returns a connection to a node at an address. It opens with the first request, and again after it was lost. */
+  /**
+   * Returns a connection to a node at an address. The connection opens on the first request, and reopens if it is lost.
+   */
   readonly connect: (address: string, node: NodeId) => PeerConnection;
   /** Whether an error means that nothing listens at the address. */
   readonly isRefused: (error: unknown) => boolean;
-  /** Reports an invalid message of a peer. */
+  /** Reports an invalid message from a peer. */
   readonly onProtocolError: (node: NodeId, error: unknown) => void;
   /** Closes a log permanently. @throws {NotLeaderError} if this node doesn't lead it. */
   readonly endLog: (group: number) => Promise<void>;
@@ -64,7 +66,7 @@ export class PeerNetwork implements PeerNet {
   readonly #calls = new Map<NodeId, CallQueue>();
   #isClosed = false;
 
-  /** @param driver Returns the node's driver. Called only once it is needed. */
+  /** @param driver Returns the node's driver. It is not called until the driver is needed. */
   constructor(options: PeerNetworkOptions, driver: () => RaftDriver) {
     this.#options = options;
     this.#driver = driver;

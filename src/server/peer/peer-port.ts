@@ -43,13 +43,16 @@ export interface PeerPortOptions {
   /** This node's health; `undefined` until its data folder is open. */
   readonly health: () => NodeHealth | undefined;
   /**
-   * This node's copies of the streams with a voter on one of these nodes; `undefined` unless it belongs to that
-   * cluster.
+   * This node's copies of the streams that have a voter on one of `nodes`. `undefined` unless this node belongs to the
+   * given cluster.
    */
   readonly copies: (clusterId: string, nodes: readonly string[]) => NodeCopies | undefined;
   /** The system streams. If absent, other nodes can't create them or append audit entries. */
   readonly audit?: (clusterId: string) => SystemStreams | undefined;
-  /** Changes access tokens in this cluster. Undefined until the node serves, or if it belongs to another cluster. */
+  /**
+   * Changes access tokens in the given cluster. Undefined until this node serves requests, or if it belongs to another
+   * cluster.
+   */
   readonly tokens?: (clusterId: string) => TokenChanges | undefined;
   /** The callers with these subjects that most recently presented a token to this node. */
   readonly latestCallers?: (subjects: readonly string[]) => readonly Caller[];
@@ -72,7 +75,10 @@ export interface PeerPort {
   listen(address: { host: string; port: number }): Promise<Address>;
   /** Ends the open calls of nodes whose certificates are now blocked. */
   endBlocked(): void;
-  /** The serial number of a node's certificate, if it is blocked and a request with it was rejected recently. */
+  /**
+   * The serial number of a node's certificate, if that certificate is blocked and recently caused a request to be
+   * rejected.
+   */
   blockedSerialNumberOf(node: NodeId): string | undefined;
   /** Closes all connections, even those with open calls. Connections still open after `graceMs` are destroyed. */
   close(graceMs?: number): Promise<void>;
@@ -93,10 +99,15 @@ const clientRpcs = ["/tailrace.v1.", `/${LeaseService.typeName}/`];
 /** A peer that reads no part of a response for this long is disconnected. */
 const answerStallMaxMs = 60_000;
 
-/** How long a rejection is reported. A blocked node that is still running retries more often than that. */
+/**
+ * How long `blockedSerialNumberOf` reports a rejection. A blocked node that is still running retries within this time.
+ */
 const blockedNodeMaxMs = 60_000;
 
-/** Grace period for open calls from and to a blocked node. One of them may be the policy change that blocks it. */
+/**
+ * Grace period for open calls to and from a blocked node. One of these calls may carry the very policy change that
+ * blocks the node.
+ */
 export const blockedCallsMaxMs = 500;
 
 export function createPeerPort(options: PeerPortOptions): PeerPort {
@@ -106,10 +117,11 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
   /** Requests in progress that have a certificate. */
   const open = new Set<Exchange>();
   const isBlocked = options.isBlocked ?? (() => false);
-  // Nodes keep their connections open, and present a renewed certificate only on a new one.
+  // Nodes keep their connections open, and present a renewed certificate only on a new connection.
   const closeBlocked = () => port.closeThose(({ serialNumber }) => isBlocked(serialNumber));
   /**
-   * The last rejected request of each blocked node. It is bounded: only certificates of the cluster's authority count.
+   * The last rejected request of each blocked node. The map is bounded, because it records only certificates that the
+   * cluster's authority issued.
    */
   const rejected = new Map<NodeId, { readonly serialNumber: string; readonly atMs: number }>();
   const listener = createListener(options, open, ({ certificate }) => {
@@ -176,7 +188,7 @@ function createListener(
     const [path = ""] = exchange.url.split("?", 1);
     const isLikeNode = exchange.isHttp2 && exchange.method === "POST";
     const handler = isLikeNode ? own.get(path) : undefined;
-    // Only nodes forward client requests to this port. A request without their header was meant for the API port.
+    // Only nodes forward client requests to this port. A request without `forwardedHeader` was meant for the API port.
     const isForClient = isLikeNode && clientRpcs.some((prefix) => path.startsWith(prefix));
     const isForwarded = isForClient && exchange.header(forwardedHeader) !== undefined;
     if (handler !== undefined) void serve(exchange, handler, options);

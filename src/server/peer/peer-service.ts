@@ -28,15 +28,15 @@ export interface PeerServiceOptions {
   readonly onProtocolError: (node: NodeId, error: unknown) => void;
   /** Closes a log permanently. @throws {NotLeaderError} if this node doesn't lead it. */
   readonly endLog: (group: number) => Promise<void>;
-  /** Whether an operator declared a replica's disk lost. Messages of such a replica are rejected. */
+  /** Whether an operator declared a replica's disk lost. Messages from such a replica are rejected. */
   readonly isLost: (replica: ReplicaId) => boolean;
   /** Undefined if tracing is off. */
   readonly traces?: ReplicationTraces | undefined;
 }
 
 /**
- * Limit for the queued batches of one session. The core's flow-control window keeps them below it, unless the follower
- * doesn't read.
+ * Limit for the queued batches of one session. The core's flow-control window keeps the queue below this limit, unless
+ * the follower stops reading.
  */
 const outboxMaxBytes = 64 << 20;
 const rangeMaxBytes = 8 << 20;

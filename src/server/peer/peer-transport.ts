@@ -39,7 +39,7 @@ interface Response {
   reject(error: unknown): void;
 }
 
-/** One call. It is also the iterable body of its response. */
+/** One call. This object also serves as the iterable body of the response. */
 class Call implements ResponseReader, AsyncIterableIterator<Uint8Array> {
   readonly #request: ClientRequest;
   readonly #signal: AbortSignal | undefined;
@@ -47,7 +47,7 @@ class Call implements ResponseReader, AsyncIterableIterator<Uint8Array> {
   readonly #body: AsyncIterator<Uint8Array> | undefined;
   readonly #trailer = new Headers();
   #isSending = false;
-  /** Received, but not read yet. The flow-control window limits it. */
+  /** Chunks that were received but not yet read. The flow-control window limits their total size. */
   readonly #unread: Uint8Array[] = [];
   #isOver = false;
   #failure: unknown;
@@ -148,7 +148,7 @@ class Call implements ResponseReader, AsyncIterableIterator<Uint8Array> {
     this.#deliver();
   }
 
-  /** Gives the waiting reader the next bytes, or the end. */
+  /** Gives the waiting reader the next chunk, or tells it that the response has ended. */
   #deliver(): void {
     const reader = this.#reader;
     if (reader === undefined) return;

@@ -1,6 +1,6 @@
 /**
- * The client side of a session. It speaks the Connect protocol without the library's client: every append in a cluster
- * passes through here, and that client takes several times as long as encoding the messages.
+ * The client side of a session. It speaks the Connect protocol without the library's client, because every append in a
+ * cluster passes through here, and the library's overhead is several times the cost of encoding the messages.
  * @module
  */
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -27,9 +27,9 @@ const statusOk = 200;
 
 /** Receives the other node's messages. */
 export interface SessionReader {
-  /** If it throws, the session ends. */
+  /** If this method throws, the session ends. */
   onMessage(message: SessionResponse): void;
-  /** The session is over. @param error The cause, unless the other node ended it. */
+  /** Called when the session is over. @param error The cause. Undefined if the other node ended the session cleanly. */
   onEnd(error: unknown): void;
 }
 

@@ -1,6 +1,6 @@
 /**
- * The server side of a session. It speaks the Connect protocol without the library's handlers: every append in a
- * cluster passes through here, and those handlers take several times as long as encoding the messages.
+ * The server side of a session. It speaks the Connect protocol without the library's handlers, because every append in
+ * a cluster passes through here, and the library's overhead is several times the cost of encoding the messages.
  * @module
  */
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
@@ -22,7 +22,7 @@ import { enveloped } from "../rpc/hot-unary.ts";
 export type SessionHandler = (requests: AsyncIterator<SessionRequest>) => AsyncIterable<SessionResponse>;
 
 export const sessionPath = `/${PeerService.typeName}/${PeerService.method.session.name}`;
-/** Limit for a message between nodes. A batch has at most 8 MiB, and others may be sent with it. */
+/** Limit for a message between nodes. A batch is at most 8 MiB, but other batches may be sent in the same message. */
 export const messageMaxBytes = 17 << 20;
 
 const headers = Object.freeze({ "content-type": "application/connect+proto" });

@@ -16,7 +16,7 @@ export type TokenChanges = Pick<ClusterChanges, "createToken" | "revokeToken">;
 /** The node that the client called has already authorized the request. */
 const forwarded: Client = { address: "", routing: "forwarded" };
 
-/** @param own Returns undefined until this node serves, or if it belongs to another cluster. */
+/** @param own Returns undefined until this node serves requests, or if it belongs to another cluster. */
 export function tokenChangesService(
   own: (clusterId: string) => TokenChanges | undefined,
   mapError: ErrorMapper,

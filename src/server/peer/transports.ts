@@ -1,6 +1,6 @@
 /**
- * Transports to the peer ports of other nodes, by URL. Each has one connection, which opens with the first request, and
- * again after it was lost. The least recently used ones are closed, since nodes change their addresses.
+ * Transports to the peer ports of other nodes, by URL. Each has one connection, which opens on the first request and
+ * reopens if it is lost. Nodes change their addresses, so the least recently used transports are closed.
  * @module
  */
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
@@ -35,7 +35,7 @@ export class Transports {
 
   /**
    * Returns the transport to `HOST:PORT`.
-   * @param node The expected node: a response from another one is an error. Undefined if only the address is known.
+   * @param node The expected node: a response from any other node is an error. Undefined if only the address is known.
    */
   to(address: string, node?: NodeId): Transport {
     const { transport } = this.#at(address);

@@ -50,15 +50,15 @@ export async function appendBody(c: Context<ApiEnv>, api: ApiContext, call: Call
   return answer(receipt, { ...fields?.missing });
 }
 
-/** Undefined if the body is one record. @throws {TailraceError} `invalid_field`. */
+/** How to split the body. Undefined if the body is one record. @throws {TailraceError} `invalid_field`. */
 function splitOf(c: Context<ApiEnv>, query: Map<string, string>): SplitFormat | undefined {
   const type = (c.req.header("content-type")?.split(";", 1)[0] ?? "").trim().toLowerCase();
   const split = query.get("split");
   if (split !== undefined && split !== "lines" && split !== "array") {
     throw invalidField("split", `${JSON.stringify(split.slice(0, 40))} is not a known value`, "Use lines or array");
   }
-  // The default type of libcurl, and so of syslog-ng. Without `split` it is likely from `curl -d`, which drops line
-  // breaks.
+  // This is the default content type of libcurl, and therefore of syslog-ng. Without `split`, the request probably
+  // comes from `curl -d`, which drops line breaks.
   const isForm = type === "application/x-www-form-urlencoded" && split === undefined;
   if (isForm || type.startsWith("multipart/")) {
     const todo =

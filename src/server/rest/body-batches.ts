@@ -1,8 +1,8 @@
 /**
  * Turns a request body of any size into batches, in bounded memory.
- * - A batch is cut only when the next record doesn't fit, or when its records have waited too long. So a body that fits
- *   into one batch and arrives in time is one batch, which is yielded after the whole body was found valid.
- * - The body is not read while the consumer works on a batch, which slows down the client.
+ * - A batch ends only when the next record doesn't fit, or when its records have waited too long. So a body that fits
+ *   into one batch and arrives in time becomes one batch, which is yielded only after the whole body is validated.
+ * - The body is not read while the consumer works on a batch. This applies backpressure to the client.
  * @module
  */
 import type { RecordFields } from "../../base/record-fields.ts";
@@ -11,11 +11,11 @@ import { type ApiContext, openStreams } from "../api/context.ts";
 import { tooSlow } from "../rpc/message-body.ts";
 import { type OnValue, type SplitFormat, splitterFor } from "./body-splitters.ts";
 
-/** How long the records of a live body wait for more before their batch is cut. */
+/** In a `live` body (see `Pace`), how long a partly filled batch waits for more records. */
 const lingerMs = 100;
 /**
- * A body may pause indefinitely within a line up to this size, because programs that buffer their logs write partial
- * lines.
+ * A body may pause indefinitely in the middle of a line, if the partial line is at most this size. Programs that buffer
+ * their logs write partial lines.
  */
 const idlePartialMaxBytes = 16 << 10;
 const writerStartBytes = 4 << 10;
@@ -34,14 +34,14 @@ export interface BodyFormat {
 }
 
 /**
- * When a partly filled batch is cut while the body arrives slowly.
+ * When a partly filled batch is cut (ended and appended) if the body arrives slowly.
  * - `sized`: never. The request fails after `body_timeout_ms`.
- * - `patient`: the first batch after `body_timeout_ms`; from then on the body is `live`.
+ * - `patient`: the first batch is cut after `body_timeout_ms`. From then on, the body is treated as `live`.
  * - `live`: after `lingerMs`.
  */
 export type Pace = "sized" | "patient" | "live";
 
-/** All records of a body as one payload. The stream checks its limits. */
+/** All records of a body as one payload. The stream checks the size limits later. */
 export function wholePayload(body: Uint8Array, { split, fields }: BodyFormat): Uint8Array {
   const writer = new RecordsWriter(body.length + 16);
   const splitter = splitterFor(split, Number.POSITIVE_INFINITY, (bytes, start, end) =>
@@ -53,8 +53,8 @@ export function wholePayload(body: Uint8Array, { split, fields }: BodyFormat): U
 }
 
 /**
- * The batches of a body, in order; none if it has no record.
- * @throws {TailraceError} The body is invalid or too slow, there is no memory for it, or the node stops.
+ * Yields the batches of a body, in order. A body without records yields nothing.
+ * @throws {TailraceError} The body is invalid or too slow, there is no memory for it, or the node is stopping.
  */
 export async function* bodyBatches(
   api: ApiContext,
@@ -169,7 +169,7 @@ class Batcher {
     this.firstRecordAtMs = never;
   }
 
-  /** The batches that are cut, oldest first. Each one counts in `bytes` until it is taken. */
+  /** Yields the finished batches, oldest first. Each batch counts toward `bytes` until it is taken. */
   *takeAll(): Generator<BodyBatch, void> {
     for (let batch = this.#cut.shift(); batch !== undefined; batch = this.#cut.shift()) yield batch;
   }

@@ -37,7 +37,7 @@ export function splitterFor(format: SplitFormat, valueMaxBytes: number, onValue:
 const newline = 0x0a;
 const carriageReturn = 0x0d;
 const noBytes = new Uint8Array(0);
-/** Enough to recognize UTF-16 and UTF-32. */
+/** This many leading bytes are enough to recognize UTF-16 and UTF-32. */
 const headBytes = 8;
 
 class LineSplitter implements Splitter {
@@ -121,7 +121,7 @@ class ArraySplitter implements Splitter {
     if (this.#state !== "after array") throw notArray(`it ends after ${this.#position} bytes, without a closing ]`);
   }
 
-  /** Returns false if an element begins with the byte. */
+  /** Consumes a byte outside the elements. Returns false instead if the byte begins an element. */
   #takePunctuation(byte: number | undefined, position: number): boolean {
     if (json.isJsonSpace(byte)) return true;
     if (this.#state === "after array") throw notArray(`there is data after its closing ], at byte ${position}`);
@@ -174,7 +174,7 @@ class PartialValue {
   readonly #noun: string;
   readonly #maxBytes: number;
   #bytes: Uint8Array = noBytes;
-  /** The position of the value in the body, counted from 1. */
+  /** The value's line or element number, counted from 1. */
   #number = 1;
 
   constructor(noun: string, maxBytes: number) {

@@ -1,9 +1,10 @@
 /**
  * Appends the batches of one request body in sequence, and tracks which part of the body is stored.
- * - All batches go to the stream that got the first one, even if it is deleted and recreated meanwhile.
+ * - All batches are pinned to the id of the stream that got the first batch. If that stream is deleted and recreated
+ *   meanwhile, none goes to the new stream.
  * - With an expected offset, each batch must directly follow the previous one.
- * - A stream may have a lower `batch_max_bytes` than the node. Its rejection reports that limit, and batches are split
- *   to fit from then on.
+ * - A stream may have a lower `batch_max_bytes` than the node. The stream's rejection reports that limit, and batches
+ *   are split to fit from then on.
  * @module
  */
 import { clone, create, fromBinary } from "@bufbuild/protobuf";
@@ -32,7 +33,7 @@ export class BodyUpload {
   readonly #target: UploadTarget;
   #bodyBytes = 0;
   #batchMaxBytes = Number.POSITIVE_INFINITY;
-  /** A batch that failed, but may be stored. */
+  /** A batch whose append failed, but which may have been stored anyway. */
   #uncertain: BodyBatch | undefined;
 
   constructor(api: ApiContext, call: Call, target: UploadTarget) {
@@ -78,7 +79,10 @@ export class BodyUpload {
     return withDetail(failure.code, `${failure.rawMessage}. ${stored}. ${rest}`, detail);
   }
 
-  /** Waits out temporary limits if the body has several batches, because its client could not simply resend it. */
+  /**
+   * Appends a batch. If the body has several batches, waits out temporary limits, because the client could not simply
+   * resend a partly stored body.
+   */
   async #appendThrottled(batch: BodyBatch): Promise<Uint8Array> {
     const api = this.#api;
     const call = this.#call;
@@ -129,7 +133,7 @@ export class BodyUpload {
   }
 }
 
-/** The first records that are within `maxBytes`, at least one, and the rest if there is any. */
+/** Splits a batch into the first records that fit within `maxBytes` (at least one record), and the rest, if any. */
 function divide(batch: BodyBatch, maxBytes: number): [BodyBatch, BodyBatch | undefined] {
   const { payload, bodyEnds, isLast } = batch;
   if (payload.length <= maxBytes || bodyEnds.length === 1) return [batch, undefined];

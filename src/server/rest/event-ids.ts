@@ -1,10 +1,10 @@
 /**
- * Ids of Server-Sent Events. A browser sends the last one back when it reconnects, so an id holds the reader's position
+ * Ids of Server-Sent Events. A browser sends the last id back when it reconnects, so an id holds the reader's position
  * in each stream of the request, separated by commas:
  * - `41@7`: the reader has the records up to offset 41 of the stream with id 7. Before the first record, the offset is
  *   -1.
- * - `41`: the same, in whichever stream has the name.
- * - `end`: this stream has ended. As the whole id, it applies to all streams.
+ * - `41`: the same, in whichever stream currently has the requested name.
+ * - `end`: this stream has ended. If the whole id is `end`, all streams have ended.
  * @module
  */
 import { invalidField } from "../../base/errors.ts";
@@ -12,7 +12,7 @@ import { invalidField } from "../../base/errors.ts";
 /** Where a reader continues. */
 export type ReaderPosition = { readonly nextOffset: number; readonly streamId?: number | undefined } | "end";
 
-/** @throws {TailraceError} `invalid_field`: it is not the id of an event of `count` streams. */
+/** @throws {TailraceError} `invalid_field`: `id` is not a valid event id for a request with `count` streams. */
 export function parseEventId(id: string, count: number): ReaderPosition[] {
   if (id === "end") return Array.from({ length: count }, () => "end");
   const invalid = (why: string) => {

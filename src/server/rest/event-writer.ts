@@ -12,7 +12,10 @@ import { recordMembers, type ValueForm } from "./record-json.ts";
 /** A stream of the request, and the reader's position in it. */
 export interface EventStream {
   readonly name: string;
-  /** Earlier batches are skipped. Needed because a tail from a future time begins at the current end of the stream. */
+  /**
+   * Batches appended before this time are skipped. This is needed because a tail from a future time begins at the
+   * current end of the stream.
+   */
   readonly notBeforeMicros: number;
   position: ReaderPosition;
 }
@@ -22,14 +25,14 @@ const chunkLength = 64 << 10;
 
 export class EventWriter {
   readonly #all: readonly EventStream[];
-  /** Streams by their index in the tail, which omits those that had already ended. */
+  /** The streams, by their index in the tail. The tail omits streams that had already ended. */
   readonly #followed: readonly EventStream[];
   readonly #values: ValueForm;
   #lastId: string | undefined;
 
   /**
-   * @param first The first frame of each stream. Every id names all streams, so these must be known before the first
-   * event.
+   * @param first The first frame of each stream. Every event id has a position for each stream, so all positions must
+   *   be known before the first event.
    */
   constructor(streams: readonly EventStream[], first: readonly TailFrame[], values: ValueForm) {
     this.#all = streams;

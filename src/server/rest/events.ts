@@ -35,7 +35,7 @@ export interface LiveAnswer {
 const retryMs = 1_000;
 
 const commonNames = ["from", "values", "heartbeat_ms", "last_event_id"];
-/** Without the charset, Python's requests reads Latin-1. */
+/** Without the charset, the Python library `requests` decodes the body as Latin-1. */
 const headers = { "content-type": `${eventsType}; charset=utf-8`, "cache-control": noStore, "x-accel-buffering": "no" };
 
 /** Whether a GET of a stream's records asks for events. */
@@ -85,7 +85,7 @@ export async function followSeveral(c: Context<ApiEnv>, api: ApiContext, call: C
 export function eventRejection(c: Context<ApiEnv>, failure: ConnectError): Response | undefined {
   if (c.req.method !== "GET" || isHead(c) || acceptedFormat(c) !== "events") return undefined;
   if (isTemporary(failure)) {
-    // No empty line: by the standard, it would reset the id of the last event.
+    // The body has no empty line, because according to the standard that would reset the browser's last event id.
     const waitMs = Math.max(retryMs, detailOf(failure)?.retryAfterMs ?? 0);
     return new Response(`retry: ${waitMs}\n: ${JSON.stringify(problemOf(failure))}\n`, { headers });
   }
@@ -101,7 +101,7 @@ async function follow(
   query: Map<string, string>,
 ): Promise<Response | LiveAnswer> {
   const values = valueFormOf(query);
-  // The header is newer than the URL, which a browser repeats when it reconnects.
+  // The header takes precedence: a browser that reconnects repeats the original URL, but sends its latest id here.
   const lastId = c.req.header("last-event-id") || query.get("last_event_id");
   const resumed = lastId ? parseEventId(lastId, asked.streams.length) : [];
   const followed = asked.streams.flatMap((stream, at) => continued(stream, resumed[at]) ?? []);
@@ -144,14 +144,14 @@ function continued(asked: TailedStream, position: ReaderPosition | undefined): T
   if (position?.streamId !== undefined) {
     return { ...asked, start, streamId: position.streamId, skipsGaps: true, ifMissing: "end" };
   }
-  // A reader that names an id or a later offset has seen the stream.
+  // A reader that gives a stream id, or an offset above 0, has seen the stream before.
   const hasSeen = asked.streamId !== undefined || (start.at === "offset" && start.offset > 0);
   return { ...asked, start, skipsGaps: true, ifMissing: hasSeen ? "fail" : "wait" };
 }
 
 /**
- * A body that pulls the next chunk once the client has read the last. `ended` resolves when it is complete or the
- * client disconnects.
+ * A body that pulls the next chunk once the client has read the previous one. `ended` resolves when the body is
+ * complete or the client disconnects.
  */
 function bodyOf(
   chunks: AsyncGenerator<string>,
@@ -183,7 +183,7 @@ function failureEvent(failure: ConnectError, writer: EventWriter): string {
   return isAuthError(failure) ? writer.event("failure", problemOf(failure)) : finalFailure(failure);
 }
 
-/** The browser reconnects once more, with an id that gets status 204. */
+/** The event for a permanent error. The browser reconnects once more with the id `end`, gets status 204, and stops. */
 function finalFailure(failure: ConnectError): string {
   return `event: failure\nid: end\ndata: ${JSON.stringify(problemOf(failure))}\n\n`;
 }

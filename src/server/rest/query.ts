@@ -78,7 +78,7 @@ export function startOf(from: string): MessageInitShape<typeof PositionSchema> {
   return { at: { case: "appendTime", value: fromMicros(time.micros) } };
 }
 
-/** A field, if there is a value for it. */
+/** An object with the field `name`, or an empty object if `value` is undefined. */
 export function optional<Name extends string>(name: Name, value: bigint | undefined): { [key in Name]?: bigint } {
   const fields: { [key in Name]?: bigint } = {};
   if (value !== undefined) fields[name] = value;
@@ -106,7 +106,7 @@ export function isFollowing(query: Map<string, string>): boolean {
   return oneOf(query, "follow", { false: false, true: true });
 }
 
-/** The value for the parameter's word, or the first value if the parameter is absent. */
+/** Looks up the parameter's value in `words`. If the parameter is absent, the first entry of `words` is the default. */
 export function oneOf<const T>(query: Map<string, string>, name: string, words: Readonly<Record<string, T>>): T {
   const [first, ...rest] = Object.keys(words);
   const word = query.get(name) ?? first ?? "";

@@ -22,9 +22,12 @@ import { allFields } from "./request.ts";
 const bufferBytes = 64 << 10;
 /** Smaller responses arrive in the first round trip of a connection, compressed or not. */
 const gzipMinBytes = 16 << 10;
-/** The fastest level. The next ones take two to four times as long, for responses that are a third smaller. */
+/** The fastest level. The next levels take two to four times as long, and make responses only a third smaller. */
 const gzipLevel = 1;
-/** Fields of a batch that are written before the others, or belong to the forms PAYLOAD and STORED only. */
+/**
+ * Fields that the end of a batch's JSON omits: `records` is written earlier, and the others belong only to the forms
+ * PAYLOAD and STORED.
+ */
 const notInRecordsForm = ["records", "payload", "header", "codec", "kind", "skip", "take"];
 type HeaderFields = { readonly [name: string]: string };
 const none = new Uint8Array(0);
@@ -42,8 +45,8 @@ export function linesBody(values: Uint8Array[], options: BodyOptions): Promise<R
 }
 
 /**
- * A ReadResponse as JSON, built record by record: as a single message and string it would take several times the
- * memory. The library is also slow with large values on Node.
+ * A ReadResponse as JSON, built record by record. Building it as one message and one string would take several times
+ * the memory. Also, on Node the protobuf library is slow with large values.
  */
 export async function batchesBody(answer: ReadAnswer, turns: EventLoopTurns, options: BodyOptions): Promise<Response> {
   const text = new TextParts();
@@ -84,7 +87,7 @@ export async function recordsBody(
   return await textResponse(text, "application/json", options);
 }
 
-/** A record on each line. */
+/** A body with one JSON record per line. */
 export async function ndjsonBody(
   answer: ReadAnswer,
   form: ValueForm,
@@ -121,7 +124,10 @@ function recordJson(record: Record): string {
   return `${start},${end(json, headers.length === 0 ? ["value", "headers"] : ["value"])}`;
 }
 
-/** Completes a partly written object with the fields of `json` that are not in `written`. At least one must remain. */
+/**
+ * Completes a partly written object with the fields of `json` that are not in `written`. There must be at least one
+ * such field.
+ */
 function end(json: JsonValue, written: readonly string[]): string {
   const fields = Object.entries(json ?? {}).filter(([name]) => !written.includes(name));
   return JSON.stringify(Object.fromEntries(fields)).slice(1);

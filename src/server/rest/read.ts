@@ -46,7 +46,7 @@ export async function readRecords(c: Context<ApiEnv>, api: ApiContext, call: Cal
   const answer = await read(api, () => readQuery(request, api.limits), call);
   const headers = positionHeaders(answer, query);
   headers["cache-control"] = cacheControl(api, answer, { stream, streamId });
-  // The same for all formats: otherwise, nginx replaces one format with the other.
+  // Send the same `vary` header for all formats. Otherwise nginx replaces one cached format with another.
   headers["vary"] = "Accept, Accept-Encoding";
   // Values are arbitrary user data, so browsers must not treat them as a page or a script.
   headers["x-content-type-options"] = "nosniff";
@@ -60,7 +60,7 @@ export async function readRecords(c: Context<ApiEnv>, api: ApiContext, call: Cal
 }
 
 function representationOf(c: Context<ApiEnv>, query: Map<string, string>): Representation {
-  // Validates `follow`. Only HEAD gets here with true.
+  // Called only to validate `follow`. Only a HEAD request gets here with `follow=true`.
   isFollowing(query);
   const format = formatOf(c, query);
   const values = query.has("values") || format === "ndjson" ? valueFormOf(query) : undefined;
@@ -68,7 +68,8 @@ function representationOf(c: Context<ApiEnv>, query: Map<string, string>): Repre
 }
 
 /**
- * A record with its offset and time may take thirty times its stored size, so `max_bytes` doesn't bound such responses.
+ * Limits the number of records. In JSON, a record with its offset and time may take thirty times its stored size, so
+ * `max_bytes` alone doesn't bound such a response.
  */
 function maxRecordsOf({ format, values }: Representation, asked: number): number {
   if (format === "bytes") return 1;

@@ -16,10 +16,13 @@ import { wholeBody } from "../rpc/whole-body.ts";
 /** The prefix of all stream paths. */
 export const restPrefix = "/v1/streams/";
 
-/** The resource that a path below `restPrefix` addresses: the stream itself, or the part in its last segment. */
+/**
+ * The resource that a path below `restPrefix` addresses: the stream itself, or the subresource ("part") that the last
+ * path segment names.
+ */
 export type RestPart = "stream" | "records" | "settings";
 
-/** A stream name that ends like a part is distinguished by an escaped slash: `a%2Frecords`. */
+/** To address a stream whose name ends in `/records` or `/settings`, a client escapes the slash: `a%2Frecords`. */
 export function partOf(c: Context<ApiEnv>): RestPart {
   const rest = pathOf(c).slice(restPrefix.length);
   if (rest.endsWith("/records")) return "records";
@@ -33,7 +36,8 @@ export function rejectedFate(method: string, path: string): "nothing_written" | 
 }
 
 /**
- * The stream's name: everything between `/v1/streams/` and the part, decoded once, so that `%2F` and `/` are the same.
+ * The stream's name: the path after `/v1/streams/`, without a final `/records` or `/settings`. The name is decoded
+ * once, so `%2F` and `/` are equivalent.
  */
 export function streamOf(c: Context<ApiEnv>): string {
   const part = partOf(c);

@@ -18,7 +18,7 @@ import { partOf, type RestPart, restPrefix } from "./request.ts";
 import { changeSettings, createOne, deleteOne, describeOne, listAll, trimOne } from "./streams.ts";
 
 interface Route {
-  /** Its name in metrics and in the audit. */
+  /** The route's name in metrics and in the audit log. */
   readonly name: string;
   readonly serve: (c: Context<ApiEnv>, api: ApiContext, call: Call) => Promise<Response | LiveAnswer>;
 }
@@ -31,7 +31,9 @@ const follow: Route = { name: "rest/follow", serve: followOne };
 const describe: Route = { name: "rest/get_stream", serve: describeOne };
 const update: Route = { name: "rest/update_stream", serve: changeSettings };
 
-/** Routes below /v1/streams/NAME, by method. A name may contain slashes, so Hono can't tell them apart. */
+/**
+ * Routes below /v1/streams/NAME, by method. A stream name may contain slashes, so Hono can't tell these routes apart.
+ */
 export const streamRoutes: Readonly<Record<RestPart, Routes>> = {
   stream: {
     GET: describe,

@@ -38,7 +38,7 @@ export async function listAll(c: Context<ApiEnv>, api: ApiContext, call: Call): 
   });
   const { streams, nextPageToken } = await listStreams(api, request, call);
   const page = { streams: streams.map((stream) => toJson(StreamSchema, stream, allFields)) };
-  // Clients may take any `nextPageToken` as a sign that there are more pages.
+  // Omit an empty `nextPageToken`, because clients may take its mere presence as a sign that there are more pages.
   if (nextPageToken === "") return json(JSON.stringify(page), uncached);
   const next = new URLSearchParams([...query.set("page_token", nextPageToken)]);
   return json(JSON.stringify({ ...page, nextPageToken }), { ...uncached, link: `<?${next}>; rel="next"` });
@@ -101,7 +101,10 @@ export async function deleteOne(c: Context<ApiEnv>, api: ApiContext, call: Call)
   return json(toJsonString(DeleteStreamResponseSchema, await deleteStream(api, request, call), allFields), uncached);
 }
 
-/** The query of a change. Conditional headers are rejected, because ignoring them would mislead the client. */
+/**
+ * Parses the query of a request that changes a stream. Conditional headers are rejected, because ignoring them would
+ * mislead the client.
+ */
 function conditionalQuery(c: Context<ApiEnv>, known: readonly string[]): Map<string, string> {
   const header = ["if-match", "if-unmodified-since"].find((name) => (c.req.header(name) ?? "*") !== "*");
   if (header === undefined) return queryOf(c, known);

@@ -99,7 +99,7 @@ export async function serveByConnect(
     const isSent = await exchange.stream(completed.status, headers, answer, completed.trailer);
     return isSent ? completed.outcome.code : "canceled";
   } catch (error) {
-    // Connect's handlers turn our errors into responses. So this one is a bug, unless the client has disconnected.
+    // Connect's handlers turn our errors into responses. So an error here is a bug, unless the client has disconnected.
     if (exchange.isClosed) return "canceled";
     exchange.destroy();
     return codeToString(api.mapError(error, call.context).code);
@@ -172,7 +172,8 @@ function decompressedMessage(
 }
 
 /**
- * Header pairs of gRPC and of Connect's streams: the compression of the messages, and the ones that the client accepts.
+ * For gRPC and for Connect's streams, a pair of headers: the first names the compression of the messages, and the
+ * second lists the compressions that the client accepts.
  */
 const messageEncodingHeaders = [
   ["grpc-encoding", "grpc-accept-encoding"],
@@ -180,10 +181,10 @@ const messageEncodingHeaders = [
 ] as const;
 
 /**
- * The request's headers for connect's handlers.
- * - Without the deadline: the call enforces that, because connect's timer can't hold a long one.
- * - Only clients that compress their messages get compressed ones. Most libraries advertise compression in every call,
- *   and every tail of a stream would be compressed separately.
+ * The request's headers, adjusted for connect's handlers.
+ * - The deadline is removed. `Call` enforces it instead, because connect's timer can't handle a long deadline.
+ * - Responses are compressed only for clients that compress their requests. Most libraries advertise compression in
+ *   every call, so otherwise the same records would be compressed separately for every tail of a stream.
  */
 function handlerHeaders(api: AdapterContext, exchange: Exchange, { protocol }: RequestKind, call: Call): Headers {
   const headers = headersOf(exchange);

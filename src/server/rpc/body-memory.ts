@@ -1,6 +1,6 @@
 import { limitExceeded, type TailraceError } from "../../base/errors.ts";
 
-/** When a client should retry a request that was rejected for lack of memory. */
+/** How long a client should wait before it retries a request that was rejected for lack of memory. */
 const retryAfterMs = 1000;
 
 /** Limits the memory of all requests that are being received. */
@@ -23,7 +23,7 @@ export class BodyMemory {
   }
 
   /**
-   * Reserves `bytes` for data that could also wait at the client, but only while half of the memory stays free.
+   * Reserves `bytes` for data that the node doesn't need to accept yet. Succeeds only if half of the memory stays free.
    * @returns Whether the bytes were reserved.
    */
   reserveSpare(bytes: number): boolean {

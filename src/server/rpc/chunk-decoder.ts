@@ -12,7 +12,9 @@ export type Decoder = Transform & zlib.Zlib;
 /** Node.js before 20.17 decompresses all of a write, even if nothing is read. */
 const writeMaxBytes = 16 << 10;
 
-/** One compressed stream: a gzip member, a zstd frame, or as many of them as the runtime's decoder joins. */
+/**
+ * Decodes one compressed stream: a gzip member, a zstd frame, or several in a row if the runtime's decoder joins them.
+ */
 export class ChunkDecoder {
   /** Bytes that were written but not consumed, because the compressed stream had ended. */
   unusedBytes = 0;

@@ -1,7 +1,7 @@
 /**
- * Connect's handlers reject some requests themselves, before they call ours. Such errors have no
+ * Connect's handlers reject some requests themselves, before they call our handlers. Such errors have no
  * `tailrace.v1.ErrorDetail`, and messages that can't be parsed are reported as INTERNAL. This module checks the last
- * part of each response, and completes these errors.
+ * part of each response, and completes these errors by adding the detail and correcting the code.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -99,21 +99,25 @@ function completeTrailers(trailers: Headers, complete: Complete, outcome: { code
 }
 
 /**
- * A parsed error has all headers of its response as metadata. Writing the error adds them again, so they are removed
- * here.
+ * A parsed error has all headers of its response as metadata. Writing the error adds that metadata to `headers`, so the
+ * originals are removed first to avoid duplicates.
  */
 function withoutMetadataOf({ metadata }: ConnectError, headers: Headers): Headers {
   for (const name of metadata.keys()) headers.delete(name);
   return headers;
 }
 
-/** Connect's handlers also compress long errors if the client accepts that. */
+/**
+ * Decompresses this node's own response, because connect's handlers also compress long errors if the client accepts
+ * compression.
+ */
 async function decompressOwn(bytes: Uint8Array, encoding: string | null): Promise<Uint8Array> {
   return encoding === null ? bytes : await decompress(bytes, encodingsIn(encoding), { maxBytes: errorMaxBytes });
 }
 
 /**
- * Completes a unary Connect error. One without a body is an HTTP error: no handler supports the method or content type.
+ * Completes a unary Connect error. A response without a body is a plain HTTP error: no handler supports the method or
+ * content type.
  */
 function completeUnary(status: number, header: Headers, body: Uint8Array, complete: Complete): CompletedResponse {
   const outcome = { code: "unknown" };

@@ -1,9 +1,9 @@
 /**
  * Decompresses request bodies (`content-encoding`, `grpc-encoding`), and compresses the responses of connect's
  * handlers.
- * - Memory is bounded: decompression of a whole body stops at `request_max_bytes`, and that of chunks waits for their
- *   reader.
- * - Truncated and corrupt bodies are rejected, and so are those with trailing bytes.
+ * - Memory is bounded. Decompressing a whole body stops at `request_max_bytes`, and decompressing chunk by chunk runs
+ *   no faster than the output is read.
+ * - Bodies that are truncated or corrupt, or have trailing bytes, are rejected.
  * @module
  */
 import { promisify } from "node:util";
@@ -124,15 +124,16 @@ if (zstdDecompressSync !== undefined && zstdCompress !== undefined && createZstd
   });
 }
 
-/** A zstd frame whose content is its last byte. */
+/** A zstd frame that decompresses to a single byte, which is also the last byte of the frame. */
 const probeFrame = Uint8Array.of(0x28, 0xb5, 0x2f, 0xfd, 0x20, 1, 9, 0, 0, 0x78);
 
 /**
- * A zstd decoder reports no error for truncated input. This detects truncation by checking that it can still decode
- * another frame.
+ * A zstd decoder reports no error for truncated input. So this function detects truncation by checking whether the
+ * decoder can still decode another frame.
  */
 async function isBetweenFrames(decoder: ChunkDecoder): Promise<boolean> {
-  // In two parts: a whole frame would be decoded even after half of another frame's header.
+  // Write the probe in two parts. Written at once, it would be decoded even if the input had ended in the middle of a
+  // frame header.
   for await (const _ of decoder.write(probeFrame.subarray(0, 1))) return false;
   let isFound = false;
   for await (const output of decoder.end(probeFrame.subarray(1))) {
@@ -158,8 +159,8 @@ export const acceptedEncodings = encodings.map(({ name }) => name).join(", ");
 const beyondEnd = Uint8Array.of(0);
 
 /**
- * Decompresses with a stream of the runtime. On Deno, the `br` decoder reports no error if its input is truncated. So
- * each decoder gets one extra byte. If it consumes that byte, the input was truncated.
+ * Decompresses with one of the runtime's zlib streams. On Deno, the `br` decoder reports no error if its input is
+ * truncated. So each decoder gets one extra byte. If it consumes that byte, the input was truncated.
  */
 function decodedBy(create: Streaming["create"], windowBytes: number): Pick<Encoding, "decompress" | "streaming"> {
   const isComplete = async (decoder: ChunkDecoder) => {
@@ -234,8 +235,8 @@ export function isUnsupportedEncoding({ reason, field }: ErrorDetail): boolean {
 /**
  * Decompresses a body.
  * @param names As `encodingsIn` returns them.
- * @throws {TailraceError} `limit`: it is larger than `maxBytes`; `invalid_field`: it is corrupt, or has another
- * encoding.
+ * @throws {TailraceError} `limit`: the output is larger than `maxBytes`; `invalid_field`: the body is corrupt, or is
+ *   not in the named encoding.
  */
 export async function decompress(
   body: Uint8Array,
@@ -308,7 +309,7 @@ export function decompressChunks(
   return chunks;
 }
 
-/** Enough to choose a decoder. */
+/** This many leading bytes are enough to choose a decoder. */
 const headBytes = 2;
 
 async function* streamed(
@@ -381,7 +382,7 @@ export const compressions: readonly Compression[] = encodings.map(({ name, compr
     try {
       return new Uint8Array(await decompress(bytes, [name], { maxBytes }));
     } catch (error) {
-      // Without a detail: that is added when the call is answered.
+      // This error has no `ErrorDetail` yet. The detail is added when the call is answered.
       const isTooLarge = error instanceof TailraceError && error.reason === "limit";
       const message = error instanceof Error ? error.message : String(error);
       throw new ConnectError(message, isTooLarge ? Code.ResourceExhausted : Code.InvalidArgument);

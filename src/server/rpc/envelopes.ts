@@ -8,10 +8,10 @@ import { joined, messageLength, prefixBytes } from "./message-body.ts";
 export class Envelopes {
   readonly #maxBytes: number;
   readonly #endFlag: number;
-  /** Received, but not taken yet. */
+  /** Chunks that were received but not yet returned by `take`. */
   #chunks: Uint8Array[] = [];
   #bytes = 0;
-  /** Bytes needed for the next message with its prefix, or for the prefix while that is incomplete. */
+  /** Bytes needed for the next message, including its prefix. While the prefix is incomplete, only the prefix size. */
   #neededBytes = prefixBytes;
   #isEndTaken = false;
 

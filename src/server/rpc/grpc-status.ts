@@ -1,7 +1,7 @@
 import type { ConnectError } from "@connectrpc/connect";
 import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc";
 
-/** Bytes that gRPC encodes in a message: "%", and all but printable ASCII. */
+/** Characters that gRPC percent-encodes in `grpc-message`: "%", and everything except printable ASCII. */
 const encoded = /[^ -$&-~]+/g;
 
 /**

@@ -42,7 +42,10 @@ const streamTag = 0x12;
 const unconditional: AppendOptions = Object.freeze({ field: "records" });
 const decoder = new TextDecoder();
 
-/** Decodes a serialized AppendRequest. Most have only records and a stream: protobuf-es isn't needed for those. */
+/**
+ * Decodes a serialized AppendRequest. Most requests have only records and a stream name, and are decoded without
+ * protobuf-es.
+ */
 export function decodeAppend(request: Uint8Array): AppendCommand {
   const { records, rest } = splitRecords(request);
   const stream = rest[0] === streamTag && rest[1] === rest.length - 2 ? shortAscii(rest.subarray(2)) : undefined;
@@ -50,7 +53,7 @@ export function decodeAppend(request: Uint8Array): AppendCommand {
   return { stream, payload: records, message: request, isRefusedElsewhere: false, options: unconditional };
 }
 
-/** The text in `bytes`; undefined if its length takes more than one byte, or if it isn't ASCII. */
+/** The text in `bytes`. Undefined if it isn't ASCII, or is too long for a one-byte protobuf length. */
 function shortAscii(bytes: Uint8Array): string | undefined {
   if (bytes.length > 127) return undefined;
   for (let at = 0; at < bytes.length; at++) if ((bytes[at] ?? 0) > 127) return undefined;
@@ -110,8 +113,8 @@ export function hotTail(api: ApiContext): HotStreamHandler {
 }
 
 /**
- * Each read of a log has buffers of its own. Batches that several calls share come from other nodes, and are not
- * pooled.
+ * Returns the batches' buffers to the pool. This is safe because each read of a log has its own buffers. The only
+ * batches that several calls share come from other nodes, and their buffers are not pooled.
  */
 function recycleBatches(slices: readonly BatchSlice[]): void {
   for (const { batch } of slices) recycle(batch.payload);

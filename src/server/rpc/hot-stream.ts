@@ -25,7 +25,7 @@ import { EnvelopedBody } from "./message-body.ts";
 import { RequestBody } from "./request-body.ts";
 import { wholeBody } from "./whole-body.ts";
 
-/** Without it, nginx holds a tail's frames back until it has filled a buffer. */
+/** Without this header, nginx holds back a tail's frames until it has filled a buffer. */
 const unbuffered = { "x-accel-buffering": "no" };
 const grpcStreamHeaders = Object.freeze({ ...grpcHeaders, ...unbuffered });
 const connectHeaders = Object.freeze({ "content-type": "application/connect+proto", ...unbuffered });

@@ -1,7 +1,7 @@
 /**
- * The two busiest calls, Append and Read, without connect's handlers: gRPC and Connect with uncompressed protobuf
- * bodies. It handles deadlines, limits, errors with details and cancellation as they do, at a fifth of the cost.
- * Connect's handlers serve everything else.
+ * Serves the two busiest calls, Append and Read, without connect's handlers, for gRPC and Connect with uncompressed
+ * protobuf bodies. This module handles deadlines, limits, errors with details and cancellation as those handlers do, at
+ * a fifth of the cost. Connect's handlers serve everything else.
  * @module
  */
 import type { ConnectError } from "@connectrpc/connect";
@@ -109,7 +109,10 @@ export function enveloped(message: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** Returns a message with its prefix, in parts. A small one is joined: a write for each part would cost more. */
+/**
+ * Returns a message with its prefix, in parts. The parts of a small message are joined, because a write for each part
+ * would cost more than the copy.
+ */
 export function envelopedParts(message: HotResponse): Uint8Array[] {
   const parts = isWhole(message) ? [message] : message;
   const length = parts.reduce((sum, part) => sum + part.length, 0);
@@ -121,7 +124,7 @@ function isWhole(message: HotResponse): message is Uint8Array {
   return !Array.isArray(message);
 }
 
-/** The prefix of a message of `length`, and room for the first `roomBytes` of it. */
+/** A buffer with the prefix for a message of `length` bytes, followed by `roomBytes` of space for the message. */
 function envelope(length: number, roomBytes: number): Uint8Array {
   const bytes = new Uint8Array(prefixBytes + roomBytes);
   for (let at = prefixBytes - 1, rest = length; rest > 0; at--, rest >>>= 8) bytes[at] = rest;

@@ -16,7 +16,7 @@ type Checks = ReadonlyMap<string, { readonly field: string; readonly kind: "inte
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 const decimal = /^-?(\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i;
-/** Longest number, and longest part of a value that an error quotes. */
+/** Maximum length of a number, and of the part of a value that an error message quotes. */
 const valueMaxChars = 64;
 
 /** The decoder for connect's handlers, which call it with each whole message after decompression. */

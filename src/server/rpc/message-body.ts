@@ -82,7 +82,7 @@ export class PlainBody implements MessageBody {
   readonly #chunks: Uint8Array[] = [];
   #bytes = 0;
 
-  /** @param promised The request's `content-length`, if it has one. */
+  /** @param declared The request's `content-length`, if it has one. */
   constructor(maxBytes: number, declared: string | undefined) {
     this.#maxBytes = maxBytes;
     if (declared !== undefined && Number(declared) > maxBytes) throw tooLarge(maxBytes, Number(declared));
@@ -107,7 +107,7 @@ export function tooLarge(maxBytes: number, actual?: number): TailraceError {
   });
 }
 
-/** Name of the limit for the time in which the message of a request must arrive. */
+/** Name of the limit on how long a request message may take to arrive. */
 export const bodyTimeoutName = "body_timeout_ms";
 
 /** Rejects a unary request whose body didn't arrive in time. */

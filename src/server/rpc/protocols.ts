@@ -4,7 +4,7 @@ import type { Protocol } from "../metrics/api-metrics.ts";
 export interface RequestKind {
   readonly protocol: Protocol;
   readonly isJson: boolean;
-  /** Whether each message has a length prefix, as everywhere except in Connect's unary calls. */
+  /** Whether each message has a length prefix. True except for Connect's unary calls. */
   readonly isEnveloped: boolean;
 }
 
@@ -14,7 +14,7 @@ const enveloped: [prefix: string, protocol: Protocol][] = [
   ["application/connect", "connect"],
 ];
 
-/** @param query The part after the `?`: it has the encoding of a Connect GET. */
+/** @param query The part of the URL after the `?`. A Connect GET request states its encoding there. */
 export function requestKind(method: string | undefined, contentType: string | undefined, query: string): RequestKind {
   if (method === "GET")
     return { protocol: "connect", isJson: !/(^|&)encoding=proto(&|$)/.test(query), isEnveloped: false };

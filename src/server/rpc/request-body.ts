@@ -13,15 +13,15 @@ export type Framing = "one message" | "prefixed" | "none";
 export interface RequestBodyOptions {
   readonly memory: BodyMemory;
   readonly framing: Framing;
-  /** Time limit for a message, once it has begun. If absent, there is none. */
+  /** Time limit for receiving a message, once it has begun to arrive. If absent, there is no limit. */
   readonly timeout?: { readonly clock: Clock; readonly timeoutMs: number };
   /** Converts a failure to the error that the reader gets. */
   readonly explain: (reason: unknown) => unknown;
 }
 
 /**
- * The body of a request, chunk by chunk. Unlike a stream's own iterator, it ends with the call, even while it waits for
- * data. Returning early keeps the connection open for the response.
+ * The body of a request, chunk by chunk. Unlike the iterator of a Node.js stream, this iterator ends when the call
+ * ends, even while it is waiting for data. Returning early keeps the connection open for the response.
  */
 export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   readonly #exchange: Exchange;
@@ -47,7 +47,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
     this.#message = new IncompleteMessage(options.framing);
     this.#explain = options.explain;
     this.#stop = call.onEnd((reason) => this.fail(reason));
-    // Data that has already arrived is delivered within this call.
+    // `read` delivers data that has already arrived synchronously.
     exchange.read({ isPaced: true, data: (chunk) => this.#push(chunk), end: () => this.#end() });
     if (options.framing === "one message" && !this.#hasEnded) this.#limitTime();
   }
@@ -129,7 +129,8 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   }
 
   /**
-   * Accounts for a chunk that the reader gets. @throws {TailraceError} There is no memory for its incomplete message.
+   * Updates the memory reservation for a chunk that is passed to the reader.
+   * @throws {TailraceError} There is no memory for the reader's incomplete message.
    */
   #deliver(chunk: Uint8Array): void {
     const { length } = chunk;

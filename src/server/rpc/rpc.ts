@@ -58,9 +58,9 @@ interface Rpc {
   readonly isChange: boolean;
   /** Only other nodes may call it. */
   readonly isPeerOnly: boolean;
-  /** Health or reflection. */
+  /** Whether the method belongs to the standard gRPC health or reflection service. */
   readonly isStandard: boolean;
-  /** Needs no credential, because health probes have none. */
+  /** Whether the method needs no credential. True for health checks, because probes have no credentials. */
   readonly isPublic: boolean;
   readonly json: UniversalHandler;
   readonly protobuf: UniversalHandler;
@@ -134,8 +134,8 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
     }
     const hot = hotProtocol(exchange);
     const call = beginCall(api, exchange, rpc);
-    // A header that differs per call defeats header compression. Hot RPCs therefore omit the request id, unless a span
-    // or log line has it.
+    // A header that differs per call defeats header compression. Hot RPCs therefore omit the request id, unless the id
+    // also appears in a span or log line.
     if (hot === undefined || rpc.hot === undefined || api.reports.isReported(call)) {
       exchange.extraHeaders = { ...exchange.extraHeaders, ...api.reports.headersOf(call) };
     }

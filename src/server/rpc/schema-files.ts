@@ -19,13 +19,13 @@ export interface SchemaFile {
 const byName = new Map<string, SchemaFile>();
 const bySymbol = new Map<string, SchemaFile>();
 
-/** By paths such as `tailrace/v1/log.proto`. */
+/** The files by path, such as `tailrace/v1/log.proto`. */
 export const filesByName: ReadonlyMap<string, SchemaFile> = byName;
-/** By the full name of each declared symbol, such as `tailrace.v1.LogService.Append`. */
+/** The files by the full name of each symbol that they declare, such as `tailrace.v1.LogService.Append`. */
 export const filesBySymbol: ReadonlyMap<string, SchemaFile> = bySymbol;
 
 for (const { file } of [...apiServices, ...standardServices]) add(file);
-// No service imports it, but tools need it to show the details of errors.
+// No service imports this file, but tools need it to show the details of errors.
 add(file_tailrace_v1_error);
 
 function add(file: DescFile): SchemaFile {
@@ -57,7 +57,7 @@ function within(scope: string, members: readonly { readonly name: string }[]): s
   return members.map(({ name }) => `${scope}.${name}`);
 }
 
-/** The values of an enum are its siblings, as in C++. */
+/** As in C++, the values of an enum belong to the scope that contains the enum, not to the enum itself. */
 function scopeOf({ parent, file }: DescEnum): string {
   return parent?.typeName ?? file.proto.package;
 }

@@ -160,7 +160,7 @@ export function addStandardServices(router: ConnectRouter, api: ApiContext, read
   }
 }
 
-/** Appends in JSON. Only these need their records encoded by the server. */
+/** Adds the append RPCs for JSON requests. This is the only case in which the server must encode the records. */
 function addJsonAppends(router: ConnectRouter, api: ApiContext): void {
   router.rpc(LogService.method.append, async (request, context) => {
     const command = () => appendCommand(request, encoded(request.records));
@@ -172,7 +172,7 @@ function addJsonAppends(router: ConnectRouter, api: ApiContext): void {
   });
 }
 
-/** Appends in protobuf. Their records are stored as the client serialized them. */
+/** Adds the append RPCs for protobuf requests. The records are stored as the client serialized them. */
 function addProtobufAppends(router: ConnectRouter, api: ApiContext): void {
   const command = (request: Message) => {
     const isAppend = isMessage(request, AppendRequestSchema) || isMessage(request, AppendStreamRequestSchema);
@@ -252,7 +252,10 @@ function encoded(records: Record[]): Uint8Array {
   return records.length === 0 ? new Uint8Array(0) : toBinary(RecordsSchema, create(RecordsSchema, { records }));
 }
 
-/** Turns each request into a function that returns its command, so that an invalid request fails in order. */
+/**
+ * Turns each request into a function that returns its command. Validation is deferred so that an invalid request fails
+ * in its turn, after the requests before it.
+ */
 async function* mapEach<T>(
   requests: AsyncIterable<T>,
   command: (request: T) => AppendCommand,

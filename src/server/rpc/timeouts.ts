@@ -17,7 +17,7 @@ export interface Timeout {
   readonly error?: TailraceError;
 }
 
-/** No deadline is rejected as too long. One that exceeds the range of timers is ignored. */
+/** A deadline is never rejected for being too long. A deadline beyond the range of timers is ignored instead. */
 const longest = Number.MAX_SAFE_INTEGER;
 
 export function grpcTimeout(header: string): Timeout {

@@ -1,6 +1,6 @@
 /**
- * Finds the end of a zstd frame (RFC 8878, section 3.1). The decoders of Bun and Deno return a part of a truncated
- * frame without an error, so truncation must be detected before.
+ * Finds the end of a zstd frame (RFC 8878, section 3.1). For a truncated frame, the decoders of Bun and Deno return
+ * partial output without an error, so truncation must be detected before decoding.
  * @module
  */
 

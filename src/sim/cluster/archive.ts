@@ -1,5 +1,6 @@
 /**
- * All committed batches of a run, read before their files are dropped. The clients' histories are compared with them.
+ * All committed batches of a run, read before their files are deleted. The clients' histories are checked against this
+ * archive.
  * @module
  */
 import { BatchKind } from "../../base/batch.ts";
@@ -18,7 +19,8 @@ export class Archive {
     const known = this.#readTo.get(log.group) ?? 0;
     const from = Math.max(known, log.base.index);
     const end = await this.#read(log, from, to);
-    // If the log begins above the known end, another log may still have the batches in between.
+    // Don't advance past a gap: if this log begins above the archived end, another replica may still have the batches
+    // in between.
     if (from <= (this.#readTo.get(log.group) ?? 0)) this.#readTo.set(log.group, Math.max(end, known));
   }
 
@@ -47,7 +49,7 @@ export class Archive {
     return next;
   }
 
-  /** The batch with a digest. */
+  /** Finds a batch by its digest. */
   find(group: number, digest: string): LogBatch | undefined {
     return this.#batchesOf(group).get(digest);
   }

@@ -1,6 +1,7 @@
 /**
- * Audits the durable state of a cluster, as it would be after a power cut of all nodes that loses every unsynced write. Opened from
- * copies of the disks, each node must have kept its promises, and a majority of each group's voters must have the acknowledged batches.
+ * Audits the durable state of a cluster, as it would be after a power cut of all nodes that loses every unsynced write.
+ * Each data folder is opened from a copy of its disk. Each node must have kept its promises (see `promise-watch.ts`),
+ * and a majority of each group's voters must have the acknowledged batches.
  * @module
  */
 import type { Clock } from "../../host/clock.ts";
@@ -22,7 +23,7 @@ const stillClock: Clock = {
   after: () => ({ cancel: () => {} }),
 };
 
-/** The contents of a group's log in a copy. */
+/** The contents of a group's log on a copy of a disk. */
 interface Held {
   readonly end: number;
   readonly digests: readonly (string | undefined)[];
@@ -70,7 +71,7 @@ function checkMajority(
     .map(({ process }) => process?.driver.core.group(group))
     .find((g) => g?.role.kind === "leader" && g.log.votersAreCommitted);
   const end = invariants.acknowledgedEnd(group);
-  // The state of stopped voters is unknown, so all voters must run.
+  // The state of stopped voters is unknown, so the check is skipped unless all voters are running.
   const voters = leader?.log.voters ?? [];
   const seen = voters.filter((voter) => held.has(`${group}/${voter}`));
   if (!leader || end === 0 || seen.length < voters.length || corrupted.size > 0 || invariants.hasForgotten(group))

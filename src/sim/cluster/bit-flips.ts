@@ -1,8 +1,8 @@
 /**
  * Flips bits in sealed segments, where corruption can't be mistaken for an interrupted write. Only one replica of a
- * group is affected at a time, and only while the others hold the committed batches, so that it can repair itself from
- * them or be rebuilt. Batches that other replicas have trimmed couldn't be repaired, and are spared. Each flip is
- * detected at once.
+ * group is affected at a time, and only while the other replicas hold the committed batches, so that the corrupt
+ * replica can be repaired from them or rebuilt. Batches that other replicas have trimmed are spared, because they
+ * couldn't be repaired. The replica is told to verify its log right after each flip.
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -67,7 +67,7 @@ function sealedOf(node: SimNode, group: number, dropped: number): Sealed[] {
   const all = node.disk.files().flatMap(({ path, node: file }) => {
     return path.startsWith(`/data/groups/${group}/`) && path.endsWith(".log") ? [{ node, group, path, file }] : [];
   });
-  // The last segment is still written. Files of a replaced log are about to be removed.
+  // The last segment is still being written. Files of a replaced log are about to be removed.
   const last = all.at(-1)?.path;
   const folder = last?.slice(0, last.lastIndexOf("/") + 1);
   return all.filter(({ path, file }) => {
@@ -81,7 +81,10 @@ function holdsAll({ invariants }: World, { process }: SimNode, group: number): b
   return (process?.driver.core.group(group)?.log.commit ?? 0) >= invariants.committedEnd(group);
 }
 
-/** The newest base of a group's replicas. Below it, some replica has no batches for a repair. */
+/**
+ * The highest base index among a group's replicas. At least one replica lacks the batches below it, and so couldn't
+ * supply them for a repair.
+ */
 function dropped(nodes: readonly SimNode[], group: number): number {
   return Math.max(...nodes.map(({ process }) => process?.driver.core.group(group)?.log.base.index ?? 0));
 }

@@ -1,6 +1,6 @@
 /**
- * All batches of one group that any node ever had, as chains of digests. A digest covers all batches before it. The committed log is one
- * of these chains.
+ * All batches of one group that any node ever had, as chains of digests. A digest covers all batches before it. The
+ * committed log is one of these chains.
  * @module
  */
 import { must } from "../must.ts";
@@ -18,14 +18,17 @@ export class Chain {
   readonly #placed = new Map<string, string>();
   /** Digests of committed batches by index. */
   readonly #committed: (string | undefined)[] = [];
-  /** The highest commit index that a replica had in each term. Those batches were committed in that term or earlier. */
+  /**
+   * The highest commit index that any replica had in each term. The batches below that index were committed in that
+   * term or earlier.
+   */
   readonly #endsByTerm = new Map<number, number>();
 
   constructor(group: number) {
     this.#group = group;
   }
 
-  /** A replica has this batch. */
+  /** Records that a replica has this batch. */
   link(link: Link, digest: string): void {
     const place = `${link.index}@${link.term}`;
     const known = this.#placed.get(place) ?? digest;
@@ -43,7 +46,9 @@ export class Chain {
     }
   }
 
-  /** A replica in `term` reports all batches below `commit` as committed, and has these digests. */
+  /**
+   * Records that a replica in `term`, whose log has these `digests`, reports all batches below `commit` as committed.
+   */
   committedTo(
     name: string,
     { term, commit }: { readonly term: number; readonly commit: number },

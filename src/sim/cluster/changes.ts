@@ -1,6 +1,6 @@
 /**
- * Requests of operators and of the catalogue during a run: changes of voters, leadership transfers, and groups that are created and
- * deleted.
+ * Requests of operators and of the catalogue during a run: changes of voters, leadership transfers, and groups that are
+ * created and deleted.
  * @module
  */
 import { nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
@@ -40,11 +40,11 @@ export class Changes {
     for (const node of this.#nodes) node.learn(record);
   }
 
-  /** Deletes a group. Its log is closed first, however long that takes. Then all nodes remove it. */
+  /** Deletes a group. Its log is closed first, however long that takes. Then all nodes remove the log. */
   async remove(random: SimRandom): Promise<void> {
     const { timeline, groups } = this.#world;
     const here = [...groups.values()].filter(({ isDeleting }) => !isDeleting);
-    // The last group stays, so that clients always have one.
+    // Never delete the last group, so that clients always have a group to use.
     const record = here[random.between(0, here.length - 1)];
     if (!record || here.length < 2) return;
     record.isDeleting = true;
@@ -69,11 +69,12 @@ export class Changes {
       const add = outside.length > 0 && random.chance(0.6);
       const others = voters.filter((voter) => voter !== state.self);
       const stale = others.filter((voter) => present.every((replica) => replica !== voter));
-      // A voter is certainly lost if its node has another replica now. One that is only down may still be needed.
+      // A voter is certainly lost if its node now has a different replica. A voter that is merely down may still be
+      // needed.
       const lost = stale.find((voter) => present.some((replica) => nodeOf(replica) === nodeOf(voter)));
       const gone = lost ?? stale[0] ?? others[random.between(0, Math.max(others.length - 1, 0))];
       if (!add && (gone === undefined || voters.length < 2)) continue;
-      // Prefer a node that voted before it got a new disk.
+      // Prefer a node that was a voter before it got a new disk.
       const isBack = (replica: ReplicaId) => created.voters.some((voter) => nodeOf(voter) === nodeOf(replica));
       const back = outside.filter((replica) => isBack(replica) && !created.voters.includes(replica));
       const added = back[0] ?? outside[random.between(0, outside.length - 1)];
@@ -121,7 +122,7 @@ export class Changes {
     const stream = this.leaderOf(group)?.process?.streams.get(group);
     if (!stream) return false;
     const late = new Promise<boolean>((resolve) => this.#world.timeline.after(closeTryMs, () => resolve(false)));
-    // The node may no longer be the leader. Then another one is asked.
+    // The node may no longer be the leader. In that case, the next attempt asks another node.
     const closed = stream.close().then(
       () => true,
       () => false,

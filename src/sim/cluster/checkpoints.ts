@@ -1,5 +1,6 @@
 /**
- * Verifies checkpoints (invariant 10): each one must match the state that follows from the base of the log and the batches after it.
+ * Verifies checkpoints (invariant 10): each one must match the state that follows from the base of the log and the
+ * batches after it.
  * @module
  */
 import { BatchKind } from "../../base/batch.ts";
@@ -12,7 +13,7 @@ import { UndoList } from "../../stream/undo-list.ts";
 import type { StoredProducer } from "../../wire/checkpoint.ts";
 import { must } from "../must.ts";
 
-/** Verifies all checkpoints of a log. Returns their number, without the base. */
+/** Verifies all checkpoints of a log. Returns how many it verified, not counting the checkpoint at the log's base. */
 export async function checkCheckpoints(log: GroupLog): Promise<number> {
   const undo = new UndoList();
   const producers = new Producers(undo);

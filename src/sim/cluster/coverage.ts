@@ -7,7 +7,10 @@ import type { RaftEvent } from "../../raft/effects.ts";
 import { messageNames } from "./network.ts";
 import { faultKinds } from "./plan.ts";
 
-/** Events that random runs need not cover, each with the script in `src/raft/testdata` that does, and the reason. */
+/**
+ * Events that random runs need not cover. Each entry names the script in `src/raft/testdata` or the test that covers
+ * the event instead, if there is one, and gives the reason.
+ */
 const leftToScripts: Partial<Readonly<Record<RaftEvent, string>>> = {
   "rejected a vote: below the floor":
     "rules/floor: a replica seldom gets such a vote request between installing a checkpoint and catching up",
@@ -73,7 +76,8 @@ const events: Readonly<Record<RaftEvent, true>> = {
 
 /** Messages that random runs need not cover, and why. */
 const messagesLeft: readonly string[] = [
-  // They need a batch that is corrupted in transit or on the leader. Here, corrupt replicas find their own corruption first.
+  // These messages need a batch that is corrupted in transit or on the leader. In the simulation, corrupt replicas find
+  // their own corruption first.
   ...["message: bad batch", "message: disagree"],
 ];
 

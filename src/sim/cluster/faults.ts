@@ -153,7 +153,7 @@ export class Faults {
     }
   }
 
-  /** Kills a node repeatedly, also during its next starts. */
+  /** Kills a node repeatedly, including while it is starting up again. */
   #crash(node: SimNode, random: SimRandom, times: number): void {
     if (node.isUp && !node.process) count(this.#world, "process ended in a start");
     if (random.chance(0.5)) node.kill();

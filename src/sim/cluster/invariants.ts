@@ -32,7 +32,7 @@ class GroupFacts {
   readonly leaders = new Map<number, ReplicaId>();
   /** All batches below this index were acknowledged to a client. */
   acknowledgedEnd = 0;
-  /** Positions that leaders had counted for replicas whose disk was restored from an old copy. */
+  /** For each replica whose disk was restored from an old copy, the position that it had acknowledged to its leader. */
   readonly forgot = new Map<ReplicaId, Counted>();
 
   constructor(group: number) {
@@ -40,7 +40,10 @@ class GroupFacts {
   }
 }
 
-/** The acknowledgement that a leader had counted for a replica before its disk was restored from an old copy. */
+/**
+ * The position that a leader had recorded as acknowledged by a replica, before the replica's disk was restored from an
+ * old copy.
+ */
 export interface Counted {
   readonly group: number;
   readonly replica: ReplicaId;
@@ -52,7 +55,7 @@ export interface Counted {
 interface Watched {
   readonly group: number;
   term: number;
-  /** The newest durable term. The replica must not announce a later one, or batches of it. */
+  /** The newest durable term. The replica must not announce a later term, or batches of a later term. */
   savedTerm: number;
   commit: number;
   base: number;
@@ -60,9 +63,9 @@ interface Watched {
   durable: number;
   /** Known digests by index. */
   digests: (string | undefined)[];
-  /** Waiting linearizable reads, each with the acknowledged end at its start. */
+  /** Waiting linearizable reads, each with the group's `acknowledgedEnd` at the time the read began. */
   readonly reads: Map<number, number>;
-  /** Number of fetches since a time. */
+  /** Number of fetches since `sinceMs`. */
   fetches: { sinceMs: number; count: number };
 }
 
@@ -72,7 +75,7 @@ const replicasMax = 32;
 /** Maximum number of fetches per group and second. A follower must pause after a rejected or unanswered fetch. */
 const fetchesMax = 40;
 
-/** Returns a group of the process that takes the step. */
+/** Looks up a group in the process whose step is being checked. */
 type GroupOf = (group: number) => Group | undefined;
 
 export class Invariants {
@@ -80,7 +83,10 @@ export class Invariants {
   readonly #timeline: Timeline;
   readonly #groups = new Map<number, GroupFacts>();
   readonly #watched = new Map<string, Watched>();
-  /** Durable digests of replicas that are not open, because their node restarts or has lost its disk. Keys as in `#watched`. */
+  /**
+   * Durable digests of replicas that are not open, because their node restarts or has lost its disk. Keys as in
+   * `#watched`.
+   */
   readonly #closed = new Map<string, readonly (string | undefined)[]>();
   readonly #sessions = new Map<NodeId, SessionWatch>();
   /** Nodes whose disk was restored from an old copy. */
@@ -91,11 +97,15 @@ export class Invariants {
     this.#timeline = timeline;
   }
 
-  /** A process starts. It has only the durable state, which `opened` compares with the promises of the node. */
+  /**
+   * Called when a process starts. The process has only the durable state, which `opened` compares with the node's
+   * promises.
+   */
   started(node: NodeId): void {
     for (const [key, { group, savedTerm, durable, digests }] of this.#watched) {
       if (!key.startsWith(`${node}/`)) continue;
-      // A sole voter leads before the term is saved. After a power cut it may lead the same term, with other batches.
+      // A sole voter becomes leader before its term is saved. After a power cut, it may lead the same term again, with
+      // different batches.
       this.#factsOf(group).chain.forget(digests.slice(durable), savedTerm);
       this.#watched.delete(key);
       this.#closed.set(key, digests.slice(0, durable));
@@ -112,7 +122,7 @@ export class Invariants {
     const { chain, promises, forgot } = this.#factsOf(g.group);
     const name = `${node}, group ${g.group}`;
     const { commit, base, durable } = g.log;
-    // A replica has lost data only if it has less than a leader had counted for it.
+    // A replica has lost data only if its durable log ends before the position that a leader had recorded for it.
     if ((forgot.get(g.self)?.end ?? 0) <= durable) forgot.delete(g.self);
     const watched = {
       group: g.group,
@@ -136,14 +146,17 @@ export class Invariants {
     promises.found(name, g.self, keptOf(g, digests));
   }
 
-  /** An old copy of a node's disk was restored. The node has forgotten later promises, and leaders must notice that. */
+  /**
+   * Called when an old copy of a node's disk is restored. The node has forgotten the promises that it made after the
+   * copy was taken, and leaders must notice that.
+   */
   putBack(node: NodeId, counted: readonly Counted[]): void {
     this.restored.add(node);
     for (const { promises } of this.#groups.values()) promises.forget(node);
     for (const one of counted) this.#factsOf(one.group).forgot.set(one.replica, one);
   }
 
-  /** The promises in a group. */
+  /** The promises that a group's replicas have made. */
   promisesOf(group: number): PromiseWatch {
     return this.#factsOf(group).promises;
   }
@@ -310,18 +323,20 @@ export class Invariants {
     const { promises } = this.#factsOf(call.group);
     must(call.from === g.self, `invariant 14: ${g.self} sends calls as ${call.from}`);
     promises.term(g.self, call.term);
-    // A candidate's own vote counts as promised when it requests other votes. Before that, a power cut may undo it unnoticed.
+    // A candidate's own vote counts as promised when it requests other votes. Before that, a power cut may undo it
+    // unnoticed.
     if (call.kind === "vote" && !call.pre) promises.vote(g.self, call.group, call.term, g.self);
     if (call.kind === "voted" && !call.pre && call.granted) promises.vote(call.from, call.group, call.asked, call.to);
   }
 
-  /** @param term The replica may have adopted a later one in the same step. */
+  /** @param term The term that the replica won. It may have adopted a later term in the same step. */
   #leads(g: Group, term: number, { digests }: Watched): void {
     const { leaders, chain } = this.#factsOf(g.group);
     const other = leaders.get(term) ?? g.self;
     must(other === g.self, `invariant 1: ${g.self} and ${other} lead term ${term} of group ${g.group}`);
     leaders.set(term, g.self);
-    // A paused candidate may win an old term while later leaders commit. It must have the batches that earlier terms committed.
+    // A paused candidate may win an old term while later leaders commit. It must have the batches that earlier terms
+    // committed.
     const committedEnd = chain.committedEndBefore(term);
     must(
       g.log.end >= committedEnd,
@@ -389,8 +404,9 @@ export class Invariants {
     const without = log.voters.filter((voter) => {
       const key = `${nodeOf(voter)}/${group}/${voter}`;
       const watched = this.#watched.get(key);
-      // A replica that is not open counts for what it acknowledged. `opened` checks that a start finds all of it. If the disk
-      // was lost instead, the new disk is another replica: the loss is no worse than one just after the commit.
+      // A replica that is not open is assumed to hold what it acknowledged. `opened` checks that all of that is there
+      // after a restart. If the disk was lost instead, the new disk holds a different replica, and the loss is no worse
+      // than losing the disk just after the commit.
       const durable = watched ? watched.durable : promises.durableEnd(voter);
       const held = watched ? watched.digests : this.#closed.get(key);
       return durable <= last || held?.[last] !== digests[last] || forgot.get(voter)?.term === term;

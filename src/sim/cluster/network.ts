@@ -1,6 +1,6 @@
 /**
- * The network between simulated nodes: ordered sessions, unordered calls, and links that can fail in one or both directions. Messages
- * on a failed link arrive when it works again, as with TCP, or are lost with their session.
+ * The network between simulated nodes: ordered sessions, unordered calls, and links that can fail in one or both
+ * directions. Messages on a failed link arrive when it works again, as with TCP, or are lost with their session.
  * @module
  */
 import type { Hello } from "../../raft/inputs.ts";
@@ -26,11 +26,16 @@ export interface NetworkPlan {
   /** Probability that a call is lost. */
   readonly lost: number;
   readonly doubled: number;
-  /** Probability that messages in flight still arrive after their session broke, perhaps when the next one is open. */
+  /**
+   * Probability that messages in flight still arrive after their session broke, perhaps after the next session opened.
+   */
   readonly late: number;
 }
 
-/** One direction of a session, or one of its two lanes. Messages arrive in order. */
+/**
+ * An ordered channel of a session. Follower to leader is one lane. Leader to follower has two: one for batches, and one
+ * for small messages.
+ */
 class Lane {
   lastMs = 0;
   readonly inFlight: { readonly arrive: () => void; readonly after: number }[] = [];
@@ -159,7 +164,7 @@ export class SimNetwork {
     for (const session of this.#sessions.filter(isIt)) this.#break(session);
   }
 
-  /** A process ended. The others learn of it over working links. */
+  /** Called when a process has ended. The other processes learn of it over the links that work. */
   ended(peer: Peer): void {
     if (this.peers.get(peer.node) === peer) this.peers.delete(peer.node);
     for (const session of this.#sessions) {
@@ -282,7 +287,7 @@ export class SimNetwork {
     if (session) this.#break(session, "leader");
   }
 
-  /** Ends a session. Each side except `by` learns of it after a delay of its own. */
+  /** Ends a session. Each side learns of the end after its own random delay, except the side that ended it (`by`). */
   #break(session: Session, by?: "follower" | "leader"): void {
     if (session.isOver) return;
     session.isOver = true;
@@ -301,7 +306,7 @@ export class SimNetwork {
     }
   }
 
-  /** Delay until a side learns of the end of a session. A failed link delivers nothing. */
+  /** Delay until a side learns that a session has ended. Over a failed link, it finds out only after a timeout. */
   #noticeMs(from: NodeId, to: NodeId): number {
     return this.isCut(from, to) ? 5000 + this.#delay() : this.#delay();
   }
@@ -354,7 +359,7 @@ export class SimNetwork {
   }
 }
 
-/** Copies batches into `Buffer`s, as sockets deliver them. Their `slice` doesn't copy, which can reveal bugs. */
+/** Copies batches into `Buffer`s, as sockets deliver them. `Buffer.slice` doesn't copy, which can reveal bugs. */
 function asReceived(message: LeaderMessage): LeaderMessage {
   if (message.kind !== "batches") return message;
   return { ...message, batches: message.batches.map((batch) => ({ ...batch, bytes: Buffer.from(batch.bytes) })) };

@@ -14,7 +14,7 @@ import type { Process } from "./node.ts";
 import { SimStream, settingsOf } from "./stream.ts";
 import { count, type GroupRecord, type World } from "./world.ts";
 
-/** Pause before an operation is repeated for which the disk was full, in milliseconds. */
+/** Pause before retrying an operation that failed because the disk was full, in milliseconds. */
 const spaceRetryMs = 100;
 
 /** The groups on one disk. */
@@ -35,7 +35,7 @@ export class NodeGroups {
     return new Set(this.#made);
   }
 
-  /** Opens a group. Creates its log if there is none, and rebuilds a corrupt one. */
+  /** Opens a group. Creates its log if it is missing, and rebuilds the log if it is corrupt. */
   async open(process: Process, record: GroupRecord): Promise<void> {
     const { group } = record;
     const { folder, driver } = process;
@@ -53,7 +53,7 @@ export class NodeGroups {
       await this.#rebuild(process, made);
       await this.#openLog(process, group);
     }
-    // A group that is still being opened doesn't count as deleted.
+    // Mark the group as known only now, so that it doesn't count as deleted while it is still being opened.
     this.#knows(process, group);
   }
 
@@ -133,7 +133,7 @@ export class NodeGroups {
     this.#keepCommitted(process, log);
   }
 
-  /** The group was deleted: removes its log. */
+  /** Removes the log of a deleted group. */
   async forget(process: Process, { group }: GroupRecord): Promise<void> {
     const { folder, driver, streams } = process;
     const log = folder.log(group);
@@ -161,7 +161,10 @@ export class NodeGroups {
     }
   }
 
-  /** Records that the node has learned of a group. A missing group below the first unknown one counts as deleted. */
+  /**
+   * Records that the node has learned of a group. If a group is missing on the node and its number is below that of the
+   * first unknown group, the core treats it as deleted.
+   */
   #knows({ known, driver }: Process, group: number): void {
     known.add(group);
     let below = 1;
@@ -183,7 +186,7 @@ export class NodeGroups {
           seen = upTo;
         }
       } catch (error) {
-        // If the log was truncated or replaced during the read, the next commit repeats it.
+        // If the log was truncated or replaced during the read, the read is retried at the next commit.
         if (process.isAlive) this.#world.trace?.(`${this.#node}: ${error}`);
       } finally {
         isArchiving = false;

@@ -29,17 +29,17 @@ export const folderPath = "/data";
 export const volumeBytes = 64 << 20;
 
 /**
- * For a replica that was moved away: maximum attempts to remove it, maximum pause between them, and maximum time until
- * it returns.
+ * For a replica that was moved away: the maximum number of attempts to remove it, the maximum pause between attempts,
+ * and the maximum time until the node opens the group again.
  */
 const leaveTriesMax = 30;
 const leaveGapMs = 400;
 const awayMaxMs = 3000;
 
-/** Usual limit of the delay until a node learns of a created or deleted group, in milliseconds. */
+/** The usual maximum delay until a node learns of a created or deleted group, in milliseconds. */
 const learnMaxMs = 400;
 
-/** How often a process looks for replicas that need a hint, in milliseconds. */
+/** How often a process scans for replicas that need a hint about their leader, in milliseconds. */
 const hintIntervalMs = 500;
 
 /** An old copy of a node's disk. */
@@ -54,10 +54,10 @@ export interface Process extends Peer {
   readonly folder: DataFolder;
   readonly streams: Map<number, SimStream>;
   readonly retention: RetentionSchedule | undefined;
-  /** Limits of all its replicas together. */
+  /** Limits that all replicas of the process share. */
   readonly shared: SharedLimits;
   readonly diskId: string;
-  /** Groups that it has learned of. */
+  /** Groups that the process has learned of. */
   readonly known: Set<number>;
   /** Resolves when all earlier creations and deletions of groups are handled. */
   learning: Promise<void>;
@@ -73,7 +73,7 @@ export class SimNode {
   #incarnation = 0;
   #kill: () => void = () => {};
   #clock: ProcessClock | undefined;
-  /** The node was started again while it stopped, so another process must follow. */
+  /** `start` was called while the node was stopping, so a new process must start once it has stopped. */
   #isWanted = false;
   #groups: NodeGroups;
 
@@ -135,7 +135,7 @@ export class SimNode {
     );
   }
 
-  /** Kills the process. Its completed writes stay. */
+  /** Kills the process. Its completed writes are kept. */
   kill(): void {
     if (!this.isUp) return;
     this.#world.trace?.(`--- ${this.id} is killed`);
@@ -174,7 +174,10 @@ export class SimNode {
     return { disk: this.#disk.image(), made: this.#groups.made };
   }
 
-  /** Restores an old copy of the disk. `counted`: the acknowledgements that leaders had counted for this node. */
+  /**
+   * Restores an old copy of the disk.
+   * @param counted The positions that leaders had recorded as acknowledged by this node.
+   */
   putBack({ disk, made }: NodeImage, counted: readonly Counted[]): void {
     this.#world.trace?.(`--- an old copy of the disk of ${this.id} is restored`);
     this.#kill();
@@ -191,7 +194,7 @@ export class SimNode {
     this.#groups = new NodeGroups(this.#world, this.id);
   }
 
-  /** Whether it knows that a group was deleted, and has removed its log. */
+  /** Whether the node knows that a group was deleted, and has removed the group's log. */
   hasForgotten(group: number): boolean {
     const process = this.#process;
     return process?.known.has(group) === true && !process.driver.group(group) && !process.folder.log(group);
@@ -201,7 +204,9 @@ export class SimNode {
     return this.#disk;
   }
 
-  /** Moves a group away: removes its log here as soon as the leader agrees, and opens the group again some time later. */
+  /**
+   * Moves a group away: removes its log here as soon as the leader agrees, and opens the group again some time later.
+   */
   leave(record: GroupRecord, random: SimRandom, tries = leaveTriesMax): void {
     const process = this.#process;
     if (!process) return;
@@ -230,7 +235,7 @@ export class SimNode {
     );
   }
 
-  /** Runs work after a delay, but never two events of groups at the same time. */
+  /** Runs work after a delay. Work on groups is serialized: each task waits until the previous task has finished. */
   #after(process: Process, ms: number, work: () => Promise<void>): void {
     this.#world.timeline.after(ms, () =>
       process.run(() => {
@@ -316,7 +321,7 @@ export class SimNode {
     return process;
   }
 
-  /** Periodically sends hints to replicas whose logs name no leader that still exists. */
+  /** Periodically tells replicas which node to ask for the leader, if their own logs name no voter that can help. */
   #hint(process: Process, hints: LeaderHints): void {
     const { driver, clock, known } = process;
     clock.after(hintIntervalMs, () => {

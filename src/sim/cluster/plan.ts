@@ -1,5 +1,6 @@
 /**
- * The plan of a cluster run, drawn from its seed: nodes and groups, the behavior of network, disks and clients, and the faults.
+ * The plan of a cluster run, drawn from its seed: nodes and groups, the behavior of network, disks and clients, and the
+ * faults.
  * @module
  */
 import type { LogOptions } from "../../log/settings.ts";
@@ -10,7 +11,7 @@ import { type ClusterProfile, profiles } from "./profiles.ts";
 
 export type FaultKind =
   | "kill"
-  /** The node is killed repeatedly during its starts. */
+  /** The node is killed repeatedly, often during startup. */
   | "crash loop"
   | "clean stop"
   | "power cut"
@@ -33,7 +34,7 @@ export type FaultKind =
   | "create"
   | "delete";
 
-/** A scheduled fault. The seed and its number determine the affected node or link. */
+/** A scheduled fault. The run's seed and the fault's number determine the affected node or link. */
 export interface Fault {
   readonly number: number;
   readonly atMs: number;
@@ -50,7 +51,7 @@ export interface ClusterPlan {
   readonly voters: number;
   readonly groups: number;
   readonly clients: number;
-  /** Duration of faults and clients. Then all faults end. */
+  /** How long faults are injected and clients run. After that, all faults end. */
   readonly busyMs: number;
   /** Time within which an append must succeed after all faults have ended. */
   readonly progressMs: number;
@@ -79,13 +80,13 @@ export interface RetentionPlan {
   readonly intervalMs: number;
 }
 
-/** Parts of a plan that are given instead of drawn. */
+/** Parts of a plan that the caller sets, instead of having them drawn at random. */
 export interface PlanOptions {
   readonly nodes?: number | undefined;
   readonly profile?: ClusterProfile | undefined;
 }
 
-/** Common faults have a high weight. Faults that empty a disk or delete a group have a low one. */
+/** Common faults have a high weight. Faults that wipe a disk or delete a group have a low weight. */
 const usualWeights: FaultWeights = {
   ...{ kill: 4, "crash loop": 2, "clean stop": 1, "power cut": 3, "power cut of all": 1, pause: 3, "clock jump": 1 },
   ...{ "cut off": 4, "cut one way": 3, "cut a link": 3, "flapping link": 1, "break sessions": 4 },
@@ -107,7 +108,7 @@ export const faultKinds: readonly FaultKind[] = [
   ...(["change voters", "transfer", "create", "delete"] as const),
 ];
 
-/** Limits so low that even these few groups must wait for each other. */
+/** Raft settings with limits so low that even the few groups of a run must wait for each other. */
 function crowded(creditBytes: number, campaigningMaxGroups: number): ClusterPlan["raft"] {
   const limits = { creditBytes, sessionCreditBytes: 2 * creditBytes, campaigningMaxGroups };
   return { ...lanSettings, catchUpMaxBatches: 50, ...limits };

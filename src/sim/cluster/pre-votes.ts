@@ -1,6 +1,6 @@
 /**
- * Checks that no replica grants a pre-vote to a candidate whose log is behind its own (Ongaro's thesis, section 9.6). Otherwise terms
- * would be wasted on elections that can't succeed.
+ * Checks that no replica grants a pre-vote to a candidate whose log is behind its own (Ongaro's thesis, section 9.6).
+ * Otherwise terms would be wasted on elections that can't succeed.
  * @module
  */
 

@@ -5,7 +5,7 @@
 import type { SimRandom } from "../random.ts";
 import type { ClusterPlan, FaultWeights } from "./plan.ts";
 
-/** Named after the events that it makes frequent. */
+/** Each profile is named after the events that it makes frequent. */
 export type ClusterProfile =
   | "partitions"
   | "disks"
@@ -22,13 +22,13 @@ interface Steering {
   readonly weights: Partial<FaultWeights>;
   /** Average time between two faults, in milliseconds. */
   readonly faultGapMs: number;
-  /** Changes of the random plan. */
+  /** Returns overrides for the random plan. */
   readonly steer: (random: SimRandom, plan: ClusterPlan) => Partial<ClusterPlan>;
 }
 
 export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
-  // Two leaders at a time, diverging logs, stale reads. Each needs links that fail during writes, and again before the logs have
-  // converged.
+  // Provokes two leaders at a time, diverging logs and stale reads. These need links that fail during writes, and fail
+  // again before the logs have converged.
   partitions: {
     weights: {
       ...{ "cut off": 10, "cut one way": 10, "cut a link": 10, "flapping link": 6, "break sessions": 6, transfer: 4 },
@@ -41,8 +41,8 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
       strayAsks: random.pick([0, 0.5]),
     }),
   },
-  // Durability: failed syncs, and disks that are full, slow, lost or restored from an old copy. Small segments, so that followers
-  // often restart from a checkpoint.
+  // Durability: failed syncs, and disks that are full, slow, lost or restored from an old copy. Small segments, so that
+  // followers often restart from a checkpoint.
   disks: {
     weights: {
       ...{
@@ -60,7 +60,8 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
     faultGapMs: 350,
     steer: (random) => ({ syncFails: random.pick([0, 0.001, 0.003]), segmentBytes: random.pick([1200, 2000, 8000]) }),
   },
-  // Changes of voters: overlapping sets, new members without data, leaving leaders, with elections and partitions in between.
+  // Changes of voters: overlapping sets, new members without data, and leaders that leave, with elections and
+  // partitions in between.
   voters: {
     weights: {
       ...{
@@ -78,7 +79,7 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
     faultGapMs: 250,
     steer: (random) => ({ segmentBytes: random.pick([1200, 8000, 1 << 20]) }),
   },
-  // Restarts with synced and unsynced votes, terms and batches, and starts that are interrupted.
+  // Restarts with synced and unsynced votes, terms and batches, and crashes during startup.
   crashes: {
     weights: {
       ...{
@@ -105,7 +106,8 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
       clockRates: [0.8, 1.25],
     }),
   },
-  // Old copies of a node's data folder. One is restored only while the leader stays, so other faults are rare.
+  // Restores old copies of a node's data folder. A copy is restored only while the leader is unchanged, so this profile
+  // keeps other faults rare.
   copies: {
     weights: { "put back": 8, "change voters": 1, "slow disk": 1 },
     faultGapMs: 700,
@@ -128,7 +130,7 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
       retention: { bytes: random.pick([0, 1000]), ageS: 1, intervalMs: random.between(20, 200) },
     }),
   },
-  // No faults: leaders must stay, and slow or wasteful behavior becomes visible.
+  // No faults: leaders must not change, and slow or wasteful behavior becomes visible.
   calm: { weights: {}, faultGapMs: Number.POSITIVE_INFINITY, steer: () => ({ syncFails: 0 }) },
   // The usual faults in longer runs: full segments and old checkpoints.
   long: { weights: {}, faultGapMs: 500, steer: (random) => ({ busyMs: random.between(8000, 30_000) }) },

@@ -1,6 +1,6 @@
 /**
- * The promises that replicas of one group have made to others: terms, votes and durable batches. Restarts must keep them, and a replica
- * votes once in a term.
+ * The promises that the replicas of one group have made to others: their terms, their votes, and the batches that they
+ * reported as durable. A replica must keep its promises across restarts, and may vote only once in a term.
  * @module
  */
 import type { Group } from "../../raft/group.ts";
@@ -13,7 +13,7 @@ interface Promises {
   term: number;
   /** The candidate that got its vote, by term. */
   readonly votes: Map<number, ReplicaId>;
-  /** The durable end that it reported last, and the digest of the batch before it. */
+  /** The durable end that the replica last reported, and the digest of the last batch before that end. */
   durable: { end: number; digest: string | undefined } | undefined;
   /** The highest high watermark that it has shown to clients. */
   highWatermark: number;
@@ -46,7 +46,7 @@ export class PromiseWatch {
     return this.#promises.get(replica)?.durable?.end ?? 0;
   }
 
-  /** The replica showed this high watermark to clients. It may never decrease, not even after a restart. */
+  /** The replica showed this high watermark to clients. The value must never decrease, not even after a restart. */
   shown(replica: ReplicaId, highWatermark: number): void {
     const promised = this.#of(replica);
     must(
@@ -64,26 +64,26 @@ export class PromiseWatch {
   }
 
   /**
-   * A checkpoint replaced the replica's log. Its earlier acknowledgements no longer count; the floor protects them
-   * instead.
+   * A checkpoint replaced the replica's log, so the replica need not hold the batches that it acknowledged earlier. Its
+   * floor protects those batches instead: the replica never votes for a log that is behind the one it discarded.
    */
   restarted(replica: ReplicaId): void {
     this.#of(replica).durable = undefined;
   }
 
-  /** An old copy of a node's disk was restored, so the node has forgotten later promises. */
+  /** An old copy of a node's disk was restored, so the node has forgotten the promises that it made after the copy. */
   forget(node: NodeId): void {
     for (const replica of [...this.#promises.keys()]) if (nodeOf(replica) === node) this.#promises.delete(replica);
   }
 
-  /** Compares the state that a start found with the promises. */
+  /** Checks the state that a replica finds at startup against its promises. */
   found(name: string, replica: ReplicaId, on: Kept): void {
     const promised = this.#promises.get(replica);
     if (!promised) return;
     const { term, votedFor, end, digestAt } = on;
     must(promised.term <= term, `invariant 5: ${name} was in term ${promised.term}, but is in ${term} after a restart`);
     const vote = promised.votes.get(term);
-    // The journal has the disk and the generation of the candidate, but not its node.
+    // The journal stores the candidate's disk id and generation, but not its node id.
     const isKept = vote === undefined || (votedFor !== null && endOf(votedFor) === endOf(vote));
     must(isKept, `invariant 5: ${name} voted for ${vote} in term ${term}, but has ${votedFor} after a restart`);
     if (!promised.durable) return;

@@ -1,7 +1,8 @@
 /**
- * The script of a run: its duration, its numbers of clients and groups, and its faults. It is written as one word, such as
- * `b2400c2g1f0-3,7`, so that a command can repeat a shortened run.
- * - A fault depends only on the seed and its own number, so others can be left out. The same is true for clients.
+ * The script of a run: its duration, its numbers of clients and groups, and its faults. It is written as one word, such
+ * as `b2400c2g1f0-3,7`, so that a command can repeat a shortened run.
+ * - A fault depends only on the seed and its own number, so omitting other faults doesn't change it. The same is true
+ *   for clients.
  * @module
  */
 import { numbersIn, rangesOf } from "../number-ranges.ts";
@@ -9,7 +10,7 @@ import { withoutParts } from "../shrink.ts";
 import type { ClusterPlan } from "./plan.ts";
 
 export interface RunScript {
-  /** Duration of faults and clients, in virtual milliseconds. */
+  /** How long faults are injected and clients run, in virtual milliseconds. */
   readonly busyMs: number;
   readonly clients: number;
   readonly groups: number;
@@ -22,7 +23,7 @@ export function scriptOf({ busyMs, clients, groups, faults }: ClusterPlan): RunS
   return { busyMs, clients, groups, faults: faults.map(({ number }) => number).sort((a, b) => a - b) };
 }
 
-/** Reduces a plan to a script. */
+/** Restricts a plan to the duration, clients, groups and faults of a script. */
 export function scripted(plan: ClusterPlan, { busyMs, clients, groups, faults }: RunScript): ClusterPlan {
   const kept = plan.faults.filter(({ number, atMs }) => faults.includes(number) && atMs < busyMs);
   return { ...plan, busyMs, clients, groups, faults: kept };
@@ -41,7 +42,7 @@ export function readScript(text: string): RunScript {
   return { busyMs: Number(busyMs), clients: Number(clients), groups: Number(groups), faults: numbersIn(faults) };
 }
 
-/** Slightly shorter scripts. Those that leave out most come first. */
+/** Slightly shorter variants of `script`. The variants that omit the most come first. */
 export function* shorterScripts(script: RunScript): Generator<RunScript> {
   const { busyMs, clients, groups, faults } = script;
   for (const fewer of withoutParts(faults)) yield { ...script, faults: fewer };

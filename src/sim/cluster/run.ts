@@ -1,5 +1,5 @@
 /**
- * One run of a simulated cluster. The seed determines it.
+ * One run of a simulated cluster. The seed determines the whole run.
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -39,7 +39,7 @@ const comparisonsMax = 10;
 export interface Stage {
   readonly world: World;
   readonly nodes: readonly SimNode[];
-  /** Receives the operations of the director's own clients. */
+  /** Records the operations of any clients that the `direct` function creates. */
   readonly histories: Histories;
 }
 
@@ -47,7 +47,9 @@ export interface Stage {
 export interface ClusterRunOptions extends SimulationOptions<RunScript, ClusterProfile> {
   /** Replaces the plan that the seed gives. */
   readonly plan?: ClusterPlan;
-  /** Steers the cluster through an execution that is too rare in random runs. Called when the groups exist, and awaited. */
+  /**
+   * Steers the cluster through an execution that is too rare in random runs. Called when the groups exist, and awaited.
+   */
   readonly direct?: ((stage: Stage) => Promise<void>) | undefined;
   /** Makes a node's disk break promises that real disks keep. */
   readonly breakDisk?: (disk: SimDisk) => void;
@@ -140,7 +142,7 @@ class Cluster {
     const endMs = timeline.nowMs + plan.busyMs;
     const isOver = () => timeline.nowMs >= endMs;
     const directed = this.#direct?.({ world: this.#world, nodes: this.#nodes, histories: this.histories }).then(() => {
-      // A late director may have caused new faults.
+      // If `direct` finished after the fault phase, it may have caused new faults.
       if (isOver()) faults.healAll();
     });
     directed?.catch(this.#world.fail);
@@ -173,11 +175,15 @@ class Cluster {
     return this.#nodes.map(({ disk }) => disk.fingerprint(this.#world.hash)).join();
   }
 
-  /** Stops one node if every group has a majority without it. The others must make progress alone. Resolves with the node. */
+  /**
+   * Sometimes stops one node, if every group has a majority without it. The other nodes must then make progress on
+   * their own. Resolves with the stopped node.
+   */
   async #leaveOneAway(): Promise<SimNode | undefined> {
     const { seed, timeline, groups, invariants } = this.#world;
     const random = SimRandom.of(seed, 10);
-    // If an old copy of a disk was restored, that replica stays, so that its former leader depends on it.
+    // If a node's disk was restored from an old copy, keep that node and the leaders running, so that a leader has to
+    // depend on the restored replica.
     const { restored } = invariants;
     const others = this.#nodes.filter((node) => !restored.has(node.id) && !leadsAny(node));
     const nodes = restored.size > 0 && others.length > 0 ? others : this.#nodes;
@@ -219,7 +225,7 @@ class Cluster {
     await this.#until(isOver, this.#world.plan.progressMs, "invariant 12: retention does not end");
   }
 
-  /** All replicas of a group must get equal logs. */
+  /** All replicas of a group must converge to identical logs. */
   async #agree(): Promise<void> {
     const { groups, plan } = this.#world;
     for (const { group, isDeleting } of groups.values()) {
@@ -246,7 +252,8 @@ class Cluster {
 
   /**
    * Waits until the replicas of a group end at the same index, and compares their logs.
-   * @returns `false` if a node removed its replica meanwhile. It will get another one, so the comparison must be repeated.
+   * @returns `false` if a node removed its replica meanwhile. That node will get a new replica, so the comparison must
+   *   be repeated.
    */
   async #compare(group: number): Promise<boolean> {
     const ends = () =>
@@ -278,7 +285,7 @@ class Cluster {
         // One log is enough, because all have the same bytes.
         if (i === 0 && (await checkCheckpoints(log)) > 0) count(this.#world, "a later checkpoint was verified");
       } catch (error) {
-        // A node may remove a replica that was moved away while its log is read.
+        // While the log is being read, its node may remove the replica because it was moved away.
         if (!isOpen(log) && error instanceof TailraceError && error.reason === "not_ready") return false;
         throw error;
       }

@@ -1,6 +1,6 @@
 /**
- * Checks that each node accepts at most one session from each other node (invariant 16). Messages of replaced and late sessions must
- * have no effect.
+ * Checks that each node accepts at most one session from each other node (invariant 16). Messages from sessions that
+ * were replaced or arrived too late must have no effect.
  * @module
  */
 

@@ -64,7 +64,7 @@ export class SimStream implements RetainedStream {
   readonly #replica: Replica;
   readonly #stream: LogStream;
   readonly #waiting = new Set<() => void>();
-  /** Whether retention drops records now. */
+  /** Whether retention is dropping records right now. */
   isRetaining = false;
 
   constructor(world: World, group: ReplicaGroup, { shared, retention }: Pick<Process, "shared" | "retention">) {
@@ -126,7 +126,7 @@ export class SimStream implements RetainedStream {
     return { batches: seen, highWatermark, isLimited: nextOffset < highWatermark };
   }
 
-  /** Trims all but the last records. */
+  /** Trims all but the last 10 records. */
   async trim(): Promise<void> {
     if (this.#group.leadingTerm === undefined) throw this.#group.notLeader();
     try {
@@ -149,7 +149,9 @@ export class SimStream implements RetainedStream {
     return this.#stream.ready();
   }
 
-  /** Replicas keep the batches that a corrupt one needs for its repair. */
+  /**
+   * Retention waits while a replica is corrupt: the other replicas must keep the batches that it needs for its repair.
+   */
   isRetentionDue(nowMicros: number): boolean {
     const { retains, corrupted } = this.#world;
     return retains && !corrupted.has(this.#replica.group) && this.#stream.isRetentionDue(nowMicros);
@@ -173,7 +175,7 @@ export class SimStream implements RetainedStream {
     if (this.#stream.logStart > logStart) count(this.#world, "retention dropped records");
   }
 
-  /** Ends the stream: resolves when that is committed. */
+  /** Ends the stream, and resolves when the end is committed. */
   async close(): Promise<void> {
     try {
       await this.#replica.end();

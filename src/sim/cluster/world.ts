@@ -16,9 +16,9 @@ export interface GroupRecord {
   readonly group: number;
   readonly voters: readonly ReplicaId[];
   readonly appendTimeMicros: number;
-  /** Its deletion was requested. It rejects appends once its log is closed. */
+  /** Deletion of the group was requested. The group rejects appends once its log is closed. */
   isDeleting: boolean;
-  /** Its log was closed, and the catalogue no longer has it. */
+  /** The group's log was closed, and the catalogue no longer has the group. */
   isDeleted: boolean;
 }
 
@@ -30,11 +30,11 @@ export interface World {
   readonly invariants: Invariants;
   readonly hash: Hash;
   readonly groups: Map<number, GroupRecord>;
-  /** Groups with a corrupted replica, each with its node, until the repair. */
+  /** Maps each group that has a corrupted replica to that replica's node, until the replica is repaired. */
   readonly corrupted: Map<number, NodeId>;
   /** Committed batches, read before files were dropped. */
   readonly archive: Archive;
-  /** Whether retention may begin to drop records. Off once the replicas are compared. */
+  /** Whether retention may begin to drop records. Turned off before the final comparison of the replicas. */
   retains: boolean;
   readonly tally: Tally;
   readonly trace: ((line: string) => void) | undefined;

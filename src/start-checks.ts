@@ -19,7 +19,7 @@ import type { NodeOptions } from "./node.ts";
 import { withoutKeys } from "./server/auth/security-notices.ts";
 import { builtInSettings, fillSettings } from "./stream/settings.ts";
 
-/** The node can't start with the given options. `todo` is the hint. */
+/** The node can't start with the given options. `todo` tells the operator how to fix them. */
 export class StartError extends Error {
   override readonly name = "StartError";
   readonly todo: string;
@@ -162,7 +162,11 @@ export async function openCredentials({
   }
 }
 
-/** A key server may be down briefly, but an unusable key file is a configuration error. @throws {StartError} */
+/**
+ * Creates the JWT verifier. An unreachable key server doesn't prevent startup, because it may be down only briefly. An
+ * unusable key file does, because that is a configuration error.
+ * @throws {StartError}
+ */
 async function openTokens(settings: JwtSettings, opened: (verifier: JwtVerifier) => void): Promise<JwtVerifier> {
   let verifier: JwtVerifier;
   try {

@@ -1,7 +1,7 @@
 /**
- * The script of a gossip run: the number of nodes, and the faults of the seed that occur. It is written as one word, such as `n5t0-3,6`,
- * so that a command can repeat the run.
- * - Faults and network share one random source, so later faults may change if an earlier one is left out.
+ * The script of a gossip run: the number of nodes, and which of the seed's faults are injected. A script is written as
+ * one word, such as `n5t0-3,6`, so that a command can repeat the run.
+ * - The faults and the network share one random generator, so omitting a fault may change the later faults.
  * @module
  */
 import { numbersIn, rangesOf } from "./number-ranges.ts";
@@ -26,7 +26,7 @@ export function readScript(text: string): GossipScript {
   return { nodes: Number(nodes), faults: numbersIn(faults) };
 }
 
-/** Slightly shorter scripts. Those that leave out most come first. */
+/** Slightly shorter variants of `script`. The variants that omit the most come first. */
 export function* shorterScripts(script: GossipScript): Generator<GossipScript> {
   const { nodes, faults } = script;
   for (const fewer of withoutParts(faults)) yield { ...script, faults: fewer };

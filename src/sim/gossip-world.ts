@@ -1,5 +1,6 @@
 /**
- * A gossiping cluster with faults: its processes, the view that each should have, and the checks for healthy members.
+ * A simulated gossip cluster with faults: its processes, the membership view that each process should have, and checks
+ * such as that no healthy member is declared dead.
  * @module
  */
 
@@ -20,10 +21,10 @@ export interface WorldOptions {
   readonly trace?: ((line: string) => void) | undefined;
 }
 
-/** How long a network fault may have consequences after its end. */
+/** How long a network fault may still have effects after it has ended. */
 const aftermathMs = 60_000;
 
-/** Interval at which names are resolved again. */
+/** Interval at which the seeds' host names are resolved again. */
 export const resolveMs = 10_000;
 
 export class GossipWorld {
@@ -33,14 +34,17 @@ export class GossipWorld {
   readonly conditions: NetConditions;
   /** The events of all processes, in order. */
   readonly history: string[] = [];
-  /** The events without those of displaced processes, which get no rumors and may declare a healthy member dead. */
+  /**
+   * Like `history`, but without the events of displaced processes: those that lost their node id to another process.
+   * They receive no rumors, and so may declare a healthy member dead.
+   */
   readonly historyOfHolders: string[] = [];
   readonly #conflicts = new Map<Process, number[]>();
   /** The last time at which a node had no process, or more than one. */
   readonly #unhealthyUntilMs = new Map<NodeId, number>();
   /** The end of the last pause of each process. */
   readonly #pausedUntilMs = new Map<Process, number>();
-  /** The incarnation of each member that a process has reported as gone. */
+  /** For each process and each member that it reported as gone: the member's incarnation in that report. */
   readonly #gone = new Map<string, number>();
   #networkFaultyUntilMs = Number.NEGATIVE_INFINITY;
   #seedsAreGiven = true;
@@ -62,13 +66,13 @@ export class GossipWorld {
     return this.net.timeline.nowMs;
   }
 
-  /** The addresses that names resolve to. */
+  /** The addresses that the seeds' host names resolve to. */
   get seeds(): string[] {
     if (!this.#seedsAreGiven) return [];
     return this.net.living.slice(0, 3).map(({ address }) => address);
   }
 
-  /** From now on, names resolve to nothing. Lost members must be found without them. */
+  /** From now on, the seeds' host names resolve to no addresses. Lost members must be found without seeds. */
   forgetSeeds(): void {
     this.#seedsAreGiven = false;
     this.#giveSeeds();
@@ -97,19 +101,19 @@ export class GossipWorld {
     this.net.pause(process, forMs);
   }
 
-  /** Ignores events about a node for a while. */
+  /** Marks a node as unhealthy. Until `aftermathMs` after `untilMs`, declaring it dead is not a violation. */
   markUnhealthy(id: NodeId, untilMs = this.nowMs): void {
     this.#unhealthyUntilMs.set(id, Math.max(untilMs, this.#unhealthyUntilMs.get(id) ?? untilMs));
   }
 
-  /** The network is faulty until this time. */
+  /** Marks the network as faulty until `untilMs`. */
   markNetworkFaulty(untilMs: number): void {
     this.#networkFaultyUntilMs = Math.max(this.#networkFaultyUntilMs, untilMs);
   }
 
   /**
-   * The process that should have the name of each id: the oldest one. Processes that started within the delay of one message can't tell
-   * which is older, so the current holder keeps the name.
+   * For each node id, the process that should hold it: the oldest process with that id. Processes that started within
+   * one message delay of each other can't tell which is older, so among them the current holder keeps the id.
    */
   holders(): Map<NodeId, Process> {
     const oldest = new Map<NodeId, Process>();
@@ -125,7 +129,10 @@ export class GossipWorld {
     return holders;
   }
 
-  /** Ids whose oldest process may still take the name from one that started within the delay of a message. */
+  /**
+   * The node ids whose holder may still change, because an older process started within one message delay of the
+   * holder.
+   */
   idsToSettle(): Set<NodeId> {
     const holders = this.holders();
     const ids = this.net.living.filter((process) => {
@@ -135,7 +142,7 @@ export class GossipWorld {
     return new Set(ids.map(({ id }) => id));
   }
 
-  /** Why the views are wrong. Undefined if all members have the right one. */
+  /** Describes the first incorrect membership view. Undefined if all views are correct. */
   disagreement(): string | undefined {
     const holders = this.holders();
     for (const process of this.net.living) {
@@ -159,7 +166,10 @@ export class GossipWorld {
     return undefined;
   }
 
-  /** A process that lost its name to another one must have reported it. (The holder may not have been asked yet.) */
+  /**
+   * Checks that each process that lost its node id to another process has reported a conflict. The holder need not have
+   * reported it, because it may not have been asked yet.
+   */
   checkConflictsReported(): void {
     const holders = this.holders();
     for (const process of this.net.living) {
@@ -172,7 +182,10 @@ export class GossipWorld {
     }
   }
 
-  /** Rumors that all members know are no longer sent. (A member that is alone can't send any.) */
+  /**
+   * Checks that rumors are no longer sent once all members know them. A member without peers is exempt, because it
+   * can't send its rumors.
+   */
   checkRumorsEnd(): void {
     for (const { id, gossip } of this.net.living) {
       must(
@@ -182,7 +195,7 @@ export class GossipWorld {
     }
   }
 
-  /** No messages may go to former addresses of a node. */
+  /** Checks that no messages are sent to the former addresses of a running node. */
   checkAddresses(): void {
     const left = new Set(this.net.living.map(({ id }) => id));
     const stale = new Set(this.net.processes.filter(({ id }) => left.has(id)).map(({ address }) => address));
@@ -229,7 +242,7 @@ export class GossipWorld {
     );
   }
 
-  /** In a healthy network, a running process never loses its name to a younger one. */
+  /** In a healthy network, a running process never loses its node id to a younger process. */
   #checkOlderKeepsName(process: Process, subject: Process): void {
     const elder = this.holders().get(subject.id);
     if (!elder || elder === subject || elder.gossip.standing.kind !== "member" || !this.#isCalm) return;

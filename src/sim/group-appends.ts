@@ -1,6 +1,6 @@
 /**
- * The appends of one group. Acknowledged ones must stay in the log, unchanged and in the order of the calls. Rejected and truncated
- * ones must never appear.
+ * The appends of one group. Acknowledged appends must stay in the log, unchanged and in the order of the calls.
+ * Rejected and truncated appends must never appear.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
@@ -22,7 +22,7 @@ export class GroupAppends {
   readonly #group: number;
   readonly #submissions = new Map<number, Submission>();
   readonly #acknowledged = new Map<number, { appended: AppendedBatch; submission: Submission }>();
-  /** Id of the last batch that was read. Ids rise in the order of the calls. */
+  /** Id of the last batch that was read. Ids increase in the order of the calls. */
   #lastId = 0;
 
   constructor(group: number) {

@@ -1,5 +1,6 @@
 /**
- * Changes of a log other than appends: a truncated suffix or prefix, a log that a checkpoint replaces, and a rebuilt replica.
+ * Changes to a log other than appends: truncating its suffix or prefix, replacing it with a checkpoint, and rebuilding
+ * the replica.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
@@ -18,7 +19,7 @@ import { checkpointState, noFold } from "./state-fold.ts";
 
 /**
  * Starts a random change of a log, if the log allows it now. Resolves when the change is in flight.
- * @param renewed Called when another log has replaced this one, as the next replica generation.
+ * @param renewed Called when the replica was rebuilt, so that the log of its next generation replaces this log.
  */
 export async function changeLog(
   load: GroupLoad,
@@ -28,7 +29,8 @@ export async function changeLog(
 ): Promise<void> {
   const { model, log } = load;
   const { world } = context;
-  // Appends in flight during a truncation get indexes after it. Often, wait for them before the change.
+  // Appends that are in flight during a truncation get their indexes after the truncation. In most cases, wait for them
+  // to finish before starting the change.
   if (random.chance(0.6)) await load.quiet();
   const change = await changeOf(random, load, context);
   if (!change || model.change || load.hasEnded || model.stage !== "made") return;
@@ -49,7 +51,7 @@ export async function changeLog(
     (error: unknown) => {
       world.trace?.(`${what}: ${error}`);
       const outcome = outcomeOf(error, what, context, model);
-      // The next start shows the outcome.
+      // The next process finds out at startup whether the change took effect.
       if (outcome === "unknown") return;
       disk.faults = plan;
       disk.count(`change rejected: ${change.kind}`);
@@ -60,12 +62,12 @@ export async function changeLog(
   context.spawn(done);
 }
 
-/** After a start, an interrupted change must be complete or without effect. */
+/** Checks after a restart that an interrupted change took effect either completely or not at all. */
 export async function resolveChange(model: GroupModel, log: GroupLog): Promise<void> {
   const { change, group, isCorrupted } = model;
   if (change && (await isDone(change, model, log))) model.done();
   else if (change) model.undone();
-  // A later corruption may be in the log that replaced this one.
+  // `done()` clears this flag if the log was replaced. Keep it: the corruption may have been planted in the new log.
   model.isCorrupted = isCorrupted;
   const { index } = log.base;
   must(index === model.base, `group ${group}: the log starts at ${index}, expected ${model.base}`);
@@ -81,7 +83,7 @@ async function isDone(change: Change, model: GroupModel, log: GroupLog): Promise
       return log.life === change.life;
     case "cut": {
       if (log.durableEnd.index <= change.index) return true;
-      // The log has the truncated batch at this index, or the one that replaced it.
+      // The batch at this index is either the one that was to be truncated, or a new batch that replaced it.
       const { index } = change;
       const [batch] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
       must(batch !== undefined, `group ${model.group}: batch ${index} is missing, although the log ends after it`);
@@ -128,7 +130,7 @@ function placeOf(change: Change): number {
   }
 }
 
-/** A random change that is possible for a log now. Undefined if the drawn one is not. */
+/** Draws a random change for the log. Undefined if that change is not possible now. */
 async function changeOf(random: SimRandom, load: GroupLoad, context: ProcessContext): Promise<Change | undefined> {
   const { model, log } = load;
   const kind = random.pick<Change["kind"]>(model.isFollower ? context.world.plan.changeKinds : ["drop"]);
@@ -148,7 +150,10 @@ async function changeOf(random: SimRandom, load: GroupLoad, context: ProcessCont
   }
 }
 
-/** Truncates anywhere above the base and the commit index, often only a little. The truncated batches were read before. */
+/**
+ * Draws a suffix truncation anywhere above the base and the commit index, often of only a few batches. All batches to
+ * be truncated must have been read already.
+ */
 function cutOf(random: SimRandom, model: GroupModel, log: GroupLog): Change | undefined {
   const least = Math.max(log.base.index + 1, model.commit);
   const { index: end } = log.durableEnd;
@@ -157,9 +162,12 @@ function cutOf(random: SimRandom, model: GroupModel, log: GroupLog): Change | un
   return { kind: "cut", index };
 }
 
-/** Truncates the prefix below a committed checkpoint: a random one, or the last one below an offset. */
+/**
+ * Draws a prefix truncation up to a committed checkpoint: either a random checkpoint, or the last checkpoint below an
+ * offset.
+ */
 async function dropOf(random: SimRandom, { model, log, reads }: GroupLoad): Promise<Change | undefined> {
-  // After a start, the log knows only the commit index that it had persisted.
+  // After a restart, the log knows only the commit index that it had persisted.
   reads.commit(model.commit);
   const fit = model.batches.filter(
     ({ kind, index }) => kind === BatchKind.checkpoint && index < model.commit && index > model.base,
@@ -179,7 +187,7 @@ async function dropOf(random: SimRandom, { model, log, reads }: GroupLoad): Prom
   return index > model.base && index < model.commit ? { kind: "drop", checkpointIndex: index } : undefined;
 }
 
-/** Rebuilds the replica, as after the loss of its log. */
+/** Draws a rebuild of the replica, as if its log had been lost. */
 function nextGeneration(
   random: SimRandom,
   { model, log }: GroupLoad,

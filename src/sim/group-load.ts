@@ -1,6 +1,6 @@
 /**
- * The workload of one process on one log: appends as a leader does, tracks the log's state, and saves votes, floors and
- * notes.
+ * The workload of one process on one log: it appends as a leader does, tracks the log's state, and saves the hard state
+ * (vote, floor and note: see `HardState`).
  * @module
  */
 import { BatchKind } from "../base/batch.ts";

@@ -1,5 +1,6 @@
 /**
- * The vote, floor and note of a replica. Every start must find the values that were saved last, or those that were being saved.
+ * The expected hard state of a replica, called its promises here: vote, floor and note (see `HardState`). After every
+ * restart, the log must have the values that were saved last, or those that were being saved.
  * @module
  */
 import { sameBytes } from "../base/bytes.ts";
@@ -42,7 +43,7 @@ class Saved<T> {
     this.#coming = [];
   }
 
-  /** Adopts the value that a start found. Returns whether it is one of the allowed values. */
+  /** Adopts the value that was found at startup. Returns whether it is one of the allowed values. */
   found(value: T): boolean {
     const isRight = this.#same(value, this.#now) || this.#coming.some((coming) => this.#same(value, coming));
     this.done(value);
@@ -91,7 +92,7 @@ export class GroupPromises {
     for (const saved of [this.#vote, this.#floor, this.#note]) saved.refused();
   }
 
-  /** Checks the promises that a start found. */
+  /** Checks the promises that were found at startup. */
   found(log: Pick<GroupLog, "vote" | "floor" | "note">): void {
     const { term } = this.vote;
     const name = `group ${this.#group}`;

@@ -38,7 +38,7 @@ export async function repairLog(load: GroupLoad, context: ProcessContext): Promi
   }
 }
 
-/** Called when the chain of digests is valid. Marks the log as intact again if no batch is missing. */
+/** Called when the digest chain is valid. Marks the log as intact again if no batch is missing. */
 async function isWhole({ model, log, reads }: GroupLoad, isOver: () => unknown): Promise<void> {
   const { end, group } = model;
   const last = model.batchAt(end - 1);

@@ -1,5 +1,5 @@
 /**
- * Access to a simulated disk without delays and faults, for checks on a copy of it.
+ * Access to a simulated disk without delays or faults, for checks that run on a copy of the disk.
  * @module
  */
 import type { Disk, DiskFile } from "../host/disk.ts";
@@ -7,7 +7,7 @@ import type { SimDisk } from "./disk.ts";
 import { FileNode } from "./file-node.ts";
 import { FolderNode } from "./folder-node.ts";
 
-/** No virtual time passes during its calls. */
+/** Returns a `Disk` whose calls take no virtual time. */
 export function instantDisk(disk: SimDisk): Disk {
   return {
     open: async (path, { create }) => {

@@ -40,7 +40,7 @@ export class LogLoad {
     }
     const load = random.pick([first, ...rest]);
     const { model } = load;
-    // Draw the next step before the first await.
+    // Draw this step's action now, before the awaits below.
     const [what, change] = [random.fraction(), random.chance(plan.changes)];
     if (model.change) return;
     if (model.isCorrupted && model.stage === "made" && random.chance(0.15))
@@ -54,7 +54,10 @@ export class LogLoad {
     else await this.#append(load, random);
   }
 
-  /** A new leader needs the state before it begins its term: its first batch can begin a segment, with a checkpoint. */
+  /**
+   * A new leader must load the log's state before it begins its term, because its first batch may begin a new segment,
+   * which needs a checkpoint.
+   */
   async #beginTerm(load: GroupLoad): Promise<void> {
     if (await load.prepare()) await load.beginTerm();
   }

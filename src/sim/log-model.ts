@@ -1,6 +1,6 @@
 /**
- * The expected contents of one group's log: every batch that was acknowledged or read, unchanged, and no batch that was rejected or
- * truncated.
+ * The expected contents of one group's log: every batch that was acknowledged or read, unchanged, and no batch that was
+ * rejected or truncated.
  * @module
  */
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
@@ -43,26 +43,29 @@ export class GroupModel {
   readonly checkpointState: Uint8Array;
   readonly promises: GroupPromises;
   readonly appends: GroupAppends;
-  /** The commit index lags behind the end of the log, and batches above it may be truncated. */
+  /**
+   * Whether this is a follower's log. If so, the commit index lags behind the end of the log, and batches above it may
+   * be truncated.
+   */
   readonly isFollower: boolean;
   stage: Stage = "making";
-  /** A removal was requested, successful or not. Concurrent reads may have failed because of it. */
+  /** A removal was requested, whether or not it succeeded. Concurrent reads may have failed because of it. */
   wasRemoved = false;
-  /** Some of its files were corrupted on purpose. Reads must report that. */
+  /** Some of the log's files were corrupted on purpose. Reads must report that. */
   isCorrupted = false;
-  /** The commit index that the log was told. */
+  /** The commit index that was passed to the log. */
   commit = 0;
-  /** The replica generation: how often the log was rebuilt. */
+  /** The replica generation: how many times the log was rebuilt. */
   life = 0;
   /** The change in flight, perhaps interrupted by the end of the process. */
   change: Change | undefined;
-  /** Incremented when a change begins or ends. A read that spans one can't be checked. */
+  /** Incremented when a change begins or ends. A read can't be checked if this counter changed while it ran. */
   changes = 0;
   /** The highest term of any batch, truncated ones included. */
   termSeen = 0;
   /** The next batch must begin a term, because the log was replaced. */
   mustBeginTerm = false;
-  /** Durable batches that were read, from the base on. They must stay. */
+  /** Durable batches that were read, from the base on. They must stay in the log. */
   #known: KnownBatch[] = [];
   #base = 0;
   readonly #hash: Hash;

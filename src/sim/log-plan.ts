@@ -1,5 +1,5 @@
 /**
- * The plan of a run of the log, drawn from its seed: sizes, load and faults.
+ * The plan of one run of the log simulation, drawn from the run's seed: sizes, load and faults.
  * @module
  */
 import type { LogOptions } from "../log/settings.ts";
@@ -15,14 +15,14 @@ export type FaultKind = "none" | "sync" | "room" | "corruption";
 export interface LogPlan {
   readonly faultKind: FaultKind;
   readonly processes: number;
-  /** Minimum and maximum number of steps of a process. Most processes have few. */
+  /** Minimum and maximum number of steps of a process. Most processes have only a few steps. */
   readonly stepsMin: number;
   readonly stepsMax: number;
   readonly settings: LogOptions & { readonly journalFileBytes: number; readonly journalFiles: number };
   readonly volumeBytes: number;
   readonly rolling: SegmentLimits;
   readonly groupsMax: number;
-  /** Per disk call. */
+  /** Per disk call: a sync fails (`syncFails`), or a write-back fails (`writeBackFails`). */
   readonly syncFails: number;
   readonly writeBackFails: number;
   /** Replaces `syncFails` while a log is truncated, trimmed or replaced. */
@@ -53,36 +53,42 @@ export interface LogPlan {
 /** How processes end. */
 export interface EndingPlan {
   readonly kinds: readonly [Ending["kind"], ...Ending["kind"][]];
-  /** For processes that count only some disk calls: the kind of call, and how frequent such processes are. */
+  /**
+   * Some processes count only one kind of disk call toward their end. `countedOnly` is that kind, and `countsSome` is
+   * the probability that a process does so.
+   */
   readonly countedOnly: Exclude<Counted, "all">;
   readonly countsSome: number;
-  /** How often a process that counts all calls ends early. */
+  /** The probability that a process that counts all disk calls ends early. */
   readonly soon: number;
-  /** Range of the number of calls for a process that ends early (`soon`), and for the others (`late`). */
+  /** After how many disk calls a process ends: within the `soon` range if it ends early, else the `late` range. */
   readonly soonFrom: number;
   readonly soonMax: number;
   readonly lateFrom: number;
   readonly lateMax: number;
-  /** How often a power cut follows the end of a process. */
+  /** The probability that a power cut follows the end of a process. */
   readonly powerCuts: number;
-  /** How often a process only starts, and is killed. */
+  /** The probability that a process has no steps, and ends right after startup. */
   readonly idle: number;
-  /** How often a process is killed after all its steps. */
+  /** The probability that a process ends only after all its steps. */
   readonly afterWork: number;
 }
 
 /**
- * The disk calls that count toward the end of a process: all, those on segments and their folders, or turns of the
- * journal. A turn is the first write to another journal file.
+ * The disk calls that count toward the end of a process: all calls, calls on segments and their folders, or `turns`:
+ * the writes with which the journal switches to another file.
  */
 export type Counted = "all" | "segments" | "turns";
 
 /** How a process ends. */
 export interface Ending {
   readonly kind: "close" | "kill" | "power cut";
-  /** Number of counted disk calls before the end. A process that completes its steps earlier is closed. Infinite: after all steps. */
+  /**
+   * The process ends after this many counted disk calls. If it completes its steps earlier, it closes the data folder
+   * normally. If infinite, the process ends after all its steps.
+   */
   readonly atCall: number;
-  /** Which calls count, so that many processes end during writes of that kind. */
+  /** Which disk calls count. Counting only one kind makes many processes end during calls of that kind. */
   readonly counts: Counted;
   /** A power cut follows before the next process starts. */
   readonly powerCutAfter: boolean;
@@ -91,7 +97,7 @@ export interface Ending {
 const kibibyte = 1 << 10;
 const mebibyte = 1 << 20;
 
-/** The parts of a plan that are given instead of drawn. */
+/** The parts of a plan that the caller chooses, instead of drawing them at random. */
 export interface PlanChoice {
   readonly faultKind?: FaultKind | undefined;
   readonly profile?: Profile | undefined;
@@ -108,7 +114,7 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
   const drawn = random.pick<FaultKind>(["none", "none", "none", "sync", "sync", "room", "room", "corruption"]);
   const faultKind = given ?? drawn;
   const room = faultKind === "room";
-  // A full journal keeps a sixteenth of a file free for starts and stops, which take 4 KiB each.
+  // A full journal keeps a sixteenth of a file free for startups and shutdowns, which write 4 KiB each.
   const journalUnitBytes = (room ? 512 : 64) * kibibyte;
   const journalFileBytes = random.pick(room ? [1, 1, 1, 2] : [1, 1, 1, 1, 1, 1, 2, 4]) * journalUnitBytes;
   const journalFiles = random.between(2, 4);
@@ -144,7 +150,7 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
     fills: room ? random.pick([0, 0.01, 0.03]) : 0,
     payloadMaxBytes: random.pick([300, 2 * kibibyte, Math.floor(journalFileBytes / (room ? 68 : 17))]),
     large: random.pick([0, 0.03, 0.2, 0.6]),
-    // Usually several of them fit into one flush. Rarely one is as large as the journal.
+    // Usually several large batches fit into one flush. Rarely, a batch is as large as a journal file.
     largeMaxBytes: Math.floor(journalFileBytes / random.pick([1, 4, 8, 8, 8, 8, 8, 8]) / (room ? 4 : 1)),
     pauseMaxMs: random.pick([0, 5, 150]),
     changes: random.pick([0, 0.1, 0.3]),

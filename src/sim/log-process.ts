@@ -1,5 +1,5 @@
 /**
- * One process that uses the data folder: it starts, works, and ends by a close, a kill or a power cut.
+ * One process that uses the data folder: it starts, works, and ends with a clean shutdown, a kill or a power cut.
  * @module
  */
 import { DataFolderError, DiskError, NoRoomError } from "../base/disk-errors.ts";
@@ -117,7 +117,7 @@ export class LogProcess {
     const { openFiles } = this.#process;
     must(this.#hasFailed || openFiles.length === 0, `files are still open after close: ${openFiles.join(" ")}`);
     this.#process.kill();
-    // Operations that were in progress at the failure never end.
+    // Operations that were in progress when the disk failed never complete.
     if (this.#hasFailed) return "failed";
     disk.count("closed");
     return "closed";
@@ -168,7 +168,10 @@ export class LogProcess {
     }
   }
 
-  /** Whether the disk may fail for good. If overwriting needs space, a rejected frame can't always be rolled back. */
+  /**
+   * Whether the disk may fail permanently. On a copy-on-write disk, where overwriting needs space, a rejected frame
+   * can't always be rolled back.
+   */
   get #mayFail(): boolean {
     const { syncFails, writeBackFails, copyOnWrite } = this.#world.disk.faults;
     return syncFails + writeBackFails > 0 || copyOnWrite;

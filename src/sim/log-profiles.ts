@@ -5,12 +5,12 @@
 import type { FaultKind, LogPlan } from "./log-plan.ts";
 import type { SimRandom } from "./random.ts";
 
-/** Named after the event that it makes frequent. */
+/** Each profile is named after the event that it makes frequent. */
 export type Profile = "cuts" | "ring" | "kept" | "full";
 
 interface Steering {
   readonly faultKind: FaultKind;
-  /** Changes of the random plan. */
+  /** Returns the values that override the random plan. */
   readonly steer: (random: SimRandom, plan: LogPlan) => Partial<LogPlan>;
 }
 
@@ -50,13 +50,16 @@ function cuts(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
       ...endings,
       kinds: ["kill", "power cut", "power cut"],
       ...{ countsSome: 0.5, soon: 0.4, soonMax: 200, lateFrom: 100, lateMax: 500 },
-      // A power cut soon after a start finds data that recovery did not sync.
+      // A power cut soon after startup exposes any data that recovery failed to sync.
       ...{ powerCuts: 0.1, idle: 0.4, afterWork: 0.1 },
     },
   };
 }
 
-/** Many laps of a tiny journal whose reclamation barely keeps up. Processes end while they write to it. */
+/**
+ * A tiny journal that wraps around many times, and whose reclamation barely keeps up. Processes end while they write to
+ * it.
+ */
 function ring(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPlan> {
   return {
     processes: random.between(2, 4),
@@ -87,7 +90,7 @@ function ring(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
   };
 }
 
-/** Large writes whose syncs fail, followed by a power cut in a later process. */
+/** Large writes whose syncs fail, so that their data stays in the page cache until a power cut in a later process. */
 function kept(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPlan> {
   return {
     processes: random.between(4, 9),
@@ -104,7 +107,7 @@ function kept(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
     endings: {
       ...endings,
       kinds: ["kill", "kill", "power cut"],
-      // The page cache must survive the process whose sync failed, but not the next one.
+      // The page cache must outlive the process whose sync failed, and be lost when the next process ends.
       ...{ countsSome: 0.5, soon: 0.6, lateMax: 200, powerCuts: 0.1, idle: 0.3 },
     },
   };

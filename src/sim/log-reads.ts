@@ -1,5 +1,6 @@
 /**
- * Reads of a run. Durable batches must stay until they are truncated, and each read must return the known batches.
+ * Performs and checks the reads of a run. Durable batches must stay in the log until they are truncated, and each read
+ * must return the known batches.
  * @module
  */
 import type { StoredBatch } from "../base/batch.ts";
@@ -134,7 +135,10 @@ export class LogReads {
     }
   }
 
-  /** Reads unsynced batches, too. They must follow the durable ones, and become durable or are rolled back. */
+  /**
+   * Reads unsynced batches, too. They must follow the durable batches, and must later either become durable or be
+   * rolled back.
+   */
   async ahead(random: SimRandom): Promise<void> {
     const [model, log] = [this.#model, this.#log];
     if (model.change || this.#isOver || model.stage !== "made") return;
@@ -222,7 +226,7 @@ export class LogReads {
     const micros = (batches[random.between(0, batches.length - 1)]?.appendTimeMicros ?? 0) + random.between(-1, 1);
     const first = batches.find(({ appendTimeMicros }) => appendTimeMicros >= micros);
     const found = await this.#log.findTime(micros, belowIndex);
-    // If no batch is that new, the result is the end of the committed part, which moves.
+    // If no batch is that new, `findTime` returns the commit index, which may have moved in the meantime.
     if (changes !== model.changes || (!first && model.isFollower)) return;
     const expected = first ? first.index : belowIndex;
     must(
@@ -264,8 +268,8 @@ export class LogReads {
     // A removed log may have lost its last files already, and a corrupt one can be read only up to the corruption.
     const mayBeShort = model.wasRemoved || this.#log.corruption !== undefined || (model.isCorrupted && read.length > 0);
     if (mayBeShort) {
-      // A batch without records has the same offset as the next batch. If its file is missing, the read finds that next
-      // batch.
+      // A batch without records has the same offset as the next batch. If the file with the empty batch is missing, a
+      // read by offset begins at that next batch.
       const [first] = read;
       const isAtOffset = "offset" in from && first !== undefined && first.baseOffset === expected[0]?.baseOffset;
       if (isAtOffset) expected = model.expectedRead({ ...request, from: { index: first.index } });

@@ -1,5 +1,6 @@
 /**
- * One run of the log on the simulated disk: several processes use one data folder, one after the other. A seed determines the run.
+ * One run of the log simulation, on the simulated disk: several processes use one data folder, one after the other. A
+ * seed determines the run.
  * @module
  */
 import { systemHash } from "../host/hash.ts";
@@ -64,7 +65,7 @@ function worldOn(disk: SimDisk, of: { seed: number; plan: LogPlan; trace: LogWor
     const slot = /^\/data\/journal\/(\d+)$/.exec(path)?.[1];
     if (slot === undefined) return;
     const end = parts.reduce((sum, { length }) => sum + length, at);
-    // If segments are corrupt, a start may need one more file.
+    // If segments are corrupt, the journal may need one extra file at startup.
     const most = plan.faultKind === "corruption" ? journalFiles + 1 : journalFiles;
     const fits = Number(slot) < most && end <= journalFileBytes;
     if (!fits)
@@ -87,7 +88,7 @@ async function runProcess(world: LogWorld, process: ProcessScript): Promise<Proc
   const end = await passTime(disk.timeline, new LogProcess(world, process).run());
   trace?.(`=== process ${process.number} ended: ${end}`);
   if (end === "corruption rejected") disk.count("corruption: start rejected");
-  // The corruption that made the start fail is undone. The start itself must have changed nothing.
+  // Undo the corruption that made the startup fail. The failed startup itself must have changed nothing.
   if (world.planted?.failsStart) {
     world.planted.undo();
     world.planted = undefined;
@@ -95,7 +96,7 @@ async function runProcess(world: LogWorld, process: ProcessScript): Promise<Proc
   if (process.powerCutAfter) disk.powerCut();
   leaveIndex?.();
   const random = SimRandom.of(seed, process.number, 5);
-  // After the last process nothing would detect it.
+  // Plant no corruption after the last process, because no process would be left to detect it.
   const isBetween = process.number < plan.processes;
   if (plan.faultKind === "corruption" && isBetween && world.isMade && random.chance(0.6)) {
     world.planted = await plantCorruption(world, random);

@@ -1,5 +1,6 @@
 /**
- * `npm run sim -- [log|cluster|gossip]`: simulates one part of tailrace, `cluster` by default. `--help` lists the options.
+ * `npm run sim -- [log|cluster|gossip]`: simulates one part of tailrace, `cluster` by default. `--help` lists the
+ * options.
  * @module
  */
 import { Argument, Command, InvalidArgumentError } from "commander";

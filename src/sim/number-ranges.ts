@@ -3,12 +3,12 @@
  * @module
  */
 
-/** The first `count` numbers from 0 on. */
+/** The numbers from 0 to `count - 1`. */
 export function numbersTo(count: number): number[] {
   return Array.from({ length: count }, (_, number) => number);
 }
 
-/** Writes numbers in ascending order. */
+/** Formats ascending numbers as ranges, such as `0-4,7`. */
 export function rangesOf(numbers: readonly number[]): string {
   const ranges: { from: number; to: number }[] = [];
   for (const number of numbers) {
@@ -19,7 +19,7 @@ export function rangesOf(numbers: readonly number[]): string {
   return ranges.map(({ from, to }) => (from === to ? `${from}` : `${from}-${to}`)).join(",");
 }
 
-/** Parses the text of `rangesOf`. */
+/** Parses the output of `rangesOf`. */
 export function numbersIn(text: string): number[] {
   if (text === "") return [];
   return text.split(",").flatMap((range) => {

@@ -1,10 +1,10 @@
 /**
- * Corrupts files between two processes: flips bits, truncates files or removes them. The log must detect it: the start
- * fails, or the group or a read reports corruption. Index files are rebuilt.
- * - Nothing is planted that looks like the result of a crash: above a flushed position, or in the journal's newest
- *   frame.
- * - Nothing is planted while that frame is unsynced. A power cut at the next start could lose it, and with it the
- *   flushed position or the frame after the corruption.
+ * Corrupts files between two processes: flips bits, truncates files or removes them. The log must detect the
+ * corruption: either the startup fails, or the group or a read reports it. Corrupt index files are rebuilt.
+ * - No corruption is planted where it would look like the result of a crash: above a flushed position, or in the
+ *   journal's newest frame.
+ * - No corruption is planted while the newest frame is unsynced. A power cut during the next startup could lose that
+ *   frame, and with it the flushed position or the frame that follows the corruption.
  * @module
  */
 import { allZero, sameBytes } from "../base/bytes.ts";
@@ -24,13 +24,13 @@ import { readOnlyDisk } from "./read-only-disk.ts";
 export interface PlantedCorruption {
   readonly path: string;
   readonly what: string;
-  /** Every start must fail. */
+  /** Whether every attempt to open the data folder must fail. */
   readonly failsStart: boolean;
   /** Restores the original content. */
   readonly undo: () => void;
 }
 
-/** Corrupts a random file, if there is one, and marks the group in the model. */
+/** Corrupts a random file, if there is one, and marks the affected group as corrupted in the model. */
 export async function plantCorruption(world: LogWorld, random: SimRandom): Promise<PlantedCorruption | undefined> {
   const kind = random.pick(["segment", "segment", "segment", "index", "index", "journal", "journal", "id"] as const);
   const planted = await plantIn[kind](world, random);
@@ -64,13 +64,13 @@ const plantIn: Record<"segment" | "index" | "journal" | "id", Planter> = {
   index: plantInIndex,
   journal: plantInJournal,
   id: async (world, random) => {
-    // A data folder without any writes is created again if its id is missing.
+    // Don't remove the id file of a data folder that has no writes yet: such a folder would simply be created again.
     const ways: readonly Way[] = isUsed(world) ? ["flip", "cut", "remove"] : ["flip", "cut"];
     return corrupt(world, random, { path: "/data/id", from: 0, to: idFile.bytes, failsStart: true, ways });
   },
 };
 
-/** Whether the journal has more than the frame of the first start. */
+/** Whether the journal has more than the frame that the first startup wrote. */
 function isUsed({ disk }: LogWorld): boolean {
   const first = disk.find("/data/journal/0");
   return first instanceof FileNode && !allZero(first.content().subarray(frameHeader.border));
@@ -125,7 +125,7 @@ async function plantInIndex(world: LogWorld, random: SimRandom): Promise<Planted
 /** Corrupts a live frame, but not the newest: its loss would look like a torn write. */
 async function plantInJournal(world: LogWorld, random: SimRandom): Promise<PlantedCorruption | undefined> {
   if (!isJournalSynced(world)) return undefined;
-  // Only a start that replays the journal finds every corrupt frame.
+  // Remove the index to force a replay of the journal at startup. Only a replay finds every corrupt frame.
   takeJournalIndex(world);
   const { ring, reader } = await scanned(world);
   const frames: { path: string; position: number; length: number; isLast: boolean }[] = [];
@@ -164,7 +164,7 @@ async function scanned(world: LogWorld) {
   return { place, ring, reader };
 }
 
-/** The journal's state, as the next start will find it. */
+/** The journal's state, as the next process will find it at startup. */
 async function replayed(world: LogWorld): Promise<JournalReplay> {
   const { place, ring } = await scanned(world);
   const found = new JournalReplay(world.hash);

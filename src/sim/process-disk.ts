@@ -1,6 +1,6 @@
 /**
- * The simulated disk as used by one process. Each call takes effect at one moment, and returns at a later one. The process may be
- * killed at any time between them.
+ * The simulated disk as used by one process. Each call takes effect and returns after a random delay. The process may
+ * be killed at any time while a call is in flight.
  * @module
  */
 import { assert } from "../base/assert.ts";
@@ -152,7 +152,7 @@ export class ProcessDisk implements Disk {
     });
   }
 
-  /** Decides at a kill whether a call in flight takes effect. */
+  /** Called when the process is killed. Decides at random whether a call in flight still takes effect. */
   #halfDone(effect: () => unknown): void {
     if (!this.#disk.random.chance(0.5)) return;
     try {
@@ -200,7 +200,8 @@ export class SimFile implements DiskFile {
   }
 
   write(parts: readonly Uint8Array[], at: number): Promise<void> {
-    // The bytes are copied only when the call takes effect. This reveals callers that change them meanwhile.
+    // The bytes are copied only when the call takes effect. This reveals callers that modify their buffers during a
+    // write.
     let total = 0;
     for (const { length } of parts) total += length;
     const effect = () => this.#disk.write(this.#node, this.path, parts, at);
@@ -228,7 +229,7 @@ export class SimFile implements DiskFile {
       if (this.#disk.script.syncLies?.(this.path)) this.#node.failSync(this.#disk.random);
       else this.#node.endSync(sync);
     };
-    // After a kill, the data is still being written back. A power cut decides whether it is durable.
+    // After a kill, the data is still being written back. Whether it survives is decided at the next power cut.
     return this.#call("sync", syncing, effect, () => {});
   }
 

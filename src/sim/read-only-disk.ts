@@ -1,5 +1,6 @@
 /**
- * Read-only access to a simulated disk without delays and faults, for checks between two processes.
+ * Read-only access to a simulated disk without delays or faults, for checks that run after one process has ended and
+ * before the next starts.
  * @module
  */
 import type { Disk, DiskFile } from "../host/disk.ts";

@@ -1,6 +1,6 @@
 /**
  * The script of a run: its processes, and the steps of each. It can be written as text, shortened and repeated.
- * - A step depends only on the seed and its own number, so others can be left out.
+ * - A step depends only on the seed and its own number, so it stays the same when other steps are omitted.
  * @module
  */
 import { type Counted, type Ending, endingOf, type LogPlan } from "./log-plan.ts";
@@ -34,7 +34,7 @@ export function scriptOf(seed: number, plan: LogPlan): RunScript {
   });
 }
 
-/** Slightly shorter scripts. Those that leave out most come first. */
+/** Slightly shorter variants of `script`. The variants that omit the most come first. */
 export function* shorterScripts(script: RunScript): Generator<RunScript> {
   for (let i = script.length - 1; i >= 0; i--) yield script.toSpliced(i, 1);
   for (const [i, process] of script.entries()) {
@@ -56,8 +56,9 @@ const kinds = { c: "close", k: "kill", p: "power cut" } as const;
 const countedLetters = { all: "", segments: "s", turns: "t" } as const satisfies Record<Counted, string>;
 
 /**
- * Formats a script as one word, such as `0k35+:0-4,7/1c:0,1`: for each process its number, ending, disk call and steps.
- * After the call, `s` means that only calls on segments count, and `t` only turns to another journal file.
+ * Formats a script as one word, such as `0k35+:0-4,7/1c:0,1`. For each process, it gives the process's number, how it
+ * ends, the disk call at which it ends, and its steps. An `s` after the disk call means that only calls on segments
+ * count, and a `t` that only switches to another journal file count. A `+` means that a power cut follows.
  */
 export function scriptText(script: RunScript): string {
   return script

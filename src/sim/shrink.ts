@@ -14,8 +14,8 @@ const runsMax = 400;
 
 /**
  * Returns the shortest run found that fails in the same way.
- * @param run Runs a script with the seed of the failed one.
- * @param shorterThan Returns slightly shorter scripts. Those that leave out most come first.
+ * @param run Runs a script with the seed of the failed run.
+ * @param shorterThan Returns slightly shorter variants of a script. The variants that omit the most come first.
  */
 export async function shrink<Script, Run extends ScriptedRun<Script>>(
   failed: Run,
@@ -40,8 +40,8 @@ export async function shrink<Script, Run extends ScriptedRun<Script>>(
 }
 
 /**
- * Yields the list with a block of adjacent items removed: first all, then each half, each quarter and so on, from the
- * end.
+ * Yields copies of the list, each with one block of adjacent items removed: first the whole list, then each half, each
+ * quarter and so on. Blocks of the same size are removed from last to first.
  */
 export function* withoutParts<Item>(list: readonly Item[]): Generator<Item[]> {
   for (let part = list.length; part >= 1; part = part > 1 ? Math.ceil(part / 2) : 0) {

@@ -1,12 +1,12 @@
 /**
- * Virtual time. Scheduled events run one after the other, and each sets the time to its own.
+ * Virtual time. Scheduled events run one after the other, and each advances the clock to its scheduled time.
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";
 
 interface ScheduledEvent {
   readonly atMs: number;
-  /** Order among events of the same time. */
+  /** Breaks ties between events that are scheduled for the same time. */
   readonly order: number;
   readonly happen: () => void;
 }
@@ -33,7 +33,7 @@ export class Timeline {
     this.at(this.#nowMs + Math.max(delayMs, 0), happen);
   }
 
-  /** Schedules an event at a future time. Events of the same time run in the order of the calls. */
+  /** Schedules an event at a future time. Events with the same time run in the order in which they were scheduled. */
   at(atMs: number, happen: () => void): void {
     const heap = this.#heap;
     this.#order += 1;

@@ -13,13 +13,13 @@ import { explainNoRoom } from "./stream-errors.ts";
  */
 export const tokenLimits = {
   /**
-   * Stored size of one token, not counting its creator's roles, of which identity providers may list hundreds. Nodes
-   * also send the token's restrictions with each request that they forward.
+   * Stored size of one token. Its creator's roles don't count, because an identity provider may list hundreds of them.
+   * The size also matters because nodes send the token's restrictions with each request that they forward.
    */
   token_max_bytes: 4 << 10,
   /** Stream names and patterns in one token. Every operation is checked against each of them. */
   token_streams_max: 100,
-  /** All tokens together. */
+  /** Total size of all tokens. */
   tokens_max_bytes: 384 << 10,
   /** Unexpired tokens per creator. */
   tokens_of_creator_max: 1000,

@@ -1,6 +1,6 @@
 /**
- * Caches the append times that are requested often. A listing needs those of each stream's first and last record, and
- * retention needs that of the last record in the oldest segment.
+ * Caches the append times that are requested often. A listing needs the times of each stream's first and last record,
+ * and retention needs the time of the last record in the oldest segment.
  * @module
  */
 import { none } from "../base/lists.ts";

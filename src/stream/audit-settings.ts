@@ -9,7 +9,7 @@ export const auditRetentionAgeS = 90 * 24 * 60 * 60;
 /** How many bytes of entries are kept, unless an operator changes the settings. */
 export const auditRetentionBytes = 256 << 20;
 
-/** Settings of the stream when it is created. Retention removes whole segments, so they are small. */
+/** Settings of the stream when it is created. Retention removes only whole segments, so segments are kept small. */
 export const auditSettings: StreamSettings = {
   ...builtInSettings,
   segmentMaxBytes: 16 << 20,

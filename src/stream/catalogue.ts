@@ -29,7 +29,7 @@ interface PositionedChange {
   readonly change: MetaChange;
 }
 
-/** `change` is undefined if only a newer version knows it. */
+/** `change` is undefined if a newer version wrote a kind of change that this version doesn't know. */
 type ReadChange = Omit<PositionedChange, "change"> & { readonly change: MetaChange | undefined };
 
 /** The effect of a change. */
@@ -66,7 +66,9 @@ export class Catalogue {
     return this.#state.byId.get(id);
   }
 
-  /** Bytes that the streams take in a checkpoint once they have all their replicas, or slightly more. */
+  /**
+   * A close upper bound for the size of all stream entries in a checkpoint, once the streams have all their replicas.
+   */
   get streamBytes(): number {
     return this.#state.streamBytes;
   }
@@ -202,14 +204,14 @@ class State {
         this.chosen = { added: change.added, removed: change.removed, lostDisks: change.lostDisks };
         return [];
       case "policySet":
-        // The first of two concurrent changes wins, because the author of the second one hasn't seen it.
+        // Of two concurrent changes, the first wins, because the second was made without knowledge of the first.
         if (change.policy.version === (this.policy?.version ?? 0) + 1) this.policy = change.policy;
         return [];
       case "tokenCreated": {
         const { token } = change;
         const tokens = new Map(this.tokens);
-        // All nodes must remove the same expired tokens. The batch's append time can't decide that: once a clock has
-        // run ahead, append times stay ahead.
+        // All nodes must remove the same expired tokens. Expiry is judged by the new token's creation time, not by the
+        // batch's append time: once a clock has run ahead, append times stay ahead.
         for (const { id, expiresMicros } of tokens.values())
           if (expiresMicros <= token.createdMicros) tokens.delete(id);
         this.tokens = tokens.set(token.id, token);
@@ -244,9 +246,9 @@ const usualNodes = 3;
 const usualNodeIdBytes = 16;
 
 /**
- * Bytes of a stream in a checkpoint, or slightly more, once it has all its replicas: the streams of a standalone node
- * get more nodes when it becomes a cluster. Estimated rather than encoded, because a node loads thousands of streams at
- * startup.
+ * A close upper bound for the size of a stream's entry in a checkpoint. It assumes that the stream has all its
+ * replicas, because the streams of a standalone node get more replicas when the node becomes a cluster. The size is
+ * estimated without encoding the entry, because a node loads thousands of streams at startup.
  */
 function bytesOf({ creation, nodes, soleVoter }: StoredStream): number {
   const { name, startOffset, checkpoint } = creation;

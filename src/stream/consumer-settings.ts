@@ -4,5 +4,5 @@ import { builtInSettings } from "./settings.ts";
 /** Name of the stream with the cursors and groups of consumers. Only the system appends to it, and trims it. */
 export const consumersName = "_consumers";
 
-/** Settings of the stream, which never change. A trim removes whole segments, so they are small. */
+/** Settings of the stream, which never change. A trim removes only whole segments, so segments are kept small. */
 export const consumerSettings: StreamSettings = { ...builtInSettings, segmentMaxBytes: 1 << 20 };

@@ -25,7 +25,7 @@ export class CreationRate {
 
   /**
    * Counts a creation.
-   * @throws {TailraceError} `limit`: the client created too many streams. Says when to try again.
+   * @throws {TailraceError} `limit`: the client created too many streams. The error says when to try again.
    */
   take(client: string, stream: string): void {
     const perSecond = this.#perSecond;

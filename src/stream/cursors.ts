@@ -9,7 +9,7 @@ import type { Stream } from "./types.ts";
 
 /** Limits on cursors, with the names that errors quote. */
 export const cursorLimits = {
-  /** All cursors of the cluster. Their values are in the memory of one node. */
+  /** All cursors of the cluster. One node holds all of them in memory. */
   all: { name: "cursors_max", value: 10_000 },
   /** Cursors of one stream, so that its readers can't use up the limit of the whole cluster. */
   ofStream: { name: "cursors_of_stream_max", value: 1_000 },
@@ -19,7 +19,7 @@ export interface Cursor extends StoredCursor, ConsumerName {}
 
 /**
  * Serves cursors on the leader of `_consumers`. Each method takes that stream as `log`.
- * @throws {NotLeaderError} This node doesn't lead it.
+ * @throws {NotLeaderError} This node doesn't lead `_consumers`.
  */
 export class Cursors {
   readonly #log: ConsumerLog;

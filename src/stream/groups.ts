@@ -47,7 +47,10 @@ const defaultDeliveriesMax = 10;
 
 export interface Granted extends Omit<Leased, "dueMs"> {
   readonly leaseMs: number;
-  /** Time until the next open record can be leased. Undefined if another record must be acknowledged first. */
+  /**
+   * Time until the next open (unacknowledged) record can be leased. Undefined if another record must be acknowledged
+   * first.
+   */
   readonly dueMs: number | undefined;
 }
 
@@ -59,7 +62,7 @@ interface LoadedGroup {
 
 /**
  * Serves groups on the leader of `_consumers`. Each method takes that stream as `log`.
- * @throws {NotLeaderError} This node doesn't lead it.
+ * @throws {NotLeaderError} This node doesn't lead `_consumers`.
  */
 export class Groups {
   readonly #log: ConsumerLog;
@@ -209,7 +212,7 @@ export class Groups {
       deadLetterStream: "",
       deliveriesMax: defaultDeliveriesMax,
       nextOffset,
-      // Starting from the time avoids the lease ids of an earlier group with this name.
+      // Lease ids start at the current time, so that they differ from those of an earlier group with the same name.
       lastLeaseId: this.#clock.nowMicros(),
       deleted: 0,
       written: this.#now,

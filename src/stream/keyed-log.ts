@@ -1,10 +1,11 @@
 /**
- * A key-value store on top of a stream. Each record holds the whole value of its key, and supersedes earlier ones.
+ * A key-value store on top of a stream. Each record holds the whole value of its key, and supersedes earlier records
+ * with that key.
  * - The stream's leader keeps the values in memory, and catches up with the log before it uses them. After a restart it
  *   reads the whole log.
  * - Each append has an expected offset. So it is stored only if it was computed from the latest values, whichever node
  *   led the stream before.
- * - Transactions that arrive during an append share the next one.
+ * - Transactions that arrive during an append are stored together in the next append.
  * - Compaction: once the log has many more records than keys, each append also rewrites some of the oldest values, and
  *   the records before them are trimmed. So the log has at most about three records per key, plus `spareRecords`.
  * @module
@@ -17,7 +18,10 @@ import { isLeadershipError, RejectedError } from "../replica/replica-errors.ts";
 import { decodeKeyedRecords, encodeKeyedRecords } from "../wire/keyed-records.ts";
 import type { Stream } from "./types.ts";
 
-/** Records allowed beyond two per key before compaction begins. Also the smallest number that a trim removes. */
+/**
+ * Compaction begins when the log has more than two records per key plus this many. This is also the minimum number of
+ * records that a trim removes.
+ */
 export const spareRecords = 1_000;
 /** Maximum number of records that transactions write in one append. Compaction may add as many again. */
 const appendMaxRecords = 1_000;
@@ -61,7 +65,10 @@ interface Entry {
 }
 
 interface Waiting {
-  /** Runs the transaction. Returns a function that settles it once its changes are stored. */
+  /**
+   * Runs the transaction. Returns a function that settles the transaction's promise, to be called once its changes are
+   * stored.
+   */
   readonly decide: (values: KeyedValues) => () => void;
   readonly reject: (error: unknown) => void;
 }
@@ -87,7 +94,7 @@ export class KeyedLog {
    * Runs a transaction on the latest values, and resolves once its changes are committed. Without changes, it is a
    * linearizable read.
    * @param decide May be called again, if another node has changed the values. If it throws, it must not have changed
-   * any.
+   *   any value.
    * @throws {NotLeaderError} Another node leads the stream.
    * @throws {TailraceError} `limit`: too many transactions are waiting.
    */
@@ -147,7 +154,7 @@ export class KeyedLog {
   async #read(): Promise<void> {
     const { stream } = this.#options;
     await stream.ready();
-    // Reload everything if records were missed: the removal of a key may have been trimmed.
+    // Reload everything if records were missed: a record that removed a key may have been trimmed since.
     if (this.#end < stream.logStart || (stream.highWatermark < this.#end && (await this.#wasLogRestarted()))) {
       this.#entries.clear();
       this.#sizes.clear();
@@ -171,7 +178,7 @@ export class KeyedLog {
   }
 
   /**
-   * Whether the log was restarted after all its replicas were lost.
+   * Whether the log was started again from scratch, after all its replicas were lost.
    * @throws {RejectedError} This node doesn't have the log any more.
    */
   async #wasLogRestarted(): Promise<boolean> {
@@ -255,7 +262,10 @@ export class KeyedLog {
   }
 }
 
-/** Changes that are stored together. Transactions fill half of it, so that there is room for old values. */
+/**
+ * Changes that are stored together. Transactions fill only half of a batch, which leaves room for the old values that
+ * compaction rewrites.
+ */
 class Batch {
   readonly changes = new Map<string, Uint8Array | undefined>();
   /** Net number of keys added for each prefix. */
@@ -290,7 +300,7 @@ class Batch {
   }
 }
 
-/** Tags and lengths of a record, its key and its value. */
+/** Upper bound for the protobuf tags and lengths of a record, its key and its value. */
 const recordFieldsMaxBytes = 15;
 
 /** Upper bound on the size of a record. Keys are ASCII. */

@@ -33,7 +33,10 @@ export interface Leased {
   readonly group: StoredGroup;
   /** In offset order. */
   readonly records: readonly OpenRecord[];
-  /** Offsets in `records` that were delivered too often. They are leased to be moved to the dead-letter stream. */
+  /**
+   * Offsets in `records` that were delivered too often. These records are leased only so that they can be moved to the
+   * dead-letter stream.
+   */
   readonly dead: ReadonlySet<number>;
   /** When the next open record may be leased. Undefined if another record must be acknowledged first. */
   readonly dueMs: number | undefined;
@@ -147,7 +150,7 @@ function changeRecords(
   };
 }
 
-/** Splits the requested records that are open into those of a lease and all others. */
+/** Splits the requested offsets into open records that this lease holds, and other open records. Ignores the rest. */
 function splitRecords(
   { open }: StoredGroup,
   leaseId: number,
@@ -170,8 +173,8 @@ export function resetGroup(group: StoredGroup, nextOffset: number): StoredGroup 
 }
 
 /**
- * Converts the group's times to this node's clock. A different clock can't tell how much time has passed since the
- * group was written, and assumes none. So leases last a little longer after a leader change, but never expire early.
+ * Converts the group's times to this node's clock. If the group was written with a different clock, the time since then
+ * is unknown, and is assumed to be zero. So leases last a little longer after a leader change, but never expire early.
  */
 export function groupAt(group: StoredGroup, now: ClockTime): StoredGroup {
   const { written, open } = group;

@@ -189,7 +189,7 @@ export class LogStream implements Stream, RetainedStream {
   async extent(): Promise<LogExtent> {
     await this.confirm();
     const { replica } = this.log;
-    // Read the base first, so that the trim that moved it is below the returned end.
+    // Read the base before the end, so that the returned range includes the trim batch that moved the base.
     const baseIndex = replica?.base.index ?? 0;
     return { baseIndex, ...((await replica?.commitPosition()) ?? emptyPosition) };
   }
@@ -206,7 +206,7 @@ export class LogStream implements Stream, RetainedStream {
     checkStored();
     const belowIndex = Math.min(endIndex, replica.commit.index);
     if (startIndex >= belowIndex) return [];
-    // A trim may drop files during the read. Its result or error is then discarded.
+    // A trim may drop files during the read. The read's result or error is then replaced by `below_log_start`.
     return await this.log.unlessDeleted(
       replica.read({ from: { index: startIndex }, belowIndex, maxBytes }).finally(checkStored),
     );
@@ -217,14 +217,15 @@ export class LogStream implements Stream, RetainedStream {
     return this.log.replica?.isCorrupt ? "read_only" : "normal";
   }
 
-  /** @param baseIndex The log's base before the log start was loaded. */
+  /** @param baseIndex The log's base index, read before the log start was loaded. Used to detect a concurrent trim. */
   async #read(request: ReadRequest, baseIndex: number | undefined): Promise<ReadResult> {
     const { replica } = this.log;
     if (replica === undefined) return { batches: [], nextOffset: request.startOffset };
     try {
       return await this.log.unlessDeleted(readSlices(replica, request));
     } finally {
-      // A trim may have dropped files during the read. Its result or error is then discarded.
+      // A trim may have dropped files during the read. The read's result or error is then replaced by
+      // `below_log_start`.
       if (replica.base.index !== baseIndex) await this.log.ready();
       if (request.startOffset < this.logStart && !this.deleted) this.#checkOffset(request.startOffset);
     }

@@ -18,7 +18,7 @@ import { builtInSettings } from "./settings.ts";
 export const metaName = "_meta";
 export const metaGroup = 0;
 
-/** Values for the first start. */
+/** Supplies the values that are needed to create `_meta`, when a node starts for the first time. */
 export interface FirstStart {
   /** 16 random bytes. */
   readonly clusterId: () => Uint8Array;
@@ -53,7 +53,7 @@ export class MetaLog {
 
   /**
    * Opens `_meta`; creates it if the folder has no groups.
-   * @throws {DataFolderError} It is missing, or written by a newer version.
+   * @throws {DataFolderError} `_meta` is missing, or was written by a newer version.
    */
   static async open(replicas: Replicas, first: FirstStart): Promise<MetaLog> {
     const machine = new MetaMachine();
@@ -115,7 +115,7 @@ export class MetaLog {
     }
   }
 
-  /** A log that was replaced must be loaded again. */
+  /** Loads the catalogue if it is not loaded, as happens after the log was replaced by a checkpoint. */
   #load(): void {
     this.replica.ready()?.catch((error: unknown) => {
       if (error instanceof NoRoomError) this.#listener?.delayed(() => this.#load());
@@ -152,7 +152,10 @@ class MetaMachine implements GroupMachine {
     return this.state.settings;
   }
 
-  /** A replaced log lacks the individual changes, so the listener gets the differences between the two states. */
+  /**
+   * If a checkpoint has replaced the log, the individual changes are not available. The listener then gets the
+   * differences between the old and the new catalogue.
+   */
   restore({ name, settings, logStart, fence, catalogue }: CheckpointState, index: number): void {
     if (catalogue === undefined)
       throw unreadable(`its checkpoint at index ${index} has no catalogue that this version can read`);

@@ -4,10 +4,10 @@
  * - A producer numbers its batches from 0. A higher epoch restarts at 0, and fences the lower epochs.
  * - The last batch of each producer is kept, plus as many earlier ones as `recentMax`, `recentMaxAll` and the node's
  *   limit allow. Older batches are still recognized as duplicates, but without their receipts.
- * - Producers are forgotten at checkpoints: those whose last batch is more than `forgetAfterMicros` older than the
- *   batch before the checkpoint, and the least recently used ones beyond `producersMax`. Between checkpoints, that
- *   happens only if their number reaches twice that limit. So restoring a checkpoint gives the same state as replaying
- *   the log.
+ * - At a checkpoint, a producer is forgotten if its last batch is more than `forgetAfterMicros` older than the batch
+ *   before the checkpoint. The least recently used producers beyond `producersMax` are forgotten too. Between
+ *   checkpoints, producers are forgotten only if their number reaches twice `producersMax`. So restoring a checkpoint
+ *   gives the same state as replaying the log.
  * @module
  */
 import { assert, present } from "../base/assert.ts";
@@ -31,7 +31,7 @@ export interface ProducerLimits {
   readonly forgetAfterMicros: number;
   /** Batches kept per producer. */
   readonly recentMax: number;
-  /** Batches kept across all producers, not counting the last one of each. */
+  /** Batches kept across all producers, not counting each producer's last batch. */
   readonly recentMaxAll: number;
 }
 
@@ -74,11 +74,14 @@ export class RecentBatches {
   }
 }
 
-/** The verdict on a producer's batch, given the ones before it. */
+/** The result of checking a producer's batch against its earlier batches. */
 export type Verdict =
   /** The batch is the producer's next one. */
   | { readonly kind: "next" }
-  /** The log already has the batch. `first` is undefined if it is older than the batches that are kept. */
+  /**
+   * The log already has the batch. `first` is the original, or undefined if that is older than the batches that are
+   * kept.
+   */
   | { readonly kind: "duplicate"; readonly first: ProducedBatch | undefined }
   /** The producer has a higher epoch. `expected` is the next batch of that epoch. */
   | { readonly kind: "stale_epoch"; readonly expected: ExpectedBatch }
@@ -147,13 +150,14 @@ export class Producers {
     return { kind: "duplicate", first: known.batches[known.batches.length - (next - sequence)] };
   }
 
-  /** Whether a first batch that is sent again may be from a producer that was forgotten since the first try. */
+  /** For a retry of a producer's first batch: whether the producer may have been forgotten since the first attempt. */
   mayHaveForgotten({ id, retryAgeMs }: ProducerStamp, nowMicros: number): boolean {
     if (retryAgeMs === undefined || this.#known.has(keyOf(id))) return false;
     const sinceMicros = nowMicros - 1_000 * (retryAgeMs + retryDelayMaxMs);
     if (sinceMicros < this.#forgottenBefore(nowMicros)) return true;
     if (this.#known.size < this.#limits.producersMax) return false;
-    // The least recently used are forgotten first, so an older producer proves that no newer one was.
+    // The least recently used producers are forgotten first. So if a known producer was last used before `sinceMicros`,
+    // no producer that was used after that time has been forgotten.
     for (const known of this.#known.values()) if (lastOf(known).appendTimeMicros < sinceMicros) return false;
     return true;
   }
@@ -168,7 +172,10 @@ export class Producers {
     this.#node.count(this, this.#recent);
   }
 
-  /** Keeps only each producer's last batch, unless a change may still be undone. Returns how many others remain. */
+  /**
+   * Keeps only each producer's last batch, unless a change may still be undone. Returns how many batches remain besides
+   * the last ones.
+   */
   dropRecent(): number {
     if (!this.#undo.isEmpty) return this.#recent;
     for (const { batches } of this.#known.values()) batches.splice(0, batches.length - 1);
@@ -209,7 +216,8 @@ export class Producers {
     const dropped = isOver ? batches.shift() : undefined;
     if (dropped) this.#recent -= 1;
     this.#undo.add(batch.index, () => {
-      // If the producer was forgotten in between, that was undone first, which restored the same object.
+      // Changes are undone newest first. So if the producer was forgotten after this batch, the same object has been
+      // restored by now.
       assert(this.#known.get(key) === known, "changes of a producer are undone out of order");
       batches.pop();
       if (dropped) batches.unshift(dropped);
@@ -228,7 +236,10 @@ export class Producers {
     });
   }
 
-  /** Keys of the producers idle since before `sinceMicros`, and of the least recently used beyond the limit. */
+  /**
+   * Keys of the producers to forget: those last used before `sinceMicros`, and the least recently used producers beyond
+   * `producersMax`.
+   */
   #outdated(sinceMicros: number): string[] {
     const outdated: string[] = [];
     const kept: [string, ProducerState][] = [];

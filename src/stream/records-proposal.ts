@@ -20,11 +20,11 @@ export class RecordsProposal implements Proposal {
   readonly recordCount: number;
   readonly producer: ProducerStamp | undefined;
   readonly conditions: AppendOptions;
-  /** Position in its pipeline. */
+  /** The position of this append in its pipeline. */
   readonly number: number;
   /** The limits that the records were checked against. */
   readonly limits: Limits;
-  /** If set, the proposal only checks for a duplicate, and fails with this error if it isn't one. */
+  /** If set, the proposal only checks for a duplicate, and fails with this error if the batch is not a duplicate. */
   readonly rejection: TailraceError | undefined;
   readonly freesSpace: boolean;
 

@@ -1,7 +1,7 @@
 /**
  * Schedules retention on one node. Every stream is checked once per interval, and also soon after it begins a new
  * segment.
- * - One timer serves all streams. Each turn checks some of them, then pauses.
+ * - One timer serves all streams. Each time it fires (a turn), some of the streams are checked, and a pause follows.
  * - A slow check, such as a trim that waits for a majority, continues in the background and delays no other stream.
  * @module
  */
@@ -20,7 +20,7 @@ export interface RetainedStream {
   /** Whether a check may find something to remove. */
   isRetentionDue(nowMicros: number): boolean;
   retain(nowMicros: number): Promise<void>;
-  /** Reports its size to the node's usage. */
+  /** Reports the stream's size to the node's `Usage`. */
   recount(): void;
 }
 
@@ -37,14 +37,17 @@ const turnMaxStreams = 2000;
 const turnMaxChecks = 50;
 const turnPauseMs = 5;
 /**
- * After a restart, each stream's state must be read from its log. Each pause is this many times as long as the reads
- * before it, so that they take at most a tenth of the time.
+ * After a restart, each stream's state must be read from its log. The pause after a turn is this many times as long as
+ * the turn's reads, so that such reads take at most a tenth of the time.
  */
 const loadingPauses = 9;
 const turnLoadingMs = 20;
 /** After this time, a check continues in the background. */
 const checkMaxMs = 5000;
-/** Maximum number of checks in the background. Beyond that, the next one is awaited, to protect a slow disk. */
+/**
+ * Maximum number of checks in the background. At this limit, the next check is awaited to its end, to protect a slow
+ * disk.
+ */
 const backgroundMaxStreams = 16;
 /** How soon a stream is checked after a segment has begun. */
 const newSegmentDelayMs = 1000;
@@ -106,14 +109,15 @@ export class RetentionSchedule {
       const isLoading = !stream.isLoaded;
       const sinceMs = clock.monotonicMs();
       if (await this.#check(stream)) checks++;
-      // A longer check waits for other nodes, not for the disk.
+      // Count at most `checkMaxMs`: a check that takes longer is waiting for other nodes, not for the disk.
       const tookMs = Math.min(clock.monotonicMs() - sinceMs, checkMaxMs);
       checkingMs += tookMs;
       if (isLoading) loadingMs += tookMs;
       if (loadingMs >= turnLoadingMs || tookMs === checkMaxMs) break;
     }
     this.#isRunning = false;
-    // Removing files syncs the disk. At least half of the time is left for the syncs of appends.
+    // Removing files syncs the disk. Pause at least as long as the checks took, to leave half of the time for the syncs
+    // of appends.
     const pauseMs = Math.max(turnPauseMs, loadingPauses * loadingMs, checkingMs);
     const isOver = this.#round.length === 0 && this.#withNewSegment.size === 0;
     this.#schedule(isOver ? Math.max(this.#roundAtMs - clock.monotonicMs(), pauseMs) : pauseMs);
@@ -127,7 +131,7 @@ export class RetentionSchedule {
     return this.#round.pop();
   }
 
-  /** Checks a stream. Returns false if the state in memory was enough. */
+  /** Checks a stream. Returns false if the check needed only the state in memory. */
   async #check(stream: RetainedStream): Promise<boolean> {
     const nowMicros = this.#options.clock.nowMicros();
     stream.recount();

@@ -12,15 +12,18 @@ import type { Replica } from "../replica/replica.ts";
 import type { SegmentSize } from "../replica/types.ts";
 import type { StreamLog } from "./stream-log.ts";
 
-/** The part of a log to keep: everything, the segments from one on, or no records (they end at `end`). */
+/**
+ * The part of a log to keep: everything, the segments from the one at `index` on, or no records at all. In the last
+ * case, `end` is the offset after the last record.
+ */
 export type Kept =
   | { readonly what: "all" }
   | { readonly what: "some"; readonly index: number; readonly offset: number }
   | { readonly what: "nothing"; readonly end: number };
 
 /**
- * Segments that the catalogue keeps. Each begins with the whole catalogue, so one would do. The second one preserves
- * recent history.
+ * How many segments the catalogue's log keeps. Each segment begins with the whole catalogue, so one would be enough.
+ * The second one preserves recent history.
  */
 const catalogueSegments = 2;
 /** Maximum number of segments that one check covers. The next check continues from there. */
@@ -31,9 +34,11 @@ interface SkipUntil {
   readonly untilMicros: number;
   /** Valid only while this is the first index of the active segment. */
   readonly newest: number | undefined;
-  /** If given, valid only while the records end here. */
+  /** If given, valid only while this is the high watermark. */
   readonly end?: number;
-  /** From this size on, the oldest segment can be removed, because the others hold `retention_bytes`. */
+  /**
+   * Once the log has this size, the oldest segment can be removed, because the other segments hold `retention_bytes`.
+   */
   readonly sizeBytes: number;
 }
 
@@ -59,8 +64,8 @@ export class StreamRetention {
   isDue(nowMicros: number): boolean {
     const { replica, isDeleted, isDeleting, isCatalogue, machine, context } = this.#log;
     if (replica === undefined || isDeleted || isDeleting || replica.isCorrupt) return false;
-    // A cluster never trims the catalogue: a joining node could get a first batch that a leader with the original one
-    // treats as a conflict.
+    // A cluster never trims the catalogue. Otherwise a joining node could get a different first batch, and a leader
+    // that still has the original first batch would treat that as a conflict.
     if (isCatalogue) return context.logs.isStandalone && replica.segmentSizes().length > catalogueSegments;
     const { retentionBytes, retentionAgeS } = machine.facts.settings;
     if (retentionBytes === 0 && retentionAgeS === 0) return false;
@@ -110,9 +115,10 @@ export class StreamRetention {
   }
 
   /**
-   * Finds the oldest segment with a record that has not expired, and the append time of its newest one. If there is
-   * none, `at` is the number of segments. Undefined if the segments have changed. The times come from the records
-   * themselves, not from an index, which is only a cache: a removal can't be undone.
+   * Finds the oldest segment that has an unexpired record. Returns its position in `segments` as `at`, and the append
+   * time of its newest record. If all records have expired, `at` is the number of segments. Returns undefined if the
+   * segments have changed in the meantime.
+   * The times are read from the records themselves, because a removal can't be undone and an index is only a cache.
    */
   async #firstRetained(
     replica: Replica,
@@ -126,7 +132,7 @@ export class StreamRetention {
       const next = segments[at + 1];
       const end = next === undefined ? logEnd : await offsetOf(replica, next);
       if (end === undefined) return undefined;
-      // Its records are trimmed already.
+      // This segment's records are trimmed already.
       if (end <= this.#log.logStart) continue;
       let newestMicros = await this.#log.times.of(end - 1);
       if (newestMicros > nowMicros) {
@@ -138,7 +144,7 @@ export class StreamRetention {
     return { at: segments.length, newestMicros: 0 };
   }
 
-  /** Notes which segments have had no new record since the last check. */
+  /** Updates `#firstSeen`. A segment keeps its earlier time only if it has had no new record since the last check. */
   #noteSeen(segments: readonly SegmentSize[], logEnd: number, nowMicros: number): void {
     const newest = segments.at(-1)?.firstIndex;
     const seen = segments.map(({ firstIndex }): [number, FirstSeen] => {
@@ -151,14 +157,20 @@ export class StreamRetention {
   }
 }
 
-/** For a segment whose newest record has a wrong time: the time at which it was first seen, which bounds its age. */
+/**
+ * For a segment whose newest record has a wrong time: when this node first saw that record. The record is at least that
+ * old.
+ */
 interface FirstSeen {
-  /** Offset after the record, in the active segment. */
+  /** The offset after that record. Set only for the active segment. */
   readonly end: number | undefined;
   readonly micros: number;
 }
 
-/** Number of the first segment to keep, so that at least `keepBytes` remain. The active segment is always kept. */
+/**
+ * Position in `segments` of the first segment to keep, so that at least `keepBytes` remain. The active segment is
+ * always kept.
+ */
 export function firstKept(segments: readonly SegmentSize[], keepBytes: number): number {
   let bytes = 0;
   for (let at = segments.length - 1; at >= 0; at--) {
@@ -186,7 +198,10 @@ function newestOf(replica: Replica): number | undefined {
   return replica.segmentSizes().at(-1)?.firstIndex;
 }
 
-/** First offset of a segment. Undefined if it was truncated or dropped, because another node leads now. */
+/**
+ * First offset of a segment. Undefined if the segment was truncated or dropped, which happens when another node has
+ * become the leader.
+ */
 async function offsetOf(replica: Replica, { firstIndex }: SegmentSize): Promise<number | undefined> {
   const request = { from: { index: firstIndex }, belowIndex: firstIndex + 1, maxBytes: 1 };
   const [checkpoint] = await replica.read(request);

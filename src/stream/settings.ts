@@ -2,7 +2,7 @@ import { invalidField } from "../base/errors.ts";
 import { defaultLimits, type Limits, limitName } from "../base/limits.ts";
 import { type StreamSettings, settingName, storageBounds } from "../base/stream-settings.ts";
 
-/** Settings of a new stream if neither its creator nor the node gives others. */
+/** Settings of a new stream unless its creator or the node's defaults override them. */
 export const builtInSettings: StreamSettings = {
   segmentMaxBytes: 64 << 20,
   segmentMaxAgeS: 7 * 24 * 60 * 60,
@@ -43,8 +43,8 @@ function boundsOf(name: keyof StreamSettings, limits: Limits): Bounds {
 const earlierBatchMaxBytes = 4 << 20;
 
 /**
- * A stream's own limit can only lower the node's. The earlier default is still accepted, since scripts create streams
- * with it.
+ * A stream's own limit can only lower the node's. But `earlierBatchMaxBytes` is still accepted while the node uses the
+ * default, because existing scripts create streams with that value.
  */
 function ownLimitMax(name: "recordMaxBytes" | "batchMaxBytes", limits: Limits): number {
   const isDefault = name === "batchMaxBytes" && limits.batchMaxBytes === defaultLimits.batchMaxBytes;
@@ -64,7 +64,7 @@ export const settingNames: readonly (keyof StreamSettings)[] = [
 
 /**
  * Validates the given settings, and takes the missing ones from `others`.
- * @param limits The node's limits, which a stream's own can't exceed.
+ * @param limits The node's limits, which a stream's own limits can't exceed.
  * @throws {TailraceError} `invalid_field`, naming the field within `settings`. Only given settings are checked.
  */
 export function fillSettings(given: Partial<StreamSettings>, others: StreamSettings, limits: Limits): StreamSettings {

@@ -5,7 +5,10 @@
 import type { Replica } from "../replica/replica.ts";
 import type { BatchSlice, ReadRequest, ReadResult } from "./types.ts";
 
-/** Reads once. `request.startOffset` is within the log. Control batches are skipped unless they are requested. */
+/**
+ * Serves one read without waiting for new records. `request.startOffset` must be within the log. Control batches are
+ * skipped unless they are requested.
+ */
 export async function readSlices(replica: Pick<Replica, "commit" | "read">, request: ReadRequest): Promise<ReadResult> {
   const { startOffset, startIndex, endOffset, maxRecords, maxBytes, controlBatches } = request;
   const { index: belowIndex, offset: highWatermark } = replica.commit;

@@ -8,14 +8,14 @@ import { isSystemName } from "../base/stream-name.ts";
 /** A page of names. */
 export interface NamePage {
   readonly names: readonly string[];
-  /** Whether others follow. */
+  /** Whether more names follow this page. */
   readonly hasMore: boolean;
 }
 
 export class SortedNames {
   readonly #names: string[];
 
-  /** @param names In any order, each once. */
+  /** @param names In any order, without duplicates. */
   constructor(names: Iterable<string>) {
     this.#names = [...names].sort(byBytes);
   }
@@ -30,7 +30,10 @@ export class SortedNames {
     this.#names.splice(this.#firstNotBelow(name), 1);
   }
 
-  /** Names that begin with `prefix`, after `after`. System names are included only if the prefix starts with `_`. */
+  /**
+   * Names that begin with `prefix` and sort after `after`. System names are included only if the prefix starts with
+   * `_`.
+   */
   page(request: { prefix: string; after?: string; limit: number }): NamePage {
     const { prefix, after, limit } = request;
     const withSystem = isSystemName(prefix);

@@ -45,7 +45,8 @@ export class StreamAppends {
   async #append(payload: Uint8Array, options: AppendOptions, number: number): Promise<AppendAnswer> {
     const log = this.#log;
     const { field = "batch", pipeline } = options;
-    // The stream's own limits are in its log, which is read for the first append after a restart.
+    // The stream's own limits are stored in its log, which after a restart is not read until the first append. Until
+    // then, check the records against the node's limits.
     const isKnown = log.replica?.ready() === undefined;
     const limits = isKnown ? log.machine.limits : log.context.limits;
     const { usage } = log.context;
@@ -99,7 +100,10 @@ export class StreamAppends {
     return error.reason === "disk_full" || (error.reason === "limit" && error.facts.retryAfterMs === undefined);
   }
 
-  /** Answers a rejected append that may be a duplicate. The log checks it in order, but never stores it. */
+  /**
+   * Answers a rejected append that may be a duplicate. The log checks it after all earlier appends, but never stores
+   * it.
+   */
   async #checkDuplicate(rejection: TailraceError, options: AppendOptions, number: number): Promise<AppendAnswer> {
     const { limits } = this.#log.context;
     try {

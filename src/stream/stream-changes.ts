@@ -50,7 +50,7 @@ export class StreamChanges {
     return this.#serialized(() => this.#retain(nowMicros), false);
   }
 
-  /** Sets the fence token; resolves with the next offset at its position. */
+  /** Sets the fence token; resolves with the stream's next offset at the position of the fence. */
   fence(token: Uint8Array): Promise<number> {
     return this.#byClient("fenced", () => this.#fence(token), false);
   }
@@ -63,8 +63,8 @@ export class StreamChanges {
   }
 
   /**
-   * @param answersFromState The response may come from the local state alone, without an append, so that state must be
-   * confirmed first.
+   * @param answersFromState Whether the response may come from the local state alone, without an append. If so, that
+   *   state must first be confirmed to be up to date.
    */
   async #serialized<T>(change: () => Promise<T>, answersFromState = true): Promise<T> {
     const changed = (this.#last ?? Promise.resolve()).then(async () => {
@@ -81,7 +81,7 @@ export class StreamChanges {
     try {
       return await changed;
     } finally {
-      // An idle stream holds no promise.
+      // Release the promise, so that an idle stream holds no memory for it.
       if (this.#last === last) this.#last = undefined;
     }
   }
@@ -155,8 +155,8 @@ export class StreamChanges {
   }
 
   /**
-   * Removes all records, which end at `end`, and their files: a new segment begins after them. Records appended in the
-   * meantime are kept with their segment, but earlier segments are still removed.
+   * Removes all records below `end`, which is the end of the log, and their files. To do so, it begins a new segment.
+   * Records appended in the meantime are kept with their segment, but earlier segments are still removed.
    */
   async #empty(replica: Replica, end: number): Promise<void> {
     const log = this.#log;

@@ -203,7 +203,7 @@ export function withUnknownOutcome(error: TailraceError): TailraceError {
   return new TailraceError(reason, { what: whatOf(error), why, todo }, { ...facts, fate: "unknown" });
 }
 
-/** Replacements for causes that reveal a stream's settings or offsets. */
+/** Replacement texts for the `why` of errors that would reveal a stream's settings or offsets. */
 const redactedCauses: Partial<Record<Reason, string>> = {
   stream_exists: "it exists with other settings",
   settings_changed: "its settings have another version",

@@ -1,7 +1,8 @@
 /**
  * The lifecycle of one stream on this node, with its replica and its state machine.
- * - A stream is in the catalogue before it has a log. On a standalone node the first append creates the log, in the
- *   same frame. If the disk is too full for that, the stream stays empty, and the next append tries again.
+ * - A stream is in the catalogue before it has a log. On a standalone node the first append creates the log. The
+ *   creation and the append share one journal frame. If the disk is too full for that, the stream stays empty, and the
+ *   next append tries again.
  * - An idle stream has no timer, no listener and no buffer.
  * See also: reads and appends (`log-stream.ts`, `stream-appends.ts`), trims, settings and fences (`stream-changes.ts`).
  * @module
@@ -63,7 +64,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   #lastOffsets = noOffsets;
   #phase: "normal" | "deleting" | "deleted" = "normal";
 
-  /** @param state The state at the beginning of the log. Defaults to that in the stream's catalogue entry. */
+  /** @param state The state at the beginning of the log. Defaults to the state in the stream's catalogue entry. */
   constructor(stored: StoredStream, state: GroupState | undefined, context: StreamContext) {
     this.#stored = stored;
     if (stored.isDeleting) this.#phase = "deleting";
@@ -94,7 +95,10 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#stored.id === metaGroup;
   }
 
-  /** First readable offset. Never below the base: a replaced log may lack the trim batch that moved its base. */
+  /**
+   * First readable offset. It is never below the log's base: a log that was replaced by a checkpoint may lack the trim
+   * batch that moved the base.
+   */
   get logStart(): number {
     return Math.max(this.machine.facts.logStart, this.#replica?.base.offset ?? 0);
   }
@@ -109,7 +113,9 @@ export class StreamLog implements GroupMachine, CountedLog {
     return this.#replica;
   }
 
-  /** Offsets when this node gave up the log. They stay valid, because clients have seen them. */
+  /**
+   * The stream's offsets at the time when this node gave up the log. They stay valid, because clients have seen them.
+   */
   get lastOffsets(): { readonly logStart: number; readonly highWatermark: number } {
     return this.#lastOffsets;
   }
@@ -155,7 +161,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     if (!(proposal instanceof RecordsProposal)) return undefined;
     const denial = this.machine.check(proposal, at);
     if (denial === undefined) return undefined;
-    // A duplicate depends on its first append only, not on later batches.
+    // The answer to a duplicate waits only until the original batch is committed, not until later batches are.
     const first = denial.kind === "duplicate" ? denial.first : undefined;
     const basis = this.#replica?.whenCommitted(first?.index ?? at.index - 1) ?? Promise.resolve();
     return new NotAdmitted(denial, basis, proposal);
@@ -191,7 +197,7 @@ export class StreamLog implements GroupMachine, CountedLog {
   }
 
   /**
-   * Returns the replica. If the log doesn't exist, creates it in the same frame as the next append.
+   * Returns the replica. If the log doesn't exist, creates it in the same journal frame as the next append.
    * @throws {TailraceError} The stream was deleted: a log that is created now would never be removed.
    */
   opened(): Replica {
@@ -246,13 +252,13 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.watchers.wake();
   }
 
-  /** Its entry in the catalogue has changed. */
+  /** Called when the stream's entry in the catalogue has changed. */
   changed(stored: StoredStream): void {
     this.#stored = stored;
     if (stored.isDeleting && !this.isDeleted) this.#phase = "deleting";
   }
 
-  /** Marks the start of a deletion, or clears the mark after a failure. */
+  /** Flags the stream as being deleted, or clears the flag after the deletion has failed. */
   markDeleting(isDeleting: boolean): void {
     this.#phase = isDeleting ? "deleting" : "normal";
   }
@@ -262,7 +268,7 @@ export class StreamLog implements GroupMachine, CountedLog {
     this.#phase = "deleted";
     this.watchers.wake();
     this.watchers.detach();
-    // A log that is being created can be removed only after that.
+    // If the log is still being created, wait for that to finish before removing it.
     await this.#made?.catch(() => {});
     const { logs } = this.context;
     if (this.#replica !== undefined || logs.isHere(this.stored.id)) await logs.remove(this.stored.id);

@@ -2,7 +2,8 @@
  * The state that a stream's log determines: settings, log start, fence and producers.
  * - Appends are checked against the state at the end of the log, uncommitted batches included. Readers see the
  *   committed part.
- * - A checkpoint holds uncommitted changes, too: it is committed only together with them.
+ * - A checkpoint holds uncommitted changes, too: this is safe, because the checkpoint can't be committed before they
+ *   are.
  * @module
  */
 import { type BatchHeader, BatchKind, type ProducerStamp } from "../base/batch.ts";
@@ -69,7 +70,10 @@ export class StreamMachine {
     return this.#latest.settings;
   }
 
-  /** The limits that apply to the next append. A change replaces the object, so they can be compared by identity. */
+  /**
+   * The limits that apply to the next append. A change replaces the object, so callers can detect it by comparing
+   * identity.
+   */
   get limits(): Limits {
     return this.#limits;
   }

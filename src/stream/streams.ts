@@ -1,8 +1,10 @@
 /**
  * The streams of a node by name, kept in sync with the catalogue.
- * - A creation or deletion is committed by its record in `_meta`, whichever node appended it. The logs follow:
- *   `reconcile`, which also runs at startup, removes logs that are not in the catalogue and creates missing ones.
- * - Concurrent creations of one name share one record, and so do deletions of one stream.
+ * - A creation or deletion is committed by its record in `_meta`, whichever node appended it. The logs are then brought
+ *   in line: `reconcile`, which also runs at startup, removes logs that are not in the catalogue and creates missing
+ *   ones.
+ * - Concurrent requests to create the same name share one record, and so do concurrent requests to delete the same
+ *   stream.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -85,7 +87,7 @@ export interface LocalStreams extends Streams<LogStream> {
    */
   leave(group: number): Promise<void>;
   /**
-   * Makes this node's replica the only voter of a stream that lost the others.
+   * Makes this node's replica the only voter of a stream whose other replicas are lost.
    * @throws {NoRoomError} Nothing was done.
    */
   forceSoleVoter(group: number): Promise<void>;
@@ -100,7 +102,7 @@ export interface LocalStreams extends Streams<LogStream> {
   readonly chosenVoters: ChosenVoters;
   /**
    * Changes the chosen voters, after all earlier changes. Runs only on the catalogue's leader.
-   * @param change Receives the current ones.
+   * @param change Receives the currently chosen voters.
    * @throws {NotLeaderError}
    */
   chooseVoters(change: (chosen: ChosenVoters) => ChosenVoters): Promise<void>;
@@ -260,7 +262,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
     } catch (error) {
       throw explainNoRoom(error, "Cannot set the access policy", {});
     }
-    // Another change of the same version may have been committed first.
+    // Another policy with the same version number may have been committed first.
     const now = present(this.policy, "a policy is never removed");
     if (now.version !== policy.version || now.text !== policy.text) throw policyChanged(replaced, now.version);
   }
@@ -521,7 +523,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
         if (stream?.id !== stored.id) return;
         this.#byName.delete(name);
         this.#names.delete(name);
-        // The stream is deleted even if its log can't be removed now: the next start removes it.
+        // The stream is deleted even if its log can't be removed now: the node removes the log at its next startup.
         const removal = stream.log
           .end()
           .catch(leaveForLater)
@@ -540,7 +542,7 @@ class CatalogueStreams implements LocalStreams, MetaListener {
   #createLogIfPlaced({ log }: LogStream): void {
     const { logs } = this.#options;
     const needsLog = log.stored.nodes.length > 0 && log.replica === undefined && logs.holds(log.stored);
-    // `reconcile` opens a log that exists and could not be opened yet.
+    // If the log exists but could not be opened yet, leave it to `reconcile`.
     if (!needsLog || logs.isHere(log.stored.id)) return;
     log
       .createLog()
@@ -549,8 +551,8 @@ class CatalogueStreams implements LocalStreams, MetaListener {
   }
 
   /**
-   * Reports errors that no caller awaits. The data folder reports disk errors, and a stopping node creates and removes
-   * no logs.
+   * Reports an error from background work that no caller awaits. Disk errors are ignored here, because the data folder
+   * reports them. So are errors while the node is stopping, because it then creates and removes no logs.
    */
   #unexpected(error: unknown): void {
     if (this.#context.isStopped || error instanceof DiskError || error instanceof TailraceError) return;

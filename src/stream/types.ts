@@ -40,7 +40,7 @@ export interface PipelineState {
   isBroken: boolean;
   /** How many appends have begun. */
   begun?: number;
-  /** The first append that was rejected: the ones before it are still stored. */
+  /** The first append that was rejected: the appends before it are still stored. */
   brokenBy?: number;
   /** Called after the last append. */
   ended?: () => void;
@@ -75,11 +75,11 @@ export interface BatchSlice {
 }
 
 export interface ReadRequest {
-  /** First offset to read: from log start to the high watermark, both included. */
+  /** First offset to read: from the log start to the high watermark, both included. */
   readonly startOffset: number;
   /**
-   * Skips batches below this index, which is the one after the last batch read completely. Readers of control batches
-   * need it: those have no offset of their own, and would be returned again.
+   * Skips batches below this index. Pass the index after the last batch that was read completely. Readers of control
+   * batches need this: a control batch has no offset of its own, so a read by offset alone would return it again.
    */
   readonly startIndex?: number;
   /** Exclusive. */
@@ -87,7 +87,9 @@ export interface ReadRequest {
   readonly maxRecords?: number;
   /** Soft limit for stored batches. A larger first batch is returned alone. */
   readonly maxBytes: number;
-  /** Whether to return control batches, too: up to the last committed one unless `endOffset` is given. */
+  /**
+   * Whether to return control batches, too. Without `endOffset`, that includes those after the last committed record.
+   */
   readonly controlBatches: boolean;
 }
 
@@ -142,15 +144,16 @@ export interface Stream {
   readonly lagMs: number | undefined;
   /**
    * Appends one batch atomically; resolves when it is committed. Batches are appended in the order of the calls.
+   * Throws `stale_epoch`, `sequence_gap`, `unknown_producer`, `fenced` or `offset_taken`, but only after the state that
+   * the error reports is committed.
    * @param payload A serialized `tailrace.v1.Records`. It is stored as it is, and must not be modified until the
-   * promise settles. Throws `stale_epoch`, `sequence_gap`, `unknown_producer`, `fenced` and `offset_taken`, each when
-   * the state that it reports is committed.
+   *   promise settles.
    */
   append(payload: Uint8Array, options?: AppendOptions & { readonly producer?: undefined }): Promise<Receipt>;
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
   /**
-   * Sets the fence token, of at most 64 bytes. Later appends must carry this token, or none if it is empty. Resolves
-   * with the next offset at the fence, once the fence has taken effect.
+   * Sets the fence token, of at most 64 bytes. Later appends must carry this token. If the token is empty, they must
+   * carry no token. Resolves with the next offset at the fence, once the fence has taken effect.
    */
   fence(token: Uint8Array): Promise<number>;
   /**
@@ -208,22 +211,25 @@ export interface StreamPage<S = Stream> {
 }
 
 /**
- * Routing of a request that another node must serve: forward it, or reject it with that node's address. A forwarded
- * request is never forwarded again.
+ * What to do with a request that another node must serve: forward it (`pass_on`), or reject it with that node's address
+ * (`refuse`). `forwarded` marks a request that was forwarded to this node, and is never forwarded again.
  */
 export type Routing = "pass_on" | "refuse" | "forwarded";
 
-/** The caller. Creations are limited per client. */
+/** The caller of a request. The rate of stream creations is limited per client. */
 export interface Client {
   /** Its network address. */
   readonly address: string;
-  /** The name in its credential, or that of the access token's creator. Undefined if it has no credential. */
+  /**
+   * The name in its credential. For an access token, this is the name of the token's creator. Undefined if it has no
+   * credential.
+   */
   readonly subject?: string | undefined;
   /** Its identity, encoded for forwarding to another node. Undefined if authentication is off. */
   readonly identity?: string | undefined;
   /** Its W3C Trace Context headers, for the node that executes the request. */
   readonly trace?: Readonly<Record<string, string>> | undefined;
-  /** The id of its request, which the node that executes the request uses, too. */
+  /** The id of its request, which is also used by the node that executes the request. */
   readonly requestId?: string | undefined;
   /** Set if its request is traced. */
   readonly span?: Span | undefined;
@@ -238,8 +244,8 @@ export interface Streams<S = Stream> {
   /** Throws `stream_not_found`, or `stream_replaced` if the name now belongs to another id than `streamId`. */
   get(name: string, streamId?: number, client?: Client): S;
   /**
-   * Like `get`, but its errors hold for the whole cluster. It may return a stream whose deletion this node hasn't seen
-   * yet; call `caughtUp` to rule that out.
+   * Like `get`, but an error reflects the state of the whole cluster, not just what this node knows. It may return a
+   * stream whose deletion this node hasn't seen yet; call `caughtUp` to rule that out.
    */
   find(name: string, streamId?: number, client?: Client): Promise<S>;
   /** The stream to append to. A missing stream is created if the node is configured to do so. */

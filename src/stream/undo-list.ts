@@ -20,7 +20,8 @@ export class UndoList {
    */
   add(index: number, undo: () => void, commit?: () => void): void {
     this.#changes ??= [];
-    // Producers' batches may be read after later control batches, but their changes belong before those.
+    // Keep the list in log order: when the state is loaded, a producer's batch may be read after control batches that
+    // follow it in the log.
     let at = this.#changes.length;
     while ((this.#changes[at - 1]?.index ?? -1) > index) at -= 1;
     this.#changes.splice(at, 0, { index, undo, commit });

@@ -24,7 +24,7 @@ export class Watchers {
   add(listener: () => void): () => void {
     this.#listeners ??= new Set();
     const listeners = this.#listeners;
-    // Wrapped, so that one function may listen twice.
+    // Wrap the listener, so that the same function can be added twice.
     const entry = (): void => listener();
     listeners.add(entry);
     if (listeners.size === 1) this.#listen();

@@ -1,6 +1,6 @@
 /**
  * Exports spans by OTLP/HTTP. After a failed export the collector counts as down: spans are dropped, the node records
- * no new ones, and an empty export probes the collector until it answers.
+ * no new spans, and an empty export probes the collector until it answers.
  * @module
  */
 import { type ExportResult, ExportResultCode } from "@opentelemetry/core";
@@ -27,7 +27,10 @@ export class Collector implements SpanExporter {
   readonly #logger: Logger;
   /** The URL without its credentials and query. */
   readonly #shownUrl: string;
-  /** Only real spans end an outage: a collector may accept probes and reject everything else. */
+  /**
+   * Whether the current outage was logged. Only a successful export of real spans clears this flag, because a collector
+   * may accept the empty probes and reject everything else.
+   */
   #isOutageLogged = false;
   #probe: Timer | undefined;
   #isStopped = false;
@@ -50,7 +53,8 @@ export class Collector implements SpanExporter {
     this.#exporter.export(spans, ({ code, error }) => {
       if (code === ExportResultCode.SUCCESS) this.#succeeded();
       else this.#failed(error);
-      // The SDK would report a failure to the global error handler, which belongs to the embedding program.
+      // Always report success. The SDK would pass a failure to the global error handler, which belongs to the embedding
+      // program.
       done({ code: ExportResultCode.SUCCESS });
     });
   }
@@ -95,7 +99,7 @@ export class Collector implements SpanExporter {
   }
 }
 
-/** The SDK's exporter for protobuf, with its variables of the environment, but with our serializer. */
+/** The SDK's protobuf exporter, which honors the SDK's environment variables, but with our own serializer. */
 function otlpExporter(url: string, headers: Record<string, string>): SpanExporter {
   const contentType = { "Content-Type": "application/x-protobuf" };
   const options = convertLegacyHttpOptions({ url, headers }, "TRACES", "v1/traces", contentType);

@@ -1,6 +1,6 @@
 /**
- * Serializes spans as an ExportTraceServiceRequest of OTLP, to the same bytes as the SDK. Its serializer makes two
- * passes and allocates for each id, which blocks the node several times as long.
+ * Serializes spans as an OTLP ExportTraceServiceRequest, and produces the same bytes as the SDK. The SDK's serializer
+ * makes two passes and allocates memory for each id, so it blocks the event loop several times as long.
  * @module
  */
 import type { Attributes, AttributeValue, HrTime } from "@opentelemetry/api";
@@ -13,7 +13,7 @@ const hasIsRemote = 0x100;
 const isRemote = 0x200;
 const usualSpanBytes = 256;
 
-/** @param spans They share one resource and one scope, and have no events or links. */
+/** @param spans Must share one resource and one scope, and have no events or links. */
 export function serializeRequest(spans: readonly ReadableSpan[]): Uint8Array {
   const [first] = spans;
   if (first === undefined) return new Uint8Array(0);
@@ -44,7 +44,7 @@ function writeSpan(out: Writer, span: ReadableSpan): void {
   if (state) out.text(3, state);
   if (parent) out.hex(4, parent.spanId);
   out.text(5, span.name);
-  // OTLP begins with "unspecified", which the API lacks.
+  // OTLP's enum of span kinds begins with "unspecified", which the OpenTelemetry API's enum lacks.
   out.number(6, span.kind + 1);
   out.time(7, span.startTime);
   out.time(8, span.endTime);
@@ -71,7 +71,10 @@ function writeAttributes(out: Writer, field: number, attributes: Attributes): vo
   }
 }
 
-/** Our numbers are offsets, counts and sizes. Any other value is written as text. */
+/**
+ * Our numeric attributes are offsets, counts and sizes, so only non-negative integers are written as numbers. Any other
+ * value, except a boolean, is written as text.
+ */
 function writeValue(out: Writer, value: AttributeValue | undefined): void {
   if (typeof value === "boolean") out.number(2, Number(value));
   else if (typeof value === "number" && Number.isSafeInteger(value) && value >= 0) out.number(3, value);
@@ -91,7 +94,7 @@ class Writer {
     return this.#bytes.subarray(0, this.#at);
   }
 
-  /** Begins a nested message, with room for a length of one byte. Returns the argument for `end`. */
+  /** Begins a nested message, and reserves one byte for its length. Returns the argument for `end`. */
   begin(field: number): number {
     this.#tag(field, Wire.bytes, 1);
     return ++this.#at;

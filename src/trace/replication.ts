@@ -16,9 +16,12 @@ import { parseTraceparent } from "../base/traceparent.ts";
 import type { Clock } from "../host/clock.ts";
 import { positionAttributes, type RecordedSpan, type Recorder, remoteParent } from "./span.ts";
 
-/** Limit for the traced batches that a node remembers as a leader, as a follower, and for each session. */
+/**
+ * Maximum number of traced batches in each list: those appended as a leader, those received as a follower, and those
+ * sent in each session.
+ */
 const batchesMax = 1_024;
-/** A follower that fetches a batch later than this is catching up, which is not part of the append. */
+/** A follower that fetches a batch later than this is catching up. Such a fetch is left out of the append's trace. */
 const fetchMaxMs = 60_000;
 
 interface Appended {
@@ -105,7 +108,8 @@ export class Replication implements ReplicationTraces {
 }
 
 /**
- * Values by group and index, at most `batchesMax`. Lookups allocate nothing, because every replicated batch makes one.
+ * Holds at most `batchesMax` values, by group and index. Lookups allocate nothing, because there is a lookup for every
+ * replicated batch.
  */
 class RecentBatches<Value> {
   readonly #groups = new Map<number, Map<number, Value>>();
@@ -116,7 +120,8 @@ class RecentBatches<Value> {
   }
 
   /**
-   * Returns the evicted value: an earlier one for this batch, or else the oldest of the group that was idle longest.
+   * Adds a value, and returns the value that it evicts, if any: the previous value for the same batch or, at the limit,
+   * the oldest value of the group that has been idle longest.
    */
   add(group: number, index: number, value: Value): Value | undefined {
     const dropped = this.take(group, index) ?? (this.#count < batchesMax ? undefined : this.#takeOldest());

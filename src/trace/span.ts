@@ -1,6 +1,7 @@
 /**
- * Records spans, and hands them to the SDK's processor when they end. Parents are passed explicitly, because an implicit
- * context would slow down every call. The SDK's own tracer is not used: it makes a trace a third more expensive.
+ * Records spans, and hands them to the SDK's processor when they end. Parents are passed explicitly, because an
+ * implicit context would slow down every call. The SDK's own tracer is not used: it makes a trace a third more
+ * expensive.
  * @module
  */
 import * as otel from "@opentelemetry/api";
@@ -11,12 +12,18 @@ import type { Attributes, Span, TracedPosition } from "../base/trace.ts";
 import type { Traceparent } from "../base/traceparent.ts";
 import type { Clock } from "../host/clock.ts";
 
-/** Rate limit for traced appends within AppendStream calls and split bodies. One sampled call may carry millions. */
+/**
+ * Rate limit for traced appends within AppendStream calls and split bodies. One sampled call may carry millions of
+ * appends.
+ */
 const streamedAppendsMaxPerS = 100;
-/** The wall clock has whole milliseconds. A larger difference means that it was set, or has drifted. */
+/**
+ * The wall clock has a resolution of one millisecond. If it differs from the time derived from the monotonic clock by
+ * more than this, it was set or has drifted.
+ */
 const clockDriftMaxMs = 2;
 
-/** Attributes contain names that callers choose. */
+/** String attributes are truncated to this length, because they contain names that callers choose. */
 const attributeMaxChars = 256;
 const ids = new RandomIdGenerator();
 const unset: otel.SpanStatus = { code: otel.SpanStatusCode.UNSET };
@@ -86,7 +93,7 @@ export class RecordedSpan implements Span {
   readonly #startMs: number;
   readonly #attributes: otel.Attributes = {};
   #hasEnded = false;
-  /** The step of its batch that is in progress. */
+  /** The child span for the current step of this span's batch, such as `log.write` or `log.sync`. */
   #step: RecordedSpan | undefined;
 
   constructor(
@@ -193,7 +200,7 @@ export class RecordedSpan implements Span {
     this.#nextStep("log.write")?.set(positionAttributes(position));
   }
 
-  /** Ends the current step, and starts the next one if it has a name. */
+  /** Ends the current step, and starts the next step if `name` is given. */
   #nextStep(name: string | undefined): RecordedSpan | undefined {
     const nowMs = this.#dependencies.recorder.nowMs();
     if (this.#step !== undefined) this.#step.#endAt(nowMs);

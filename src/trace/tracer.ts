@@ -19,7 +19,7 @@ import { Recorder, remoteParent } from "./span.ts";
 
 /** Limit for spans that wait for export. Further ones are dropped. */
 const queueMaxSpans = 8_192;
-/** Fewer spans cost more requests. More of them block the thread for longer. */
+/** Spans per export. Smaller exports need more requests, and larger exports block the event loop for longer. */
 const exportMaxSpans = 1_024;
 const exportDelayMs = 2_000;
 /** Longest wait for the collector when the node stops. */
@@ -99,7 +99,7 @@ export class NodeTracer implements Tracer {
       if (!isRequested) return false;
       if (this.#callerBudget.take(1, this.#clock.monotonicMs()) === 0) return true;
     }
-    // Random, unlike the SDK's sampler, which uses the trace id: the caller can choose that.
+    // Sample at random. The SDK's sampler decides by the trace id, which the caller can choose.
     return Math.random() < this.#sampleRatio;
   }
 }

@@ -30,7 +30,7 @@ const bytesAtMost = 96;
 export function encodeAppendResponse(receipt: AppendReceipt): Uint8Array {
   const bytes = new Uint8Array(bytesAtMost);
   let at = 0;
-  // The only field without presence: 0, the id of `_meta`, is not written.
+  // `stream_id` is the only field here without explicit presence, so it is omitted if it is 0 (the id of `_meta`).
   if (receipt.streamId > 0) at = writeField(streamIdTag, receipt.streamId, bytes, at);
   at = writeField(startOffsetTag, receipt.startOffset, bytes, at);
   at = writeField(nextOffsetTag, receipt.nextOffset, bytes, at);
@@ -55,7 +55,7 @@ export function encodeAppendStreamResponse(appended: Uint8Array): Uint8Array {
 export interface AppendedRange {
   readonly startOffset?: number | undefined;
   readonly nextOffset?: number | undefined;
-  /** Nothing was appended. */
+  /** The batch was a duplicate, so nothing was appended. */
   readonly duplicate?: boolean;
 }
 

@@ -1,6 +1,7 @@
 /**
- * Serializes responses with batches, in parts. A large payload is a separate part: the buffer that was read from disk.
- * protobuf-es would copy it once for each enclosing message, and again whenever its own buffer grows.
+ * Serializes responses that contain batches, as a list of buffers (parts). A large payload is not copied: the buffer
+ * that was read from disk becomes a part of its own. protobuf-es would copy the payload once for each enclosing
+ * message, and again whenever its own buffer grows.
  * @module
  */
 import type { StoredBatch } from "../base/batch.ts";
@@ -15,10 +16,10 @@ interface Slice {
   readonly take: number;
 }
 
-/** As the enum `Form` of the API. */
+/** Corresponds to the API's enum `Form`. */
 type Form = "records" | "payload" | "stored";
 
-/** The field `batches` of a ReadResponse. Its other fields may follow. */
+/** Serializes the field `batches` of a ReadResponse. The caller may append the response's other fields. */
 export function encodeReadBatches(slices: readonly Slice[], form: Form): Uint8Array[] {
   const writer = new PartsWriter(slices);
   for (const slice of slices) writer.batch(readBatchesTag, slice, form);
@@ -41,10 +42,11 @@ const tags = {
   ...{ index: 0x38, term: 0x40, digest: 0x4a, kind: 0x58, skip: 0x60, take: 0x68 },
 };
 
-/** A smaller payload is copied: another part costs more. */
+/** Payloads up to this size are copied, because that is cheaper than sending a separate part. */
 const copiedMaxBytes = 2 << 10;
 /**
- * Upper bound for the fields of a batch without its payload, and for what precedes it. The stored header has 128 bytes.
+ * Upper bound for the size of a batch's fields without its payload, including the tags and lengths before the batch.
+ * The stored header has 128 bytes.
  */
 const fieldsMaxBytes = 256;
 /** Scratch space for the fields of one batch, until their length is known. */
@@ -69,7 +71,8 @@ class PartsWriter {
 
   batch(tag: number, slice: Slice, form: Form): void {
     const { batch, skip, take } = slice;
-    // A payload is a serialized Records, whose field has the same number in a Batch.
+    // A payload is a serialized Records. Its field `records` has the same number in a Batch, so the bytes can be
+    // embedded as they are.
     const isCut = form === "records" && (take < batch.recordCount || take === 0);
     const payload = isCut ? cutRecords(batch.payload, skip, take) : batch.payload;
     const fieldsBytes = writeFields(slice, form);
@@ -117,7 +120,7 @@ function writeFields({ batch, skip, take }: Slice, form: Form): number {
   return writeNumber(tags.take, skip + take === batch.recordCount ? 0 : take, fields, at);
 }
 
-/** A field without presence: 0 is not written. */
+/** Writes a field without explicit presence, so the value 0 is omitted. */
 function writeNumber(tag: number, value: number, into: Uint8Array, at: number): number {
   return value === 0 ? at : writeField(tag, value, into, at);
 }

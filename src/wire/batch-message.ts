@@ -10,7 +10,7 @@ import { fromMicros } from "./timestamp.ts";
  * How a batch carries its records:
  * - `records`: as decoded messages, which JSON needs.
  * - `recordBytes`: the same field for protobuf, but with the stored bytes copied in undecoded.
- * - `payload`, `stored`: the API's forms of these names.
+ * - `payload`, `stored`: the API's forms with the same names.
  */
 export type BatchForm = "records" | "recordBytes" | "payload" | "stored";
 

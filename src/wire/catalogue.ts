@@ -48,16 +48,19 @@ export interface StoredStream {
 }
 
 /**
- * A replica that must become the only voter of its stream, because a majority is permanently lost. Once it leads,
- * another decision with no replica follows. Otherwise a node restored from an older snapshot would apply this one
- * again.
+ * A replica that must become the only voter of its stream, because a majority is permanently lost. Once that replica
+ * leads, this decision is superseded by one whose `replica` is empty. Otherwise a node restored from an older snapshot
+ * would apply the decision again.
  */
 export interface SoleVoter {
   /** `NODE/DISK/GENERATION`. Empty if there is nothing to do. */
   readonly replica: string;
-  /** End of its log at the time of the decision. Once the log is longer, the replica is the only voter. */
+  /**
+   * The end of the replica's log at the time of the decision. A longer log means that the replica has already become
+   * the only voter.
+   */
   readonly endIndex: number;
-  /** Counts the decisions from 1. A decision with any number but the next has no effect. */
+  /** The decisions for a stream are numbered from 1. A decision takes effect only if it has the next number. */
   readonly number: number;
 }
 
@@ -68,9 +71,9 @@ export interface StoredCatalogue {
   readonly streams: readonly StoredStream[];
   /** Nodes that an operator added to the voters of the cluster, or removed. */
   readonly chosen: ChosenVoters;
-  /** Undefined until the first one is set. */
+  /** Undefined until a policy is set. */
   readonly policy?: StoredPolicy | undefined;
-  /** By id. Undefined until the first one is created. */
+  /** Undefined until the first token is created. */
   readonly tokens?: StoredTokens | undefined;
 }
 
@@ -103,14 +106,14 @@ export interface TokenCreator {
 
 /** The access policy as JSON. `_meta` stores it without parsing it. */
 export interface StoredPolicy {
-  /** 1 for the first policy, then one more each time. */
+  /** 1 for the first policy, and incremented with each change. */
   readonly version: number;
   readonly text: string;
 }
 
 /**
  * Features of the catalogue that were added after the first release, named as in `Catalogue.needs`. Each node reports
- * which of them it can read. Before the first use of a feature, the leader checks that all nodes can.
+ * which of them it can read. Before the first use of a feature, the leader checks that all nodes can read it.
  */
 export const catalogueNeeds = ["policy", "tokens"] as const;
 export type CatalogueNeed = (typeof catalogueNeeds)[number];
@@ -141,7 +144,7 @@ export type MetaChange =
 export interface Placement {
   readonly id: number;
   readonly nodes: readonly string[];
-  /** If absent, the previous decision remains. */
+  /** If absent, the stream keeps its previous `soleVoter`. */
   readonly soleVoter?: SoleVoter;
 }
 

@@ -66,7 +66,7 @@ export interface CheckpointState {
   readonly producers: readonly StoredProducer[];
   /** The current fence token. Empty if there is none. */
   readonly fence: Uint8Array;
-  /** Only for `_meta`. Undefined there if it needs a newer version. */
+  /** Set only for `_meta`, and even then undefined if only a newer version can read the catalogue. */
   readonly catalogue?: StoredCatalogue;
 }
 
@@ -137,7 +137,7 @@ export function encodeLeaderChange(leader: StoredReplica): Uint8Array {
   return toBinary(LeaderChangeSchema, create(LeaderChangeSchema, { leader: toReplica(leader) }));
 }
 
-/** The payload of a voters batch. A group's note uses the same encoding. */
+/** The payload of a voters batch. The voters in a log's hard state (its `note`) use the same encoding. */
 export function encodeVoters(voters: readonly StoredReplica[]): Uint8Array {
   return toBinary(VotersSchema, create(VotersSchema, { voters: voters.map(toReplica) }));
 }
@@ -177,7 +177,7 @@ function toReplica({ diskId, life, nodeId = "" }: StoredReplica): Replica {
   return create(ReplicaSchema, { diskId, life, nodeId });
 }
 
-/** Thousands of streams have the same few voters, and share their objects. */
+/** Thousands of streams have the same few voters, so the decoded objects are cached and shared. */
 const knownReplicas = new RecentValues<StoredReplica>(1024);
 
 function fromReplica({ diskId, life, nodeId }: Replica): StoredReplica {
@@ -192,8 +192,8 @@ function fromReplica({ diskId, life, nodeId }: Replica): StoredReplica {
 }
 
 /**
- * The state in batch 0 of a stream. It is a copy: a view would give each entry of the catalogue a buffer object of 200
- * bytes.
+ * The state in batch 0 of a stream. It returns a copy, because creating a view would attach a 200-byte buffer object to
+ * each entry of the catalogue.
  */
 export function createdStateBytes({ checkpoint }: { readonly checkpoint: Uint8Array }): Uint8Array {
   return checkpoint.slice(checkpointPrefixBytes);

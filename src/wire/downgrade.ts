@@ -10,7 +10,7 @@ const previousRelease = "0.1.0";
 /** Whether nodes can go back to the previous release with their data folders. */
 export interface Downgrade {
   readonly version: string;
-  /** Empty if they can. */
+  /** The features in use that prevent a downgrade. Empty if a downgrade is possible. */
   readonly blockedBy: readonly DowngradeBlocker[];
 }
 
@@ -27,7 +27,8 @@ export function downgradeOf({ policy, tokens, chosenVoters }: NewerContents): Do
   const blockedBy: DowngradeBlocker[] = [];
   if (policy !== undefined) blockedBy.push("policy");
   if (tokens.all !== undefined) blockedBy.push("tokens");
-  // The previous release starts with such a catalogue, but ignores the field, so it would let the lost disks rejoin.
+  // The previous release can start with such a catalogue, but ignores `lostDisks`, so it would let the lost disks
+  // rejoin.
   if (chosenVoters.lostDisks.length > 0) blockedBy.push("recover");
   return { version: previousRelease, blockedBy };
 }

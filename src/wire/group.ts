@@ -13,11 +13,11 @@ export interface StoredGroup {
   readonly deliveriesMax: number;
   /** Records from this offset on were never leased. */
   readonly nextOffset: number;
-  /** Lease ids increase. */
+  /** The id of the most recent lease. Lease ids only increase. */
   readonly lastLeaseId: number;
   /** How many records were deleted before they were acknowledged. */
   readonly deleted: number;
-  /** When this was written. Each run of a node has its own clock. */
+  /** When this value was written. The time is from a monotonic clock, which is different in each process. */
   readonly written: ClockTime;
   /** The records below `nextOffset` that are not acknowledged, by offset. */
   readonly open: readonly OpenRecord[];
@@ -35,7 +35,7 @@ export interface OpenRecord {
   readonly key: bigint;
   /** Its size, serialized. */
   readonly bytes: number;
-  /** How often it was leased. */
+  /** How many times it was leased. */
   readonly deliveries: number;
   /** Its last lease. Meaningless before the first delivery. */
   readonly leaseId: number;

@@ -1,7 +1,7 @@
 /**
  * Extracts the records from a serialized AppendRequest or AppendStreamRequest, so that the stored payload is exactly
- * what the client sent. Field 1 of both is `records`, as in the stored `tailrace.v1.Records`. The batches of a
- * serialized ReadResponse are its field 1, too, and are extracted in the same way.
+ * what the client sent. Field 1 of both is `records`, as in the stored `tailrace.v1.Records`. In a ReadResponse, field
+ * 1 holds the batches, so they can be extracted in the same way.
  * @module
  */
 import { joinBytes } from "../base/bytes.ts";

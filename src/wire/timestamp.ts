@@ -9,7 +9,7 @@ export function fromMicros(micros: number): Timestamp {
 
 /**
  * A protobuf Timestamp as microseconds since 1970. It rounds up, so that a read by time never returns an earlier batch.
- * @throws {TailraceError} `invalid_field`, naming `field`, outside of protobuf's years 0001 to 9999.
+ * @throws {TailraceError} `invalid_field`, naming `field`, if the time is outside protobuf's years 0001 to 9999.
  */
 export function toMicros(time: Timestamp, field: string): number {
   const seconds = Number(time.seconds);

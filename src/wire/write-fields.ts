@@ -14,7 +14,7 @@ export function writeField(tag: number, value: number, into: Uint8Array, at: num
   return writeVarint(value, into, at + 1);
 }
 
-/** Writes a Timestamp. @param micros Not negative, which holds for append times. */
+/** Writes a Timestamp. @param micros Must not be negative. Append times never are. */
 export function writeTime(tag: number, micros: number, into: Uint8Array, at: number): number {
   const seconds = Math.floor(micros / 1e6);
   const nanos = (micros - seconds * 1e6) * 1000;

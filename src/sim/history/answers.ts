@@ -1,6 +1,6 @@
 /**
  * Finds the states of the log in which an operation could have received its answer.
- * - A written batch changes the state at its index to the next one.
+ * - An operation that writes the batch at index n moves the log from state n to state n + 1.
  * - All other operations only report a state. Each answer is possible in a range of consecutive states, or in none.
  * - Answers contain committed data only. A local read may lag, but proves that its batches are committed.
  * @module
@@ -25,7 +25,7 @@ export type Effect =
   | {
       readonly kind: "shown";
       readonly states: States;
-      /** Only the states with this fence token in force. */
+      /** If set, only the states in which this fence token is in force count. */
       readonly fence?: string;
       /** The answer that the client got. */
       readonly says: string;
@@ -116,7 +116,10 @@ function duplicateShows(
   return { kind: "shown", states, says: `was reported as a duplicate of batch ${batch.index}` };
 }
 
-/** Conditions are checked in the order producer, fence, expected offset. So a rejection proves that the earlier ones held. */
+/**
+ * Conditions are checked in the order producer, fence, expected offset. So a rejection by one condition proves that the
+ * earlier conditions held.
+ */
 function rejectionShows(log: FinalLog, append: AppendOperation, shown: Shown, report: Report): Effect | undefined {
   const { producer, fence = "", expectedOffset } = append;
   const says = `was told that ${wordsOf(shown)}`;

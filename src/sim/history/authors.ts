@@ -1,6 +1,7 @@
 /**
- * Checks the final log by itself, and finds the author of each batch: the append that wrote it. That is the acknowledged call or, without
- * one, the earliest call that may have written the batch. The earliest call restricts the order of operations least.
+ * Checks that the final log is internally consistent, and finds the author of each batch: the operation that wrote it.
+ * The author is the acknowledged call. If no call was acknowledged, it is the earliest call that may have written the
+ * batch, because that choice restricts the order of operations least.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -20,7 +21,7 @@ type Write = AppendOperation | FenceOperation;
 /** The index of the batch that each author wrote. */
 export type Authors = ReadonlyMap<Operation, number>;
 
-/** Finds the authors, and reports violations in the log and in their answers. */
+/** Finds the authors, and reports violations in the log and in the answers that the authors got. */
 export function findAuthors(log: FinalLog, operations: readonly Operation[], report: Report): Authors {
   const writes = writesByValue(operations);
   const authors = new Map<Operation, number>();

@@ -1,13 +1,16 @@
 /**
- * Checks the operations of clients against the final logs, for linearizability (Herlihy and Wing 1990). The final log gives the order of
- * writes, so the check takes O(n log n).
- * - A history is valid if there is an order of all operations that fits real time, and in which the sequential log of `model.ts` gives
- *   each answer and ends as the final log. `linearizable.ts` decides the same by trying all orders, but doesn't compare digests.
- * - The final log is needed to find acknowledged batches that are missing or have moved, writes at the wrong position, failed or repeated
- *   appends that were written, batches without an append, and reads of batches that are missing or in another order.
- * - Reads at a replica may lag, but return committed batches. A later linearizable read must include them.
- * - Forgotten producers and trimmed batches are not modeled. Runs stay within the limits for producers, and archive batches before they
- *   are dropped.
+ * Checks the clients' operations for linearizability (Herlihy and Wing 1990), using the final log of each stream. The
+ * final log gives the order of writes, so the check takes O(n log n).
+ * - A history is valid if its operations can be put into an order that respects real time, and in which the sequential
+ *   log of `model.ts` gives every recorded answer and ends up equal to the final log. `linearizable.ts` decides the
+ *   same question by trying all orders, but doesn't compare digests.
+ * - These violations can only be found with the final log: acknowledged batches that are missing or have moved, writes
+ *   at the wrong position, failed or repeated appends that were written, batches that no client appended, and reads of
+ *   batches that the log lacks or has in another order.
+ * - Reads at a replica may lag, but return only committed batches. A later linearizable read must include those
+ *   batches.
+ * - Forgotten producers and trimmed batches are not modeled. Runs stay within the limits for producers, and archive
+ *   batches before they are dropped.
  * @module
  */
 import { effectOf } from "./answers.ts";
@@ -31,7 +34,7 @@ export function checkHistory(
     if (operations) operations.push(operation);
     else streams.set(operation.stream, [operation]);
   }
-  // Streams are independent: a history is linearizable if it is for each stream.
+  // Streams are independent: the whole history is linearizable if each stream's history is.
   return [...streams].flatMap(([stream, operations]) =>
     checkStream(new FinalLog(stream, finalLogs.get(stream) ?? []), operations),
   );

@@ -1,6 +1,7 @@
 /**
- * The final log with an index of its states. The log only grows, so the number of its batches identifies each earlier *state*. A
- * condition, such as a next offset or a producer's next batch, holds in consecutive states, which a binary search finds.
+ * The final log, indexed for lookups of its earlier states. The log only grows, so a *state* is identified by the
+ * number of batches that the log had. A condition, such as a given next offset or a producer's next batch, holds in a
+ * range of consecutive states, which a binary search finds.
  * @module
  */
 import type { LogBatch, Stamp } from "./history.ts";
@@ -32,7 +33,7 @@ export class FinalLog {
     }
   }
 
-  /** The description of a batch in a violation. */
+  /** Describes a batch for the message of a violation. */
   nameOf({ index, value, count }: LogBatch): string {
     const what = count === 0 ? "control batch" : "batch";
     return `${what} ${index}${value === undefined ? "" : ` "${value}"`} of stream ${this.stream}`;
@@ -48,7 +49,7 @@ export class FinalLog {
     return this.#ends[state] ?? Number.NaN;
   }
 
-  /** The fence token in force in a state. Empty: none. */
+  /** The fence token in force in a state. Empty if there is none. */
   fenceIn(state: number): string {
     return this.#fences[this.#fenceNumber(state)]?.token ?? "";
   }
@@ -59,7 +60,7 @@ export class FinalLog {
     return statesBetween(from, this.#firstEnd((end) => end > offset) - 1);
   }
 
-  /** The states in which this would be the producer's next accepted batch. */
+  /** The states in which the log would accept the given epoch and sequence as the producer's next batch. */
   taking({ id, epoch, sequence }: Stamp): States | undefined {
     const produced = this.#produced.get(id) ?? [];
     if (sequence === 0) {
@@ -88,7 +89,7 @@ export class FinalLog {
     }
   }
 
-  /** Batches of records with offsets from `from` on and below `end`. */
+  /** The record batches that overlap the offsets from `from` up to `end` (exclusive). */
   records(from: number, end: number): LogBatch[] {
     const found: LogBatch[] = [];
     for (let place = this.#firstEnd((next) => next > from) - 1; ; place++) {
@@ -134,7 +135,10 @@ function statesBetween(from: number, to: number): States | undefined {
   return from <= to ? { from, to } : undefined;
 }
 
-/** Binary search: returns the first index that passes, or `length`. All later indexes must pass, too. */
+/**
+ * Binary search: returns the first index for which `passes` is true, or `length` if there is none. `passes` must be
+ * true for all later indexes, too.
+ */
 function firstIndex(length: number, passes: (index: number) => boolean): number {
   let [low, high] = [0, length];
   while (low < high) {

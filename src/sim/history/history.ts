@@ -2,7 +2,7 @@
  * The recorded history of a run, as a linearizability checker needs it: the operations of all clients with their
  * answers, and the final log. `check.ts` checks it against the sequential log of `model.ts`.
  * - An operation is one call of a client, even if nodes forwarded it several times. If any attempt had an unknown
- *   outcome, so has the operation.
+ *   outcome, the operation's outcome is unknown too.
  * - Each batch has a unique value. Retries of a producer's batch share that value, and are equal in all other fields
  *   too.
  * - Indexes and offsets count from 0, ends are exclusive, times are virtual milliseconds.
@@ -43,7 +43,7 @@ export interface AppendOperation extends Call {
   readonly producer?: Stamp;
   /** The append must get this offset. */
   readonly expectedOffset?: number;
-  /** The fence token that must be in force. Absent: none may be. */
+  /** The fence token that must be in force. If absent, no token may be in force. */
   readonly fence?: string;
   readonly outcome: AppendOutcome;
 }
@@ -58,7 +58,10 @@ export type AppendOutcome =
       readonly nextOffset: number;
       readonly digest: string;
     }
-  /** A duplicate. `first` is its position, if known. If the call was forwarded twice, `first` may be its own first try. */
+  /**
+   * A duplicate. `first` is the position of the original batch, if known. If nodes forwarded the call twice, the
+   * original may have been written by the first attempt of this same call.
+   */
   | {
       readonly kind: "duplicate";
       readonly returned: Moment;
@@ -80,7 +83,7 @@ export type Shown =
   | { readonly kind: "offset"; readonly nextOffset: number }
   /** The next batch that would be accepted from the producer. */
   | { readonly kind: "producer"; readonly epoch: number; readonly sequence: number }
-  /** The fence token in force. Empty: none. */
+  /** The fence token in force. Empty if there is none. */
   | { readonly kind: "fence"; readonly token: string };
 
 /** The operation failed without any effect. */
@@ -89,13 +92,15 @@ interface Failed {
   readonly returned: Moment;
 }
 
-/** The operation may take effect at any time after its call, or never. At `returned`, the client stopped waiting. */
+/**
+ * The operation may take effect at any time after its call, or never. `returned` is when the client stopped waiting.
+ */
 interface Unknown {
   readonly kind: "unknown";
   readonly returned?: Moment;
 }
 
-/** Sets the fence token. After an empty one, only appends without a token are accepted. */
+/** Sets the fence token. After an empty token is set, only appends without a token are accepted. */
 export interface FenceOperation extends Call {
   readonly kind: "fence";
   /** Identifies its control batch. */
@@ -149,9 +154,9 @@ export interface LogBatch {
   /** Number of records, 0 in control batches. */
   readonly count: number;
   readonly digest: string;
-  /** Absent in control batches without a client's request. */
+  /** Absent in control batches that no client requested. */
   readonly value?: string;
   readonly producer?: Stamp;
-  /** The fence token that this batch sets. Empty: it removes the fence. */
+  /** The fence token that this batch sets. An empty token removes the fence. */
   readonly fence?: string;
 }

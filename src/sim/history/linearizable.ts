@@ -1,8 +1,8 @@
 /**
- * Checks linearizability without a known order of writes: tries all orders that real time allows, until the sequential log gives every
- * answer. For small histories only.
- * The algorithm is from Wing and Gong, "Testing and verifying concurrent objects" (1993), with the cache of visited states from Lowe,
- * "Testing for linearizability" (2017).
+ * Checks linearizability without a known order of writes: tries all orders that real time allows, until the sequential
+ * log gives every answer. For small histories only.
+ * The algorithm is from Wing and Gong, "Testing and verifying concurrent objects" (1993), with the cache of visited
+ * states from Lowe, "Testing for linearizability" (2017).
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -17,14 +17,14 @@ interface Item {
   /** Its bit in the set of events. */
   readonly bit: number;
   readonly invoked: number;
-  /** Infinite for an unknown outcome: it may take effect at any later time, or never. */
+  /** Infinite if the outcome is unknown: the operation may take effect at any later time, or never. */
   readonly returned: number;
   readonly step: (state: State) => State | undefined;
 }
 
 /**
  * Whether a history of one stream is linearizable.
- * @param finalLog The expected final log. Control batches without a client's request may occur at any time.
+ * @param finalLog The expected final log. Control batches that no client requested may occur at any time.
  */
 export function linearizable(operations: readonly Operation[], finalLog?: readonly LogBatch[]): boolean {
   const items = itemsOf(operations, finalLog ?? []);
@@ -65,7 +65,7 @@ function itemsOf(operations: readonly Operation[], finalLog: readonly LogBatch[]
   return steps.map((item, i) => ({ ...item, bit: 2 ** i }));
 }
 
-/** A control batch without a client's request. */
+/** Whether this is a control batch that no client requested. */
 function isControl({ value, count }: LogBatch): boolean {
   return value === undefined && count === 0;
 }
@@ -75,7 +75,7 @@ function withControl(state: State, fence: string | undefined): State {
   return [...state, { ...batch, ...(fence !== undefined && { fence }) }];
 }
 
-/** Whether a state is a prefix of the final log. Otherwise it can't become that, because the log only grows. */
+/** Whether a state is a prefix of the final log. No other state can lead to the final log, because a log only grows. */
 function isPrefix(state: State, finalLog: readonly LogBatch[]): boolean {
   return state.every((batch, i) => {
     const last = finalLog[i];

@@ -1,8 +1,9 @@
 /**
- * The sequential log: the answer of each operation if operations run one after the other without any faults.
+ * The sequential log: a model that defines the answer to each operation when operations run one after the other without
+ * any faults.
  * It is as simple as possible: its state is the list of all batches, and everything else is computed from that.
- * - Checked in this order: producer, fence, expected offset.
- * - A local read shows any earlier state.
+ * - The conditions of an append are checked in this order: producer, fence, expected offset.
+ * - A local read may return any earlier state.
  * - An append may be a duplicate of itself: nodes forwarded it twice, and the first answer was lost.
  * - Digests are left out: they follow from the batches, which are compared.
  * @module
@@ -32,8 +33,8 @@ export type Verdict =
   | { readonly kind: "refused"; readonly shown: Shown };
 
 /**
- * Returns the state after an operation that takes effect now, or `undefined` if the operation can't have its recorded answer. An append
- * with an unknown outcome takes effect if it is written.
+ * Returns the state after an operation that takes effect now, or `undefined` if the operation can't have its recorded
+ * answer. An append with an unknown outcome takes effect if it is written.
  */
 export function step(state: State, operation: Operation): State | undefined {
   switch (operation.kind) {

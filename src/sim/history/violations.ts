@@ -4,9 +4,9 @@
  */
 import type { Operation } from "./history.ts";
 
-/** The violated rule: the number of an invariant of replication, or a word. */
+/** The violated rule: a numbered replication invariant, or a named rule. */
 export type Rule =
-  /** Acknowledged records are durable, and no other ones get their offsets. */
+  /** Acknowledged records are durable, and no other records get their offsets. */
   | "invariant 6"
   /** Reads return committed batches, and later reads return them again. */
   | "invariant 7"
@@ -16,7 +16,7 @@ export type Rule =
   | "invariant 9"
   /** A batch follows all operations that ended before its append began. */
   | "real time"
-  /** Failed appends were not written, and each batch of the log has an append. */
+  /** Failed appends were not written, and each batch in the log was appended by a client. */
   | "outcome"
   /** An append is accepted if its conditions hold, and rejected otherwise. */
   | "condition"
@@ -25,7 +25,7 @@ export type Rule =
 
 export interface Violation {
   readonly rule: Rule;
-  /** The client, the operation and the time. */
+  /** The message, which names the client, the operation and the time. */
   readonly sentence: string;
 }
 

@@ -31,3 +31,13 @@ describe("RecentValues", () => {
     assert.ok(values.size <= 10, `${values.size}`);
   });
 });
+
+test("a key that is used or set again counts once, and never gets an earlier value back", () => {
+  const values = new RecentValues<{ name: string }>(4, ({ name }) => name === "old");
+  values.set("a", { name: "old" });
+  for (const key of ["b", "c"]) values.set(key, { name: key });
+  values.set("a", { name: "new" });
+  assert.equal(values.size, 3);
+  values.set("d", { name: "d" });
+  assert.equal(values.get("a")?.name, "new");
+});

@@ -31,7 +31,8 @@ export class RecentValues<Value> {
   }
 
   set(key: string, value: Value): void {
-    if (this.#latest.size >= this.#fullSize) this.#forget();
+    this.#earlier.delete(key);
+    if (!this.#latest.has(key) && this.#latest.size >= this.#fullSize) this.#forget();
     this.#latest.set(key, value);
   }
 

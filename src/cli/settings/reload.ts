@@ -34,7 +34,7 @@ export function reloadOnHangup(options: ReloadOptions): () => { name: string; va
       latest = await read();
     } catch (error) {
       if (!(error instanceof CommandError)) throw error;
-      logger.error(`Cannot reload the settings:  ${error.message}`);
+      logger.error(`Cannot reload the settings: ${error.message}`);
       return;
     }
     logLevel.set(latest.values.logLevel, { cause: `SIGHUP, from ${levelSource(latest)}` });

@@ -245,6 +245,7 @@ const entries = {
     group: "traces",
     kind: "count",
     default: "100",
+    takesNone: true,
     help: "maximum calls per second that are traced at the caller's request; 0 ignores such requests",
   },
   traceHeaders: {

@@ -56,3 +56,8 @@ test("an invalid setting of ours is an error, which shows no header", async () =
     /can't be '\*\*\*'\. Give NAME=VALUE/,
   );
 });
+
+test("the callers' requests for traces can be ignored with 0", async () => {
+  const { values } = await resolveSettings({ flags: {}, environment: { TAILRACE_TRACE_CALLER_MAX_PER_S: "0" } });
+  assert.equal(values.traceCallerMaxPerS, 0);
+});

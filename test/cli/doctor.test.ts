@@ -100,7 +100,7 @@ describe("on a volume with ext4", unless(typeof ext4 !== "string", `ext4 can't b
 
   test("syncs that do nothing are a problem", { timeout, ...hasStrace }, async () => {
     const report = await doctor(data, traced("retval=0"));
-    assert.match(report.of("syncs"), /^problem: \d+ syncs caused only \d+ writes/);
+    assert.match(report.of("syncs"), /^problem: \d+ syncs caused only \d+ device writes/);
   });
 
   test("slow syncs are a warning, and failed ones a problem", { timeout, ...hasStrace }, async () => {

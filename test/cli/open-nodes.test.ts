@@ -87,7 +87,7 @@ describe("a node that other machines can reach warns", () => {
       said[0] ?? "",
       /^warning: On node \w+, clients connect without TLS.* "tailrace certs init".*-no-tls\.$/,
     );
-    assert.match(said[1] ?? "", /^warning: On node \w+, everybody .* "tailrace certs init".*-no-authentication\.$/);
+    assert.match(said[1] ?? "", /^warning: On node \w+, anyone .* "tailrace certs init".*-no-authentication\.$/);
     const metrics = await (await fetch(`${url}/metrics`)).text();
     assert.match(metrics, /^tailrace_exposures 2$/m);
     await node.end("SIGTERM");

@@ -98,7 +98,7 @@ test("an invalid token is reported without being printed", { timeout }, async ()
   const cases = [
     { flags: ["--token-file", path.join(folder, "missing")], says: /cannot read .*missing: there is no such file/ },
     { flags: ["--token-file", file("empty", "\n")], says: /empty is empty\. Put an access token into it/ },
-    { flags: ["--token-file", file("json", '{"token":"secret"}')], says: /json has no access token: it must have/ },
+    { flags: ["--token-file", file("json", '{"token":"secret"}')], says: /json has no access token: it must contain/ },
     { variables: ["TAILRACE_TOKEN=Bearer secret"], says: /TAILRACE_TOKEN has no access token/ },
     { variables: ["TAILRACE_TOKEN=secret", "TAILRACE_TOKEN_FILE=a"], code: 2, says: /both set: unset one of them/ },
     { flags: ["--token", "secret"], code: 2, says: /unknown option '--token'/ },

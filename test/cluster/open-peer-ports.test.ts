@@ -69,7 +69,7 @@ describe("a node does not start with an open peer port", () => {
       name: "that other machines can reach, if there is an access policy",
       args: () => ["--peer-listen", "0.0.0.0:0"],
       hasPolicy: true,
-      says: /can't enforce the access policy, because everybody .* Add --peer-cert, /,
+      says: /can't enforce the access policy, because anyone .* Add --peer-cert, /,
     },
   ];
   for (const [at, { name, args, hasPolicy = false, says }] of cases.entries())

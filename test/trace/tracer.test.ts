@@ -30,7 +30,7 @@ test("spans beyond the export queue are dropped", slow, async () => {
   const { receiver, call, close } = await startTracer();
   for (let count = 0; count < 10_000; count++) call()?.end();
   // The first export began at once.
-  const kept = 512 + 8_192;
+  const kept = 1_024 + 8_192;
   await until(() => receiver.spans.length >= kept);
   await close();
   assert.equal(receiver.spans.length, kept);

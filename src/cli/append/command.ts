@@ -35,7 +35,7 @@ export function addAppend(program: Command, ended: Ended): void {
     .option("--producer <id>", "append only what is new when the command runs again (see below)", parseProducerId)
     .option(
       "--epoch <n>",
-      "epoch of the producer: a higher one starts a new input and fences off lower ones (0)",
+      "epoch of the producer: a higher epoch starts a new input and fences off lower epochs (default: 0)",
       parseEpoch,
     )
     .option("--retries <n>", "with --producer: how often to reconnect before giving up (10)", parseOffset)

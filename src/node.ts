@@ -3,7 +3,7 @@
  * @module
  */
 
-// For `await using` in projects whose own `lib` lacks it.
+// Provides the types for `await using` to projects whose own `lib` setting lacks them.
 /// <reference lib="esnext.disposable" preserve="true" />
 
 import * as fs from "node:fs";
@@ -87,24 +87,26 @@ export interface NodeOptions {
    */
   readonly tokens?: JwtSettings;
   /**
-   * Addresses and CIDR ranges of proxies that terminate TLS. Only these may then connect without TLS, and only their
-   * `X-Forwarded-For` is trusted.
+   * Addresses and CIDR ranges of proxies that terminate TLS. If set, only these proxies may connect without TLS, and
+   * only their `X-Forwarded-For` is trusted.
    */
   readonly trustedProxies?: readonly string[];
   /** Silences the warnings of a node that is intentionally open to anyone who can reach it. */
   readonly insecure?: AcceptedExposure;
   /** By default, warnings and errors go to standard error as JSON lines. */
   readonly logger?: Logger;
-  /** Where to send OpenTelemetry traces. Without it, the node records none and doesn't load the tracing library. */
+  /**
+   * Where to send OpenTelemetry traces. Without it, the node records no traces and doesn't load the tracing library.
+   */
   readonly tracing?: TracingOptions | undefined;
-  /** Returns the number of log lines that were dropped, for `/metrics`. Without it, they aren't counted. */
+  /** Returns the number of log lines that were dropped, for `/metrics`. Without it, dropped lines aren't counted. */
   readonly lostLogLines?: () => number;
   /**
    * Extras for DebugService, as `tailrace serve` provides them. Without them the service shows no settings or log
-   * lines, and changes the level of `logger`.
+   * lines, and a request to change the log level applies to `logger`.
    */
   readonly debug?: Pick<DebugContext, "logLevel" | "recentLog" | "settings">;
-  /** The node's id. It is stored at the first start of the data folder and can't change. Defaults to the stored id. */
+  /** The node's id. It is stored when the data folder is first used, and can't change. Defaults to the stored id. */
   readonly nodeId?: string;
   /** Options for running in a cluster. Without them the node is standalone and has no peer port. */
   readonly cluster?: ClusterOptions;
@@ -114,12 +116,12 @@ export interface NodeOptions {
   readonly limits?: Partial<Limits>;
   /** Defaults for the settings of new streams. */
   readonly streamDefaults?: Partial<StreamSettings>;
-  /** Least time between two retention checks of a stream. Default: 10,000. */
+  /** Minimum time between two retention checks of a stream. Default: 10,000. */
   readonly retentionIntervalMs?: number;
   /** Settings of the journal, memory and file handles. */
   readonly log?: Omit<LogOptions, "appendQueueMaxBytes">;
   readonly api?: Partial<Omit<ApiSettings, "drainGraceMs">>;
-  /** Time limit for `close`. Most of it goes to open calls. Default: 25,000. */
+  /** Time limit for `close`. Open calls get most of this time to finish. Default: 25,000. */
   readonly shutdownGraceMs?: number;
 }
 
@@ -130,9 +132,9 @@ export interface TailraceNode extends AsyncDisposable {
    * anywhere.
    */
   readonly app: Hono;
-  /** Where it listens, such as `http://127.0.0.1:8400`. Empty without `listen`. */
+  /** The URL at which the node listens, such as `http://127.0.0.1:8400`. Empty without `listen`. */
   readonly url: string;
-  /** The IP addresses that it listens on: a host name may have several. */
+  /** The IP addresses that the node listens on: a host name may have several. */
   readonly addresses: readonly string[];
   /** Absolute path of the data folder. */
   readonly dataFolder: string;
@@ -142,13 +144,13 @@ export interface TailraceNode extends AsyncDisposable {
    */
   readonly ready: Promise<void>;
   /**
-   * Resolves with the error after a fatal failure, such as a failed sync. The node acknowledges nothing more and must
-   * be closed.
+   * Resolves with the error after a fatal failure, such as a failed sync. The node then acknowledges no more appends,
+   * and must be closed.
    */
   readonly failed: Promise<Error>;
   /**
-   * Prepares for a stop: the node is no longer ready, and moves its leadership to other nodes. It keeps serving until
-   * `close`.
+   * Prepares for shutdown: the node stops reporting that it is ready, and transfers leadership of its streams to other
+   * nodes. It keeps serving until `close`.
    */
   prepareToStop(): void;
   /**
@@ -158,7 +160,8 @@ export interface TailraceNode extends AsyncDisposable {
 }
 
 /**
- * Starts a node, and resolves when it serves. Its port opens earlier, and `/readyz` reports the progress of recovery.
+ * Starts a node, and resolves when it is serving requests. Its port opens earlier, and `/readyz` reports the progress
+ * of recovery.
  * @throws {StartError | ListenError | DataFolderError} The node can't start. Each error has a hint in `todo`.
  */
 export async function createNode(options: NodeOptions): Promise<TailraceNode> {
@@ -314,7 +317,7 @@ async function startNode(
     });
     followPolicy(streams, permissions, logger, () => {
       cluster?.endBlocked();
-      // Tells the next start to reject anonymous callers until it has read the policy.
+      // This marker file makes the node reject anonymous callers at its next startup, until it has read the policy.
       fs.writeFile(policyMarker, "", (error) => {
         if (error) logger.warn({ err: error }, `Cannot write ${policyMarker}`);
       });
@@ -327,7 +330,7 @@ async function startNode(
     };
     checkPeerPort();
     const routed = await cluster?.serve(streams);
-    // A node that joins a cluster gets the policy from there.
+    // A node that joins a cluster gets the policy from that cluster, so check again.
     checkPeerPort();
     served = routed ?? streams;
     audit.begin(routed ? (...entries) => routed.appendToAudit(...entries) : localAuditAppend(streams));
@@ -375,7 +378,7 @@ async function startNode(
   state = { kind: "serving", streams: served, cluster: view, notReadyFor, degradedFor };
   const reason = cluster?.notReadyFor;
   if (reason !== undefined) logger.info(`Serving${listen ? ` at ${url}` : ""}, but not ready yet: ${reason}`);
-  // A node without its cluster is never ready.
+  // A node that belongs to a cluster but was started standalone never becomes ready.
   const ready =
     missingCluster === undefined
       ? (cluster?.ready ?? Promise.resolve()).then(() => security.checkAdministrators(view))
@@ -468,7 +471,7 @@ async function openTracer({ tracing, cluster }: NodeOptions, logger: Logger): Pr
   return new NodeTracer({ ...tracing, clock: systemClock, logger, isInCluster: cluster !== undefined });
 }
 
-/** Time to store the last audit entries when the node stops. */
+/** Time limit for storing the last audit entries when the node stops. */
 const auditCloseMaxMs = 2_000;
 
 interface NodeAudit {
@@ -504,7 +507,7 @@ function localAuditAppend(streams: LocalStreams): AuditAppend {
   };
 }
 
-/** Garbage is collected after this many new streams, whose requests leave a few megabytes of it. */
+/** A garbage collection is requested after this many new streams. Creating them leaves a few megabytes of garbage. */
 const streamsPerCollection = 250;
 
 function keepHeapDense(streams: LocalStreams): void {
@@ -533,7 +536,7 @@ function followPolicy(streams: LocalStreams, permissions: Permissions, logger: L
   streams.onChange(enforce);
 }
 
-/** Time for a node that failed to start to announce that it leaves. */
+/** How long a node that failed to start may take to announce that it is leaving. */
 const failedLeaveMaxMs = 1_000;
 
 /** The share of the shutdown grace time that must remain after each step. The rest is for closing the log. */
@@ -563,7 +566,7 @@ function openFolder(
   });
 }
 
-/** Logs the result of the start: one line, and one for each corrupt log. */
+/** Logs the result of opening the data folder: a summary line, and one line for each corrupt log. */
 function logStart(folder: DataFolder, streams: LocalStreams, logger: Logger): void {
   const { report } = folder;
   const seconds = (report.durationMs / 1000).toFixed(3);
@@ -642,7 +645,8 @@ function whyNotStandalone(folder: DataFolder): string | undefined {
 }
 
 /**
- * Explains that the node rejects appends, or soon will, because of `stored_max_bytes`. Undefined if it is well below.
+ * Explains that the node rejects appends, or soon will, because of `stored_max_bytes`. Undefined if the node's usage is
+ * well below that limit.
  */
 function nearLimit({ storedBytes }: LocalStreams, { storedMaxBytes }: Limits): string | undefined {
   if (storedMaxBytes === 0 || storedBytes < almostFull * storedMaxBytes) return undefined;

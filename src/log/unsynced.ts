@@ -7,8 +7,8 @@ import { joinBytes } from "../base/bytes.ts";
 import { batchHeader as at } from "./format.ts";
 
 /**
- * The batches from `fromIndex` on that are not durable at the moment, in order. Their memory may be reused once they
- * are durable, so a caller that keeps them must copy them.
+ * The batches from `fromIndex` on that are not durable at the moment, in order. A batch's memory may be reused once the
+ * batch is durable, so a caller that keeps a batch must copy it.
  */
 export interface Unsynced {
   unsynced(fromIndex: number): Iterable<StoredBatch>;

@@ -1,6 +1,6 @@
 /**
- * Journal records of a log other than batches, such as truncations and votes. They may use the journal's reserved
- * space, because some of them free space.
+ * A log's journal records that are not batches, such as truncations and votes. They may use the journal's reserved
+ * space, because some of them release disk space.
  * @module
  */
 import type { NoRoomError } from "../base/disk-errors.ts";
@@ -28,7 +28,7 @@ export async function writeRecord(context: LogContext, group: number, record: Ur
       urgent: true,
       repeats: true,
       contribute: (frame) => {
-        // rule record-after-position: a flushed position that waits describes the log as it was before this record
+        // rule record-after-position: an unwritten flushed position describes the log before this record
         isInFrame = context.writeFlushedPosition(group, frame) && record.fits(frame);
         if (isInFrame) record.add(frame);
         return isInFrame;

@@ -1,10 +1,10 @@
 /**
- * Names of entries that file systems, file servers and file managers create on their own. They hold no data of tailrace
- * or of a user, so a folder with only such entries counts as empty.
+ * Names of entries that file systems, file servers and file managers create on their own. They hold neither tailrace
+ * data nor user data, so a folder with only such entries counts as empty.
  * @module
  */
 
-/** Compared without regard to case: Windows and macOS shares change it. */
+/** Compared without regard to case: Windows and macOS shares may change the case of names. */
 const names = new Set(
   [
     // File systems: ext4, XFS after a repair, UFS, quotas, encryption, SELinux, Lustre and GlusterFS.
@@ -12,7 +12,7 @@ const names = new Set(
     [".fscrypt", ".autorelabel", ".lustre", ".glusterfs", ".trashcan"],
     // Snapshots: NetApp and cloud file services, snapper, CephFS and UFS, ZFS, Synology, QNAP.
     [".snapshot", ".snapshots", "~snapshot", ".snap", ".zfs", "#snapshot", "@Recently-Snapshot"],
-    // macOS, and Netatalk for it.
+    // macOS, and Netatalk (a file server for macOS clients).
     [".DS_Store", ".Trashes", ".fseventsd", ".Spotlight-V100", ".DocumentRevisions-V100", ".TemporaryItems"],
     [".VolumeIcon.icns", ".apdisk", ".localized", ".metadata_never_index", ".com.apple.timemachine.donotpresent"],
     [".com.apple.timemachine.supported", ".PKInstallSandboxManager", ".PKInstallSandboxManager-SystemSoftware"],

@@ -1,6 +1,6 @@
 /**
  * The write queue of one log, with group commit: appends that arrive during a write are written together by the next
- * one.
+ * write.
  *
  * - Small writes go to the journal. Large ones go directly to the segment.
  * - Batches get their positions when they are written, in order.
@@ -49,7 +49,7 @@ interface Waiter {
 /** Fraction of the reserved disk space that replicated batches may use. The rest is for operations that free space. */
 const followerReserve = 0.5;
 
-/** No caller waits for a checkpoint that the log adds itself. */
+/** The `resolve` and `reject` of a checkpoint that the log adds itself: no caller waits for such a checkpoint. */
 const ignore = () => {};
 
 /** The appends of one log, from the call until they are durable or rejected. */
@@ -69,7 +69,7 @@ export class WriteQueue implements Contributor, FlushSource {
   #flushing: readonly PendingAppend[] = none;
   /** Pending calls of `whenDurable`. */
   #waiters: readonly Waiter[] = none;
-  /** Number of running and waiting changes of the log, such as truncations. No write begins while there are any. */
+  /** Number of log changes, such as truncations, that are running or waiting. No write begins until this is 0. */
   #holds = 0;
   /** Why appends are rejected: the log was removed, or could not be created. */
   #closedBy: Error | undefined;
@@ -88,7 +88,7 @@ export class WriteQueue implements Contributor, FlushSource {
     return this.#closedBy;
   }
 
-  /** End of all batches with a position, including queued ones from the leader. */
+  /** The end of the log, counting every batch that has a position, including queued batches from the leader. */
   get end(): LogPosition {
     return this.#queued.end ?? this.#state.assigned;
   }
@@ -101,7 +101,7 @@ export class WriteQueue implements Contributor, FlushSource {
     return Promise.reject(rejection);
   }
 
-  /** Appends a batch that was replicated from the leader and has its position. */
+  /** Appends a batch that was replicated from the leader and already has its position. */
   appendStored(stored: VerifiedBatch, options: StoredAppendOptions): Promise<AppendedBatch> {
     const pending = replicatedAppend(stored, options);
     const mismatch = this.#queued.allPositioned ? this.#positions.mismatch(stored, this.end) : undefined;
@@ -109,7 +109,7 @@ export class WriteQueue implements Contributor, FlushSource {
     return rejection ? Promise.reject(rejection) : this.#enqueue(pending);
   }
 
-  /** Creates the log by writing batch 0. Its record adds the group to the journal. */
+  /** Creates the log by writing batch 0. The journal record of that batch also registers the group in the journal. */
   make(batch0: Proposal, appendTimeMicros: number): Promise<AppendedBatch> {
     const pending = proposedAppend(batch0, { appendTimeMicros });
     const rejection = this.#errorOf(pending);
@@ -147,7 +147,7 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#closedBy = undefined;
   }
 
-  /** Rejects all appends after a permanent disk failure. Those being written may or may not be durable. */
+  /** Rejects all appends after a permanent disk failure. Appends that were being written may or may not be durable. */
   fail(error: Error): void {
     this.#rejectWaiters(error);
     this.#reject(this.#takeAll(), error);
@@ -172,7 +172,7 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#schedule();
   }
 
-  /** Rejects queued batches from the leader from `index` on. The log must be held. */
+  /** Rejects queued batches from the leader from `index` on. The caller must have paused writing with `hold`. */
   truncate(index: number): void {
     this.#rejectStored(index);
   }
@@ -209,7 +209,7 @@ export class WriteQueue implements Contributor, FlushSource {
   contribute(frame: FrameBuilder): boolean {
     // rule no-appends-during-change
     if (this.flusher.holdsJournal || this.#holds > 0 || this.#queued.isEmpty) return true;
-    // rule batch-after-position: batches that were flushed without being journaled come before those journaled now
+    // rule batch-after-position: the journal must record earlier direct writes before the batches that follow them
     if (!this.#context.writeFlushedPosition(this.#state.group, frame)) return false;
     for (;;) {
       this.#enqueueDueCheckpoint();
@@ -245,7 +245,7 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   rejected(error: NoRoomError): void {
-    // If a direct write began in the meantime, the queued appends wait for that instead.
+    // If a direct write began in the meantime, the queued appends are not rejected: they wait for that write.
     if (this.#journaling.length > 0 || !this.flusher.holdsJournal) this.#rejectAll(error);
   }
 
@@ -258,7 +258,7 @@ export class WriteQueue implements Contributor, FlushSource {
       const next = this.#queued.first;
       // An append that must be journaled, such as one with a vote, can't be part of a direct write.
       if (!next || next.journaled) break;
-      // Each segment begins with a checkpoint, and has no other one.
+      // Each segment begins with a checkpoint, and contains no other checkpoint.
       if ((next.batch.kind === BatchKind.checkpoint) !== (begins && taken.length === 0)) break;
       if (bytes + next.bytes > roomBytes && !(alone && taken.length === 0)) break;
       if (!this.#admits(next)) continue;
@@ -296,7 +296,7 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#durable(written);
   }
 
-  /** These batches and all earlier ones are durable. */
+  /** Called when these batches and all earlier ones have become durable. Resolves their appends. */
   #durable(batches: readonly PendingAppend[]): void {
     const { counters } = this.#context;
     const last = batches.at(-1)?.appended;
@@ -351,7 +351,8 @@ export class WriteQueue implements Contributor, FlushSource {
     this.#state.assigned = this.#state.durable;
     this.#state.machine.truncate(this.#state.durable.index);
     this.rolling.rolledBack();
-    // The group is not in the journal. Recovery would drop its later batches, so none may be accepted.
+    // If the batch that creates the log was rejected, the group is not in the journal. Recovery would drop the group's
+    // later batches, so the queue must not accept any.
     if (rejected.some(({ made }) => made !== undefined)) this.#closedBy = error;
     this.#rejectWaiters(error);
     // rule report-rolled-back-batches
@@ -412,8 +413,8 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   /**
-   * Puts a checkpoint before the next append if a new segment is due. Once queued, it stays there even if the clock is
-   * set back. Followers add none: the leader's checkpoints are replicated.
+   * Puts a checkpoint before the next append if a new segment is due. Once queued, the checkpoint stays even if the
+   * clock is set back. Followers add no checkpoints: they replicate the leader's.
    */
   #enqueueDueCheckpoint(): void {
     for (;;) {
@@ -421,13 +422,14 @@ export class WriteQueue implements Contributor, FlushSource {
       // rule leader-places-checkpoints
       if (!first || first.stored || first.batch.kind === BatchKind.checkpoint) return;
       if (!this.rolling.isDue && !(first.batch.startsSegment && this.rolling.isBegun)) return;
-      // The checkpoint is written only together with an accepted batch. Its snapshot covers all batches with a
-      // position, so it is taken now.
+      // The checkpoint is written only together with an accepted batch. Its snapshot must cover all batches that have a
+      // position, so the snapshot is taken only now.
       if (this.#admits(first)) break;
     }
     const due = { ...proposedAppend(this.rolling.checkpoint()), isDueCheckpoint: true };
     if (due.bytes > batchMaxBytes) {
-      // The log must still accept changes that make the state smaller.
+      // The state is too large for a checkpoint. Postpone the checkpoint, so that the log still accepts changes that
+      // make the state smaller.
       this.rolling.postpone();
       return;
     }
@@ -441,7 +443,10 @@ export class WriteQueue implements Contributor, FlushSource {
     if (dropped) this.#context.counters.queuedBytes -= dropped.bytes;
   }
 
-  /** Checks whether the next append may have the next position. If not, it leaves the queue and is rejected. */
+  /**
+   * Checks whether the next append may have the next position. If not, removes the append from the queue and rejects
+   * it.
+   */
   #admits(next: PendingAppend): boolean {
     const rejection = this.#positions.errorOf(next);
     if (!rejection) return true;

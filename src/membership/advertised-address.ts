@@ -1,6 +1,6 @@
 /**
- * The default addresses that a node advertises. That is the address it listens on or, for a wildcard, the machine's
- * first external address.
+ * Chooses the address that a node advertises by default: the address it listens on or, if that is a wildcard, the
+ * machine's first external address.
  * @module
  */
 import { writeHostPort } from "../base/host-port.ts";

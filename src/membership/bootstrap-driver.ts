@@ -57,7 +57,7 @@ export class BootstrapDriver {
     this.#step({ kind: "tick" });
   }
 
-  /** The accepted proposal, unless this node knows of a rejection. */
+  /** The accepted proposal, unless this node knows that another node rejected it. */
   get accepted(): Proposal | undefined {
     return this.#core.accepted;
   }
@@ -81,7 +81,7 @@ export class BootstrapDriver {
     this.#step({ kind: "exists", clusterId });
   }
 
-  /** Reports that this node has joined a cluster. It must not have accepted a proposal. */
+  /** Reports that this node has joined a cluster. The node must not have accepted a proposal. */
   joined(clusterId: string): void {
     this.#step({ kind: "ineligible", why: `it belongs to cluster ${clusterId}` });
   }

@@ -13,7 +13,7 @@ import type { BootstrapState, Proposal } from "./bootstrap.ts";
 
 /** Records that this folder is a copy: a node with the same disk id was active when this folder was started. */
 export interface CopyRecord {
-  /** The disk id, hexadecimal. The record no longer applies once the folder has another one. */
+  /** The disk id, hexadecimal. The record no longer applies once the folder has a different disk id. */
   readonly diskId: string;
   /** Peer address of the other node, `HOST:PORT`. */
   readonly original: string;
@@ -21,14 +21,17 @@ export interface CopyRecord {
 
 interface Contents {
   readonly promises: BootstrapState;
-  /** Instances of other processes that were started with this folder's disk id, oldest first. */
+  /** The instance ids of other processes that were started with this folder's disk id, oldest first. */
   readonly claims: readonly string[];
   readonly copy: CopyRecord | undefined;
 }
 
 const empty: Contents = { promises: { accepted: undefined, refused: [] }, claims: [], copy: undefined };
 const magic = "tailrace-bootstrap 1";
-/** A process looks for its claim within seconds, so the file only needs room for processes that start together. */
+/**
+ * Maximum number of stored claims. A process checks for its claim within seconds, so the file only needs room for the
+ * claims of processes that start at about the same time.
+ */
 const claimsMax = 64;
 
 export class BootstrapFile {
@@ -64,7 +67,10 @@ export class BootstrapFile {
     return this.#contents.copy;
   }
 
-  /** Resolves when the state is durable. @throws {NoRoomError | DiskError} It may not be durable. */
+  /**
+   * Resolves when the state is durable.
+   * @throws {NoRoomError | DiskError} The state may not be durable.
+   */
   async savePromises(promises: BootstrapState): Promise<void> {
     await this.#update((contents) => ({ ...contents, promises }));
   }
@@ -75,13 +81,14 @@ export class BootstrapFile {
   }
 
   /**
-   * Whether a claim is in the file now, whichever process wrote it. @throws {DataFolderError | DiskError} It can't be
-   * read.
+   * Whether a claim is in the file now, whichever process wrote it.
+   * @throws {DataFolderError | DiskError} The file can't be read.
    */
   async hasClaim(instance: string): Promise<boolean> {
     let isFound = false;
     await this.#serialized(async () => {
-      // A network file system may cache that the file doesn't exist, until this process changes the folder.
+      // A network file system may keep reporting from its cache that the file doesn't exist, until this process changes
+      // the folder. So create and remove a temporary file first.
       await (await this.#disk.open(`${this.#folder}/${fileName}.new`, { create: true }))?.close();
       await this.#disk.remove(`${this.#folder}/${fileName}.new`);
       isFound = (await read(this.#folder, this.#disk, this.#hash))?.claims.includes(instance) === true;
@@ -96,7 +103,8 @@ export class BootstrapFile {
 
   async #update(change: (contents: Contents) => Contents): Promise<void> {
     await this.#serialized(async () => {
-      // If two processes share this folder by mistake, the other one's claims must survive: they reveal the mistake.
+      // If two processes share this folder by mistake, the claims that the other process wrote must survive: they
+      // reveal the mistake.
       const stored = await read(this.#folder, this.#disk, this.#hash).catch(() => undefined);
       const claims = stored?.claims ?? this.#contents.claims;
       const contents = change({ ...this.#contents, claims });

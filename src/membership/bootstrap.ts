@@ -1,10 +1,12 @@
 /**
- * Forms a cluster of N nodes without data. Discovery is not an agreement, because each node may see different peers. So
- * a cluster exists if and only if **all** N replicas of a proposal have durably accepted it.
- * - A node's decision on a proposal is final, and is saved before the node answers. It accepts one proposal at a time.
- * - A single rejection ends a proposal. The nodes that accepted it are free again, because that cluster can never
- *   exist.
- * - Nodes that accepted a proposal ask the others until they know the outcome, so the proposer may fail at any moment.
+ * Forms a cluster from N empty nodes. Discovery alone can't establish agreement, because each node may see different
+ * peers. So a cluster exists if and only if **all** N replicas of a proposal have durably accepted it.
+ * - A node's decision on a proposal is final, and is saved before the node answers. A node accepts one proposal at a
+ *   time.
+ * - A single rejection ends a proposal. The nodes that accepted it are free to accept another proposal, because that
+ *   cluster can never exist.
+ * - Nodes that accepted a proposal keep asking the others until they know the outcome, so the proposer may fail at any
+ *   moment.
  * - A node that has a cluster or data rejects all proposals.
  * Like the Raft core, this is pure: inputs and the time come in, and the driver executes the returned effects in order.
  * @module
@@ -39,9 +41,9 @@ export type BootstrapInput =
   /** The reachable replicas that have no cluster, including this one. */
   | { readonly kind: "seen"; readonly replicas: readonly ReplicaId[] }
   | { readonly kind: "message"; readonly message: BootstrapMessage }
-  /** A member of the cluster was found, so all its replicas have accepted it. */
+  /** A member of the cluster was found, which proves that all replicas of its proposal have accepted. */
   | { readonly kind: "exists"; readonly clusterId: string }
-  /** This node rejects all proposals from now on. It must not have accepted one. */
+  /** This node rejects all proposals from now on. It must not have accepted a proposal. */
   | { readonly kind: "ineligible"; readonly why: string }
   /** The latest `save` is durable. */
   | { readonly kind: "saved" };
@@ -72,7 +74,7 @@ const proposeAgainMs = 500;
 /** Random delay after a failed proposal, in milliseconds. */
 const retryMinMs = 500;
 const retryMaxMs = 3_000;
-/** Most failed proposals that a node stores. */
+/** Maximum number of failed proposals that a node stores. */
 const rejectedMax = 64;
 const exhausted = `${rejectedMax} proposals have failed. Start one node without --seeds, and let the others join it`;
 
@@ -111,7 +113,7 @@ export class Bootstrap {
     return this.#accepted.replicas.filter((replica) => !this.#acceptedBy.has(replica));
   }
 
-  /** The accepted proposal. Undefined again after a rejection by another node. */
+  /** The accepted proposal. Becomes undefined again if another node rejects the proposal. */
   get accepted(): Proposal | undefined {
     return this.#accepted;
   }
@@ -175,7 +177,7 @@ export class Bootstrap {
     }
     const why = this.#rejectionOf(proposal);
     if (why !== undefined) {
-      // Above the limit, rejections aren't stored: the node rejects every proposal then.
+      // Once `rejectedMax` is reached, further rejections need not be stored: the node rejects every proposal anyway.
       if (!this.#isExhausted && !this.#rejected.includes(clusterId)) this.#reject(clusterId);
       this.#send({ kind: "send", to, message: { kind: "refused", from: self, clusterId, why } });
       return;
@@ -209,8 +211,8 @@ export class Bootstrap {
 
   #onRejected({ from, clusterId, why }: Extract<BootstrapMessage, { kind: "refused" }>): void {
     const accepted = this.#accepted;
-    // Only the replicas of the proposal can reject it. If a node's disk was replaced, its former replica may have
-    // accepted.
+    // Only the replicas of the proposal can reject it. A node whose disk was replaced answers as a new replica, and its
+    // former replica may have accepted.
     if (accepted?.clusterId !== clusterId || !accepted.replicas.includes(from) || this.#exists) return;
     this.#giveUp(accepted, from, why);
   }
@@ -234,7 +236,8 @@ export class Bootstrap {
   #onExists(clusterId: string): void {
     const accepted = this.#accepted;
     if (accepted?.clusterId !== clusterId || this.#ineligible !== undefined) return;
-    // The cluster exists, so every replica has accepted it. Some may not be able to answer any more.
+    // The cluster exists, so every replica has accepted it. Don't wait for their answers: some replicas may no longer
+    // be able to answer.
     for (const replica of accepted.replicas) this.#acceptedBy.add(replica);
     this.#checkAccepted(accepted);
   }
@@ -266,7 +269,7 @@ export class Bootstrap {
     }
   }
 
-  /** Whether this node proposes a cluster: it sees enough nodes, and has the lowest name among them. */
+  /** Whether this node is the one to propose a cluster: it sees enough nodes, and has the lowest name among them. */
   #mayPropose(): boolean {
     const { self, expect } = this.#options;
     if (this.#ineligible !== undefined || this.#isExhausted || this.#accepted || this.#exists) return false;

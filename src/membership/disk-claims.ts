@@ -2,11 +2,12 @@
  * Distinguishes a copy of a data folder from its original. Both have the same disk id and would act as the same
  * replica, so only one of them may be active in the cluster, and always the same one.
  * - A starting process draws a random number, its *instance*. An active node with the same disk id writes that number
- *   into its own data folder, and answers once it is durable (`confirm`).
+ *   into its own data folder, and answers once the write is durable (`confirm`).
  * - The starting process then reads its own folder (`resolve`). If the number is there, two processes share one folder.
- *   Otherwise there are two folders, and this one is the copy. The process records that, so that it also stays out
- *   after a restart, whether or not the original is running.
- * Without a confirmation nothing is proven: the other process's volume may have been moved to this one.
+ *   Otherwise there are two folders, and this one is the copy. The process records that in its folder, so that the node
+ *   stays out of the cluster even after a restart, whether or not the original is running.
+ * Without a confirmation, a duplicate disk id proves nothing: the volume may have been moved from the other process to
+ * this one.
  * @module
  */
 import type { BootstrapFile, CopyRecord } from "./bootstrap-file.ts";
@@ -36,8 +37,8 @@ const confirmedMax = 1_000;
 export class DiskClaims {
   readonly #options: DiskClaimsOptions;
   /**
-   * The writes of claims, by instance. Older versions repeat their handshake every second, and must not cause a write
-   * each time.
+   * The pending or finished write of each claim, by instance. Nodes of older versions repeat their handshake every
+   * second, which must not cause a write each time.
    */
   readonly #confirmed = new Map<string, Promise<void>>();
 
@@ -45,7 +46,10 @@ export class DiskClaims {
     this.#options = options;
   }
 
-  /** The record that this folder is a copy, unless it has had a new disk id since. */
+  /**
+   * The record that this folder is a copy, or undefined if there is none or the folder has since been given a new disk
+   * id.
+   */
   get copy(): CopyRecord | undefined {
     const { file, own } = this.#options;
     return file.copy?.diskId === own.disk ? file.copy : undefined;

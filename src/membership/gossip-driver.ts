@@ -24,7 +24,7 @@ export interface GossipDriverOptions {
   readonly send: (to: string, message: Message) => void;
   /** Called for each change of the known members. */
   readonly changed: (event: MemberEvent) => void;
-  /** Called when a suspicion of a member begins or ends. */
+  /** Called when a member becomes suspected, or is no longer suspected. */
   readonly suspicionChanged: () => void;
   /** Called when another process uses this node's name. */
   readonly conflict: (conflict: Conflict) => void;
@@ -56,7 +56,7 @@ export class GossipDriver {
     this.#step({ kind: "seeds", addresses });
   }
 
-  /** Announces that this node leaves. Resolves when enough other members know, or after a timeout. */
+  /** Announces that this node is leaving. Resolves when enough other members know, or after a timeout. */
   async leave(): Promise<void> {
     const gone = new Promise<void>((resolve) => {
       this.#gone = resolve;

@@ -58,7 +58,7 @@ export class GossipMembers {
     });
   }
 
-  /** Whether the other members know this process, and no other one, under its node id. */
+  /** Whether the other members associate this node id with this process rather than with another one. */
   get ownsNodeId(): boolean {
     return this.driver.state.standing.kind !== "displaced";
   }

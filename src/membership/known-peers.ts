@@ -1,9 +1,10 @@
 /**
- * The peers that this node knows from handshakes. Until gossip runs, there is no other source.
+ * The peers that this node knows from handshakes. Until gossip runs, handshakes are the only source of information
+ * about peers.
  * - A peer is *present* for a few seconds after this node reached it. An incoming handshake is not enough, because its
  *   sender may be unreachable.
  * - A node id belongs to the first process seen with it, for as long as that process answers at its address.
- * Pure: the time is an argument.
+ * This module is pure: the current time is passed as an argument.
  * @module
  */
 import type { NodeId } from "../raft/types.ts";

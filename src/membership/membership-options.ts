@@ -18,7 +18,7 @@ import type { JoinAnswer, MemberNet } from "./types.ts";
 export interface MembershipSettings {
   /** Interval at which the seeds are resolved and probed while gossip knows no other member. */
   readonly probeIntervalMs: number;
-  /** The same interval once gossip knows another member. */
+  /** Interval at which the seeds are resolved and probed once gossip knows another member. */
   readonly slowProbeIntervalMs: number;
   readonly gossip: GossipSettings;
 }

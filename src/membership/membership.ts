@@ -1,13 +1,14 @@
 /**
- * Tracks the members of the cluster, and gets a node into one. docs/cluster-reference.md describes the behaviour.
+ * Tracks the members of the cluster, and brings a new node into a cluster. docs/cluster-reference.md describes the
+ * behaviour.
  * - Every node probes its seeds (`discovery.ts`): every second until it knows another member, and rarely after that.
  * - A node without a cluster joins the one it finds, or bootstraps one with other new nodes (`bootstrap.ts`). An
  *   accepted bootstrap proposal takes precedence: the node joins no other cluster until that proposal is rejected.
  * - Gossip starts once the cluster is known, and never crosses clusters.
  * - A restarted node becomes *active*, and so may vote and replicate, once a member has accepted it or no member
- *   answers. Another process may be running with its node id and a copy of its data, and the two must not act as one
- *   replica.
- * - A node whose data folder is a copy stays out permanently (`disk-claims.ts`).
+ *   answers. It waits because another process may be running with the same node id and a copy of its data, and the two
+ *   must not act as one replica.
+ * - A node whose data folder is a copy stays out of the cluster permanently (`disk-claims.ts`).
  * @module
  */
 
@@ -49,8 +50,8 @@ export class Membership implements MemberList, MemberService {
   /** Resolves when this node becomes active in its cluster. */
   readonly becameActive: Promise<void>;
   /**
-   * Resolves when the data folder turns out to be a copy. Membership has stopped then, and the caller must close the
-   * peer port.
+   * Resolves when the data folder turns out to be a copy. By then, membership has stopped, and the caller must close
+   * the peer port.
    */
   readonly staysOut: Promise<void>;
   readonly #options: MembershipOptions;
@@ -76,9 +77,12 @@ export class Membership implements MemberList, MemberService {
   #resolveStaysOut: () => void = () => {};
   /** Address of the node that has the original of this data folder. */
   #original: string | undefined;
-  /** Until then a restarted node waits for the first probe of its seeds, whose names may never resolve. */
+  /**
+   * A restarted node waits until this time for the first probe of its seeds. The wait is limited because the names of
+   * the seeds may never resolve.
+   */
   readonly #seedsDeadlineMs: number;
-  /** Until then a restarted node waits for peers that accept connections but don't answer. */
+  /** A restarted node waits until this time for peers that accept connections but don't answer. */
   readonly #slowPeersDeadlineMs: number;
   #loggedWait = "";
 
@@ -150,7 +154,7 @@ export class Membership implements MemberList, MemberService {
     return this.#clusterId === "" ? undefined : this.#clusterId;
   }
 
-  /** Whether this node stays out because its data folder is a copy. */
+  /** Whether this node stays out of the cluster because its data folder is a copy. */
   get isCopy(): boolean {
     return this.#original !== undefined;
   }
@@ -244,7 +248,7 @@ export class Membership implements MemberList, MemberService {
     this.#gossip?.driver.receive(message);
   }
 
-  /** Announces that this node leaves, then stops. Resolves when enough members know, or after a timeout. */
+  /** Announces that this node is leaving, then stops. Resolves when enough members know, or after a timeout. */
   async leave(): Promise<void> {
     await this.#gossip?.driver.leave();
     this.stop();
@@ -264,8 +268,8 @@ export class Membership implements MemberList, MemberService {
   }
 
   /**
-   * An active member has the same disk id, so this process must stay out. Finds out whether its folder is shared or a
-   * copy.
+   * An active member has the same disk id, so this process must stay out of the cluster. Finds out whether this process
+   * shares that member's data folder or runs on a copy of it.
    */
   async #resolveDuplicate(original: string): Promise<void> {
     if (this.#original !== undefined || this.#isStopped) return;
@@ -291,7 +295,10 @@ export class Membership implements MemberList, MemberService {
     }
   }
 
-  /** The cluster has continued without this node's data, so its votes and acknowledgements must not count. */
+  /**
+   * Ends the process because its disk was declared lost. The cluster has continued without this node's data, so this
+   * node's votes and acknowledgements must not count.
+   */
   #endAsLost(by: NodeId): void {
     const { folder, mustEnd } = this.#options;
     this.stop();
@@ -363,7 +370,8 @@ export class Membership implements MemberList, MemberService {
       this.#bootstrap.memberFound(accepted.clusterId);
       return;
     }
-    // The first handshake may not find all nodes, and another node may still reject this one.
+    // Wait until every seed has been probed: the first handshake may not reveal all nodes, and another node may still
+    // reject this one.
     if (!this.#discovery.hasProbedSeeds) return;
     if (this.#discovery.rejection !== undefined) {
       this.#bootstrap.setCandidates([]);
@@ -485,9 +493,9 @@ const seedsWaitIntervals = 5;
 const slowPeersWaitIntervals = 30;
 /** Delay before the next attempt to record that the data folder is a copy. */
 const recordAgainMs = 1_000;
-/** Most peers that a handshake names. */
+/** Maximum number of peers that a handshake lists. */
 const namedPeersMax = 64;
-/** Most entries in `#replyAddresses`. */
+/** Maximum number of entries in `#replyAddresses`. */
 const replyAddressesMax = 64;
 
 /** Checks that the node's id, addresses and tags fit into a gossip message. */

@@ -1,6 +1,6 @@
 /**
- * Creates `_meta`, the log of the catalogue, in a data folder, and reads from it which cluster the folder belongs to.
- * Its first batch is identical on every node, byte for byte.
+ * Creates `_meta`, the log of the catalogue, in a data folder, and reads that log to find out which cluster the folder
+ * belongs to. The first batch of `_meta` is identical on every node, byte for byte.
  * @module
  */
 import { present } from "../base/assert.ts";
@@ -23,7 +23,8 @@ export interface FolderCluster {
   readonly clusterId: string;
   /**
    * The first batch of `_meta` for a joining node. `_meta` is never trimmed, but after an offline repair it starts
-   * above index 0 on every node. Then this is a placeholder batch 0, which the leader's first checkpoint replaces.
+   * above index 0 on every node. In that case, this field holds a placeholder batch 0, which the leader's first
+   * checkpoint replaces.
    */
   readonly firstBatch: FirstMetaBatch;
 }
@@ -46,8 +47,9 @@ export async function createMeta(folder: DataFolder, firstBatch: FirstMetaBatch)
 }
 
 /**
- * Returns the folder's cluster, or undefined if it has none yet. @throws {DataFolderError} @throws {TailraceError}
- * `damaged`.
+ * Returns the folder's cluster, or undefined if it has none yet.
+ * @throws {DataFolderError}
+ * @throws {TailraceError} `damaged`.
  */
 export async function clusterOf(folder: DataFolder): Promise<FolderCluster | undefined> {
   const log = folder.log(metaGroup);

@@ -1,6 +1,6 @@
 /**
- * Periodically probes the seeds and the *hints*: addresses learned from other nodes. Probes run independently, so a
- * silent address delays no other.
+ * Periodically probes the seeds and the *hints*: addresses learned from other nodes. Probes run independently, so an
+ * address that doesn't answer doesn't delay the others.
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";

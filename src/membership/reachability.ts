@@ -18,7 +18,7 @@ export interface Rival {
 
 /** The result of a check. */
 export interface Reachability {
-  /** Why the peer can't be reached at the address. Empty if it can. */
+  /** Why the peer can't be reached at the address. Empty if it is reachable. */
   readonly why: string;
   /** The process that answers there instead, if it has the same node id. */
   readonly rival: Rival | undefined;
@@ -47,7 +47,7 @@ export class ReachabilityChecks {
     const known = this.#checks.get(key);
     if (known) {
       const reach = await known.reach;
-      // A rival keeps the peer out of the cluster, so this result is never cached.
+      // A rival keeps the peer out of the cluster, so a result that names a rival is never reused.
       const isCurrent = reach.why === "" || (!reach.rival && nowMs - known.beginMs < tryAgainMs);
       if (isCurrent) return reach;
     }
@@ -75,7 +75,10 @@ export class ReachabilityChecks {
   }
 }
 
-/** Returns the process that answered if it is a rival of the peer `of`: same node id, other instance. */
+/**
+ * Returns the process that answered if it is a rival of the peer `of`, that is, if it has the same node id but a
+ * different instance.
+ */
 export function rivalIn({ greeting, original }: GreetAnswer, of: Greeting, address: string): Rival | undefined {
   const isRival = greeting.node === of.node && greeting.instance !== of.instance;
   return isRival ? { address, isOriginal: original !== "" } : undefined;

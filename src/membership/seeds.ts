@@ -5,11 +5,12 @@
 import { type HostPort, readHostPort, writeHostPort } from "../base/host-port.ts";
 
 /**
- * Resolves a host name to all its addresses. An IP address resolves to itself. @throws {Error} The name is not found.
+ * Resolves a host name to all its addresses. An IP address resolves to itself.
+ * @throws {Error} The name is not found.
  */
 export type Resolve = (host: string) => Promise<readonly string[]>;
 
-/** Most seed addresses that are probed. */
+/** Maximum number of seed addresses that are probed. */
 const addressesMax = 256;
 
 /** Resolves `HOST:PORT` to all its addresses, or returns it unchanged if that fails. Never rejects. */

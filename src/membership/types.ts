@@ -19,7 +19,7 @@ export type Found =
       readonly voters: readonly ReplicaId[];
     };
 
-/** Batch 0 of `_meta` (group 0). A joining node gets it from a member and creates its own log from it. */
+/** Batch 0 of `_meta` (group 0). A joining node gets this batch from a member, and uses it to create its own log. */
 export interface FirstMetaBatch {
   readonly checkpoint: Uint8Array;
   readonly startOffset: number;
@@ -32,7 +32,7 @@ export interface JoinAnswer {
   readonly voters: readonly ReplicaId[];
 }
 
-/** The handshake: a node introduces itself to another one, which may not know it. */
+/** The handshake: a node introduces itself to a peer that may not know it yet. */
 export interface Greeting extends Pick<Member, "peerAddress" | "apiUrl" | "region" | "role" | "version"> {
   readonly node: NodeId;
   /** The sender's disk id, hexadecimal. */
@@ -58,13 +58,14 @@ export interface Acquaintance {
 /** The response to a handshake. */
 export interface GreetAnswer {
   readonly greeting: Greeting;
-  /** Why the caller can't be reached at its advertised peer address. Empty if it can. */
+  /** Why the caller can't be reached at its advertised peer address. Empty if it is reachable. */
   readonly unreachable: string;
   /** Why the caller is rejected. Empty if it is accepted. */
   readonly refused: string;
   /**
-   * Peer address of an active member that has the caller's disk id and has confirmed the caller's claim (in a callback,
-   * the enclosed claim). See `disk-claims.ts`. Empty if there is no such member.
+   * Peer address of an active member that has the caller's disk id and has confirmed the caller's claim. In the
+   * response to a callback, this refers to the claim that the callback carried. See `disk-claims.ts`. Empty if there is
+   * no such member.
    */
   readonly original: string;
   /** The caller's disk was declared lost. */
@@ -94,7 +95,7 @@ export class LateAnswerError extends Error {
 export class ClientPortError extends Error {
   override readonly name = "ClientPortError";
 
-  /** @param peerAddress The node's peer address. Empty if it has none or doesn't report it. */
+  /** @param peerAddress The node's peer address. Empty if the node has no peer port or doesn't report its address. */
   constructor(address: string, peerAddress: string) {
     const what = `${address} is another node's API port, not its peer port`;
     super(`${what}. Name ${peerAddress === "" ? "the port of its --peer-listen" : peerAddress} in --seeds`);

@@ -10,7 +10,7 @@ export interface Candidates {
   readonly voters: readonly NodeId[];
   /** Their regions. All nodes without an entry count as one region. */
   readonly regions?: ReadonlyMap<NodeId, string>;
-  /** Whether a node is up. By default all are. A dead node is chosen only if there is no other. */
+  /** Whether a node is up. By default all are. A dead node is chosen only if no live node is available. */
   readonly alive?: (node: NodeId) => boolean;
 }
 
@@ -18,7 +18,7 @@ export interface Candidates {
 export interface Load {
   /** The number of placements that include the node. */
   readonly replicas: number;
-  /** The number of placements in which it is the preferred leader. */
+  /** The number of placements in which the node is the preferred leader. */
   readonly leaders: number;
 }
 

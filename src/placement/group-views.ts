@@ -1,6 +1,6 @@
 /**
  * Builds the input of `next-step.ts` for the groups that this node leads: the Raft core's current state, and how long
- * it has lasted.
+ * that state has lasted.
  * @module
  */
 
@@ -21,7 +21,7 @@ interface LeaderState {
   readonly triedAtMs: Map<ReplicaId, number>;
 }
 
-/** Pause between two transfers to the same replica: the first one may have failed. */
+/** Minimum time between two attempts to transfer leadership to the same replica, because the first may have failed. */
 const transferPauseMs = 10_000;
 
 /** Facts from the catalogue and from gossip. */

@@ -1,6 +1,6 @@
 /**
- * Tells a replica which node to ask for the leader when its own log doesn't help: it is not a voter, or the voters that
- * it knows don't answer.
+ * Tells a replica which node to ask for the leader when the replica's own log doesn't help: either the replica is not a
+ * voter, or the voters listed in its log don't answer.
  * @module
  */
 import { type Group, upstreamOf } from "../raft/group.ts";
@@ -12,7 +12,7 @@ const pauseMs = 2_000;
 
 export class LeaderHints {
   readonly #node: NodeId;
-  /** By group, when the next hint is due and how many were given. */
+  /** For each group: when the next hint is due, and how many hints have been given. */
   readonly #given = new Map<number, { readonly nextMs: number; readonly count: number }>();
 
   /** @param node The node that the replicas are on. */
@@ -38,7 +38,7 @@ export class LeaderHints {
     return node === undefined ? undefined : { kind: "hint", from: replicaId(node, "", 0) };
   }
 
-  /** Forgets groups that are no longer here. */
+  /** Forgets groups that are no longer on this node. */
   keep(isHere: (group: number) => boolean): void {
     for (const group of this.#given.keys()) if (!isHere(group)) this.#given.delete(group);
   }

@@ -1,7 +1,7 @@
 /**
  * Chooses the voters of `_meta`, and so of the cluster: the current ones, plus nodes that have joined, up to the wanted
- * number. An operator's choices take precedence. An added node votes regardless of that number, and a removed node
- * doesn't become a voter automatically, even if there are too few.
+ * number. An operator's choices take precedence. A node that an operator added is a voter regardless of that number. A
+ * node that an operator removed doesn't become a voter automatically, even if there are too few voters.
  * @module
  */
 import { type Member, mayBeUp } from "../base/member.ts";

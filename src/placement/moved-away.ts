@@ -1,9 +1,10 @@
 /**
  * Decides when a node may delete its log of a stream that has moved to other nodes. The group's own log must show that
  * the move is complete:
- * - No current set of voters has a replica of this node, so its promises as a voter are no longer needed. To a node
- *   with an older set, the replica is permanently down: it never comes back under that id.
- * - Every node of the placement has a voter, so no new replica depends on this copy.
+ * - No current set of voters includes a replica on this node, so the replica's votes and acknowledgements are no longer
+ *   needed. A node that still has an older set sees the replica as permanently down: the replica never comes back under
+ *   that id.
+ * - Every node in the placement hosts a voter, so no new replica depends on this copy.
  * - The replica is following, and has everything that was committed a few seconds ago. So its set of voters is at least
  *   that recent.
  * - The leader agrees, and doesn't make this replica a voter again. The leader may already know that the move was
@@ -23,7 +24,10 @@ export function hasMovedAway({ self, log }: Group, placement: readonly NodeId[])
   return isRemoved && placement.every((node) => voters.some((voter) => nodeOf(voter) === node));
 }
 
-/** The group's commit index according to the upstream node. Undefined if the replica has no upstream. */
+/**
+ * The group's commit index according to the upstream node. Undefined until an upstream has accepted the replica's
+ * fetch.
+ */
 export function upstreamCommit(g: Group): number | undefined {
   const upstream = upstreamOf(g);
   return upstream?.isAccepted === true ? Math.max(upstream.reportedCommit, g.log.commit) : undefined;
@@ -43,7 +47,8 @@ export function mayLeave(g: Group, commit: number): boolean {
 }
 
 /**
- * Whether a voter is on the same node as `self`. A formerly standalone node identifies its replica by the disk alone.
+ * Whether a voter is on the same node as `self`. A formerly standalone node identifies its replica by the disk id
+ * alone.
  */
 function isOfNode(voter: ReplicaId, self: ReplicaId): boolean {
   return nodeOf(voter) === nodeOf(self) || diskIdOf(voter) === diskIdOf(self);

@@ -3,20 +3,22 @@
  * requires (Ongaro's thesis, section 4.1). No step reduces the number of further failures that the group survives:
  *
  * - A replacement adds first and removes second, so a group may briefly have one voter too many, but never one too few.
- * - Only a replica that is following and caught up is added. One that is down would raise the quorum without helping to
- *   reach it.
+ * - Only a replica that is following and caught up is added. A replica that is down would raise the quorum without
+ *   helping to reach it.
  * - A replica that is down is removed before one that is up.
  * - A replica that is up is removed only if enough voters remain for the placement, and either all of them are up or
- *   the number of voters was even. So it stays until its replacement has caught up, and while another voter is down.
+ *   the number of voters was even. So the replica stays until its replacement has caught up, and for as long as another
+ *   voter is down.
  * - No replica is removed unless a majority of the remaining voters is up.
- * - A leader does not remove itself. It transfers leadership to a replica that stays, which then removes it.
- * - Leadership moves to the preferred leader once that has been caught up for `stableMs`, and the current leader has
- *   led for as long. So a flapping node doesn't take it each time.
+ * - A leader does not remove itself. It transfers leadership to a replica that will stay, and the new leader then
+ *   removes the old one.
+ * - Leadership moves to the preferred leader once that replica has been caught up for `stableMs`, and the current
+ *   leader has led for at least as long. So a flapping node doesn't take over leadership each time it returns.
  * - While the preferred leader is down, the voter with the best election rank stands in. That spreads a dead node's
- *   groups over all survivors, even if the fastest one won every election.
+ *   groups over all survivors, even if the fastest survivor won every election.
  *
- * A replica is bound to its node's disk (`raft/types.ts`), so a wiped node comes back as a new replica. That is added
- * like any other, and the old replica is then removed.
+ * A replica is bound to its node's disk (`raft/types.ts`), so a wiped node comes back as a new replica. The new replica
+ * is added in the usual way, and the old replica is then removed.
  * @module
  */
 import { rankHash } from "../raft/rank-hash.ts";
@@ -25,15 +27,16 @@ import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 /** A replica that fetches from this leader. */
 export interface FollowerView {
   readonly replica: ReplicaId;
-  /** It has an open fetch at this leader. */
+  /** The replica has an open fetch at this leader. */
   readonly isFollowing: boolean;
-  /** It is close enough to the end of the log to become a voter. */
+  /** The replica is close enough to the end of the log to become a voter. */
   readonly caughtUp: boolean;
-  /** How long it has been both following and caught up. 0 if it isn't. */
+  /** How long the replica has been both following and caught up. 0 if it is not both now. */
   readonly steadyMs: number;
   /**
-   * It keeps up with the commits, and no transfer to it was attempted recently. Appends are rejected during a transfer,
-   * which takes long if the replica is behind and its disk accepts no writes.
+   * The replica keeps up with the commits, and no transfer to it was attempted recently. This matters because appends
+   * are rejected during a transfer, and a transfer takes a long time if the replica is behind and its disk accepts no
+   * writes.
    */
   readonly mayLead: boolean;
 }
@@ -62,7 +65,10 @@ export type Step =
   | { readonly kind: "remove"; readonly replica: ReplicaId }
   | { readonly kind: "transfer"; readonly to: ReplicaId };
 
-/** Leadership moves once the preferred leader has been caught up, and the current one has led, for this long. */
+/**
+ * How long the preferred leader must have been caught up, and the current leader must have led, before leadership
+ * moves.
+ */
 export const stableMs = 5000;
 
 /** Returns the next step, or undefined if nothing needs to be done or can be done now. */
@@ -109,7 +115,7 @@ function mayRemove(view: GroupView, voter: ReplicaId): boolean {
   const up = remaining.filter((other) => isUp(view, other)).length;
   if (2 * up <= remaining.length) return false;
   if (!isUp(view, voter)) return true;
-  // Its replacement may still be catching up.
+  // The voter's replacement may still be catching up.
   if (remaining.length < view.placement.length) return false;
   return up === remaining.length || view.voters.length % 2 === 0;
 }
@@ -132,7 +138,7 @@ function nextLeader(view: GroupView): Step | undefined {
   return successor && successor.steadyMs >= stableMs ? { kind: "transfer", to: successor.replica } : undefined;
 }
 
-/** The preferred leader or, while that is down, its stand-in. */
+/** The preferred leader, or its stand-in while the preferred leader is down. */
 function preferredOf({ group, self, voters, placement, alive }: GroupView): NodeId | undefined {
   const [first] = placement;
   if (first === undefined || first === nodeOf(self) || alive(first)) return first;

@@ -8,14 +8,14 @@ import { type Candidates, countInRegion, isAlive, type Load, lowestRanked, repli
 export interface PlaceRequest extends Candidates {
   /** The replication factor, or 0 for the default. It is capped at the number of voters. */
   readonly factor: number;
-  /** The current load of the nodes. A node without an entry has none. */
+  /** The current load of the nodes. A node without an entry has no load. */
   readonly load: ReadonlyMap<NodeId, Load>;
 }
 
 /**
- * Returns the nodes of a new group, with its preferred leader first: the live node that leads the fewest groups.
- * Further nodes come from the regions with the fewest of its replicas, and among those, from the nodes that hold the
- * fewest. Dead nodes are chosen last. They get their replica when they come back.
+ * Returns the nodes of a new group, with its preferred leader first: the live node that leads the fewest groups. Each
+ * further node comes from the region that has the fewest replicas of this group. Ties go to the node that holds the
+ * fewest replicas overall. Dead nodes are chosen last. They get their replica when they come back.
  */
 export function place(request: PlaceRequest): readonly NodeId[] {
   const { factor, voters, load } = request;
@@ -32,7 +32,10 @@ export function place(request: PlaceRequest): readonly NodeId[] {
   return nodes;
 }
 
-/** The best node for another replica of a group on `nodes`. Undefined if every voter has one. */
+/**
+ * The best node for one more replica of a group that is placed on `nodes`. Undefined if every voter already has a
+ * replica.
+ */
 export function nextReplica(
   cluster: Candidates,
   nodes: readonly NodeId[],

@@ -4,11 +4,11 @@
  * meanwhile. Each step preserves the results of the earlier ones:
  *
  * 1. Replace nodes that are no longer voters, add missing replicas, and drop surplus ones.
- * 2. Move replicas from a region that has too many of a group to one that has fewer.
- * 3. Move replicas from the fullest nodes to the emptiest, until they differ by at most one, or a move would undo step
- *    2.
- * 4. Balance the preferred leaders of the groups that change anyway. Other groups keep theirs, because an operator may
- *    have chosen them. `evenLeaders` balances all groups, after a node has come up or on request.
+ * 2. Move replicas from a region that has too many replicas of a group to a region that has fewer.
+ * 3. Move replicas from the fullest nodes to the emptiest, until their replica counts differ by at most one, or a move
+ *    would undo step 2.
+ * 4. Balance the preferred leaders of the groups that change anyway. Other groups keep their preferred leaders, because
+ *    an operator may have chosen them. `evenLeaders` balances all groups, after a node has come up or on request.
  *
  * A voter that is down keeps its replicas but gets no new ones. To replace it, an operator removes it.
  * @module
@@ -22,7 +22,7 @@ export interface PlacedGroup {
   readonly id: number;
   /** The replication factor, or 0 for the default. */
   readonly factor: number;
-  /** The preferred leader first. */
+  /** The group's nodes, with the preferred leader first. */
   readonly nodes: readonly NodeId[];
 }
 
@@ -81,7 +81,10 @@ class Plan {
   readonly #liveRegions: ReadonlySet<string | undefined>;
   readonly #replicas: Map<NodeId, number>;
   readonly #leaders: Map<NodeId, number>;
-  /** For each move, keyed `"from to"`, the index below which no group fits it. */
+  /**
+   * For each move, keyed `"from to"`, the index in `#groups` at which the search resumes. No earlier group can make
+   * that move.
+   */
   readonly #searchedUpTo = new Map<string, number>();
   /** The number of further placements that may change. */
   #changesLeft: number;
@@ -203,7 +206,7 @@ class Plan {
     return undefined;
   }
 
-  /** A group of which `to` could hold a replica in place of `from`. Groups that didn't fit before are skipped. */
+  /** Finds a group whose replica on `from` could move to `to`. Groups that didn't fit before are skipped. */
   #movable(pair: Pair): Planned | undefined {
     const { from, to } = pair;
     const fits = (found: Planned) =>
@@ -242,7 +245,7 @@ class Plan {
     return planned.isChanged || this.#changesLeft > 0;
   }
 
-  /** Replaces `from` with `to`, as the preferred leader too. */
+  /** Replaces `from` with `to` in the placement. If `from` was the preferred leader, `to` takes over that role. */
   #replace(planned: Planned, { from, to }: Pair): void {
     this.#set(
       planned,

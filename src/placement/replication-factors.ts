@@ -1,7 +1,7 @@
 /**
  * Collects the replication factors of all streams for the leader of the catalogue. Settings are stored in each stream's
- * own log, which may exist only on other nodes, so they are polled, a few streams at a time. A stream keeps its number
- * of replicas until its factor is known.
+ * own log, which may exist only on other nodes, so the settings are polled, a few streams at a time. A stream keeps its
+ * number of replicas until its factor is known.
  * @module
  */
 import type { VersionedSettings } from "../base/stream-settings.ts";
@@ -14,7 +14,7 @@ export interface ReplicationFactorsOptions {
   readonly ask: (stream: StoredStream) => Promise<VersionedSettings>;
 }
 
-/** Most concurrent requests. */
+/** Maximum number of concurrent requests. */
 const asksMax = 32;
 /** Interval at which each stream is polled. */
 const pollIntervalMs = 5_000;
@@ -34,13 +34,13 @@ export class ReplicationFactors {
     return this.#known.get(stream)?.replicationFactor;
   }
 
-  /** Drops all results. Called when another node leads the catalogue, because they would go stale. */
+  /** Drops all results. Called when another node leads the catalogue, because the results would go stale. */
   forget(): void {
     this.#askedAtMs.clear();
     this.#known.clear();
   }
 
-  /** Polls the streams that are due, longest unpolled first. @param streams All streams. */
+  /** Polls the streams that are due, least recently polled first. @param streams All streams. */
   poll(streams: Iterable<StoredStream>): void {
     const nowMs = this.#options.clock.monotonicMs();
     const [askedAtMs, known] = [this.#askedAtMs, this.#known];

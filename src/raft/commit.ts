@@ -1,6 +1,6 @@
 /**
- * Advances the commit index: the highest end that is durable on a majority of the latest voters, if the batch before it is of
- * the leader's term (Raft paper, section 5.4.2).
+ * Advances the commit index. It moves to the highest log end that is durable on a majority of the latest set of voters,
+ * provided that the last batch below that end belongs to the leader's term (Raft paper, section 5.4.2).
  * @module
  */
 
@@ -39,7 +39,10 @@ export function confirmCommit(g: Group, role: LeaderRole): void {
   g.commitIsCurrent = true;
 }
 
-/** Returns the end of the leader's batches that are durable on a voter. 0 for a voter that doesn't count. */
+/**
+ * Returns the index below which the leader's batches are durable on a voter, or 0 if the voter doesn't count toward a
+ * majority.
+ */
 export function durableEndOf(g: Group, role: LeaderRole, voter: ReplicaId): number {
   // rule leader-counts-synced: the leader counts as one voter, like the others
   if (voter === g.self) return g.log.durable;

@@ -1,8 +1,8 @@
 /**
  * Handles batches with the same index and term, but different digests. Either a replica is corrupt, or the protocol was
  * violated. Both replicas verify their own logs (Alagappan et al., Protocol-Aware Recovery, FAST 2018):
- * - A corrupt replica fetches the corrupt range from another one, and accepts only bytes that fit its own chain of digests on
- *   both sides. It loses no batch and no vote. A leader transfers leadership first.
+ * - A corrupt replica fetches the corrupt range from another replica, and accepts only bytes that match its own chain
+ *   of digests at both ends of the range. It loses no batch and no vote. A corrupt leader transfers leadership first.
  * - If both logs are valid, both replicas stop, and neither deletes anything.
  * @module
  */
@@ -16,12 +16,15 @@ import { rejectAllFetches, stepDown, stop } from "./step-down.ts";
 import { adoptTerm, unfetch } from "./term.ts";
 import { type FollowerMessage, type LeaderMessage, type NodeId, nodeOf } from "./types.ts";
 
-/** The upstream's batches don't follow this log. They aren't written. This replica verifies its own log first. */
+/**
+ * Handles batches from the upstream that don't continue this log. They aren't written, and this replica verifies its
+ * own log before it reports the mismatch.
+ */
 export function foundBadBatch(g: Group, index: number, context: StepContext): void {
   const upstream = upstreamOf(g);
   if (!upstream) return;
   upstream.isAccepted = false;
-  // Without a result in time, the replica looks for another upstream.
+  // If the mismatch isn't resolved in time, the replica looks for another upstream.
   if (g.role.kind === "follower") g.role.campaignAtMs = context.nowMs + electionTimeout(context);
   verifyOwnLog(g, { kind: "upstream", node: upstream.node, index, otherLogIsValid: false }, context);
 }
@@ -31,12 +34,12 @@ export function foundCorruption(g: Group, context: StepContext): void {
   verifyOwnLog(g, { kind: "self", node: nodeOf(g.self), index: g.log.end, otherLogIsValid: false }, context);
 }
 
-/** A follower has another batch at the same index and term. */
+/** A follower has a different batch at the same index and term. */
 export function foundConflict(g: Group, node: NodeId, index: number, context: StepContext): void {
   verifyOwnLog(g, { kind: "follower", node, index, otherLogIsValid: false }, context);
 }
 
-/** A follower received batches that don't follow its log, and found its own log valid. */
+/** A follower received batches that don't continue its log, and found its own log valid. */
 export function onBadBatch(
   g: Group,
   bad: Extract<FollowerMessage, { kind: "badBatch" }>,
@@ -45,7 +48,7 @@ export function onBadBatch(
 ): void {
   adoptTerm(g, bad.term, context);
   if (g.role.kind === "stopped" || bad.term !== g.term) return;
-  // The follower accepts no more batches of this fetch, so it must send another one.
+  // The follower accepts no more batches of this fetch, so it must send a new fetch.
   endFetchOf(g, node, context);
   verifyOwnLog(g, { kind: "follower", node, index: bad.index, otherLogIsValid: true }, context);
 }
@@ -64,7 +67,7 @@ export function onDisagree(
   else verifyOwnLog(g, { kind: "leader", node: upstream.node, index: message.index, otherLogIsValid: true }, context);
 }
 
-/** This log was verified. `badAt` is the index of its first corrupt batch. */
+/** The verification of this log has finished. `badAt` is the index of its first corrupt batch, if there is one. */
 export function onLogVerified(g: Group, badAt: number | undefined, context: StepContext): void {
   const { mismatch, group, term } = g;
   g.mismatch = undefined;
@@ -82,7 +85,7 @@ export function onLogVerified(g: Group, badAt: number | undefined, context: Step
   const { node, index } = mismatch;
   switch (mismatch.kind) {
     case "self":
-      // The read error was temporary. Send the batches that followers wait for.
+      // The read error was temporary. Send the batches that followers are waiting for.
       sendBatchesToAll(g, context);
       return;
     case "upstream":
@@ -98,8 +101,8 @@ export function onLogVerified(g: Group, badAt: number | undefined, context: Step
 }
 
 /**
- * This log is valid, so the upstream's isn't. An observer looks for another upstream after the election timeout, because the
- * repair may take long.
+ * This log is valid, so the upstream's log is presumably corrupt. An observer looks for another upstream after the
+ * election timeout, because the upstream's repair may take a long time.
  */
 function ownLogVerified({ role }: Group, node: NodeId, context: StepContext): void {
   if ((role.kind !== "follower" && role.kind !== "prospective") || role.upstream?.node !== node) return;

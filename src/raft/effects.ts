@@ -5,7 +5,7 @@
 import type { Hello } from "./inputs.ts";
 import type { Batch, Call, ControlBatch, FollowerMessage, LeaderMessage, NodeId, ReplicaId } from "./types.ts";
 
-/** Events of a replica: for logs, metrics, and the coverage of the simulator. */
+/** Events of a replica: for logs, metrics, and the simulator's coverage counts. */
 export type RaftEvent =
   | "adopted a term"
   | "requested pre-votes"
@@ -56,7 +56,7 @@ export type RaftEvent =
 
 /** Effects of a step. The driver executes them in order. */
 export type Effect =
-  /** Persists term, vote and floor. The group sends nothing until `saved` confirms it. */
+  /** Persists term, vote and floor (see `LogFloor`). The group sends nothing until `saved` confirms it. */
   | {
       readonly kind: "save";
       readonly group: number;
@@ -64,11 +64,11 @@ export type Effect =
       readonly votedFor: ReplicaId | null;
       readonly floor: { readonly term: number; readonly index: number };
     }
-  /** Appends a control batch of the leader's term. `appended` returns it with its index. */
+  /** Appends a control batch of the leader's term. The input `appended` then reports the batch with its index. */
   | { readonly kind: "append"; readonly group: number; readonly term: number; readonly batch: ControlBatch }
   /** Appends the leader's batches to a follower's log, byte for byte. Results in `synced` or `writeRejected`. */
   | { readonly kind: "write"; readonly group: number; readonly generation: number; readonly batches: readonly Batch[] }
-  /** Truncates the log: removes batches from `index` on. `voters` is the set that is in force again. */
+  /** Truncates the log: removes batches from `index` on. `voters` is the set in force after the truncation. */
   | { readonly kind: "truncate"; readonly group: number; readonly index: number; readonly voters: readonly ReplicaId[] }
   /** Replaces the log by a checkpoint. `synced` reports when it is in place. */
   | { readonly kind: "install"; readonly group: number; readonly generation: number; readonly checkpoint: Batch }
@@ -96,7 +96,7 @@ export type Effect =
       readonly rejection: string | undefined;
       readonly outcomeUnknown: boolean;
     }
-  /** Leadership was transferred, or not. */
+  /** A leadership transfer has succeeded or failed. */
   | { readonly kind: "transferred"; readonly group: number; readonly rejection: string | undefined }
   /** Verifies the chain of digests from the start of the log. Results in `logVerified`. */
   | { readonly kind: "verifyLog"; readonly group: number }

@@ -1,6 +1,6 @@
 /**
- * Elections: pre-votes, votes, and the conditions for a campaign. See section 5.2 of the Raft paper (Ongaro and Ousterhout
- * 2014), and sections 4.2.3 and 9.6 of Ongaro's thesis.
+ * Elections: pre-votes, votes, and the conditions for a campaign. See section 5.2 of the Raft paper (Ongaro and
+ * Ousterhout 2014), and sections 4.2.3 and 9.6 of Ongaro's thesis.
  * @module
  */
 
@@ -17,11 +17,15 @@ type VoteRequest = Extract<Call, { kind: "vote" }>;
 type VoteResponse = Extract<Call, { kind: "voted" }>;
 
 /**
- * Heartbeat intervals after which a pending pre-vote stops blocking other groups' campaigns. Later answers still count.
+ * Number of heartbeat intervals after which a pending pre-vote stops counting toward `campaigningMaxGroups`, and so
+ * stops blocking other groups' campaigns. Responses that arrive later are still valid.
  */
 const answerHeartbeats = 5;
 
-/** Whether a replica may campaign: it is in the latest or the last committed set of voters, and its log reaches the floor. */
+/**
+ * Whether a replica may campaign: it is in the latest or the last committed set of voters, and its log reaches the
+ * floor (see `LogFloor`).
+ */
 export function mayCampaign(g: Group): boolean {
   const { log, self, repairing } = g;
   // rule only-voters-campaign
@@ -72,7 +76,8 @@ export function startElection(g: Group, context: StepContext): void {
 export function onVoteRequest(g: Group, request: VoteRequest, context: StepContext): void {
   // rule vote-is-for-one-replica
   if (request.to !== g.self) {
-    // The addressed replica lost its disk or its log. Its votes are unknown, so this replica can't answer for it.
+    // The addressed replica lost its disk or its log. This replica doesn't know how that one voted, so it can't answer
+    // on its behalf.
     emitEvent(g, context, "rejected a vote: addressed to another replica");
     return;
   }
@@ -87,8 +92,8 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
   const { pre, from } = request;
   // rule voter-names-itself
   const to = { group, term, from: self, to: from };
-  // An observer doesn't know the leader, but it can name the replica that it follows. The candidate may know only voters that
-  // have been replaced meanwhile.
+  // An observer doesn't know the leader, but it can name the replica that it follows. The candidate may know only
+  // voters that have been replaced meanwhile.
   const upstream = upstreamOf(g);
   const leader = g.leaderHint ?? (upstream?.isAccepted === true ? upstream.replica : null);
   const message: VoteResponse = { kind: "voted", ...to, pre, asked: request.term, granted: !rejection, leader };
@@ -116,12 +121,12 @@ export function onVoteResponse(g: Group, response: VoteResponse, context: StepCo
   const { leader } = response;
   if (leader === null || leader === g.self || nodeOf(leader) === nodeOf(g.self)) return;
   if (role.kind === "prospective" && role.upstream === undefined) {
-    // rule hearsay-resets-no-timer: the hint may be wrong, so the campaign continues until a leader accepts the fetch
+    // rule hearsay-resets-no-timer: the hint may be wrong, so keep campaigning until a leader accepts the fetch
     fetchFrom(g, leader, context);
   }
 }
 
-/** The leader transfers leadership to this replica. It campaigns at once, without pre-votes. */
+/** The leader is transferring leadership to this replica, which campaigns at once, without pre-votes. */
 export function onStepUp(g: Group, call: Extract<Call, { kind: "stepUp" }>, context: StepContext): void {
   if (call.to !== g.self || call.term !== g.term) return;
   if ((g.role.kind !== "follower" && g.role.kind !== "prospective") || !mayCampaign(g)) return;
@@ -135,9 +140,9 @@ export function electionTimeout(context: StepContext): number {
 }
 
 /**
- * Returns this replica's rank among the voters that remain after the leader is lost. Each rank waits a little longer before it
- * campaigns, so that votes are seldom split. Ranks depend on a hash of group and replica, so the groups of a dead node get
- * leaders on different nodes.
+ * Returns this replica's rank among the voters that remain after the leader is lost. The higher its rank, the longer a
+ * replica waits before it campaigns, so that votes are seldom split. Ranks depend on a hash of group and replica, so
+ * the groups of a dead node get leaders on different nodes.
  */
 export function rank(g: Group, lost: ReplicaId | null): number {
   const own = rankHash(g.group, g.self);
@@ -145,7 +150,10 @@ export function rank(g: Group, lost: ReplicaId | null): number {
   return others.filter((voter) => rankHash(g.group, voter) < own).length;
 }
 
-/** A fetch in the current term continues, because its leader has already won the term. */
+/**
+ * Grants and saves a vote. If this replica is already fetching in the current term, it keeps doing so, because the
+ * leader of that fetch has already won the term.
+ */
 function grantVote(g: Group, to: ReplicaId, context: StepContext): void {
   g.votedFor = to;
   save(g, context);
@@ -155,9 +163,9 @@ function grantVote(g: Group, to: ReplicaId, context: StepContext): void {
 }
 
 /**
- * Delays this replica's campaign in favor of a candidate that requests a pre-vote, because two campaigns would split the votes.
- * If this replica has already requested pre-votes as well, the lower hash wins. That happens with thousands of groups, when
- * messages take longer than the delay between two ranks.
+ * Delays this replica's campaign in favor of a candidate that requests a pre-vote, because two campaigns would split
+ * the votes. If this replica has already requested pre-votes as well, the replica with the lower rank hash continues.
+ * That happens with thousands of groups, when messages take longer than the delay between two ranks.
  */
 function yieldTo(g: Group, first: ReplicaId, { nowMs, settings }: StepContext): void {
   const { role } = g;
@@ -204,13 +212,13 @@ function voteRejection(g: Group, { term, last, from }: VoteRequest): RaftEvent |
 }
 
 /**
- * Whether this replica leads, or follows a leader that accepted its fetch in a live session. Hints from other nodes don't
- * count.
+ * Whether this replica leads, or follows a leader that accepted its fetch in a live session. Hints from other nodes
+ * don't count.
  */
 function knowsLiveLeader(g: Group): boolean {
   if (g.role.kind === "leader") return true;
   const upstream = upstreamOf(g);
-  // A fetch for committed batches can be accepted by other replicas than the leader.
+  // A fetch for committed batches can also be accepted by replicas that don't lead.
   return (
     upstream?.isAccepted === true &&
     upstream.requiresLeader &&
@@ -219,13 +227,13 @@ function knowsLiveLeader(g: Group): boolean {
   );
 }
 
-/** Whether a log with this end has at least the batches of this log. */
+/** Whether a log that ends at `last` is at least as up to date as this replica's log. */
 function isUpToDate({ log }: Group, last: LogEnd): boolean {
   const own = log.last;
   return last.term > own.term || (last.term === own.term && last.end >= own.end);
 }
 
-/** Whether a log with this end has at least the batches that this replica discarded. */
+/** Whether a log that ends at `last` is at least as up to date as the log that this replica discarded. */
 function isAtFloor({ floor }: Group, last: LogEnd): boolean {
   // rule discarded-batches-bound-votes
   return last.term > floor.term || (last.term === floor.term && last.end > floor.index);

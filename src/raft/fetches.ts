@@ -1,7 +1,8 @@
 /**
  * Serves the fetches of other replicas: compares their logs, sends batches, and tracks their progress.
  * - A leader sends all batches to the voters, and committed ones to observers.
- * - Any other voter serves observers only, up to its own commit index. It can't tell whether a log diverged.
+ * - Any other voter serves observers only, up to its own commit index. Such a voter can't tell whether the observer's
+ *   log has diverged.
  * @module
  */
 import { advanceCommit } from "./commit.ts";
@@ -32,9 +33,9 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
   if (known && known.replica !== replica) deleteFetch(g, known.replica, context);
   endFetch(g, replica, node, context);
   if (!isLeader) {
-    // rule only-leader-finds-divergence: other voters may only send their base, because it is committed
+    // rule only-leader-finds-divergence: other voters may only order a restart at their base, which is committed
     if (next < log.base.index) send(g, context, { lane: "follower", node, message: restartMessage(g, id) });
-    // rule serve-committed-logs: what the observer has beyond that may never be committed
+    // rule serve-committed-logs: the observer's batches beyond this commit index might never be committed
     else if (next > log.commit || !log.holds(next, before)) rejectFetch(g, node, context);
     else acceptFetch(g, fetch, node, context);
     return;
@@ -47,7 +48,8 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
   }
   // rule forgetful-leader-stops
   if (next > log.end && before.term === g.term) {
-    // Only this leader can have created that batch, and it doesn't have it any more.
+    // The follower's last batch is from this term, so only this leader can have created it. But the batch is no longer
+    // in this leader's log.
     stop(g, "stopped: the leader lost data", context);
     return;
   }
@@ -65,8 +67,8 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
       below && below.end > log.base.index
         ? { kind: "diverged", group, term, id, atTerm: below.term, end: below.end }
         : restartMessage(g, id);
-    // Clients of that replica may wait for the truncated batches. They learn the outcome once a batch of this term is committed
-    // in their place.
+    // Clients of the diverged replica may be waiting for the batches that it is about to truncate. They learn the
+    // outcome once a batch of this term is committed in their place.
     if (message.kind === "diverged") proposeLeaderChange(g, role, context);
     // rule commits-are-for-followers: a replica whose log differs must not learn the commit index yet
     send(g, context, { lane: "follower", node, message });
@@ -117,7 +119,10 @@ export function sessionEnded(g: Group, node: NodeId, context: StepContext): void
   if (g.role.kind === "leader") checkQuorum(g, g.role, context);
 }
 
-/** Sends the batches that the driver read for a follower. There are none if they have been truncated or trimmed meanwhile. */
+/**
+ * Sends the batches that the driver read for a follower. The read returns no batches if they were truncated or trimmed
+ * in the meantime.
+ */
 export function onRead(g: Group, read: Extract<GroupInput, { kind: "read" }>, context: StepContext): void {
   const { to, id, generation, batches } = read;
   const pending = g.pendingFetches.get(to);
@@ -129,7 +134,7 @@ export function onRead(g: Group, read: Extract<GroupInput, { kind: "read" }>, co
     return;
   }
   if (generation !== g.log.generation) {
-    // The log was truncated since, so another batch may have this index now.
+    // The log was truncated after the read began, so another batch may have this index now.
     sendBatches(g, to, pending, context);
     return;
   }
@@ -157,7 +162,7 @@ export function baseMoved(g: Group, context: StepContext): void {
   }
 }
 
-/** Continues a group that waited for the node's flow-control window. */
+/** Resumes sending for a group that was waiting for space in the node's flow-control window. */
 export function resumeSending(g: Group, node: NodeId, context: StepContext): void {
   const found = pendingFetchOf(g, node);
   if (found && canSend(g, found.replica, found.pending)) readBatches(g, found.replica, found.pending, context);
@@ -172,7 +177,7 @@ export function sendBatchesToAll(g: Group, context: StepContext): void {
 export function sendCommitToAll(g: Group, context: StepContext): void {
   const { group, term, log } = g;
   for (const [replica, pending] of g.pendingFetches) {
-    // Batches carry the commit index, too. It is sent separately because large batches take longer.
+    // Batches carry the commit index, too. It is also sent separately, because large batches take longer to arrive.
     if (pending.sentCommit < log.commit) {
       pending.sentCommit = log.commit;
       send(g, context, {
@@ -203,7 +208,7 @@ export function pendingFetchOf(
   return undefined;
 }
 
-/** Ends the fetch of a node without telling it. */
+/** Ends a node's fetch without notifying that node. */
 export function endFetchOf(g: Group, node: NodeId, context: StepContext): void {
   const found = pendingFetchOf(g, node);
   if (!found) return;
@@ -234,8 +239,8 @@ function rejectFetch(g: Group, node: NodeId, context: StepContext): void {
 }
 
 /**
- * Whether a node may delete its replica: it is no voter, and no pending change makes it one. Until this leader has committed a
- * batch of its own term, a change by an earlier leader could still be committed.
+ * Whether a node may delete its replica: the replica is not a voter, and no pending change would make it one. Until
+ * this leader has committed a batch of its own term, a change by an earlier leader could still be committed.
  */
 function mayLeave(g: Group, role: LeaderRole, replica: ReplicaId, context: StepContext): boolean {
   const { log } = g;
@@ -258,8 +263,9 @@ function acceptFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: StepCo
 }
 
 /**
- * Updates the durable end of a replica. If it is lower than before, the replica lost data and counts toward no majority in this
- * term. Once it has reached its former end again, the leader starts a new term, in which it counts.
+ * Updates the durable end of a replica. If it is lower than before, the replica lost data and counts toward no majority
+ * in this term. Once the replica has reached its former end again, the leader starts a new term, in which the replica
+ * counts again.
  */
 function updateProgress(g: Group, role: LeaderRole, replica: ReplicaId, durable: number, context: StepContext): void {
   const progress = progressOf(role, replica);
@@ -274,7 +280,7 @@ function updateProgress(g: Group, role: LeaderRole, replica: ReplicaId, durable:
   }
 }
 
-/** Returns the end of the batches that a replica may get. */
+/** Returns the index below which batches may be sent to a replica. */
 function sendLimitOf(g: Group, replica: ReplicaId): number {
   // rule new-voter-gets-all
   const getsAll = g.role.kind === "leader" && g.log.voters.includes(replica);
@@ -302,7 +308,8 @@ function readBatches(g: Group, to: ReplicaId, pending: PendingFetch, context: St
   const { id, node, next: from, credit, inFlightBytes } = pending;
   const { creditBytes, messageMaxBytes } = context.settings;
   const maxBytes = Math.max(1, Math.min(credit - inFlightBytes, messageMaxBytes));
-  // A single batch may exceed `maxBytes`. Reserving the group's whole window keeps the number of such reads low.
+  // A single batch may exceed `maxBytes`. Reserving the group's whole window limits how many oversized reads can run at
+  // once.
   pending.reservedBytes = Math.max(maxBytes, creditBytes);
   context.addInFlight(node, pending.reservedBytes);
   context.effect({

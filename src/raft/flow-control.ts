@@ -1,8 +1,8 @@
 /**
- * Flow control for a follower's node: limits the bytes that are being read for it or are unacknowledged, over all groups. This
- * bounds the memory of both nodes, however many groups are behind.
- * Groups that wait are in two queues, which take turns: those with nothing in flight, and the others. So a group with a single
- * new batch doesn't wait for groups that are far behind.
+ * Flow control for a follower's node: limits the total bytes, across all groups, that are being read for that node or
+ * that it has not acknowledged yet. This bounds the memory of both nodes, however many groups are behind.
+ * Waiting groups are kept in two queues, which take turns: one for groups with nothing in flight, and one for the
+ * others. So a group with a single new batch doesn't wait for groups that are far behind.
  * @module
  */
 
@@ -44,7 +44,7 @@ export class FlowControl {
     this.#busy.delete(group);
   }
 
-  /** Removes the next group from the queues and returns it. Undefined if there is none, or no space. */
+  /** Removes the next group from the queues and returns it. Undefined if no group waits or the window is full. */
   next(): number | undefined {
     if (!this.#isOpen) return undefined;
     const [first, second] = this.#isBusyNext ? [this.#busy, this.#idle] : [this.#idle, this.#busy];

@@ -24,14 +24,17 @@ export class FollowerSessions {
   /** Number of the latest heartbeat since the start of this process. */
   #heartbeat = 0;
   #heartbeatAtMs = Number.POSITIVE_INFINITY;
-  /** A heartbeat was requested in this step. It is sent at the end. */
+  /** A heartbeat was requested in this step. It is sent at the end of the step. */
   #heartbeatIsDue = false;
 
   constructor(node: NodeContext) {
     this.#node = node;
   }
 
-  /** No timer is due before this time. Received messages postpone timers without updating it. */
+  /**
+   * No timer is due before this time. It is only a lower bound: received messages postpone timers without updating this
+   * value.
+   */
   get nextMs(): number {
     return Math.min(this.#nextMs, this.#heartbeatAtMs);
   }
@@ -63,7 +66,7 @@ export class FollowerSessions {
     if (session?.flowControl.canResume) this.#resumable.add(session);
   }
 
-  /** Continues the groups that waited for flow-control windows, as far as these allow. */
+  /** Resumes the groups that were waiting for flow-control windows, as long as those windows have space. */
   resumeGroups(): void {
     for (const session of this.#resumable) {
       const { flowControl, hello } = session;
@@ -74,12 +77,12 @@ export class FollowerSessions {
     this.#resumable.clear();
   }
 
-  /** Whether a node has been heard within the election timeout. */
+  /** Whether a node has been heard from within the election timeout. */
   isAlive(node: NodeId): boolean {
     return this.#sessions.get(node)?.isSilent === false;
   }
 
-  /** Returns when a node was last heard. Undefined without a session. */
+  /** Returns when a node was last heard from. Undefined without a session. */
   heardAtMs(node: NodeId): number | undefined {
     return this.#sessions.get(node)?.heardAtMs;
   }

@@ -1,6 +1,6 @@
 /**
- * Follows another replica: sends fetches, and applies the answers to this replica's log.
- * - Answers to older fetches are ignored.
+ * Follows another replica, the *upstream*: sends fetches, and applies the responses to this replica's log.
+ * - Responses to older fetches are ignored.
  * - Only the leader of the term can make a follower truncate its log.
  * @module
  */
@@ -74,15 +74,15 @@ export function onLead(g: Group, call: Extract<Call, { kind: "lead" }>, context:
     g.role = { kind: "follower", upstream: undefined, campaignAtMs: context.nowMs + electionTimeout(context) };
   }
   const upstream = upstreamOf(g);
-  // A leader repeats `lead` only while the fetch hasn't arrived. So a fetch that was sent long ago is lost.
+  // A leader repeats `lead` only until it receives the fetch. So if the fetch was sent long ago, it was lost.
   if (upstream?.node !== nodeOf(call.from)) fetchFrom(g, call.from, context);
   else if (context.nowMs >= upstream.fetchedAtMs + context.settings.electionMinMs) retryFetch(g, context);
 }
 
 /**
  * Handles a hint about which replica to follow. Ignored by an observer that already follows the leader, and by a
- * replica that is about to replace its log. A voter uses it only while it requests pre-votes, because the voters in its
- * log may have been replaced.
+ * replica that is about to replace its log. A voter uses the hint only while it requests pre-votes, because the voters
+ * in its log may have been replaced.
  */
 export function onHint(g: Group, from: ReplicaId, context: StepContext): void {
   const upstream = upstreamOf(g);
@@ -93,8 +93,8 @@ export function onHint(g: Group, from: ReplicaId, context: StepContext): void {
 }
 
 /**
- * Asks the leader whether this node may delete the replica, or withdraws the request. Any later fetch withdraws it,
- * too.
+ * Asks the leader whether this node may delete the replica, or withdraws the request. Any later fetch also withdraws
+ * the request.
  */
 export function onLeave(g: Group, isLeaving: boolean, context: StepContext): void {
   const upstream = upstreamOf(g);
@@ -110,7 +110,8 @@ export function sessionOpened(g: Group, node: NodeId, context: StepContext): voi
 }
 
 /**
- * The session to a node broke. It is reopened at once, so that a leader that still runs is found before the election timeout.
+ * The session to a node broke. It is reopened at once, so that a leader that is still running is reached again before
+ * the election timeout.
  */
 export function sessionClosed(g: Group, node: NodeId): void {
   const upstream = upstreamOf(g);
@@ -120,7 +121,10 @@ export function sessionClosed(g: Group, node: NodeId): void {
   upstream.restartAt = undefined;
 }
 
-/** The upstream is silent, or no longer leads. Campaigns after `delayMs` and the delay of this replica's rank. */
+/**
+ * The upstream is silent, or no longer leads. Campaigns after `delayMs`, plus a delay that depends on this replica's
+ * rank.
+ */
 export function upstreamLost(g: Group, delayMs: number, context: StepContext): void {
   const { role } = g;
   if (role.kind !== "follower" && role.kind !== "prospective") return;
@@ -133,8 +137,9 @@ export function upstreamLost(g: Group, delayMs: number, context: StepContext): v
 }
 
 /**
- * No leader was found in time. A replica that may not campaign follows a leader that it knows of, or else the next voter, which may
- * know the leader. Several voters may name the same unreachable leader, so the order continues after the voter that was asked last.
+ * No leader was found in time. A replica that may not campaign follows a leader that it knows of, or else the next
+ * voter, which may know the leader. The voters are asked in turn, continuing after the one that was asked last, because
+ * several of them may name the same unreachable leader.
  */
 export function findLeader(g: Group, context: StepContext): void {
   if (g.role.kind !== "follower") return;
@@ -164,7 +169,7 @@ export function retryFetch(g: Group, context: StepContext): void {
   if (context.follow(g.group, upstream.node)) sendFetch(g, upstream, context);
 }
 
-/** The fetch is accepted: this log matches the upstream's up to its end. */
+/** The fetch is accepted: all of this log matches the upstream's log. */
 export function onFollowing(g: Group, message: Of<"following">, context: StepContext): void {
   adoptTerm(g, message.term, context);
   const upstream = upstreamOf(g);
@@ -183,7 +188,8 @@ export function onFollowing(g: Group, message: Of<"following">, context: StepCon
     g.leaderHint && nodeOf(g.leaderHint) === upstream.node ? "follows" : "follows a replica that does not lead",
   );
   updateCommit(g, upstream, message.commit, context);
-  // The fetch didn't report batches that were synced after it was sent, and a commit may wait for exactly those.
+  // The fetch didn't report batches that were synced after it was sent, and the leader may be waiting for exactly those
+  // batches to commit.
   if (g.log.durable > upstream.fetchedDurable) acknowledge(g, upstream, context);
 }
 
@@ -199,7 +205,7 @@ export function onBatches(g: Group, message: Of<"batches">, context: StepContext
     return;
   }
   if (first && first.index !== g.log.end) {
-    // The batches don't follow this log, so the peer made a mistake. Fetch again.
+    // The batches don't continue this log, so the peer made a mistake. Fetch again.
     restartFetchLater(g, upstream, context);
     return;
   }
@@ -209,7 +215,7 @@ export function onBatches(g: Group, message: Of<"batches">, context: StepContext
   if (message.bad !== undefined) foundBadBatch(g, message.bad, context);
 }
 
-/** The followed node reported its commit index. */
+/** The upstream reported its commit index. */
 export function onCommit(g: Group, message: Of<"commit">, context: StepContext): void {
   adoptTerm(g, message.term, context);
   const upstream = upstreamOf(g);
@@ -218,9 +224,9 @@ export function onCommit(g: Group, message: Of<"commit">, context: StepContext):
 }
 
 /**
- * This log differs from the leader's. Truncates it to the smaller of two ends: the one that the leader reports, and the end of
- * this log's largest term that is not above `atTerm`. Committed batches are never truncated. (KIP-595 does the same in
- * `truncateToEndOffset`.)
+ * This log differs from the leader's. Truncates it to the smaller of two ends: the one that the leader reports, and the
+ * end of this log's largest term that is not above `atTerm`. Committed batches are never truncated. (KIP-595 does the
+ * same in `truncateToEndOffset`.)
  */
 export function onDiverged(g: Group, message: Of<"diverged">, context: StepContext): void {
   adoptTerm(g, message.term, context);
@@ -239,7 +245,10 @@ export function onDiverged(g: Group, message: Of<"diverged">, context: StepConte
   sendFetch(g, upstream, context);
 }
 
-/** The leader's log starts above the batches that both have: this log is replaced by the leader's first checkpoint. */
+/**
+ * The leader's log starts after the last batch that the two logs have in common, so this log is replaced by the
+ * leader's first checkpoint.
+ */
 export function onRestart(g: Group, message: Of<"restart">, context: StepContext): void {
   adoptTerm(g, message.term, context);
   const upstream = upstreamOf(g);
@@ -250,11 +259,12 @@ export function onRestart(g: Group, message: Of<"restart">, context: StepContext
     stop(g, "stopped: asked to truncate committed batches", context);
     return;
   }
-  // Requests only the checkpoint: the window of 1 byte allows a single batch. The next fetch follows when it is in place.
+  // Requests only the checkpoint: the window of 1 byte allows a single batch. The next fetch is sent once the
+  // checkpoint is installed.
   sendFetch(g, upstream, context, { restart: { next: message.base, before: message.before, credit: 1 } });
 }
 
-/** The followed node is no longer the leader. */
+/** The upstream is no longer the leader. */
 export function onNotLeader(g: Group, message: Of<"notLeader">, from: NodeId, context: StepContext): void {
   const isSource = upstreamOf(g)?.node === from;
   adoptTerm(g, message.term, context);
@@ -272,8 +282,8 @@ export function onNotYet(g: Group, from: NodeId, context: StepContext): void {
 }
 
 /**
- * The log appended batches that this replica proposed as the leader, but it has stepped down since. Fetches again, because the
- * latest fetch reported a shorter log.
+ * The log appended batches that this replica proposed as the leader, but the replica has since stepped down. Fetches
+ * again, because the latest fetch reported a shorter log.
  */
 export function appendedAfterLeading(g: Group, batches: readonly BatchInfo[], context: StepContext): void {
   for (const batch of batches) g.log.append(batch);
@@ -303,8 +313,8 @@ function acknowledge(g: Group, upstream: Upstream, context: StepContext): void {
 }
 
 /**
- * The log rejected a write, usually because the disk is full. Discards the batches that aren't durable, and fetches them again
- * later.
+ * The log rejected a write, usually because the disk is full. Discards the batches that aren't durable, and fetches
+ * them again later.
  */
 export function writeRejected(g: Group, context: StepContext): void {
   const { log } = g;
@@ -318,7 +328,10 @@ export function writeRejected(g: Group, context: StepContext): void {
   if (upstream && upstream.id > 0) restartFetchLater(g, upstream, context);
 }
 
-/** Ignores further answers to the current fetch, because they no longer follow this log, and fetches again later. */
+/**
+ * Fetches again later. Further responses to the current fetch are ignored, because their batches no longer continue
+ * this log.
+ */
 function restartFetchLater(g: Group, upstream: Upstream, context: StepContext): void {
   g.lastFetchId += 1;
   upstream.id = g.lastFetchId;
@@ -352,7 +365,7 @@ function sendFetch(
   const { next, before, credit } = restart ?? {
     next: log.end,
     before: log.before,
-    // After a full disk rejected a batch, one batch shows whether there is space again.
+    // After a full disk rejected a batch, request a single batch to find out whether there is space again.
     credit: log.durable > g.rejectedAt ? context.settings.creditBytes : 1,
   };
   g.lastFetchId += 1;
@@ -424,8 +437,8 @@ function installCheckpoint(g: Group, checkpoint: Batch, upstream: Upstream, cont
 }
 
 /**
- * Raises the commit index to the smallest of three: the one that the upstream reported, the end of the matching batches, and
- * the durable end.
+ * Raises the commit index to the smallest of three values: the commit index that the upstream reported, the end of the
+ * batches known to match the upstream's, and this log's durable end.
  */
 function updateCommit(g: Group, upstream: Upstream, reported: number, context: StepContext): void {
   // A commit index may arrive before the batches that it covers.

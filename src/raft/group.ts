@@ -7,14 +7,17 @@ import { LogView, type OpenedLog } from "./log-view.ts";
 import type { NodeId, ReplicaId } from "./types.ts";
 import { UnsentMessages } from "./unsent-messages.ts";
 
-/** The node from which a follower fetches, usually the leader's, and the state of that fetch. */
+/** The node from which a follower fetches, usually the leader's node, and the state of that fetch. */
 export interface Upstream {
   readonly node: NodeId;
   /** The replica on that node. */
   readonly replica: ReplicaId;
-  /** Only a leader can answer the latest fetch, because it comes from a voter, or from a replica that is leaving. */
+  /** Whether only a leader may accept the latest fetch. True if this replica is a voter, or is leaving. */
   requiresLeader: boolean;
-  /** The latest fetch announced that the node wants to delete this replica. It may do so once the fetch is accepted. */
+  /**
+   * The latest fetch announced that the node wants to delete this replica. The node may do so once the fetch is
+   * accepted.
+   */
   isLeaving: boolean;
   /** Number of the latest fetch, or 0 while the session is being opened. */
   id: number;
@@ -38,7 +41,7 @@ export interface Upstream {
   fetchedDurable: number;
   /** When the fetch is sent again, or 0. */
   retryAtMs: number;
-  /** Sends the next fetch as soon as the new checkpoint is in place, without waiting for `retryAtMs`. */
+  /** If set, the next fetch is sent as soon as the new checkpoint is installed, without waiting for `retryAtMs`. */
   waitsForInstall: boolean;
 }
 
@@ -46,15 +49,15 @@ export interface Upstream {
 export interface PendingFetch {
   readonly node: NodeId;
   readonly id: number;
-  /** The node wants to delete this replica, so it must not become a voter. */
+  /** The fetching node wants to delete its replica, so that replica must not become a voter. */
   readonly isLeaving: boolean;
   /** Index of the next batch to send. */
   next: number;
   credit: number;
-  /** Sent, but not acknowledged. */
+  /** Batches that were sent but not yet acknowledged, one entry per message. */
   readonly inFlight: { readonly end: number; readonly bytes: number }[];
   inFlightBytes: number;
-  /** Window reserved for the read in progress, or 0. */
+  /** Bytes of the flow-control window that are reserved for the read in progress, or 0. */
   reservedBytes: number;
   /** The commit index that was last sent. */
   sentCommit: number;
@@ -64,11 +67,11 @@ export interface PendingFetch {
 export interface Progress {
   /** Batches below this index match the leader's log, and are durable on the replica. */
   durable: number;
-  /** The latest heartbeat that it acknowledged while its fetch was pending. */
+  /** The latest heartbeat that the replica acknowledged while its fetch was pending. */
   ackedHeartbeat: number;
   /**
-   * The replica reported a lower durable end than before. It may have lost a vote as well, so it counts toward no majority in
-   * this term.
+   * The replica reported a lower durable end than before. It may have lost a vote as well, so it counts toward no
+   * majority in this term.
    */
   hasLostData: boolean;
   /** The replica ended its fetch, because it moved to a higher term or to another leader. */
@@ -78,7 +81,10 @@ export interface Progress {
 /** A linearizable read that waits until a majority confirms the leader. */
 export interface WaitingRead {
   readonly read: number;
-  /** The commit index when the read arrived. If the leader didn't know it then: the first one that it knows. */
+  /**
+   * The commit index when the read arrived. If the leader's commit index was not `confirmed` yet, this is undefined
+   * until it is, and then takes the first confirmed value.
+   */
   index: number | undefined;
   /** The read is answered when a majority has acknowledged this heartbeat, or a later one. */
   heartbeat: number;
@@ -89,7 +95,7 @@ export type Role =
   | {
       readonly kind: "follower";
       upstream: Upstream | undefined;
-      /** When it requests pre-votes if it hasn't found a leader. */
+      /** The time at which the replica requests pre-votes, unless it has found a leader by then. */
       campaignAtMs: number;
     }
   | {
@@ -97,8 +103,8 @@ export type Role =
       upstream: Upstream | undefined;
       readonly granted: Set<ReplicaId>;
       /**
-       * When the group stops counting toward `campaigningMaxGroups`, because the other voters may be down. Infinity
-       * after that.
+       * The time at which the group stops counting toward `campaigningMaxGroups`. It counts only briefly, because the
+       * other voters may be down and never respond. Set to Infinity once that time has passed.
        */
       countsUntilMs: number;
       retryAtMs: number;
@@ -115,9 +121,9 @@ export interface LeaderRole {
   confirmed: boolean;
   /** The `leaderChange` batch of this term: not proposed, proposed, or its index. */
   leaderChange: "none" | "proposed" | number;
-  /** End of the batches that were sent to any replica. */
+  /** The index after the highest batch that was sent to any replica. */
   sentEnd: number;
-  /** When the leader sends `lead` again to voters that don't fetch. */
+  /** When the leader sends `lead` again to voters that aren't fetching. */
   announceAtMs: number;
   announceGapMs: number;
   /** When the leader lost its majority of followers. Undefined while it has one. */
@@ -149,8 +155,8 @@ export interface HardState {
 }
 
 /**
- * End of the log that this replica had before it was replaced by a checkpoint. The discarded batches may be committed. So until
- * its log reaches the floor again, the replica doesn't campaign, and it never votes for a log below the floor.
+ * End of the log that this replica had before it was replaced by a checkpoint. The discarded batches may be committed.
+ * So until its log reaches the floor again, the replica doesn't campaign, and it never votes for a log below the floor.
  */
 export interface LogFloor {
   readonly term: number;
@@ -192,8 +198,8 @@ export interface Group {
   /** The durable end when the log last rejected a batch of the upstream. */
   rejectedAt: number;
   /**
-   * Whether the commit index covers all batches that were committed when this replica started. Until then it may be lower than
-   * what clients read before the restart.
+   * Whether the commit index covers all batches that were committed when this replica started. Until it does, it may be
+   * lower than what clients read before the restart.
    */
   commitIsCurrent: boolean;
 }
@@ -201,8 +207,8 @@ export interface Group {
 /** Two replicas have different batches with the same index and term, or this log is corrupt. */
 export interface Mismatch {
   /**
-   * How it was found. `upstream`: in batches from the upstream. `follower`: in a follower's fetch or `badBatch`.
-   * `leader`: by the upstream's `disagree`. `self`: by a read of this log.
+   * How the mismatch was found. `upstream`: in batches from the upstream. `follower`: in a follower's fetch or
+   * `badBatch`. `leader`: by the upstream's `disagree`. `self`: by a read of this log.
    */
   readonly kind: "upstream" | "follower" | "leader" | "self";
   readonly node: NodeId;
@@ -211,14 +217,14 @@ export interface Mismatch {
   readonly otherLogIsValid: boolean;
 }
 
-/** Creates the state of a replica after a start: a follower that knows no leader. */
+/** Creates the state of a replica at startup: a follower that knows no leader. */
 export function openGroup(opened: OpenedGroup, campaignAtMs: number): Group {
   const { group, self, hardState, floor } = opened;
   const log = new LogView(opened.log);
   // With a single voter, every durable batch is committed.
   const isOnlyVoter = log.voters.every((voter) => voter === self);
   if (isOnlyVoter) log.commitTo(log.end);
-  // The term comes from the log, so this replica saved no vote in it.
+  // If the log has a higher term than the saved state, this replica has saved no vote in that term.
   const isNewer = log.last.term > hardState.term;
   return {
     group,
@@ -247,7 +253,7 @@ export function openGroup(opened: OpenedGroup, campaignAtMs: number): Group {
   };
 }
 
-/** The upstream of a follower. Undefined for a leader, and for a replica that looks for one. */
+/** The upstream of a follower. Undefined for a leader, and for a replica that is still looking for an upstream. */
 export function upstreamOf({ role }: Group): Upstream | undefined {
   return role.kind === "follower" || role.kind === "prospective" ? role.upstream : undefined;
 }
@@ -257,14 +263,17 @@ export function isCampaigning({ role }: Group): boolean {
   return role.kind === "candidate" || (role.kind === "prospective" && role.countsUntilMs !== Number.POSITIVE_INFINITY);
 }
 
-/** Whether a voter counts toward this leader's majorities: for commits, reads, leadership transfers and changes of voters. */
+/**
+ * Whether a voter counts toward this leader's majorities: for commits, reads, leadership transfers and changes of
+ * voters.
+ */
 export function countsForQuorum(g: Group, role: LeaderRole, voter: ReplicaId): boolean {
   return voter === g.self || role.progress.get(voter)?.hasLostData !== true;
 }
 
 /**
- * Whether the leader has committed a batch of its own term. From then on, uncommitted batches of earlier leaders can't be
- * committed any more.
+ * Whether the leader has committed a batch of its own term. From then on, uncommitted batches of earlier leaders can't
+ * be committed any more.
  */
 export function hasCommittedInTerm({ log }: Group, { leaderChange }: LeaderRole): boolean {
   return typeof leaderChange === "number" && log.commit > leaderChange;

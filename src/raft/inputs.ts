@@ -15,8 +15,8 @@ import type {
 } from "./types.ts";
 
 /**
- * Identifies a session that a follower opened to this node. A session with a higher (incarnation, number) replaces an older one
- * of the same disk.
+ * Identifies a session that a follower opened to this node. A session with a higher (incarnation, number) replaces an
+ * older session from the same disk.
  */
 export interface Hello {
   readonly from: NodeId;
@@ -31,7 +31,7 @@ export type GroupInput =
   | { readonly kind: "saved" }
   /** The leader's log assigned positions to these batches. They are one frame on disk. */
   | { readonly kind: "appended"; readonly batches: BatchInfo[] }
-  /** Batches below `end` are durable. `generation` is that of the log when they were written. */
+  /** Batches below `end` are durable. `generation` is the log's generation at the time they were written. */
   | { readonly kind: "synced"; readonly generation: number; readonly end: number }
   /** The disk was full, so batches from `end` on were rolled back. */
   | { readonly kind: "rolledBack"; readonly end: number }
@@ -51,12 +51,13 @@ export type GroupInput =
   | { readonly kind: "change"; readonly voters: readonly ReplicaId[]; readonly force: boolean }
   | { readonly kind: "transfer"; readonly to: ReplicaId | undefined }
   /**
-   * A replica that may have the group. Observers use it, and voters without a leader: their own log may name only voters that no
-   * longer exist.
+   * Suggests a replica to fetch from, on a node that may have the group. Observers use such hints, and so do voters
+   * without a leader, because their own log may name only voters that no longer exist.
    */
   | { readonly kind: "hint"; readonly from: ReplicaId }
   /**
-   * `leave`: the node is about to delete this observer, and needs the leader's consent. `stay`: it keeps the replica after all.
+   * `leave`: the node is about to delete this observer, and needs the leader's consent. `stay`: the node keeps the
+   * replica after all.
    */
   | { readonly kind: "leave" | "stay" }
   | { readonly kind: "cannotWrite" }
@@ -66,8 +67,8 @@ export type GroupInput =
   | { readonly kind: "corruptionFound" }
   | { readonly kind: "logVerified"; readonly badAt: number | undefined }
   /**
-   * The repair ended. `isWhole` is false if the corrupt range is trimmed on all other replicas: it stays until it is trimmed
-   * here, too. `digests` are the current digests of all batches from `from` on.
+   * The repair ended. `isWhole` is false if the corrupt range has been trimmed on all other replicas. The range then
+   * stays corrupt until this replica trims it too. `digests` are the current digests of all batches from `from` on.
    */
   | {
       readonly kind: "repaired";
@@ -83,8 +84,8 @@ export type Input =
   /** The group is closed on this node for good. */
   | { readonly kind: "close"; readonly group: number }
   /**
-   * The catalogue is known up to this group number, and this node has opened its groups below it. So a missing group below
-   * `below` was deleted, and a missing one above it may still be created.
+   * The catalogue is known up to this group number, and this node has opened all its groups with lower numbers. So a
+   * missing group whose number is less than `below` was deleted, while any other missing group may still be created.
    */
   | { readonly kind: "known"; readonly below: number }
   | { readonly kind: "group"; readonly group: number; readonly input: GroupInput }

@@ -1,5 +1,6 @@
 /**
- * Leads a term: announces itself to the voters, appends to the log, checks that a majority follows, and transfers leadership.
+ * Leads a term: announces itself to the voters, appends to the log, checks that a majority follows, and transfers
+ * leadership.
  * @module
  */
 import { BatchKind } from "../base/batch.ts";
@@ -12,9 +13,9 @@ import { type BatchInfo, type NodeId, nodeOf, type ReplicaId } from "./types.ts"
 import { continueChange } from "./voters.ts";
 
 /**
- * Starts to lead. If the log has batches above the commit index, the leader proposes a `leaderChange` batch at once, which commits
- * them. Otherwise it already knows everything that was acknowledged, and that batch waits for the first append. So a change of
- * leader costs an idle group no write.
+ * Starts to lead. If the log has batches above the commit index, the leader proposes a `leaderChange` batch at once,
+ * which commits them. Otherwise the commit index already covers everything that was acknowledged, and the
+ * `leaderChange` batch is deferred until the first append. So a change of leader costs an idle group no write.
  */
 export function becomeLeader(g: Group, context: StepContext): void {
   // rule confirm-commit-first
@@ -83,7 +84,7 @@ export function rolledBack(g: Group, role: LeaderRole, end: number, context: Ste
   }
   // rule sent-batch-is-final: an index that was sent to a replica can't get another batch in the same term
   if (role.sentEnd > end) stepDown(g, "stepped down: cannot write", context);
-  // The next leader may have the whole log now.
+  // The log is shorter now, so the target of a leadership transfer may have all of it.
   else continueTransfer(g, role, context);
 }
 
@@ -94,7 +95,7 @@ export function leaderSynced(g: Group, role: LeaderRole, context: StepContext): 
   continueTransfer(g, role, context);
 }
 
-/** Sends `lead` to each voter that doesn't fetch, at growing intervals. */
+/** Sends `lead` to each voter that isn't fetching, at growing intervals. */
 function announce(g: Group, role: LeaderRole, context: StepContext): void {
   const { group, term, self } = g;
   let missing = 0;
@@ -118,15 +119,15 @@ export function isActive(g: Group, role: LeaderRole, voter: ReplicaId, context: 
   return countsForQuorum(g, role, voter) && isFollowing(g, voter, context);
 }
 
-/** Whether a voter has a pending fetch, and its node has been heard recently. */
+/** Whether a voter has a pending fetch, and its node has been heard from recently. */
 function isFollowing(g: Group, voter: ReplicaId, context: StepContext): boolean {
   return voter === g.self || (g.pendingFetches.has(voter) && context.isAlive(nodeOf(voter)));
 }
 
 /**
- * Checks whether a majority follows. Followers that lost data count here. If the leader stepped down before they are up to
- * date, a replica without all acknowledged batches could win with their votes.
- * @param sinceMs When the majority was lost, if it is.
+ * Checks whether a majority follows. Followers that lost data do count for this check: if the leader stepped down
+ * before they had caught up, a replica without all acknowledged batches could win with their votes.
+ * @param sinceMs The time at which the majority was lost. Used only if no majority follows.
  */
 export function checkQuorum(g: Group, role: LeaderRole, context: StepContext, sinceMs = context.nowMs): void {
   const hasQuorum = isMajority(g.log.voters, (voter) => isFollowing(g, voter, context));
@@ -141,9 +142,9 @@ export function checkQuorum(g: Group, role: LeaderRole, context: StepContext, si
 }
 
 /**
- * Returns when the leader last heard from a majority that includes itself. Until then there was no other leader, and it had all
- * committed batches.
- * @param heardAtMs Returns when a node was last heard, or undefined without a session.
+ * Returns when the leader last heard from a majority that includes itself. Up to that time there was no other leader,
+ * and this leader had all committed batches.
+ * @param heardAtMs Returns when a node was last heard from, or undefined without a session.
  */
 export function quorumHeardAtMs(
   g: Group,
@@ -158,11 +159,13 @@ export function quorumHeardAtMs(
   };
   const latestFirst = g.log.voters.map(heard).sort((a, b) => b - a);
   const atMs = latestFirst[Math.floor(latestFirst.length / 2)] ?? nowMs;
-  // Without sessions to a majority, only the time when it was lost is known.
+  // Without sessions to a majority, the only known time is when the majority was lost.
   return Number.isFinite(atMs) ? atMs : (role.quorumLostAtMs ?? nowMs);
 }
 
-/** A voter ended its fetch. If a majority has done so, the leader steps down without waiting for the election timeout. */
+/**
+ * A voter ended its fetch. If a majority has done so, the leader steps down without waiting for the election timeout.
+ */
 export function voterLeft(g: Group, role: LeaderRole, replica: ReplicaId, context: StepContext): void {
   progressOf(role, replica).hasLeft = true;
   const hasNotLeft = (voter: ReplicaId) => voter === g.self || role.progress.get(voter)?.hasLeft !== true;
@@ -198,8 +201,8 @@ export function onLeaderTime(g: Group, role: LeaderRole, context: StepContext): 
 }
 
 /**
- * Steps down and campaigns again soon, so that a replica which lost data counts again. The votes also reveal a higher term that
- * such a replica may have forgotten.
+ * Steps down and campaigns again soon, so that a replica which lost data counts again. The election also reveals a
+ * higher term that such a replica may have forgotten.
  */
 function beginNewTerm(g: Group, context: StepContext): void {
   const { earlyElectionMinMs, earlyElectionMaxMs } = context.settings;
@@ -231,7 +234,7 @@ export function onTransfer(g: Group, to: ReplicaId | undefined, context: StepCon
   continueTransfer(g, role, context);
 }
 
-/** Tells the next leader to campaign once it has the whole log. */
+/** Tells the target of a leadership transfer to campaign once it has the whole log. */
 export function continueTransfer(g: Group, role: LeaderRole, context: StepContext): void {
   const { transfer } = role;
   if (!transfer || transfer.isRequested || durableEndOf(g, role, transfer.to) < g.log.end) return;

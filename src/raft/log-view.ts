@@ -1,7 +1,8 @@
 /**
  * The part of its log that a replica keeps in memory: the starts of its terms, the voters, and the latest digests.
  * - `end` advances when a batch is appended, `durable` when it is synced.
- * - Each truncation or replacement starts a new `generation`. A sync that began in an earlier one proves nothing.
+ * - Each truncation or replacement starts a new `generation`. A sync that began in an earlier generation is ignored: it
+ *   says nothing about the current batches.
  * @module
  */
 import { assert, present } from "../base/assert.ts";
@@ -14,7 +15,7 @@ export interface TermStart {
   readonly index: number;
 }
 
-/** The voters from a batch on. */
+/** A set of voters, in force from the batch at `index` on. */
 export interface VoterSet {
   readonly index: number;
   readonly voters: readonly ReplicaId[];
@@ -24,15 +25,15 @@ export interface VoterSet {
 export interface OpenedLog {
   /** The checkpoint with which the log begins, and the batch before it. */
   readonly base: { readonly index: number; readonly before: PreviousBatch };
-  /** The terms from the base on. The first one is that of the base. */
+  /** The terms from the base on. The first entry is the term of the base. */
   readonly terms: readonly TermStart[];
-  /** The whole log is durable. */
+  /** The end of the log. All batches below it are durable. */
   readonly end: number;
   /** Digests from the batch before `commit` to the end. */
   readonly digests: readonly Uint8Array[];
-  /** The stored commit index, above the base. */
+  /** The stored commit index. It is always above the base. */
   readonly commit: number;
-  /** The set of voters in force at the commit index, and all later ones. */
+  /** The set of voters in force at the commit index, and all later sets. */
   readonly voterSets: readonly VoterSet[];
 }
 
@@ -95,7 +96,10 @@ export class LogView {
     return present(this.#sets.at(-1), "a log has voters").index < this.commit;
   }
 
-  /** Returns the term of a batch, or undefined if the log doesn't have it. Also knows the batch before the base. */
+  /**
+   * Returns the term of a batch, or undefined if the log doesn't have it. Also works for the batch just before the
+   * base.
+   */
   termAt(index: number): number | undefined {
     if (index === this.base.index - 1) return this.base.before.term;
     if (index < this.base.index || index >= this.end) return undefined;
@@ -103,8 +107,8 @@ export class LogView {
   }
 
   /**
-   * Whether this log has the batch before `next`. For old batches only the terms are compared, because their digests are no
-   * longer in memory. The receiver of the following batches verifies the digest.
+   * Whether this log's batch at `next - 1` matches `before`. For old batches only the terms are compared, because their
+   * digests are no longer in memory. The receiver of the following batches verifies the digest.
    */
   holds(next: number, before: PreviousBatch): boolean {
     if (this.termAt(next - 1) !== before.term) return false;
@@ -112,7 +116,7 @@ export class LogView {
     return digest === undefined || sameBytes(digest, before.digest);
   }
 
-  /** Whether this log has another batch with the same index and term. */
+  /** Whether this log's batch at `next - 1` has the same term as `before`, but a different digest. */
   contradicts(next: number, before: PreviousBatch): boolean {
     return this.termAt(next - 1) === before.term && !this.holds(next, before);
   }
@@ -134,7 +138,9 @@ export class LogView {
     this.end += 1;
   }
 
-  /** Records that batches below `end` are durable. Returns false if the log has been truncated since they were written. */
+  /**
+   * Records that batches below `end` are durable. Returns false if the log has been truncated since they were written.
+   */
   synced(generation: number, end: number): boolean {
     // rule sync-of-this-generation
     if (generation !== this.generation) return false;

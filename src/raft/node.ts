@@ -1,6 +1,6 @@
 /**
- * The replication core of one node: its groups, and what they share: sessions, timers and batched calls. It has no clock, disk
- * or network. The driver passes inputs with the current time, and executes the returned effects.
+ * The replication core of one node: its groups, and the sessions, timers and batched calls that they share. It has no
+ * clock, disk or network. The driver passes inputs with the current time, and executes the returned effects.
  * @module
  */
 import { Deadlines } from "../base/deadlines.ts";
@@ -52,8 +52,8 @@ export class RaftNode implements NodeContext {
   }
 
   /**
-   * Returns how long ago a replica last had all committed batches, in milliseconds. For a leader that is the time since it last
-   * heard from a majority. Undefined if no other replica reports a commit index.
+   * Returns how long ago a replica last had all committed batches, in milliseconds. For a leader that is the time since
+   * it last heard from a majority. Undefined if no other replica reports a commit index.
    */
   lagMs(group: number, nowMs: number): number | undefined {
     const found = this.#groups.get(group);
@@ -169,7 +169,7 @@ export class RaftNode implements NodeContext {
   #handle(input: Input): void {
     switch (input.kind) {
       case "tick":
-        // The timer may fire a little early. NaN makes `#flush()` set it again, even for the same time.
+        // The timer may fire a little early. NaN makes `#flush()` set the timer again, even for the same time.
         this.#wakeAtMs = Number.NaN;
         return;
       case "open": {
@@ -214,7 +214,7 @@ export class RaftNode implements NodeContext {
     }
   }
 
-  /** Updates what the node tracks of a group, after a step of that group. */
+  /** Updates the node's bookkeeping for a group after that group has been stepped. */
   #stepped(group: Group): void {
     this.#deadlines.set(group.group, deadlineOf(group, this.settings.electionMaxMs));
     if (group.role.kind === "leader" && group.role.reads.length > 0) this.#readers.add(group.group);
@@ -238,7 +238,7 @@ export class RaftNode implements NodeContext {
   #passTime(): void {
     this.#followed.passTime();
     this.#followers.passTime();
-    // After the sessions, because a lost upstream can make a campaign due at once.
+    // The groups' timers run after those of the sessions, because a lost upstream can make a campaign due at once.
     for (;;) {
       const due = this.#deadlines.takeDue(this.nowMs);
       if (due === undefined) break;

@@ -1,8 +1,8 @@
 import type { ReplicaId } from "./types.ts";
 
 /**
- * Returns a hash that ranks the replicas of a group, the lowest first. All nodes compute the same ranks, and each node is first
- * in about as many groups. FNV-1a, 32 bits (Fowler, Noll and Vo).
+ * Returns a hash that ranks the replicas of a group, the lowest first. All nodes compute the same ranks, and each node
+ * ranks first in about the same number of groups. FNV-1a, 32 bits (Fowler, Noll and Vo).
  */
 export function rankHash(group: number, replica: ReplicaId): number {
   const text = `${group}/${replica}`;

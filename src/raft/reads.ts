@@ -1,6 +1,7 @@
 /**
- * Linearizable reads without clocks (Raft paper, section 8). The leader sends a new heartbeat, and answers when a majority has
- * acknowledged it while their fetches of this term were pending. This proves that no later leader existed when the read began.
+ * Linearizable reads without clocks (Raft paper, section 8). The leader sends a new heartbeat, and answers the read
+ * when a majority of the voters has acknowledged that heartbeat. A follower's acknowledgement counts only while its
+ * fetch of this term is pending. This proves that no later leader existed when the read began.
  * @module
  */
 
@@ -44,7 +45,8 @@ export function onHeartbeatResponse(g: Group, node: NodeId, n: number, context: 
 export function answerReads(g: Group, role: LeaderRole, context: StepContext): void {
   if (!role.confirmed) return;
   const { group, log, self } = g;
-  // The commit index at the arrival of the read, or the first one after it that covers the earlier terms.
+  // A read uses the commit index at the time it arrived, or else the first later commit index that covers the earlier
+  // terms.
   for (const read of role.reads) read.index ??= log.commit;
   const waiting = role.reads.splice(0);
   for (const read of waiting) {

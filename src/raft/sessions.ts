@@ -1,6 +1,6 @@
 /**
- * The state of sessions. A node has one session to each node that it follows, and one from each of its followers, for all
- * groups together. Heartbeats are per session.
+ * The state of sessions. A node has one session to each node that it follows, and one from each of its followers, and
+ * all groups share these sessions. Heartbeats are per session.
  * @module
  */
 
@@ -21,9 +21,12 @@ export interface UpstreamSession {
   timeoutMs: number;
   /** When to open the session again. */
   reopenAtMs: number;
-  /** Failed attempts to open it since it was last open. */
+  /** Number of failed attempts to open the session since it was last open. */
   failures: number;
-  /** The latest heartbeat response that the other node has received, and when it reported that. */
+  /**
+   * The number of the latest heartbeat response that the other node has received, and when that node reported receiving
+   * it.
+   */
   lastAcked: number;
   lastAckedAtMs: number;
   /** Messages to send at the end of the step. */
@@ -44,7 +47,7 @@ export interface FollowerSession {
 
 /** Whether a session replaces another one of the same node. */
 export function isLater(hello: Hello, than: Hello): boolean {
-  // The node has another disk, so the numbers aren't comparable. The later session is the current one.
+  // The node has another disk, so the numbers aren't comparable. The session that arrived last wins.
   if (hello.disk !== than.disk) return true;
   if (hello.incarnation !== than.incarnation) return hello.incarnation > than.incarnation;
   return hello.number > than.number;
@@ -85,7 +88,10 @@ export function newUpstreamSession(node: NodeId, nowMs: number, timeoutMs: numbe
   };
 }
 
-/** Returns the delay before a session is opened again: none after it was open, then growing ones. */
+/**
+ * Returns the delay before a session is opened again: zero for the first attempt after the session broke, then longer
+ * after each failure.
+ */
 export function reopenDelayMs(failures: number, settings: RaftSettings): number {
   if (failures === 0) return 0;
   return Math.min(settings.heartbeatMs * 2 ** (failures - 1), settings.electionMinMs);

@@ -1,6 +1,6 @@
 /**
- * The context of a step: time, settings, and all that a group can do outside its own state. `RaftNode` implements it. Groups
- * never access each other.
+ * The context of a step: time, settings, and all that a group can do outside its own state. `RaftNode` implements it.
+ * Groups never access each other.
  * @module
  */
 
@@ -31,9 +31,12 @@ export interface StepContext {
    * `resumeSending()`.
    */
   mayRead(group: number, node: NodeId, isBusy: boolean): boolean;
-  /** Adds to the bytes that are being read for a node, or unacknowledged by it. Negative numbers subtract. */
+  /**
+   * Adds to the count of bytes that are being read for a node, or that the node has not acknowledged yet. Negative
+   * numbers subtract.
+   */
   addInFlight(node: NodeId, bytes: number): void;
-  /** Whether a follower's node has been heard within the election timeout. */
+  /** Whether a follower's node has been heard from within the election timeout. */
   isAlive(node: NodeId): boolean;
   /** Sends a new heartbeat to all followers at the end of this step, and returns its number. */
   nextHeartbeat(): number;
@@ -43,7 +46,7 @@ export interface StepContext {
 
 /** The context for sessions. */
 export interface NodeContext extends StepContext {
-  /** Leaders with pending linearizable reads. */
+  /** The groups that this node leads and that have pending linearizable reads. */
   readonly readers: ReadonlySet<number>;
   /** Runs a step of a group. Returns false if the group isn't open. */
   inGroup(group: number, step: (group: Group) => void): boolean;
@@ -58,13 +61,13 @@ export function send(g: Group, context: StepContext, message: OutgoingMessage): 
   else context.send(message);
 }
 
-/** Persists term, vote and floor. Later messages wait for it. */
+/** Persists term, vote and floor. Later messages wait until the save is durable. */
 export function save(g: Group, context: StepContext): void {
   g.pendingSaves += 1;
   context.effect({ kind: "save", group: g.group, term: g.term, votedFor: g.votedFor, floor: g.floor });
 }
 
-/** Handles a durable save: sends the waiting messages after the last one. */
+/** Called when a save is durable. Sends the waiting messages once no more saves are pending. */
 export function saved(g: Group, context: StepContext): void {
   g.pendingSaves -= 1;
   if (g.pendingSaves > 0) return;

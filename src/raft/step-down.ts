@@ -1,6 +1,6 @@
 /**
- * Ends leadership. The leader first sends `notLeader` to its followers. They wouldn't notice otherwise, because the heartbeats
- * of its node continue for other groups.
+ * Ends leadership. The leader first sends `notLeader` to its followers. They wouldn't notice otherwise, because the
+ * heartbeats of its node continue for other groups.
  * @module
  */
 

@@ -1,5 +1,5 @@
 /**
- * Dispatches the inputs and messages of a group to their handlers, and its timers.
+ * Dispatches a group's inputs, messages and timers to their handlers.
  * @module
  */
 
@@ -245,7 +245,10 @@ export function deadlineOf(g: Group, electionMaxMs: number): number {
   }
 }
 
-/** A sole voter campaigns only when a leader is needed, so a start with thousands of idle groups writes nothing. */
+/**
+ * A sole voter campaigns only when a leader is needed, so a node with thousands of idle groups writes nothing at
+ * startup.
+ */
 function campaignIfOnlyVoter(g: Group, context: StepContext): void {
   const { role, log, self } = g;
   if (role.kind === "follower" && log.voters.every((voter) => voter === self) && mayCampaign(g)) campaign(g, context);

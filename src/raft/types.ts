@@ -9,8 +9,8 @@ import type { BatchKind } from "../base/batch.ts";
 export type NodeId = string;
 
 /**
- * A replica's name: `NODE/DISK/GENERATION`. The generation counts how often the group's log was lost on that disk. A replica
- * that lost its log or its disk gets a new name, because it may have forgotten a vote.
+ * A replica's name: `NODE/DISK/GENERATION`. The generation counts how often the group's log was lost on that disk. A
+ * replica that lost its log or its disk gets a new name, because it may have forgotten a vote.
  */
 export type ReplicaId = string;
 
@@ -36,7 +36,7 @@ export interface BatchInfo {
   readonly kind: BatchKind;
   /** For `voters` batches and checkpoints: the voters from this batch on. */
   readonly voters?: readonly ReplicaId[];
-  /** For checkpoints: the batch before it. */
+  /** For checkpoints: the batch before the checkpoint. */
   readonly before?: PreviousBatch;
 }
 
@@ -70,12 +70,15 @@ export type FollowerMessage =
       /** The batch before `next`. */
       readonly before: PreviousBatch;
       readonly durable: number;
-      /** Flow-control window: the most bytes that may be unacknowledged. One batch may always be sent, even if it is larger. */
+      /**
+       * Flow-control window: the maximum number of unacknowledged bytes. One batch may always be sent, even if it is
+       * larger.
+       */
       readonly credit: number;
       readonly committedOnly: boolean;
       /**
-       * The node is about to delete this replica. Only a leader accepts such a fetch, and doesn't make the replica a voter
-       * while the fetch is pending.
+       * The node is about to delete this replica. Only a leader accepts such a fetch, and the leader doesn't make the
+       * replica a voter while the fetch is pending.
        */
       readonly leaving: boolean;
     }
@@ -90,7 +93,7 @@ export type FollowerMessage =
   | { readonly kind: "badBatch"; readonly group: number; readonly term: number; readonly index: number }
   | { readonly kind: "echo"; readonly n: number };
 
-/** Messages from leader to follower. Small ones may overtake batches in a session. */
+/** Messages from leader to follower. Small messages may overtake batches in a session. */
 export type LeaderMessage =
   | {
       readonly kind: "following";
@@ -106,7 +109,7 @@ export type LeaderMessage =
       readonly id: number;
       readonly commit: number;
       readonly batches: readonly Batch[];
-      /** Set by the receiving node: the batch at this index doesn't follow the one before it. */
+      /** Set by the receiving node: the batch at this index doesn't continue the log. */
       readonly bad?: number;
     }
   | { readonly kind: "commit"; readonly group: number; readonly term: number; readonly commit: number }
@@ -131,8 +134,8 @@ export type LeaderMessage =
   | { readonly kind: "notYet"; readonly group: number }
   | { readonly kind: "gone"; readonly group: number }
   /**
-   * The leader verified its own log after the follower's `badBatch`. Both logs are valid but differ, so neither replica can
-   * tell which one is wrong.
+   * The leader verified its own log after the follower's `badBatch`. Both logs are valid but differ, so neither replica
+   * can tell which one is wrong.
    */
   | { readonly kind: "disagree"; readonly group: number; readonly term: number; readonly index: number }
   | { readonly kind: "beat"; readonly n: number; readonly echoed: number };
@@ -176,7 +179,7 @@ export type Call =
       readonly from: ReplicaId;
       readonly to: ReplicaId;
     }
-  /** Answers a `lead` of a lower term, so that its sender learns the higher one. */
+  /** Answers a `lead` message from an older term, so that its sender learns the current term. */
   | {
       readonly kind: "outdated";
       readonly group: number;
@@ -199,12 +202,15 @@ export interface RaftSettings {
   readonly earlyElectionMaxMs: number;
   /** Additional delay for each rank: see `rank()`. */
   readonly rankMs: number;
-  /** A replica that is further behind can't become a voter or the next leader. */
+  /** A replica that is more than this many batches behind can't become a voter or the next leader. */
   readonly catchUpMaxBatches: number;
   readonly messageMaxBytes: number;
   /** Flow-control window of a replica: unacknowledged bytes of one group. */
   readonly creditBytes: number;
-  /** Flow-control window of a node: unacknowledged bytes of all groups. No further batches are read above it. */
+  /**
+   * Flow-control window of a node: unacknowledged bytes of all groups. While the window is full, no further batches are
+   * read for that node.
+   */
   readonly sessionCreditBytes: number;
   readonly callMaxGroups: number;
   /**

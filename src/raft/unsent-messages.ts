@@ -1,7 +1,7 @@
 /**
- * Messages of a group that wait for a save. If the disk is full, that can take days, while timers and other nodes go on. So a
- * new message removes the earlier ones that it supersedes. A few messages per node remain, and the batches of one fetch, which
- * the flow-control window limits.
+ * Messages of a group that wait for a save. If the disk is full, the save can take days, and meanwhile timers and
+ * requests from other nodes keep producing messages. So a new message removes the earlier ones that it supersedes. What
+ * remains for each node is a few messages, plus the batches of one fetch, which the flow-control window limits.
  * @module
  */
 import type { Call, FollowerMessage, LeaderMessage, NodeId } from "./types.ts";
@@ -45,7 +45,7 @@ function isSuperseded(earlier: OutgoingMessage, later: OutgoingMessage): boolean
 function isSupersededToLeader(earlier: FollowerMessage, later: FollowerMessage): boolean {
   switch (later.kind) {
     case "unfetch":
-      // It ends any earlier fetch. A leader of an earlier term learns the new one from it.
+      // An `unfetch` ends any earlier fetch. It also tells the leader of an earlier term about the new term.
       return true;
     case "fetch":
       return earlier.kind !== "unfetch";
@@ -64,7 +64,7 @@ function isSupersededToFollower(earlier: LeaderMessage, later: LeaderMessage): b
     case "notLeader":
     case "notYet":
     case "gone":
-      // It answers a newer fetch, or ends the fetch. Earlier messages are about an older one.
+      // These messages answer a newer fetch or end the current one, so all earlier messages are obsolete.
       return true;
     case "batches":
       return false;
@@ -75,7 +75,7 @@ function isSupersededToFollower(earlier: LeaderMessage, later: LeaderMessage): b
   }
 }
 
-/** Calls may be lost anyway. The latest one of a kind has the current state. */
+/** Calls may be lost anyway. The latest call of each kind carries the current state. */
 function isSupersededCall(earlier: Call, later: Call): boolean {
   if (earlier.kind !== later.kind || earlier.to !== later.to) return false;
   const isVote = earlier.kind === "vote" || earlier.kind === "voted";

@@ -1,6 +1,6 @@
 /**
- * Manages the sessions to the nodes that this node follows. A session is replaced when messages in either direction no longer
- * arrive.
+ * Manages the sessions to the nodes that this node follows. A session is replaced when messages stop arriving in either
+ * direction.
  * @module
  */
 import { sessionClosed, sessionOpened, upstreamLost } from "./follower.ts";
@@ -21,7 +21,8 @@ export class UpstreamSessions {
   }
 
   /**
-   * No timer is due before this time. Received messages postpone timers, but this value is updated only after it has passed.
+   * No timer is due before this time. Received messages postpone timers, but this value is recomputed only once the
+   * time has passed.
    */
   get nextMs(): number {
     return this.#nextMs;
@@ -48,13 +49,16 @@ export class UpstreamSessions {
     this.#sessions.get(node)?.groups.delete(group);
   }
 
-  /** Sends a message if the session is open. Otherwise it isn't needed, because groups fetch again when the session opens. */
+  /**
+   * Sends a message if the session is open. Otherwise the message can be dropped, because groups fetch again when the
+   * session opens.
+   */
   send(node: NodeId, message: FollowerMessage): void {
     const session = this.#sessions.get(node);
     if (session?.state === "open") this.#queue(session, message);
   }
 
-  /** Returns when the other node was last heard. Undefined if the session isn't open. */
+  /** Returns when the other node was last heard from. Undefined if the session isn't open. */
   heardAtMs(node: NodeId): number | undefined {
     const session = this.#sessions.get(node);
     return session?.state === "open" ? session.heardAtMs : undefined;
@@ -146,7 +150,7 @@ export class UpstreamSessions {
     this.#node.effect({ kind: "openSession", to: session.node, number: session.number });
   }
 
-  /** Closes the session, and schedules the next one. */
+  /** Closes the session, and schedules its reopening. */
   #disconnect(session: UpstreamSession): void {
     session.state = "closed";
     session.queue = [];

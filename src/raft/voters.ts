@@ -1,7 +1,7 @@
 /**
  * Changes of voters, one replica at a time (Ongaro's thesis, section 4.1, with the correction of 2015).
- * - The leader must have committed a batch of its own term, and the previous change.
- * - A majority of the new voters must follow closely.
+ * - The leader must have committed a batch of its own term, and the previous change must be committed too.
+ * - A majority of the new voters must be following the leader and nearly caught up.
  * - A leader doesn't remove itself: it transfers leadership, and the next leader removes it.
  * @module
  */
@@ -13,7 +13,7 @@ import { nodeOf, type ReplicaId } from "./types.ts";
 
 /**
  * Starts a change of voters.
- * @param force Skips the check that a majority of the new voters follows. For the removal of dead replicas.
+ * @param force Skips the check that a majority of the new voters follows. Used to remove dead replicas.
  */
 export function onChange(g: Group, voters: readonly ReplicaId[], force: boolean, context: StepContext): void {
   const { role, group } = g;
@@ -49,7 +49,8 @@ export function committedVoters(g: Group, role: LeaderRole, context: StepContext
 }
 
 /**
- * Proposes the requested change as soon as its conditions are met. Like all appends, it waits during a transfer of leadership.
+ * Proposes the requested change as soon as its conditions are met. Like all appends, it waits during a transfer of
+ * leadership.
  */
 export function continueChange(g: Group, role: LeaderRole, context: StepContext): void {
   const { log, group } = g;
@@ -72,8 +73,8 @@ export function continueChange(g: Group, role: LeaderRole, context: StepContext)
 }
 
 /**
- * A replica that is to be added may follow another one than the leader. `lead` makes it follow the leader, so the change
- * succeeds when it is requested again.
+ * A replica that is to be added may be following a replica other than the leader. A `lead` message makes it follow the
+ * leader, so the change succeeds when it is requested again.
  */
 function announceToMissing(g: Group, voters: readonly ReplicaId[], context: StepContext): void {
   const { group, term, self: from, pendingFetches } = g;
@@ -108,7 +109,7 @@ function readinessRejection(
   const added = requested.filter((voter) => !g.log.voters.includes(voter));
   const missing = added.filter((voter) => !isReady(voter));
   if (missing.length > 0) return `${missing.join(", ")} is down or too far behind`;
-  // rule leaving-replica-is-not-added: its node may delete it at any time, and the new voters might never have a majority again
+  // rule leaving-replica-is-not-added: its node may delete it at any time, which could cost the majority for good
   const leaving = added.filter((voter) => g.pendingFetches.get(voter)?.isLeaving === true);
   if (leaving.length > 0) return `${leaving.join(", ")} is being deleted by its node`;
   return isMajority(requested, isReady) ? undefined : "a majority of the new voters is down or too far behind";

@@ -1,4 +1,4 @@
-/** Helpers for reading checkpoints and creating the first one of a stream. */
+/** Helpers for reading checkpoints and creating a stream's first checkpoint. */
 import type { StoredBatch } from "../base/batch.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { SegmentLimits } from "../log/types.ts";

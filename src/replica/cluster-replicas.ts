@@ -91,7 +91,7 @@ export class ClusterReplicas implements Replicas {
         this.#beyondRepair.delete(id);
         rebuilt(id);
       });
-      // `remove` waits for it.
+      // Register the rebuild in `#leaving`, so that `remove` waits for it.
       const leaving = rebuilding.finally(() => this.#leaving.delete(id));
       this.#leaving.set(id, leaving);
       await leaving;
@@ -134,7 +134,7 @@ export class ClusterReplicas implements Replicas {
     if (this.#isPlacedHere(nodes)) return true;
     if (folder.log(id) !== undefined) return !this.#isPlaceholder({ id, nodes });
     if (nodes.length > 0) return false;
-    // A standalone node created it.
+    // The stream has no placement, so a standalone node created it.
     return this.#isFirstVoter(creation);
   }
 
@@ -157,7 +157,7 @@ export class ClusterReplicas implements Replicas {
     return { replica, made: opened };
   }
 
-  /** A new group has no leader: its first voter campaigns as soon as the others had time to create their logs. */
+  /** A new group has no leader: its first voter campaigns as soon as the others have had time to create their logs. */
   #campaignIfFirst({ group, self, state }: ReplicaGroup): void {
     const { driver } = this.#options;
     if (state?.term !== 0 || state.log.voters[0] !== self || state.log.voters.length === 1) return;
@@ -227,7 +227,10 @@ export class ClusterReplicas implements Replicas {
     return firstVotersOf(creation).some(({ diskId }) => sameBytes(diskId, this.#options.folder.diskId));
   }
 
-  /** A log that is the only copy is never rebuilt: that of a sole voter, or of a stream with only one node. */
+  /**
+   * Whether the local log must be rebuilt. A log is never rebuilt if it is the only copy, that is, if this replica is
+   * the sole voter or the stream is placed on only one node.
+   */
   #needsRebuild({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const log = this.#options.folder.log(id);
     const isLeaving = this.#leaving.has(id) || this.#removing.has(id);
@@ -247,9 +250,10 @@ export class ClusterReplicas implements Replicas {
   }
 
   /**
-   * Whether the local log only preserves the replica's generation, in batch 0: the log was given up or is being
-   * rebuilt. Batch 0 lists first-generation replicas as voters, and this replica is of a later generation. So it stays
-   * out of replication until the stream is known to be placed on this node.
+   * Whether the local log has only batch 0, and exists only to preserve the replica's generation. That is the case if
+   * the stream moved away from this node, or the log is being rebuilt. Batch 0 lists first-generation replicas as
+   * voters, and this replica is of a later generation. So the replica stays out of replication until the stream is
+   * known to be placed on this node.
    */
   #isPlaceholder({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const log = this.#options.folder.log(id);
@@ -311,8 +315,8 @@ export class ClusterReplicas implements Replicas {
   }
 
   /**
-   * Moves to a new generation, so that the replica id is never reused: a new log under the same id would have forgotten
-   * its votes.
+   * Replaces the log with an empty one of the next generation, so that the replica id is never reused: a new replica
+   * with the same id would have forgotten the old one's votes.
    */
   async #leave(stream: StoredStream): Promise<void> {
     const { folder, left } = this.#options;
@@ -328,7 +332,8 @@ export class ClusterReplicas implements Replicas {
     this.#opening.delete(group);
     this.#beyondRepair.delete(group);
     this.#reportKnown();
-    // A removal may succeed even if the disk was too full for the other work.
+    // Wait for other work on this log, but ignore its failure: the removal may succeed even if the disk was too full
+    // for that work.
     await this.#leaving.get(group)?.catch(() => {});
     if (folder.log(group) !== undefined) await folder.remove(group);
   }

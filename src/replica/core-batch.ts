@@ -47,7 +47,7 @@ export function unverifiedBatch(bytes: Uint8Array, group: number, hash: Hash): B
   const batch = readBatch(bytes, group, hash);
   if (!batch) return undefined;
   try {
-    // Trims are decoded again in the middle of a step, where nothing may fail.
+    // Check now that a trim can be decoded. It is decoded again in the middle of a step, where nothing may fail.
     if (batch.kind === BatchKind.trim) decodeTrim(batch.payload);
     return { ...infoOf(batch), bytes };
   } catch {
@@ -61,7 +61,7 @@ export function votersIn(batch: StoredBatch): ReplicaId[] | undefined {
   return batch.kind === BatchKind.checkpoint ? decodeStoredCheckpoint(batch).voters.map(nameOf) : undefined;
 }
 
-/** Term and digest of the batch before a checkpoint: its first 40 bytes. */
+/** Reads the term and digest of the batch before a checkpoint from the first 40 bytes of the checkpoint's payload. */
 export function beforeOf(payload: Uint8Array): { readonly term: number; readonly digest: Uint8Array } {
   return { term: getU64(viewOf(payload), 0), digest: payload.slice(8, 40) };
 }

@@ -49,7 +49,10 @@ export async function loadGroup(log: GroupLog, self: ReplicaId): Promise<LoadedG
   return { opened, trims };
 }
 
-/** A standalone node identifies its voter by disk id only. On that disk, the voter is this replica. */
+/**
+ * A standalone node identifies its voter by disk id only. Returns whether `voter` is such a name, and refers to this
+ * replica.
+ */
 function isUnnamed(voter: ReplicaId, self: ReplicaId): boolean {
   return voter.startsWith("/") && self.endsWith(voter);
 }

@@ -116,7 +116,7 @@ function save(driver: RaftDriver, replica: ReplicaGroup, promised: PromisedState
   const vote = votedFor === null ? { term } : { term, votedFor: replicaOf(votedFor) };
   log.save({ vote, ...(isAbove(floor, log.floor) ? { floor } : {}) }).then(
     () => driver.feed({ kind: "group", group, input: { kind: "saved" } }),
-    // A later state may have been saved meanwhile, so retry with the newest one, which supersedes this one.
+    // A later state may have been saved meanwhile, so retry with the core's current state, which supersedes `promised`.
     (error: unknown) => retryOrFail(driver, error, () => save(driver, replica, driver.core.group(group) ?? promised)),
   );
 }
@@ -136,7 +136,8 @@ function appendControl(
 ): void {
   const { group, log, self } = replica;
   log.append(proposalOf(effect, self)).catch((error: unknown) => {
-    // A term without its leader change commits nothing. Another leader may have space.
+    // If the batch is rejected, step down: a term can't commit anything without its leader change, and another node may
+    // have disk space.
     if (!(error instanceof NotLeaderError)) batchRejected(driver, group, error, { kind: "cannotWrite" });
   });
 }
@@ -151,12 +152,12 @@ function write(driver: RaftDriver, replica: ReplicaGroup, effect: Extract<LogEff
   const { generation } = effect;
   for (const batch of effect.batches) {
     if (!isReceived(batch)) {
-      // It was not verified because the log rejected the batch before it.
+      // This batch was not verified, because the log rejected the batch before it.
       driver.feedLater(group, { kind: "writeRejected", generation });
       return;
     }
-    // A checkpoint names the same voters as the batches before it, and may be too large for a frame, which a note
-    // requires.
+    // Only a `voters` batch updates the log's `note`, its stored copy of the voters. A checkpoint names the same voters
+    // as the batches before it. Also, a batch with a note must fit into a journal frame, and a checkpoint may not.
     const changes = batch.kind === BatchKind.voters ? batch.voters : undefined;
     const note = changes ? { note: encodeVoters(changes.map(replicaOf)) } : {};
     const trace = driver.options.traces?.take(group, batch.index);
@@ -173,7 +174,7 @@ function batchRejected(driver: RaftDriver, group: number, error: unknown, reject
   if (isCorruption(error)) driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
 }
 
-/** Truncates or replaces the log. If that finds corruption, it is retried while the log is repaired. */
+/** Truncates or replaces the log. If the operation finds corruption, it is retried while the log is being repaired. */
 function change(driver: RaftDriver, replica: ReplicaGroup, work: () => Promise<void>): void {
   replica.changing += 1;
   const run = () => {
@@ -230,7 +231,8 @@ async function repair(driver: RaftDriver, replica: ReplicaGroup, index: number):
     if (!(error instanceof DiskError)) driver.broken(error);
     return;
   }
-  // A truncation that found the corruption is retried first: the core has dropped those batches already.
+  // If a truncation found the corruption, wait until its retry succeeds: the core has already dropped the truncated
+  // batches.
   while (replica.changing > 0 && driver.isOpen(replica)) await pause();
   const report = async () => {
     while (driver.isOpen(replica)) {
@@ -247,7 +249,10 @@ async function repair(driver: RaftDriver, replica: ReplicaGroup, index: number):
   run();
 }
 
-/** Digests that a leader may compare. None if they are in a corrupt part that will be dropped. */
+/**
+ * Reads the digests that a leader may compare with its own: those from the last committed batch on. Returns no digests
+ * if they lie in a corrupt range that will be dropped.
+ */
 async function digestsOf(driver: RaftDriver, group: number, log: GroupLog) {
   const state = driver.core.group(group)?.log;
   const from = Math.max((state?.commit ?? 1) - 1, log.base.index);

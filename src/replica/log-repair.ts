@@ -23,7 +23,7 @@ export interface FailedRepair {
   readonly offset: number;
   readonly why: string;
   /**
-   * Whether a majority of the voters has committed everything in this log without this replica, so that the replica can
+   * Whether enough other voters to form a majority have committed everything in this log, so that this replica can
    * safely be rebuilt.
    */
   readonly isElsewhere: boolean;
@@ -72,8 +72,8 @@ export async function repairFromOthers(driver: RaftDriver, replica: ReplicaGroup
       why = `${node}: ${error instanceof Error ? error.message : String(error)}`;
     }
     if (attempt % Math.max(others.length, 1) === 0) {
-      // Voters that were still catching up may have sent too little. So they are asked once more when they have
-      // everything.
+      // Voters that were still catching up may have sent too little. So the repair counts as hopeless only if their
+      // batches still don't match after they have caught up.
       const isHopeless = isElsewhere && isMajority(mismatched.size);
       if (isHopeless ? reported !== "hopeless" : retryMs === retryMaxMs && reported === undefined) {
         reported = isHopeless ? "hopeless" : "late";

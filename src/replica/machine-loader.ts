@@ -24,7 +24,7 @@ export class MachineLoader {
   termStarts: readonly TermStart[] = none;
   /** Index of the batch that ends the stream. */
   closedAt: number | undefined;
-  /** Whether the machine has the producers of the log, too. */
+  /** Whether the log's producer state has been loaded into the machine too. */
   hasProducers = false;
   readonly #log: GroupLog;
   readonly #machine: GroupMachine;
@@ -131,8 +131,8 @@ export class MachineLoader {
   }
 
   /**
-   * Restores the newest checkpoint if it is committed, otherwise the base, which always is. Readers may see only
-   * committed state.
+   * Restores the newest checkpoint if it is committed, otherwise the base checkpoint, which is always committed.
+   * Readers may see only committed state.
    */
   async #restoreNewest(): Promise<void> {
     const truncations = this.#truncations;
@@ -151,7 +151,7 @@ export class MachineLoader {
     this.#machine.restore(state, index);
   }
 
-  /** Undefined if the base moved while it was read. */
+  /** Reads the base checkpoint. Undefined if the base moved during the read. */
   async #base(): Promise<StoredBatch | undefined> {
     const { index } = this.#log.base;
     const [base] = await this.#log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });

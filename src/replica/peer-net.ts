@@ -21,11 +21,14 @@ export interface PeerNet {
   closeSession(to: NodeId, number: number): void;
   /** Ends a session that another node opened. */
   end(hello: Hello): void;
-  /** Messages of a session arrive in the order of the calls. If one is lost, so are all later ones. */
+  /** Messages of a session arrive in the order in which they were sent. If one is lost, so are all later ones. */
   toLeader(to: NodeId, number: number, messages: readonly FollowerMessage[]): void;
-  /** Batches arrive in the order of the calls. Other messages may overtake them. */
+  /** Batches arrive in the order in which they were sent. Other messages may overtake them. */
   toFollower(hello: Hello, messages: readonly LeaderMessage[]): void;
   call(to: NodeId, calls: readonly Call[]): void;
-  /** Reads stored batches of another node's log from an index on, at least one. @throws {Error} */
+  /**
+   * Reads stored batches of another node's log, from index `from` on. The first batch may exceed `maxBytes`.
+   * @throws {Error}
+   */
   range(to: NodeId, group: number, from: number, maxBytes: number): Promise<StoredRange>;
 }

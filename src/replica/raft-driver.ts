@@ -34,7 +34,7 @@ export interface RaftDriverOptions {
   readonly node: NodeId;
   /** The data folder's disk id in hexadecimal, as in the names of replicas. */
   readonly disk: string;
-  /** How often the node was started. */
+  /** How many times the node has been started. */
   readonly incarnation: number;
   readonly folder: DataFolder;
   readonly net: PeerNet;
@@ -46,7 +46,10 @@ export interface RaftDriverOptions {
   readonly stepped?: (input: Input, effects: readonly Effect[]) => void;
   /** Undefined if tracing is off. */
   readonly traces?: Pick<ReplicationTraces, "take"> | undefined;
-  /** Called with a bug, after which the process must exit. By default the error is thrown as an uncaught exception. */
+  /**
+   * Called with an error that indicates a bug, after which the process must exit. By default the error is thrown as an
+   * uncaught exception.
+   */
   readonly broken?: (error: unknown) => void;
 }
 
@@ -169,7 +172,7 @@ export class RaftDriver {
     this.feed({ kind: "called", from, calls });
   }
 
-  /** Committed batches from an index on, with which another replica repairs its log. */
+  /** Reads committed batches from index `from` on, for another replica that is repairing its log. */
   async range(group: number, from: number, maxBytes: number): Promise<StoredRange> {
     const log = this.#groups.get(group)?.log;
     if (!log || from < log.base.index || from >= log.commit.index) {

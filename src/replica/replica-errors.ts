@@ -5,7 +5,7 @@
 import { TailraceError } from "../base/errors.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
-/** Whether the log is corrupt. */
+/** Whether an error reports a corrupt log. */
 export function isCorruption(error: unknown): boolean {
   return error instanceof TailraceError && error.reason === "damaged";
 }

@@ -67,9 +67,11 @@ export class ReplicaGroup implements StateMachine, Consensus {
   readonly log: GroupLog;
   /** Number of running truncations and replacements. Until they finish, log positions refer to the old log. */
   changing = 0;
-  /** Batches that arrived in the meantime, in order. */
+  /** Batches that arrived during those truncations and replacements, in order. */
   readonly held: HeldBatches[] = [];
-  /** Called when the other voters couldn't repair the log. The repair is retried unless this closes the group. */
+  /**
+   * Called when the other voters couldn't repair the log. The repair is retried unless the callback closes the group.
+   */
   repairFailed: (failed: FailedRepair) => void = () => {};
   /** Undefined while only the core uses the group. */
   #replica: ReplicaMachine | undefined;
@@ -246,7 +248,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     this.#core.appended({ index, term, digest, kind, ...voters, ...before });
   }
 
-  /** The voters after the batches below `index`. */
+  /** The set of voters that is in force once all batches below `index` are applied. */
   #votersAt(index: number): readonly ReplicaId[] {
     const log = this.#core.state()?.log;
     const appended = this.#appendedVoters;
@@ -352,7 +354,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     this.#trims.push({ index, baseIndex });
   }
 
-  /** The files of a committed trim could not be dropped yet. */
+  /** Queues a committed trim again, because its files could not be dropped yet. */
   retryTrim(baseIndex: number): void {
     this.#trims.unshift({ index: 0, baseIndex });
   }
@@ -415,7 +417,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
     } catch (error) {
       // A corrupt log rejects appends, so this replica can't lead until it is repaired.
       this.logFailed(error);
-      // A producer's append may be a duplicate, so its caller checks it here once more before it transfers leadership.
+      // If the disk is full, transfer leadership, unless the append has a producer. Such an append may be a duplicate,
+      // so the caller first checks it once more on this node, and then transfers leadership itself.
       if (error instanceof NoRoomError && proposal.producer === undefined) this.transferAway();
       if (!(error instanceof RolledBackError)) throw error;
       // The batch may have been sent to followers before the disk rejected it, and they may keep it.

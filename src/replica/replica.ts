@@ -44,7 +44,7 @@ export interface ReplicaOptions {
   readonly shared: SharedLimits;
   /** State of a log that is being created. */
   readonly created?: CheckpointState;
-  /** No node has more of the log than this one. */
+  /** True if no other node has more of the log than this one. */
   readonly isComplete?: boolean;
 }
 
@@ -103,7 +103,7 @@ export class Replica implements ReplicaMachine {
     return this.#leadershipListeners.add(listener);
   }
 
-  /** Requests a leader for a later append. An idle sole voter campaigns only then. */
+  /** Requests a leader for a later append. An idle sole voter campaigns only when a leader is requested. */
   requestLeader(): void {
     this.#consensus.requestLeader();
   }
@@ -113,7 +113,9 @@ export class Replica implements ReplicaMachine {
     return this.#consensus.lagMs;
   }
 
-  /** End of the committed batches. The base is always committed, even if nothing else is known to be. */
+  /**
+   * End of the committed batches. The base checkpoint always counts as committed, even if no commit index is known yet.
+   */
   get commit(): { readonly index: number; readonly offset: number } {
     const { commit, base } = this.#log;
     return commit.index > base.index ? commit : { index: base.index + 1, offset: base.offset };
@@ -228,11 +230,14 @@ export class Replica implements ReplicaMachine {
     }
   }
 
-  /** The first committed batch with an append time at or after `micros`, else the end of the committed part. */
+  /**
+   * The first committed batch with an append time at or after `micros`. If there is none, the end of the committed
+   * part.
+   */
   async findTime(micros: number): Promise<{ index: number; offset: number }> {
     const end = this.commit;
     const found = await this.#log.findTime(micros, end.index);
-    // A batch that is committed during the search may be the first one.
+    // Return the end from before the search: a batch that was committed during the search may be the first match.
     return found.index < end.index ? found : end;
   }
 
@@ -311,7 +316,7 @@ export class Replica implements ReplicaMachine {
 
   /**
    * Rejects a trim whose checkpoint no longer exists, because every replica truncates its prefix to that checkpoint.
-   * The leader looked it up earlier, and another leader may have truncated it since.
+   * This leader looked up the checkpoint earlier, and another leader may have truncated the log since then.
    */
   #checkTrim({ kind, payload }: Proposal): Error | undefined {
     if (kind !== BatchKind.trim) return undefined;
@@ -425,7 +430,7 @@ export class Replica implements ReplicaMachine {
 
   /**
    * Waits until a condition holds.
-   * @param term If given, this replica must lead it meanwhile.
+   * @param term If given, this replica must remain the leader of that term while it waits.
    * @throws {NotLeaderError}
    */
   async #until(holds: () => boolean, term?: number): Promise<void> {

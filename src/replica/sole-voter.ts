@@ -21,7 +21,7 @@ export async function becomeSoleVoter(log: GroupLog, self: StoredReplica, knownT
   await Promise.all(batches.map((batch) => log.append(batch)));
 }
 
-/** Appends that still wait in the log belong to the group that was closed. */
+/** Rejects all but control batches: any other appends still queued in the log belong to the group that was closed. */
 function admitControlOnly(proposal: Proposal): Error | undefined {
   return proposal instanceof ControlProposal ? undefined : new RejectedError("the group was closed");
 }

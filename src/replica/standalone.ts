@@ -1,6 +1,6 @@
 /**
  * Replicas of a standalone node, the only voter of all its groups.
- * - Batches are committed once they are on its disk.
+ * - Batches are committed once they are durable on the node's disk.
  * - A group begins a new term with its first append after a restart. The leader change shares the frame of that append,
  *   so a restart writes nothing for idle groups.
  * @module
@@ -110,7 +110,7 @@ class SoleVoter implements Consensus, StateMachine {
   readonly lagMs = 0;
   readonly hasEnded = false;
   readonly canRepair = false;
-  /** Always a new term: a replica never leads the term in which it starts. */
+  /** Always a new term: a replica never leads a term that began before it was opened. */
   readonly leadingTerm: number;
   readonly #diskId: Uint8Array;
   #replica: ReplicaMachine | undefined;
@@ -165,7 +165,7 @@ class SoleVoter implements Consensus, StateMachine {
       const baseIndex = await log.segmentBelow(logStart);
       if (baseIndex > log.base.index) await log.truncatePrefix(baseIndex);
     } catch (error) {
-      // On a full disk, the files stay until the next start.
+      // On a full disk, the files stay until the node restarts.
       if (!(error instanceof NoRoomError)) throw error;
     }
   }
@@ -206,7 +206,7 @@ class SoleVoter implements Consensus, StateMachine {
   }
 }
 
-/** Whether the log has voters on other disks, where it may have advanced. */
+/** Whether the log has voters on other disks, whose copies may be ahead of this one. */
 export function hasOtherVoters({ note }: GroupLog, diskId: Uint8Array): boolean {
   return note.length > 0 && decodeVoters(note).some((voter) => !sameBytes(voter.diskId, diskId));
 }

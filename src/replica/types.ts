@@ -59,7 +59,10 @@ export type Leadership =
   /** Unknown, and waiting won't help: a non-voter may fetch from any replica, and isn't told who leads. */
   | { readonly kind: "observing" };
 
-/** Terms and commits of one group: of a Raft group (`replica-group.ts`), or of a standalone node (`standalone.ts`). */
+/**
+ * Manages the terms and commits of one group. Implemented by `replica-group.ts` in a cluster, and by `standalone.ts` on
+ * a standalone node.
+ */
 export interface Consensus {
   readonly log: GroupLog;
   readonly leadership: Leadership;
@@ -77,7 +80,7 @@ export interface Consensus {
   readonly canRepair: boolean;
   /** Registers the replica that receives the `ReplicaMachine` callbacks. */
   attach(replica: ReplicaMachine): void;
-  /** Requests a leader for a later append. An idle sole voter campaigns only then. */
+  /** Requests a leader for a later append. An idle sole voter campaigns only when a leader is requested. */
   requestLeader(): void;
   /**
    * Begins the term of a leader; resolves when its leader change is durable. Undefined if the term has begun already.
@@ -143,8 +146,8 @@ export interface Replicas {
   /** Whether this node should hold the stream's log. */
   holds(stream: Pick<StoredStream, "id" | "nodes" | "creation">): boolean;
   /**
-   * Creates a group. It accepts appends at once, which share a frame with its creation. `made` resolves when the
-   * creation is durable. If it rejects, the group doesn't exist and may be created again.
+   * Creates a group. The group accepts appends at once, and they share a journal frame with its creation. `made`
+   * resolves when the creation is durable. If `made` rejects, the group doesn't exist and may be created again.
    */
   create(log: NewLog, machine: GroupMachine): { replica: Replica; made: Promise<void> };
   /** Closes a log to appends, whichever node leads it. Idempotent. */
@@ -158,7 +161,7 @@ export interface Replicas {
    */
   leave(stream: StoredStream): Promise<void>;
   /**
-   * Makes this node's replica of a stream its only voter, as recorded in the catalogue. The group is closed meanwhile.
+   * Makes this node's replica the only voter of a stream, as recorded in the catalogue. The group is closed meanwhile.
    * Resolves when the change is durable and the log may be opened again.
    * @throws {NoRoomError} The log is unchanged, and may be opened again.
    */

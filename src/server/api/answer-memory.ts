@@ -5,11 +5,11 @@ import type { Clock } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { Call } from "./call.ts";
 
-/** When a client should retry a read that found no room. */
+/** How long a client should wait before it retries a read that was rejected for lack of memory. */
 const retryAfterMs = 1000;
-/** How long a read waits for memory. Clients that stop reading their responses are disconnected before that. */
+/** How long a read waits for memory. Clients that stop reading their responses are disconnected sooner than that. */
 export const readWaitMaxMs = 75_000;
-/** Most bytes that a client with several responses may hold for each byte that stays free. */
+/** A client with several responses may hold at most this many times the memory that remains free. */
 const heldPerFreeByte = 3;
 
 interface Waiting {
@@ -21,8 +21,8 @@ interface Waiting {
 /**
  * Limits the memory of all responses that clients haven't received yet. A read reserves its bytes before it starts, and
  * releases them when its response is sent or its client is gone.
- * - Slow clients leave room for others: one can hold three quarters of the memory, a second one three quarters of the
- *   rest.
+ * - Slow clients leave room for others: one client can hold at most three quarters of the memory, and a second client
+ *   three quarters of the rest.
  * - Reads of one client start in order of arrival. Waiting clients take turns.
  */
 export class AnswerMemory {
@@ -34,7 +34,7 @@ export class AnswerMemory {
   readonly #waiting = new Map<ClientUse | undefined, Set<Waiting>>();
   #bytes = 0;
 
-  /** @param waitMaxMs How long a response waits for room. Undefined: as long as its call lasts. */
+  /** @param waitMaxMs How long a response waits for room. If undefined, it waits for as long as its call lasts. */
   constructor(maxBytes: number, clock: Clock, waitMaxMs: number | undefined) {
     this.#maxBytes = maxBytes;
     this.#clock = clock;
@@ -63,7 +63,7 @@ export class AnswerMemory {
     this.#wake();
   }
 
-  /** Releases `bytes` of the response, which the client has received. */
+  /** Releases the reservation for `bytes` of the response that the client has received. */
   taken(exchange: Exchange, bytes: number): void {
     const held = this.#held.get(exchange);
     if (held !== undefined && held > 0) this.correct(exchange, Math.max(0, held - bytes));
@@ -72,7 +72,7 @@ export class AnswerMemory {
   /** Whether a response waits for memory that this exchange holds. */
   isWanted(exchange: Exchange): boolean {
     if (!this.#held.get(exchange)) return false;
-    // Another client that also holds memory is waiting because of its own responses.
+    // Ignore other waiting clients that hold memory themselves: they are waiting because of their own responses.
     return [...this.#waiting.keys()].some((client) => client === exchange.client || !client?.answerBytes);
   }
 
@@ -83,11 +83,11 @@ export class AnswerMemory {
     this.#bytes += moreBytes;
     if (exchange.client !== undefined) exchange.client.answerBytes += moreBytes;
     this.#held.set(exchange, bytes);
-    // The response is sent, or the client is gone.
+    // Release the reservation when the response has been sent, or the client is gone.
     if (held === undefined) exchange.whenClosed(() => this.correct(exchange, 0));
   }
 
-  /** Whether there is room for `bytes`. A client's first answer may take the last of it. */
+  /** Whether there is room for `bytes`. A client that holds no memory yet may take all the memory that is left. */
   #fits(client: ClientUse | undefined, bytes: number): boolean {
     // A single response always fits, even if it is larger than the limit.
     if (this.#bytes === 0) return true;
@@ -138,7 +138,8 @@ export class AnswerMemory {
         begin();
         this.#hold(exchange, bytes);
       } else if (!client?.answerBytes) {
-        // Otherwise, smaller reads could overtake a large one again and again.
+        // This client holds no memory, so the reads behind it must wait. Otherwise, smaller reads could overtake its
+        // large read again and again.
         return;
       }
     }

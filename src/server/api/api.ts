@@ -63,13 +63,18 @@ export interface ApiOptions {
   readonly tls?: PortOptions["tls"];
   /** Proxies that may connect without TLS and report their clients' addresses. */
   readonly proxies?: TrustedProxies | undefined;
-  /** By default, only administrators are authorized, unless the node is open. */
+  /**
+   * By default, only administrators are authorized, unless the node is open (it has no authentication and no policy).
+   */
   readonly permissions?: Permissions;
-  /** Must share `permissions`. A cluster node passes its own, to exchange renewed tokens with its peers. */
+  /**
+   * Must use the same object as `permissions`. A cluster node passes its own instance, to exchange renewed tokens with
+   * its peers.
+   */
   readonly openCalls?: OpenCalls;
   /** If absent, the node accepts no JWTs. */
   readonly tokens?: JwtVerifier | undefined;
-  /** Whether an access policy may exist that the node hasn't loaded yet while it starts. Default: false. */
+  /** Whether there may be an access policy that the node has not loaded yet during startup. Default: false. */
   readonly expectsPolicy?: boolean;
   /** If absent, calls are not audited. */
   readonly audit?: AuditLog;
@@ -92,7 +97,10 @@ export interface CloseOptions {
    * is still reading.
    */
   readonly closeMaxMs?: () => number;
-  /** Called if calls are still open after `drainMaxMs`. It must end their waits, so that they are answered. */
+  /**
+   * Called if calls are still open after `drainMaxMs`. It must make those calls stop waiting, so that they get a
+   * response.
+   */
   readonly giveUp?: () => void;
 }
 
@@ -109,7 +117,7 @@ export interface Api {
   peerDenied(exchange: Exchange, failure: ConnectError): void;
   /**
    * Rejects new calls, sends the last frame of each tail, waits for the other calls, then closes all connections.
-   * Resolves when that is done, at the latest shortly after `drainMaxMs` and `answerMaxMs`.
+   * Resolves when that is done, at the latest shortly after `drainMaxMs` plus `answerMaxMs` have passed.
    */
   close(how?: CloseOptions): Promise<void>;
 }

@@ -44,7 +44,8 @@ export function createApp(api: ApiContext, { rpcs, cors, registry, version, logg
     // The mounted app takes its paths from these routes. On the node's own port, RPCs bypass the app.
     app.on(["POST", "GET"], path, (c) => handOver(c, rpcs));
   }
-  // Covers unknown RPCs too. Otherwise a web page couldn't read the error that reports them.
+  // Answer CORS preflights for unknown RPCs too. Otherwise a web page couldn't read the error that says the RPC is
+  // unknown.
   app.options("*", (c, next) => (rpcPath.test(c.req.path) ? cors.middleware(c, next) : next()));
   for (const path of [...pagePaths, "/v1/*"]) app.use(path, cors.middleware);
   app.use((c, next) => authenticate(c, next, api));

@@ -11,7 +11,10 @@ export const noStore = "no-store";
 
 /** How long caches may serve records of a node that is open to everybody. */
 const openMaxAgeS = 31_536_000;
-/** How long caches may serve records that the access policy makes public. Bounds the delay of a policy change. */
+/**
+ * How long caches may serve records that the access policy makes public. This limits how long a policy change takes to
+ * reach the caches.
+ */
 const policyMaxAgeS = 3_600;
 /** Bytes of a digest in an entity tag. */
 const tagDigestBytes = 12;
@@ -19,8 +22,8 @@ const tagDigestBytes = 12;
 /**
  * The `cache-control` header of a GET read. Records below the high watermark never change, but their stream's name may
  * later belong to another stream. So only reads with a stream id can be cached, and only if the stream is public:
- * caches can't tell certificates apart, and a browser keeps its cache when its user signs out. A cache keeps records no
- * longer than the stream would.
+ * caches can't tell certificates apart, and a browser keeps its cache when its user signs out. The maximum age never
+ * exceeds the stream's retention age.
  */
 export function cacheControl(
   { callers, permissions }: ApiContext,

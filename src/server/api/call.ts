@@ -9,7 +9,7 @@ import type { Client, Routing } from "../../stream/types.ts";
 import { type Caller, encodeCaller } from "../auth/caller.ts";
 import { CallEndedError, type ErrorContext } from "./errors.ts";
 
-/** Longest delay of a runtime's timer. Later deadlines are ignored. */
+/** The longest delay that the runtime's timers support. Deadlines that are further away are ignored. */
 const timerMaxMs = 2 ** 31 - 1;
 
 /** Header of a forwarded request: the name of the node that forwarded it. */
@@ -17,18 +17,21 @@ export const forwardedHeader = "tailrace-forwarded";
 /** Header of a forwarded request: the client's address. */
 export const forwardedForHeader = "tailrace-forwarded-for";
 
-/** Header of a forwarded request: its caller, as `encodeCaller` writes it. Absent if the forwarding node is open. */
+/**
+ * Header of a forwarded request: its caller, as `encodeCaller` writes it. Absent if the forwarding node is open (it has
+ * no authentication and no policy).
+ */
 export const forwardedCallerHeader = "tailrace-forwarded-caller";
 
 /** Header of a forwarded request: its id on the forwarding node. */
 export const forwardedIdHeader = "tailrace-forwarded-request-id";
 /**
- * Header of a forwarded request: set if the forwarding node sampled it. `traceparent` doesn't show that, because it may
- * come from the client.
+ * Header of a forwarded request: set if the forwarding node sampled the request for tracing. `traceparent` doesn't show
+ * that, because that header may come from the client.
  */
 export const forwardedSampledHeader = "tailrace-forwarded-sampled";
 
-/** Values of `traceparent` and `tracestate` that are forwarded. */
+/** A `traceparent` or `tracestate` header is forwarded only if its value matches this pattern. */
 const traceValue = /^[\x20-\x7e]{1,512}$/;
 
 /** One call of a client, from its first byte to its response. */
@@ -66,7 +69,7 @@ export class Call implements Client {
     this.#routing = exchange.isForwarded ? "forwarded" : "pass_on";
   }
 
-  /** Undefined if the node that the client called is open. */
+  /** Undefined if the node that the client called is open (it has no authentication and no policy). */
   get caller(): Caller | undefined {
     return this.#caller;
   }
@@ -86,7 +89,8 @@ export class Call implements Client {
   }
 
   /**
-   * The trace id of the span, or else of the `traceparent` header: the client may trace a call that the node doesn't.
+   * The trace id of the span, or else of the `traceparent` header: the client may trace a call that the node doesn't
+   * trace.
    */
   get traceId(): string | undefined {
     return this.span?.traceId ?? traceIdOf(this.exchange);

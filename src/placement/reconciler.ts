@@ -227,7 +227,7 @@ export class Reconciler {
     if (isQuiet && this.#hasCaughtUp) {
       this.#start(id, async () => {
         await streams.forceSoleVoter(id);
-        const what = `The stream "${creation.name}" continues with the copy on this node: most of the others were declared lost`;
+        const what = `The stream "${creation.name}" continues with the copy on this node: most of its other replicas were declared lost`;
         logger.warn({ streamId: id, endIndex: log.end }, what);
       });
     }

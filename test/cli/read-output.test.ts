@@ -135,9 +135,9 @@ describe("--output", () => {
     await read("kept", "--output", file);
     await assertRejected("a\n", /begun with \W+--from earliest\W+ not \W+--from earliest --raw/, "--raw");
     await assertRejected("x\n", /it was changed or replaced/);
-    await assertRejected("a\nmy notes\n", /after byte 2 it has other bytes than the stream/);
+    await assertRejected("a\nmy notes\n", /its contents after byte 2 differ from the stream/);
     await node.append("kept", "b", "c");
-    await assertRejected("a\nm", /after byte 2 it has other bytes than the stream/);
+    await assertRejected("a\nm", /its contents after byte 2 differ from the stream/);
     const checkpoint = textOf(`${file}.tailrace`);
     fs.writeFileSync(`${file}.tailrace`, checkpoint.replace(/"digest":"../, '"digest":"0000'));
     await assertRejected("a\n", /has a different record at offset 0 than before/);

@@ -31,14 +31,14 @@ export function addAppend(program: Command, ended: Ended): void {
     .addOption(new Option("--whole", "append each file as one record, not line by line").conflicts("producer"))
     .option("--key-field <path>", "take each record's key from this field of its JSON (see below)", parseField)
     .option("--time-field <path>", "take each record's time from this field of its JSON (see below)", parseField)
-    .option("--rate <rate>", "append at most this many records per second (500), or bytes (2MB)", parseRate)
+    .option("--rate <rate>", "limit per second: records, such as 500, or bytes, such as 2MB", parseRate)
     .option("--producer <id>", "append only what is new when the command runs again (see below)", parseProducerId)
     .option(
       "--epoch <n>",
       "epoch of the producer: a higher epoch starts a new input and fences off lower epochs (default: 0)",
       parseEpoch,
     )
-    .option("--retries <n>", "with --producer: how often to reconnect before giving up (10)", parseOffset)
+    .option("--retries <n>", "with --producer: how many times to reconnect before giving up (default: 10)", parseOffset)
     .option("--expected-offset <n>", "append only if this is the stream's next offset", parseOffset)
     .option("--fence <token>", "append only if this fence token is set (tailrace streams fence)", parseFence)
     .addOption(
@@ -58,7 +58,7 @@ Fields are named like user.id. The value of the record stays as it is.
 
 With --producer the same command can run again, after a crash or when the input has grown: it appends only what the
 stream does not have yet. If the connection breaks, it reconnects and resends the unacknowledged batches.
-  - The id is a UUID, 32 hexadecimal digits, or any text: its SHA-256 gives the id.
+  - The id is a UUID, 32 hexadecimal digits, or any other text, which is hashed with SHA-256.
   - The input must begin with the same bytes each time, from the same files in the same order. Otherwise nothing is
     appended. For a rotated file: append the old file once more with this id, then the new file with another id.
   - If an unfinished last line was appended and has grown since, the rest of it becomes a separate record.

@@ -204,7 +204,7 @@ export class OutputFile {
 
   #foreignEnd(): CommandError {
     return new CommandError(
-      `cannot continue ${this.#path}: after byte ${this.bytes} it has other bytes than the stream. Nothing was overwritten. ` +
+      `cannot continue ${this.#path}: its contents after byte ${this.bytes} differ from the stream. Nothing was overwritten. ` +
         `If a power failure left them, run "truncate -s ${this.bytes} ${shellWord(this.#path)}", then this command again.`,
     );
   }

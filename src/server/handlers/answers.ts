@@ -87,7 +87,7 @@ export function tailResponse(frame: TailFrame, form: AnswerForm, encoding: Encod
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "heartbeat", value } });
     }
     case "absent":
-      throw new AssertionError("the RPC Tail waits for no stream");
+      throw new AssertionError("the Tail RPC never waits for a stream to be created");
     case "gap": {
       const value = { startOffset: fromPosition(frame.startOffset), nextOffset: fromPosition(frame.nextOffset) };
       return create(TailResponseSchema, { stream: frame.stream, frame: { case: "gap", value } });

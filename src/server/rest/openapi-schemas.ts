@@ -57,7 +57,7 @@ const jsonRecord = object(
     appendTime: { ...time, description: "Only if the record has its own time" },
     key: text,
     keyBase64: { ...base64, description: "Instead of key, if that is not UTF-8" },
-    value: { description: "Text, JSON or Base64, as the parameter values asks" },
+    value: { description: "Text, JSON or Base64, depending on the parameter `values`" },
     valueText: { ...text, description: "Instead of value, if JSON was requested but the value is other text" },
     valueBase64: { ...base64, description: "Instead of value, if that is not UTF-8" },
     headers: { type: "array", items: object({ name: text, value: text, valueBase64: base64 }, ["name"]) },

@@ -14,7 +14,7 @@ import { hasTooManyOpen, isCopyFailure, RequestError, toRequestError } from "./e
 import { atOffset, type Freshness, type ReadPart, readParts, recordsOf, type StartPosition } from "./reader.ts";
 import { backoffMs, lastTryMs, patientTriesMax, pause, Watchdog } from "./retry.ts";
 
-/** Freshness applies to the first read. */
+/** The `Freshness` options apply to the first read only. */
 export interface FollowOptions extends Freshness {
   readonly stream: string;
   readonly start: StartPosition;
@@ -23,10 +23,11 @@ export interface FollowOptions extends Freshness {
   /** If no node is reachable at the start, keep retrying for about a minute. */
   readonly isPatient?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** Called before each attempt to reconnect, which follows after `delayMs`. */
+  /** Called after each failure that will be retried. The follower reconnects after `delayMs`. */
   readonly onDisconnected?: (why: RequestError, delayMs: number) => void;
   /**
-   * Whether the transport has a newer credential than it last sent. If so, reading continues when the old one expires.
+   * Whether the transport has a newer credential than the one it last sent. If so, reading continues with the new
+   * credential when the old one expires.
    */
   readonly hasNewCredential?: (() => boolean) | undefined;
   /** Called after reconnecting, with the offset at which reading continues. */
@@ -76,7 +77,8 @@ export async function* followParts(client: TailraceClient, options: FollowOption
         continue;
       }
       if (wasLost && hasTooManyOpen(failure)) {
-        // The node still counts the lost tail. Until it notices the loss, each retry reads the new records.
+        // The tail of the lost connection still counts toward the node's limit of open calls. Until the node notices
+        // the loss, this loop polls: each retry reads the new records.
         await pause(failure.retryAfterMs, signal);
         continue;
       }
@@ -101,7 +103,7 @@ function isNotReady({ detail }: RequestError, { atLeastOffset }: Freshness): boo
   return detail?.reason === Reason.NOT_READY && (atLeastOffset === undefined || detail.nextOffset === undefined);
 }
 
-/** Yields the parts of one connection, and updates `position` for the next one. Ends only with an error. */
+/** Yields the parts of one connection, and updates `position` for the next connection. Ends only with an error. */
 async function* partsOfConnection(
   client: TailraceClient,
   stream: string,
@@ -131,7 +133,7 @@ async function* partsOfConnection(
 
 /**
  * Checks that the last record read is unchanged. A restored or recovered cluster reuses the offsets of lost records,
- * and the follower would skip the new ones.
+ * and the follower would otherwise skip the new records at those offsets.
  */
 export async function checkSameLog(
   client: TailraceClient,
@@ -155,7 +157,7 @@ export async function checkSameLog(
       throw new RequestError("refused", Code.DataLoss, message, create(ErrorDetailSchema, { stream, todo }));
     }
   } catch (error) {
-    // The next read says whether that matters.
+    // Ignore the error if the record is no longer in the stream. The next read fails if its own start is out of range.
     const { reason } = toRequestError(error);
     if (reason !== "BELOW_LOG_START" && reason !== "PAST_END") throw error;
   }
@@ -191,7 +193,7 @@ async function* tailParts(
   }
 }
 
-/** One batch of a tail as a part; it must begin where the last one ended. */
+/** Converts a batch from a tail to a part. The batch must begin at `next`, where the previous part ended. */
 export function partOf(batch: Batch, next: number, streamId: bigint): ReadPart {
   const startOffset = toPosition(batch.startOffset, "start_offset") + batch.skip;
   if (startOffset !== next) {

@@ -10,9 +10,15 @@ import type { ClientRequest, Http2Client } from "../http/http2-client.ts";
 import { NotConnectedError } from "./errors.ts";
 import type { Answer, PostRequest } from "./fetch-transport.ts";
 
-/** Each response has its own window. The connection's is so large that paused readers don't block other calls. */
+/**
+ * Each response has its own flow-control window. The connection's window is made so large that paused readers can't use
+ * it up and block other calls.
+ */
 export const connectionWindowBytes = 2 ** 31 - 1;
-/** A smaller part of a request is sent at the end of the event loop's turn, together with others. */
+/**
+ * A request part of at least this size is sent at once. Smaller parts are sent together, at the end of the event loop's
+ * turn.
+ */
 const flushedMinBytes = 16 << 10;
 
 /** @param onOver Called once, when the call has ended in any way. */
@@ -90,7 +96,8 @@ export function postOver(
         isWhole ? body : undefined,
       );
       request = opened;
-      // A reader requests its next records, then processes the current ones without yielding to the event loop.
+      // Flush now: a reader requests its next records, then processes the current ones without yielding to the event
+      // loop, which would delay the request.
       if (isWhole) return opened.flush();
       await writable();
       for await (const part of body) {
@@ -106,7 +113,7 @@ export function postOver(
   });
 }
 
-/** The caller may recycle the result. */
+/** Reads the whole body into a pooled buffer, which the caller may return to the pool. */
 async function wholeBody(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const parts: Uint8Array[] = [];
   for await (const part of body) parts.push(part);

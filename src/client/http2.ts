@@ -18,17 +18,17 @@ export interface Certificates {
   readonly ca?: string | Uint8Array | undefined;
   /** The client's certificate. */
   readonly cert?: string | Uint8Array | undefined;
-  /** Its private key. */
+  /** The private key of the client's certificate. */
   readonly key?: string | Uint8Array | undefined;
 }
 
-/** Connections without a call are closed after this time, before a node or proxy would. */
+/** Connections without a call are closed after this time, before a node or proxy would close them. */
 const idleMaxMs = 30_000;
 
 /**
- * For the option `http` of `connect()`. Import it from `tailrace/client/http2`.
- * @param certificates For `https://`. A function is called for each new connection, so it can read renewed files. While
- * it fails, the last certificates are used.
+ * Creates the value for the `http` option of `connect()`. Import this function from `tailrace/client/http2`.
+ * @param certificates Used for `https://` addresses. If this is a function, it is called for each new connection, so it
+ *   can read renewed files. If such a call fails, the previous certificates are used.
  * @throws {Error} The certificates can't be used.
  */
 export function http2(certificates: Certificates | (() => Certificates) = {}): Http {
@@ -39,7 +39,8 @@ export function http2(certificates: Certificates | (() => Certificates) = {}): H
       try {
         if (typeof certificates === "function") keys = read();
       } catch {
-        // Files that are being replaced don't match for a moment.
+        // Keep the previous certificates: while the files are being replaced, the certificate and the key may not
+        // match.
       }
       return keys;
     },

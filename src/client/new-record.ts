@@ -29,8 +29,8 @@ const framingBytes = 12;
 const encoder = new TextEncoder();
 
 /**
- * Serializes the records as a `tailrace.v1.Records` that shares no memory with them. Returns a promise only if the
- * codec is asynchronous, because awaiting each value would dominate the cost.
+ * Serializes the records as a `tailrace.v1.Records` that shares no memory with them. The result is a promise only if
+ * the codec is asynchronous, because awaiting each value would dominate the cost.
  */
 export function payloadOf<In>(
   records: readonly NewRecord<In>[],

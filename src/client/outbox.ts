@@ -1,5 +1,5 @@
 /**
- * Batches the appends of one client to one stream, and stores each exactly once.
+ * Batches the appends of one client to one stream, and stores each append exactly once.
  * - Appends that arrive while a batch is in flight share the next batch. With a pipeline, once more appends are waiting
  *   than fit into a batch, large batches are sent without waiting for earlier responses.
  * - A batch is retried until its outcome is known. If the outcome stays unknown, the next batch starts a new epoch, so
@@ -43,7 +43,7 @@ export type Pipeline = typeof sendPipelined;
 /** Limits of a batch. By default a node accepts 10,000 records and 3.9 MiB. */
 const batchMaxRecords = 5_000;
 const batchMaxBytes = 1 << 20;
-/** Counted for each record, so that the limits also hold for empty ones. */
+/** Counted for each record, so that the byte limits also apply to empty records. */
 const recordOverheadBytes = 32;
 /** Limit for unacknowledged bytes. Further appends are rejected. */
 export const unansweredMaxBytes = 64 << 20;
@@ -68,7 +68,7 @@ export class Outbox {
   readonly #awaited = new Set<Waiting>();
   /** Aborts the retries of the batches in flight. */
   #abandoned = new AbortController();
-  /** Callers of `ready`. */
+  /** Callers of `ready` that are waiting for room. */
   readonly #roomWaiters: (() => void)[] = [];
   readonly #id = crypto.getRandomValues(new Uint8Array(16));
   #epoch = 0;
@@ -82,7 +82,10 @@ export class Outbox {
   #isSending = false;
   /** Batches of a failed pipeline that were certainly not stored. They are sent again first. */
   #toResend: Waiting[][] = [];
-  /** The latest append that is being encoded or is waiting for an earlier one. Settles when that append is queued. */
+  /**
+   * Settles when the latest append has been queued. Defined only while that append is being encoded, or is waiting for
+   * an earlier append to be encoded.
+   */
   #encoding: Promise<unknown> | undefined;
   /** Calls without an answer, including those whose values are being encoded. */
   openCalls = 0;
@@ -113,10 +116,10 @@ export class Outbox {
     return answer;
   }
 
-  /** Resolves when at most half of the limit is unanswered. */
+  /** Resolves when the unacknowledged bytes are at most half of `unansweredMaxBytes`. */
   async ready(): Promise<void> {
     while (this.#encoding !== undefined || this.#unansweredBytes > unansweredMaxBytes / 2) {
-      // Values that are being encoded don't count yet.
+      // Values that are being encoded aren't counted in `#unansweredBytes` yet, so wait for them first.
       if (this.#encoding !== undefined) await this.#encoding.catch(() => {});
       else await new Promise<void>((resolve) => this.#roomWaiters.push(resolve));
     }
@@ -130,7 +133,7 @@ export class Outbox {
       return Promise.reject(full(this.#stream));
     }
     let abort = () => {};
-    // Node warns of a signal with many listeners.
+    // Listen on a derived signal, because Node prints a warning if one signal has many listeners.
     const own = signal && AbortSignal.any([signal]);
     const answer = new Promise<StoredRange>((resolve, reject) => {
       const waiting = { payload, records, expectedOffset, bytes, resolve, reject };
@@ -147,7 +150,8 @@ export class Outbox {
   }
 
   /**
-   * A batch in flight is retried as long as any append is awaited, because later batches depend on its sequence number.
+   * Rejects an append whose signal has aborted. A batch in flight is still retried as long as a caller waits for any
+   * append, because later batches depend on its sequence number.
    */
   #abort(waiting: Waiting): void {
     this.#awaited.delete(waiting);
@@ -189,7 +193,7 @@ export class Outbox {
     return batch;
   }
 
-  /** How many of the waiting appends the next batch takes. */
+  /** The number of waiting appends that fit into the next batch. */
   #fitting(): number {
     let [count, records, bytes] = [0, 0, 0];
     for (const next of this.#waiting) {
@@ -267,7 +271,8 @@ export class Outbox {
     } catch (error) {
       const conflict = error instanceof RequestError && error.nothingWritten ? error.conflict?.kind : undefined;
       if (conflict !== "unknownProducer" && conflict !== "sequenceGap") throw error;
-      // A stream forgets producers that have been idle for days, and may have lost records with their disks.
+      // The stream has forgotten this producer after days of inactivity, or has lost its latest batches in a disk
+      // failure. Start again with a new epoch.
       this.#beginEpoch();
       return await send();
     }

@@ -9,7 +9,7 @@ export interface ReachableNode {
   readonly region: string | undefined;
   /** Duration of the request that checked the node. */
   readonly latencyMs: number;
-  /** Calls of this client that are open there. */
+  /** The number of calls that this client has open on the node. */
   readonly openCalls: number;
 }
 
@@ -26,12 +26,12 @@ export interface PickedCall {
  */
 export type Picker = (call: PickedCall, nodes: readonly ReachableNode[]) => ReachableNode | undefined;
 
-/** Latencies that differ by less count as equal. */
+/** Latencies that differ by less than this count as equal. */
 const latencySlackMs = 5;
 
 /**
- * Sends appends to the leader and reads to a follower. Prefers followers in the region, then the fastest ones. Of two
- * random candidates, it takes the one with fewer open calls.
+ * Sends appends to the leader and reads to a follower. Prefers followers in the client's region, and among those the
+ * fastest. From two random candidates, it picks the one with fewer open calls.
  * @param region The client's region. Default: the region of the fastest node.
  */
 export function nearest(region?: string): Picker {

@@ -1,6 +1,6 @@
 /**
- * Sends the batches of an outbox in one call, without waiting for each answer. Only `http2()` imports it, so that
- * browser bundles don't include it.
+ * Sends the batches of an outbox in one call, without waiting for each answer. Only `http2()` imports this module, so
+ * that browser bundles don't include it.
  * @module
  */
 import { joinBytes } from "../base/bytes.ts";
@@ -16,9 +16,9 @@ export interface AppendQueue<Append extends AppendBatch> {
   readonly take: () => Append[];
   /** Sets the function that is called whenever an append is added. */
   readonly watch: (wake: (() => void) | undefined) => void;
-  /** Aborts when nobody waits for the batches that were taken. */
+  /** Aborts when no caller is waiting any more for the batches that `take` returned. */
   readonly abandoned: AbortSignal;
-  /** A batch is durable. Called in order. */
+  /** Called for each batch, in order, once it is durable. */
   readonly stored: (batch: Append[], answer: AppendResponse) => void;
 }
 
@@ -29,7 +29,7 @@ export type PipelineOptions = Pick<
 
 /** Maximum number of batches in flight. */
 const batchesMax = 8;
-/** A smaller batch waits for more appends while another one is in flight. */
+/** While a batch is in flight, the next batch is held back until it has reached this size. */
 const batchMinBytes = 64 << 10;
 /** Size of the reusable buffers in which batches are assembled. */
 const memoryBytes = 1 << 20;

@@ -1,10 +1,11 @@
 /**
  * Follows all streams whose names begin with a prefix, including those that are created later.
- * - The most recently active streams share one open tail. The others are read, a hundred per call, when a listing shows
- *   new records. So thousands of streams cost one open call, plus one position each.
+ * - The most recently active streams share one open tail. The other streams are read, a hundred per call, when a
+ *   listing shows that they have new records. So thousands of streams need only one open call, plus a saved position
+ *   for each stream.
  * - A watch triggers a listing as soon as a stream is created. Without the watch, as on a node of version 0.1, the next
  *   periodic listing finds the stream.
- * - However a call ends, the next one continues at the saved positions, so no record is skipped or repeated.
+ * - No matter how a call ends, the next call continues at the saved positions, so no record is skipped or repeated.
  * @module
  */
 import { create } from "@bufbuild/protobuf";
@@ -26,8 +27,8 @@ export interface PrefixReadOptions {
    */
   readonly from?: "earliest" | "latest" | undefined;
   /**
-   * Continue at this cursor in each stream that has it. As with `read`, the cursor is committed every few seconds and
-   * at the end.
+   * The name of a cursor. Each stream that has this cursor is read from the cursor's offset. As with `read`, the cursor
+   * is committed every few seconds and at the end.
    */
   readonly cursor?: string | undefined;
   /** Where to continue if unread records were deleted. By default that is an error with reason BELOW_LOG_START. */
@@ -52,11 +53,11 @@ interface StreamPosition {
   next: number;
   /** The end of the stream when it was listed. */
   end: number;
-  /** When its last record came. */
+  /** When the stream's latest record was received. */
   activeAtMs: number;
   /**
-   * Number of listings since the stream last appeared in one. A lagging node doesn't know new streams, so a missing
-   * stream is not forgotten at once.
+   * Number of consecutive listings that didn't include the stream. A lagging node doesn't know new streams, so a
+   * missing stream is not forgotten at once.
    */
   missing: number;
 }
@@ -90,11 +91,14 @@ export class PrefixFollower {
   readonly #positions = new Map<bigint, StreamPosition>();
   /** The cursor's offsets when following began, by stream id. */
   #cursors = new Map<bigint, number>();
-  /** Streams that were unavailable in the first listing. They don't count as new when a later listing has their end. */
+  /**
+   * Streams that were unavailable in the first listing. When a later listing shows them as available, they count as
+   * existing streams, not as new ones.
+   */
   readonly #unavailable = new Set<bigint>();
   #isFirstList = true;
   #tail: OpenTail | undefined;
-  /** Aborts when the watch reports a stream that the last list may have missed. */
+  /** Aborts when the watch reports a stream that the last listing may have missed. */
   #outdated = new AbortController();
 
   constructor(client: NodeClient, options: PrefixOptions) {
@@ -104,7 +108,7 @@ export class PrefixFollower {
     this.#options = options;
   }
 
-  /** The parts of each stream in order and without a gap, until the signal aborts. @throws {RequestError} */
+  /** Yields each stream's parts in order and without gaps, until the signal aborts. @throws {RequestError} */
   async *parts(): AsyncGenerator<PartOfStream, void> {
     const { signal } = this.#options;
     const ended = new AbortController();
@@ -213,7 +217,8 @@ export class PrefixFollower {
       }
       pageToken = page.nextPageToken;
     } while (pageToken !== "");
-    // After a restart, "latest" would skip the records that were appended meanwhile.
+    // Commit the starting positions at once. Otherwise, after a restart, "latest" would skip the records that were
+    // appended in between.
     while (from === "latest" && added.length > 0) {
       await Promise.all(added.splice(0, commitsMax).map((position) => this.commit(position, position.next)));
     }
@@ -257,7 +262,8 @@ export class PrefixFollower {
       else if (position && reason === Reason.BELOW_LOG_START && this.#options.ifDeleted !== undefined) {
         position.next = toPosition(logStart ?? 0n, "log_start");
       } else if (failure.isPassing || failure.isThrottled || failure.code === Code.Unauthenticated) {
-        // If the credential isn't renewed, the next list is rejected.
+        // An authentication error can be ignored here: unless the credential is renewed, the next listing fails with
+        // it.
         await pause(Math.max(failure.retryAfterMs, backoffMs(3)), this.#options.signal);
       } else throw failure;
     } finally {

@@ -1,5 +1,5 @@
 /**
- * Reads committed batches up to the high watermark at the start of the read.
+ * Reads committed batches, up to the high watermark as it was when the read began.
  * @module
  */
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
@@ -18,7 +18,7 @@ export type StartPosition = NonNullable<MessageInitShape<typeof PositionSchema>[
 export interface Freshness {
   /** Return all records that any node acknowledged before the read began. */
   readonly linearizable?: boolean | undefined;
-  /** First wait until all records below this offset are committed, such as `next_offset` of an append. */
+  /** First wait until all records below this offset are committed. Typically the `next_offset` of an append. */
   readonly atLeastOffset?: number | undefined;
 }
 
@@ -39,7 +39,7 @@ export interface ReadPart {
   /** Batches in the form PAYLOAD. Only the records that `skip` and `take` select belong to the part. */
   readonly batches: readonly Batch[];
   readonly streamId: bigint;
-  /** Offset of the first record, or where it will be if there is none. */
+  /** Offset of the first record. In an empty part, the offset at which reading continues. */
   readonly startOffset: number;
   /** Where to continue. */
   readonly nextOffset: number;
@@ -51,12 +51,12 @@ const answerMaxMs = 30_000;
 const offsetMaxWaitMs = 10_000;
 /** The only stream whose id is 0. */
 const metaStream = "_meta";
-/** Largest count that one request can carry. */
+/** The largest value that a request's `max_records` field can hold. */
 const requestMaxRecords = 2 ** 32 - 1;
 
 /**
  * Reads from `start` to the high watermark of the first answer, then ends. The next part is requested while the caller
- * handles one. The first part may be empty: it says where reading begins.
+ * processes the current part. The first part may be empty: it says where reading begins.
  * @throws {RequestError}
  */
 export async function* readParts(client: TailraceClient, options: ReadOptions): AsyncGenerator<ReadPart, void> {
@@ -111,8 +111,9 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
 }
 
 /**
- * A response that was truncated between two fields still parses, and so does an empty response from a proxy. The high
- * watermark comes after the batches, the id and the next offset, and is 0 for an empty stream only.
+ * Rejects an incomplete response. A response that was truncated between two fields still parses, and so does an empty
+ * response from a proxy. The high watermark reveals both cases: it is encoded after the batches, the stream id and the
+ * next offset, and it is 0 only for an empty stream.
  * @throws {RequestError}
  */
 function checkComplete(response: ReadResponse, stream: string): ReadResponse {
@@ -122,12 +123,13 @@ function checkComplete(response: ReadResponse, stream: string): ReadResponse {
   throw new RequestError("lost", Code.DataLoss, "the answer to the read is incomplete");
 }
 
-/** The freshness fields of the first request. Later requests end at the high watermark of its response. */
+/** The freshness fields of the first request. Later requests read up to the high watermark of the first response. */
 function freshnessOf({ start, linearizable, atLeastOffset }: ReadOptions) {
   const consistency = linearizable ? { consistency: Consistency.LINEARIZABLE } : {};
   if (atLeastOffset === undefined) return consistency;
   const offset = fromPosition(atLeastOffset);
-  // Without an end, a node that has the offset would also wait for a record after it.
+  // If the read starts at or after `atLeastOffset`, set an end offset. Otherwise a node that has reached
+  // `atLeastOffset` would keep waiting, for a record to return.
   const isBehind = start.case === "offset" && start.value >= offset;
   const endOffset = isBehind ? start.value : start.case === "latest" ? offset : undefined;
   return {
@@ -138,12 +140,12 @@ function freshnessOf({ start, linearizable, atLeastOffset }: ReadOptions) {
   };
 }
 
-/** Number of records of a batch that were asked for. */
+/** The number of records in a batch that belong to the requested range. */
 export function recordsOf(batch: Batch): number {
   return batch.take === 0 ? batch.recordCount - batch.skip : batch.take;
 }
 
-/** The start position of an offset. */
+/** Converts an offset to a start position. */
 export function atOffset(offset: number): StartPosition {
   return { case: "offset", value: fromPosition(offset) };
 }

@@ -19,8 +19,8 @@ export interface FoundNode {
   /** URL of its API. */
   readonly url: string;
   /**
-   * Its cluster id and node id. The client uses the address only if the node there reports the same identity. If
-   * absent, any node is accepted.
+   * The node's cluster id and node id. The client uses the URL only if the node at that URL reports the same identity.
+   * If absent, any node is accepted.
    */
   readonly identity?: string | undefined;
   readonly region?: string | undefined;
@@ -29,23 +29,26 @@ export interface FoundNode {
 }
 
 /**
- * Yields the list of serving nodes, and a new list after each change. The client calls the resolver again some time
- * after it ends or fails.
+ * Yields the list of serving nodes, and a new list after each change. If the resolver ends or fails, the client calls
+ * it again after a delay.
  * @param client A client of a reachable node.
  * @param signal Aborts when the client is closed or idle.
  */
 export type Resolver = (client: TailraceClient, signal: AbortSignal) => AsyncIterable<readonly FoundNode[]>;
 
-/** Timeout of `GetServers`. A slower node counts as dead, so this must be long enough for a busy one. */
+/**
+ * Timeout of `GetServers`. A node that takes longer counts as dead, so the timeout must be long enough for a busy node.
+ */
 export const checkMaxMs = 10_000;
 /** Maximum number of stream names for each node. The leaders of other streams are learned from errors. */
 const namesMax = 100;
 
-/** Asks a node for the others, then watches them. */
+/** Asks a node for the list of the cluster's nodes, then watches that list for changes. */
 export const clusterNodes: Resolver = async function* (client, signal) {
   const first = await client.cluster.getServers({ namesMax }, { signal, timeoutMs: checkMaxMs });
   yield nodesIn(first);
-  // Don't watch in a browser: it opens few HTTP/1.1 connections to a server, and the page's readers may need them all.
+  // Don't watch in a browser: browsers allow only a few HTTP/1.1 connections per server, and the page's readers may
+  // need them all.
   if (first.servers.length < 2 || isPage()) return;
   const watchdog = new Watchdog(signal);
   try {
@@ -84,7 +87,7 @@ export function isPage(): boolean {
   return "onLine" in (globalThis.navigator ?? {});
 }
 
-/** Nodes that are up and serve, in the order of the answer. */
+/** The nodes that are up and serving, in the order of the response. */
 function nodesIn({ cluster, servers }: GetServersResponse | WatchServersResponse): FoundNode[] {
   const isServing = ({ apiUrl, state, health }: Server) =>
     apiUrl !== "" &&

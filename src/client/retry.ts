@@ -35,7 +35,10 @@ export const defaultTriesMax = 10;
 /** Number of tries in the high-level API: about a minute. */
 export const patientTriesMax = 20;
 
-/** No new try starts this long after the first failure. This bounds the total time if each try runs into a timeout. */
+/**
+ * Retrying stops once this much time has passed since the first failure. This bounds the total time if every try runs
+ * into a timeout.
+ */
 export const lastTryMs = 60_000;
 
 /** Retries an idempotent request while the connection fails or nodes aren't ready. @throws {RequestError} */
@@ -56,7 +59,7 @@ export async function whenAnswered<T>(request: () => Promise<T>, signal?: AbortS
 
 /**
  * Resolves after `delayMs`, or when the signal aborts.
- * @param isIdle The timer doesn't keep the process alive.
+ * @param isIdle If true, the timer doesn't keep the process alive.
  */
 export function pause(delayMs: number, signal?: AbortSignal, isIdle = false): Promise<void> {
   return new Promise((resolve) => {
@@ -72,19 +75,19 @@ export function pause(delayMs: number, signal?: AbortSignal, isIdle = false): Pr
   });
 }
 
-/** Lets the process end before the timer does. In browsers and Deno it is a number, and this does nothing. */
+/** Lets the process exit while the timer is pending. In browsers and Deno a timer is a number, so this does nothing. */
 export function unref(timer: unknown): void {
   (timer as { unref?: () => void }).unref?.();
 }
 
-/** After this time without a frame, the connection counts as dead. Nodes send one at least every 5 s. */
+/** After this time without a frame, the connection counts as dead. Nodes send a frame at least every 5 s. */
 export const silenceMaxMs = 15_000;
 
 /** Ends a call that receives nothing for too long. */
 export class Watchdog {
   readonly #abort = new AbortController();
   readonly #maxMs: number;
-  /** Aborts with the caller's signal, after a silence, and on `end()`. */
+  /** Aborts when the caller's signal aborts, when the timer expires, or when `end()` is called. */
   readonly signal: AbortSignal;
   #timer: ReturnType<typeof setTimeout> | undefined;
 

@@ -33,9 +33,10 @@ export class RecordReader<Out> {
   }
 
   /**
-   * The records of a part, until the signal aborts. A record is a promise only if the codec is asynchronous, because
-   * awaiting each one would dominate the cost.
-   * @param done Called with the offset after a record when the next one is asked for.
+   * Yields the records of a part, until the signal aborts. Yields promises only if the codec is asynchronous, because
+   * awaiting each record would dominate the cost.
+   * @param done Called when the caller has finished with a record and asks for the next. Receives the next record's
+   *   offset.
    */
   *recordsOf(
     { batches, startOffset }: ReadPart,
@@ -46,7 +47,7 @@ export class RecordReader<Out> {
     for (const batch of batches) {
       const appendTime = dateOf(batch.appendTime);
       for (const fields of fieldsIn(batch)) {
-        // Check for each record, because a part may have thousands.
+        // Check the signal before each record, because a part may have thousands of records.
         if (signal.aborted) return;
         yield this.recordOf(fields, offset, appendTime);
         offset += 1;
@@ -79,7 +80,7 @@ type Fields = Pick<RecordMessage, "value" | "key" | "time"> & Pick<StoredRecord<
 
 const noHeaders = Object.freeze([]);
 
-/** The records of a batch that were asked for. */
+/** The records in a batch that belong to the requested range. */
 function fieldsIn(batch: Batch): Fields[] {
   const payload = cutRecords(batch.payload, batch.skip, recordsOf(batch));
   const records: Fields[] = [];

@@ -42,9 +42,9 @@ export interface AppendConditions {
 
 /** The position of appended records. */
 export interface Appended {
-  /** Offset of the record, or of the first one. */
+  /** Offset of the first appended record. */
   readonly offset: number;
-  /** Offset after the last one. */
+  /** The offset that follows the last appended record. */
   readonly nextOffset: number;
   /** Distinguishes the stream from a later one with the same name. */
   readonly streamId: bigint;
@@ -65,7 +65,7 @@ export interface StreamReadOptions {
   readonly ifDeleted?: "earliest" | "latest" | undefined;
   /** Keep waiting for new records. Otherwise reading ends at the last record that existed when it began. */
   readonly follow?: boolean | undefined;
-  /** First wait until the records of this append can be read. */
+  /** The result of an append. Reading waits until that append's records can be read. */
   readonly after?: Pick<Appended, "nextOffset"> | undefined;
   /** Return all records that were acknowledged to any client before the read began. */
   readonly linearizable?: boolean | undefined;
@@ -86,7 +86,7 @@ export interface StreamContext<In, Out> {
   readonly token: Token | undefined;
   /** Pending appends. Closing the client waits for them. */
   readonly appending: Set<Promise<unknown>>;
-  /** Cursors with uncommitted progress. Closing the client commits them. */
+  /** Cursors with uncommitted progress. Closing the client commits that progress. */
   readonly committing: Set<Committer>;
   /** Aborts when the client is closed. */
   readonly closed: AbortSignal;
@@ -106,8 +106,8 @@ export class Stream<In, Out = In> {
   }
 
   /**
-   * Appends a record. Resolves when it is durable. It is stored once, however often it has to be sent.
-   * @throws {RequestError} `nothingWritten` tells whether it was certainly not stored.
+   * Appends a record. Resolves when it is durable. The record is stored once, no matter how often it has to be sent.
+   * @throws {RequestError} `nothingWritten` is true if the record was certainly not stored.
    */
   async append(value: In, options: RecordFields & AppendConditions = {}): Promise<Appended> {
     return await this.appendAll([{ ...options, value }], options);
@@ -206,7 +206,10 @@ export class Stream<In, Out = In> {
     }
   }
 
-  /** Creates the stream if it doesn't exist. Appending does that, too, unless the nodes forbid it; reading doesn't. */
+  /**
+   * Creates the stream if it doesn't exist. An append also creates the stream, unless the nodes are configured to
+   * forbid that. A read never creates it.
+   */
   async create(): Promise<void> {
     try {
       await whenAnswered(() => this.#context.client.streams.createStream({ name: this.name }));
@@ -216,7 +219,7 @@ export class Stream<In, Out = In> {
     }
   }
 
-  /** A named position in the stream, which the cluster keeps. `read` can commit it automatically. */
+  /** A named position in the stream, stored by the cluster. `read` can commit it automatically. */
   cursor(name: string): Cursor {
     return new Cursor(this.#context.client, this.name, name);
   }

@@ -1,5 +1,5 @@
 /**
- * The token of a client, from a string or from a function that gets a new one.
+ * A client's token, given as a string or as a function that fetches a fresh token.
  * @module
  */
 /**
@@ -15,7 +15,7 @@ export type TokenSource = string | (() => string | Promise<string>);
 const earlyMs = 30_000;
 /** Delay before a failed token function is called again, while the old token is still valid. */
 const askAgainMs = 1_000;
-/** A token function that takes longer than this is called again by the next request. */
+/** If a call of the token function is still pending after this time, the next request calls the function again. */
 const askMaxMs = 60_000;
 
 export class Token {
@@ -59,7 +59,7 @@ export class Token {
     return text;
   }
 
-  /** A node has rejected this token. */
+  /** Records that a node has rejected this token. */
   reject(token: string): void {
     this.#rejected = token;
   }

@@ -1,7 +1,8 @@
 /**
  * Processes the records of a stream together with the other workers of a group. Each record is leased to one worker.
  * - A record counts toward `concurrency` until it is acknowledged, which bounds the unacknowledged records.
- * - Leases are extended while the function runs. If that fails for too long, another worker gets the record.
+ * - Leases are extended while the `work` callback runs. If extending fails for too long, another worker gets the
+ *   record.
  * @module
  */
 import type { ReceivedRecord } from "../wire/gen/tailrace/v1/consumer_pb.ts";
@@ -14,14 +15,17 @@ export interface WorkOptions {
   /** Maximum number of records in progress, up to 1,000. No two of them have the same key. Default: 10. */
   readonly concurrency?: number | undefined;
   /**
-   * Time after which the records of a dead worker go to another one. Default: the group's setting, initially 30,000.
+   * Time after which the records of a dead worker go to another worker. Default: the group's setting, initially 30,000.
    */
   readonly leaseMs?: number | undefined;
-  /** Stops the worker. No more records are fetched, and `work` resolves when those in progress are finished. */
+  /**
+   * Stops the worker. No more records are fetched, and `Stream.work` resolves when the records in progress are
+   * finished.
+   */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Called when the function fails for the record at this offset, which will be delivered again. An error thrown here
-   * stops the worker. Default: logs the error to the console.
+   * Called when the `work` callback fails for the record at this offset. The record will be delivered again. An error
+   * thrown here stops the worker. Default: logs the error to the console.
    */
   readonly onError?: ((error: unknown, offset: number) => void) | undefined;
 }
@@ -59,7 +63,7 @@ export async function runWorker(context: WorkContext): Promise<void> {
   let streamId: bigint | undefined;
   let failedTries = 0;
   const failed = new AbortController();
-  // Aborting the pending call makes the node leave its records to other workers.
+  // Abort the pending receive call on stop, so that the node leases the next records to other workers instead.
   const stop = AbortSignal.any([signal, failed.signal]);
   while (!stop.aborted) {
     if (running >= concurrency) {
@@ -86,7 +90,7 @@ export async function runWorker(context: WorkContext): Promise<void> {
     } catch (error) {
       const why = toRequestError(error, stop);
       const canWait = streamId !== undefined || failedTries + 1 < patientTriesMax;
-      // The node may still count the calls of a lost connection.
+      // The calls of a lost connection may still count toward the node's limit of open calls.
       const isThrottled = why.isThrottled || (failedTries > 0 && hasTooManyOpen(why));
       if (isThrottled || (why.isPassing && canWait)) {
         await pause(Math.max(why.retryAfterMs, backoffMs(failedTries++)), stop);
@@ -158,14 +162,14 @@ class Lease {
     if (this.#open.size === 0) this.#ended.abort();
   }
 
-  /** Records that are done at about the same time share a call. */
+  /** Records that finish at about the same time are acknowledged in one call. */
   acknowledge(offset: bigint): Promise<void> {
     this.#done.push(offset);
     this.#acknowledging ??= this.#acknowledge();
     return this.#acknowledging;
   }
 
-  /** Never rejects: without an answer, the record is delivered again when its lease ends. */
+  /** Never rejects: if the request fails, the record is delivered again anyway when its lease expires. */
   async release(offset: bigint, delayMs: number): Promise<void> {
     const request = { ...this.#name, offsets: [offset], delayMs };
     const options = { timeoutMs: answerMaxMs };

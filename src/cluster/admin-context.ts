@@ -1,5 +1,6 @@
 /**
- * The context that administrative changes share: this node's knowledge of the cluster, waiting, and errors.
+ * The context that administrative changes share: what this node knows about the cluster, and helpers for waiting and
+ * for creating errors.
  * @module
  */
 
@@ -109,7 +110,7 @@ export class AdminContext {
     await this.until(() => this.isUp(node), startedMaxMs);
   }
 
-  /** Waits for a write to `_meta`, and converts errors of replication into errors for the client. */
+  /** Waits for a write to `_meta`, and converts replication errors into errors for the client. */
   async committed(what: string, change: Promise<void>): Promise<void> {
     try {
       await change;

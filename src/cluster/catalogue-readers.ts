@@ -1,6 +1,6 @@
 /**
- * Checks that all nodes can read a new kind of change in the catalogue. A node that can't would stop, or lose the
- * change.
+ * Checks that all nodes can read a new kind of change in the catalogue. A node that can't read the change would stop,
+ * or would lose the change.
  * @module
  */
 import { type NodeId, nodeOf } from "../raft/types.ts";
@@ -8,7 +8,7 @@ import { metaGroup } from "../stream/meta-log.ts";
 import type { CatalogueNeed } from "../wire/catalogue.ts";
 import { type AdminContext, rejected } from "./admin-context.ts";
 
-/** Most nodes that an error names. */
+/** Maximum number of nodes listed in an error. */
 const namesMax = 10;
 
 /**

@@ -25,8 +25,8 @@ import { addVoter, removeVoter } from "./voter-changes.ts";
 
 export interface ClusterAdminOptions extends AdminDependencies {
   /**
-   * Returns a client for another node, which makes the change itself or answers `not_leader`. Its methods throw
-   * `UnreachableError` if the request was not sent, and `NoResponseError` if no answer came.
+   * Returns a client for another node. That node makes the change itself, or answers `not_leader`. The client's methods
+   * throw `UnreachableError` if the request was not sent, and `NoResponseError` if no answer came.
    */
   readonly at: (node: NodeId) => ClusterChanges;
 }
@@ -69,10 +69,11 @@ export class ClusterAdmin implements ClusterChanges {
     const context = this.#context;
     const set = "Cannot set the access policy";
     const { streams } = context;
-    // Only the first policy has preconditions. Later ones must always succeed, so that a stolen certificate can be
-    // blocked at once.
+    // Only the first policy has preconditions. Later policy changes must always succeed, so that a stolen certificate
+    // can be blocked at once.
     if (streams.policy === undefined) {
-      // The node that the client called runs the checks too, because the leader may have an older version without them.
+      // The node that the client called runs the checks too, because the leader may run an older version that lacks
+      // these checks.
       await checkReaders(context, set, "policy");
       await checkPeerPorts(context, set);
     }

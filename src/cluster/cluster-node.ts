@@ -79,7 +79,7 @@ export interface ClusterNodeOptions {
   readonly tls?: { readonly files: TlsFiles; readonly isRequired: boolean } | undefined;
   /** Whether the access policy blocks a certificate, by its serial number. */
   readonly isBlocked: (serialNumber: string) => boolean;
-  /** The callers with these subjects that most recently authenticated at this node with a token. */
+  /** For each of these subjects, the caller with the latest-expiring token that this node has seen. */
   readonly latestCallers: (subjects: readonly string[]) => readonly Caller[];
   readonly logger: Logger;
   /** Undefined if tracing is off. */
@@ -95,8 +95,8 @@ export interface ClusterNodeOptions {
   /** This node's current health. */
   readonly health: () => ServerHealth;
   /**
-   * Reports what the start is waiting for.
-   * @param isOnCopy The node stays out of its cluster, because its data folder is a copy.
+   * Reports what the node is waiting for during startup.
+   * @param isOnCopy True if the node doesn't join its cluster because its data folder is a copy.
    */
   readonly progress: (text: string, isOnCopy?: boolean) => void;
   /** Called on a fatal error. The node must exit. */
@@ -148,7 +148,8 @@ export class ClusterNode {
       nowMs: () => systemClock.monotonicMs(),
       roundTrip: (node, ms) => this.#metrics?.roundTrip(node, ms),
     });
-    // While TLS is optional, the next server at an address may have no certificate.
+    // Record which node a certificate names only if TLS is required. While TLS is optional, the next server at the same
+    // address may have no certificate.
     const isSecured = options.tls?.isRequired === true;
     this.#transports = new Transports((url, reached) => this.#connect(url, isSecured ? { reached } : {}));
     this.#net = new MemberNetwork(this.#transports);
@@ -201,7 +202,8 @@ export class ClusterNode {
     this.#node = folder.nodeId;
     const isMetaCorrupt = await needsMetaRebuild(folder);
     const known = await clusterOf(folder).catch((error: unknown) => {
-      // The cluster id is unreadable. The node joins again, and `checkSameCluster` compares the voters that it knows.
+      // The cluster id is unreadable. The node joins again, and `checkSameCluster` compares the voters stored in this
+      // folder with those of the cluster that it finds.
       if (isMetaCorrupt && isCorruption(error)) return undefined;
       throw error;
     });
@@ -332,7 +334,7 @@ export class ClusterNode {
       ...{ node: driver.options.node, meta: () => driver.core.group(metaGroup), clock: systemClock },
       ...{ group: (id) => driver.core.group(id), streams: () => streams.stored() },
       isUp: (node) => membership.members().some(({ id, state }) => id === node && state === "alive"),
-      // Appends wait equally long for a new leader.
+      // This is also how long an append waits for a new leader.
       leaderlessMaxMs: limits.leaderMaxWaitMs,
       catchUpMaxBatches: driver.options.settings.catchUpMaxBatches,
     });
@@ -345,7 +347,10 @@ export class ClusterNode {
     return this.#clusterStreams;
   }
 
-  /** Why the node is not ready although it serves: clients should go elsewhere, and a rolling restart should wait. */
+  /**
+   * Why the node is not ready although it is serving requests. While there is a reason, clients should use other nodes,
+   * and a rolling restart should wait.
+   */
   get notReadyFor(): string | undefined {
     return this.#readiness?.reason;
   }
@@ -423,7 +428,7 @@ export class ClusterNode {
     return view;
   }
 
-  /** Whether an operator declared a disk lost, `NODE/DISK`. */
+  /** Whether an operator has declared a disk lost. `disk` has the form `NODE/DISK`. */
   #isLost(disk: string): boolean {
     return this.#streams?.chosenVoters.lostDisks.includes(disk) ?? false;
   }
@@ -461,7 +466,7 @@ export class ClusterNode {
     const named = this.#streams?.nodesOf(group) ?? [];
     const voters = (this.#parts?.driver.core.group(group)?.log.voters ?? []).map(nodeOf);
     const members = this.#membership?.members() ?? [];
-    // Streams that a standalone node created stay on it until they are placed.
+    // A stream that a standalone node created stays on that node until it gets a placement. It could be on any member.
     const unplaced = named.length > 0 ? [] : members.filter(({ isSelf }) => !isSelf).map(({ id }) => id);
     const all = [...new Set([...named, ...voters, ...unplaced])].filter((node) => node !== "");
     const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
@@ -482,7 +487,10 @@ export class ClusterNode {
     return choice[Math.floor(randomFraction() * choice.length)]?.apiUrl ?? "";
   }
 
-  /** The callers with these subjects that most recently authenticated at other nodes with a token. Never rejects. */
+  /**
+   * Asks each other node for the callers with the latest-expiring tokens that it has seen for these subjects. Never
+   * rejects.
+   */
   async latestCallers(subjects: readonly string[]): Promise<readonly Caller[]> {
     const others = (this.#membership?.members() ?? []).filter((member) => !member.isSelf && mayBeUp(member));
     const ask = ({ id, peerAddress }: Member) => askLatestCallers(this.#transports.to(peerAddress, id), subjects);
@@ -513,7 +521,7 @@ export class ClusterNode {
     return address === undefined || canLead(await askHealth(this.#transports.to(address, node), node));
   }
 
-  /** Transfers leadership of as many groups as it can within `graceMs`. */
+  /** Transfers leadership of as many groups as possible within `graceMs`. */
   async handOver(graceMs: number): Promise<void> {
     this.#drain?.stop();
     this.#reconciler?.stop();
@@ -537,7 +545,7 @@ export class ClusterNode {
   }
 
   /**
-   * Announces that this node leaves, so that its peers don't declare it dead, and closes its connections.
+   * Announces that this node is leaving, so that its peers don't declare it dead, and closes its connections.
    * @param maxMs Connections that are still open after this time are aborted.
    */
   async close(maxMs: number): Promise<void> {

@@ -10,15 +10,15 @@ import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 export interface FollowerStatus {
   readonly replica: ReplicaId;
   readonly node: NodeId;
-  /** It has an open fetch at this leader. */
+  /** Whether the follower has an open fetch request at this leader. */
   readonly isFollowing: boolean;
-  /** End of its durable log. Undefined if it has not reported one to this leader. */
+  /** The end of the follower's durable log. Undefined if the follower hasn't reported it to this leader. */
   readonly durableEnd: number | undefined;
-  /** Its flow-control window is used up. */
+  /** Whether the follower's flow-control window is used up. */
   readonly isFull: boolean;
 }
 
-/** The leader of a group, as far as the local replica knows. Undefined if it knows none. */
+/** The leader of a group, as far as the local replica knows. Undefined if the replica knows of no leader. */
 export function leaderOf(g: Group): NodeId | undefined {
   if (g.role.kind === "leader" || isSoleVoter(g)) return nodeOf(g.self);
   const upstream = upstreamOf(g);
@@ -32,7 +32,7 @@ export function isLed(g: Group): boolean {
   return leaderOf(g) !== undefined || upstreamOf(g)?.isAccepted === true;
 }
 
-/** Whether the replica is the only voter. Then it becomes the leader with the next append. */
+/** Whether the replica is the only voter. A sole voter becomes the leader on the next append. */
 function isSoleVoter({ role, self, log }: Group): boolean {
   return role.kind !== "stopped" && log.voters.every((voter) => voter === self);
 }

@@ -13,7 +13,7 @@ export interface LedGroup {
   readonly name: string;
   readonly group: Group;
   readonly log: GroupLog;
-  /** The nodes that should hold it. */
+  /** The nodes that should hold a replica of the group. */
   readonly placement: readonly NodeId[];
 }
 
@@ -41,7 +41,7 @@ function recordLags(led: LedGroup, worst: Map<NodeId, Worst>): void {
   const byNode = new Map<NodeId, FollowerStatus | undefined>();
   for (const node of placement) byNode.set(node, undefined);
   for (const follower of followersOf(group)) {
-    // The old replica of a wiped node may still be a voter. Prefer the one that is following.
+    // The old replica of a wiped node may still be a voter. Prefer the replica that is following.
     if (byNode.get(follower.node)?.isFollowing !== true) byNode.set(follower.node, follower);
   }
   byNode.delete(nodeOf(group.self));
@@ -55,7 +55,7 @@ function recordLags(led: LedGroup, worst: Map<NodeId, Worst>): void {
   }
 }
 
-/** Ranks a replica that doesn't exist yet lowest, so that it can't hide a missing voter. */
+/** A replica that doesn't exist yet gets the lowest rank, so that it is never reported in place of a missing voter. */
 function rankOf(follower: FollowerStatus | undefined, batches: number | undefined): number {
   return follower === undefined ? -1 : (batches ?? 0);
 }

@@ -67,7 +67,7 @@ async function transferMeta(context: AdminContext, to: NodeId | undefined): Prom
   const chosen = to === undefined ? undefined : meta.log.voters.findLast((voter) => nodeOf(voter) === to);
   if (to !== undefined && chosen === undefined) throw rejected(what, `node "${to}" is not a voter`, "Name a voter");
   if (to !== undefined && !context.isUp(to)) throw rejected(what, `node "${to}" is down`, "Start it, then try again");
-  // After a change of leader, the others need a moment to follow the new one.
+  // After a change of leader, the followers need a moment to start fetching from the new leader.
   await context.until(
     () => (chosen === undefined ? meta.pendingFetches.size > 0 : meta.pendingFetches.has(chosen)),
     startedMaxMs,
@@ -77,8 +77,8 @@ async function transferMeta(context: AdminContext, to: NodeId | undefined): Prom
 }
 
 /**
- * Returns the stream's placement with a new preferred leader, and counts that in `leads`. The new leader is `to`, or
- * else the live node that leads the fewest streams.
+ * Returns the stream's placement with a new preferred leader, and increments that node's count in `leads`. The new
+ * leader is `to`, or else the live node that leads the fewest streams.
  */
 function withNewLeader(
   context: AdminContext,
@@ -107,7 +107,7 @@ function spread(context: AdminContext): readonly Placement[] {
   return evenLeaders(groups, cluster, groups.length).map(({ id, nodes }) => ({ id, nodes }));
 }
 
-/** Writes placements, and waits until their preferred leaders lead. */
+/** Writes placements, and waits until each preferred leader has taken over. */
 async function applyPlacements(context: AdminContext, placements: readonly Placement[]): Promise<LeadershipMoved> {
   if (placements.length === 0) return nothingMoved;
   const { streams, driver } = context;
@@ -140,7 +140,7 @@ function liveStreams(context: AdminContext): readonly StoredStream[] {
   return [...context.streams.stored()].filter(({ isDeleting }) => !isDeleting);
 }
 
-/** The leader of a stream, or the preferred one if the present one is unknown here. */
+/** The leader of a stream, or its preferred leader if this node doesn't know the current leader. */
 function leaderOfStream(context: AdminContext, { id, nodes }: Pick<StoredStream, "id" | "nodes">): NodeId | undefined {
   const g = context.driver.core.group(id);
   return (g && leaderOf(g)) ?? nodes[0];

@@ -1,7 +1,7 @@
 /**
- * Keeps leadership away from a node that is about to stop but still serves. Peers don't transfer leadership to it,
- * because its health is `stopping`. It can still win an election or be the first leader of a new stream, so the check
- * is repeated.
+ * Keeps leadership away from a node that is about to stop but is still serving. Peers don't transfer leadership to the
+ * node, because its health is `stopping`. But it can still win an election or be the first leader of a new stream, so
+ * this class checks periodically for groups that it leads.
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";
@@ -17,7 +17,7 @@ export interface LeadershipDrainOptions {
   readonly clock: Clock;
 }
 
-/** Most concurrent transfers of leadership. */
+/** Maximum number of concurrent leadership transfers. */
 export const transfersAtOnce = 64;
 const checkIntervalMs = 250;
 
@@ -38,7 +38,8 @@ export class LeadershipDrain {
 
   async #run(): Promise<void> {
     const led = this.#options.led();
-    // Nodes that stop together must not pass leadership around: appends wait during each transfer.
+    // Transfer only to nodes that can lead. Nodes that are stopping together must not pass leadership back and forth,
+    // because appends wait during each transfer.
     const able = await this.#ableToLead(led.flatMap(followingVoters).map(({ node }) => node));
     for (let at = 0; at < led.length && !this.#isStopped; at += transfersAtOnce) {
       const transfers = led.slice(at, at + transfersAtOnce).map((group) => {

@@ -50,8 +50,8 @@ export interface LocalViewOptions {
   /** Asks another node for its disk, `NODE/DISK`. Undefined if it doesn't answer. */
   readonly askDiskOf: (node: NodeId) => Promise<string | undefined>;
   /**
-   * Resolves once this node has every change of the catalogue that was committed before the call. `what` starts the
-   * error message.
+   * Resolves once this node has every change of the catalogue that was committed before the call. `what` is the
+   * beginning of the error message.
    */
   readonly caughtUp: (client: Client, what: string) => Promise<void>;
   /** The serial number of another node's certificate, if this node rejects it because the access policy blocks it. */
@@ -59,13 +59,13 @@ export interface LocalViewOptions {
   readonly clock: Clock;
 }
 
-/** The client of requests that the node makes for itself. */
+/** The client identity for requests that the node makes on its own behalf. */
 const internalClient: Client = { address: "" };
 
 export class LocalView implements ClusterView {
   readonly tokens: ClusterTokens;
   readonly #options: LocalViewOptions;
-  /** The last known state of each node, and since when it is known. */
+  /** The last known state of each node, and the time at which this node saw it change to that state. */
   readonly #states = new Map<NodeId, { state: Member["state"]; sinceMicros: number | undefined }>();
   readonly #stop: () => void;
 
@@ -188,7 +188,7 @@ export class LocalView implements ClusterView {
     return recorded?.state === state ? recorded.sinceMicros : undefined;
   }
 
-  /** Adds to each leaderless stream the voters that came back with another disk, and so have lost their copy. */
+  /** For each leaderless stream, finds the voters that came back with a different disk and so have lost their copy. */
   async #leaderless(
     streams: readonly { readonly name: string; readonly replicas: readonly ReplicaId[] }[],
     up: readonly NodeId[],
@@ -263,11 +263,13 @@ export class Tally {
 
   /** @param g The local replica. If there is none, this node doesn't know the stream's leader. */
   add({ creation: { name }, nodes }: StoredStream, g: Group | undefined): void {
-    // The placement changes before the voters do. A node that was dropped from it is needed until it loses its vote.
+    // The placement changes before the voters do. A node that was dropped from the placement still counts as a holder
+    // until it loses its vote.
     const holders = new Set([...nodes, ...(g?.log.voters ?? []).map(nodeOf)]);
     for (const node of holders) this.holds.set(node, (this.holds.get(node) ?? 0) + 1);
     if (g === undefined) {
-      // The stream's own nodes report whether it has a leader. If all of them are down, this node must report it.
+      // Normally the nodes that hold the stream report whether it has a leader. If all of them are down, this node must
+      // report the stream as leaderless.
       const isDown = nodes.length > 0 && !nodes.some(this.#isUp);
       if (isDown) this.leaderless(name, nodes.map(replicaSomewhere));
       return;

@@ -1,8 +1,8 @@
 /**
- * Finds the streams that have permanently lost a majority of their copies, and the copy that each can continue with.
- * Pure; `stream-recovery.ts` collects the input and acts on the result.
- * - The copy whose log ends last, by term and then by index, has every committed record that any other copy has. It
- *   would win an election among them (Raft, section 5.4.1).
+ * Finds the streams that have permanently lost a majority of their copies, and the copy from which each stream can
+ * resume. The module is pure: `stream-recovery.ts` collects the input and acts on the result.
+ * - The copy with the most up-to-date log (highest last term, then highest index) has every committed record that any
+ *   other copy has. It would win an election among the copies (Raft, section 5.4.1).
  * - So all surviving copies must be compared. Nothing is decided while one of them is unreachable.
  * @module
  */
@@ -17,7 +17,7 @@ export interface CopiesSeen {
   readonly lostNodes: readonly NodeId[];
   /** The copies of the nodes that answered. */
   readonly answers: ReadonlyMap<NodeId, NodeCopies>;
-  /** Nodes that aren't lost, and may have copies that are not among the answers: they are down, or still starting. */
+  /** Nodes that aren't lost, but are down or still starting. They may have copies that are missing from `answers`. */
   readonly unsure: readonly NodeId[];
 }
 
@@ -27,7 +27,7 @@ export interface LostMajority {
   /** The most complete surviving copy, if any. */
   readonly best: StreamCopy | undefined;
   readonly lost: readonly ReplicaId[];
-  /** Nodes with another copy that do not answer. */
+  /** Nodes that hold another copy but don't answer. */
   readonly missing: readonly NodeId[];
   /**
    * No decision is possible now: the chosen copy has not resumed yet, a copy is being opened, or a copy still has a
@@ -36,7 +36,10 @@ export interface LostMajority {
   readonly isPending: boolean;
 }
 
-/** Whether a replica is on a lost disk: its node is declared lost, and does not answer with that disk. */
+/**
+ * Whether a replica is on a lost disk: its node is declared lost, and either doesn't answer or reports a different
+ * disk.
+ */
 export function isLostReplica(
   { lostNodes, answers }: Pick<CopiesSeen, "lostNodes" | "answers">,
   replica: ReplicaId,
@@ -45,13 +48,14 @@ export function isLostReplica(
   return lostNodes.includes(node) && diskOf(replica) !== answers.get(node)?.disk;
 }
 
-/** A placeholder for a node's replica whose disk is unknown. */
+/** A placeholder id for a replica on this node, used when the replica's disk is unknown. */
 export function replicaSomewhere(node: NodeId): ReplicaId {
   return `${node}//0`;
 }
 
 /**
- * The copy that a stream continues with. Undefined if none survives, or only a new replica that never received data.
+ * The copy from which a stream resumes. Undefined if no copy survives, or if the best survivor is a new replica that
+ * never received data.
  */
 export function copyLeft({ best, stream }: LostMajority): StreamCopy | undefined {
   const isNew = best?.term === 0 && best.endOffset === stream.creation.startOffset;
@@ -76,12 +80,13 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
   const hasMajority = 2 * left.length > newest.voters.length;
   if (hasMajority && !isStranded(stream, copies, left)) return undefined;
   const lost = hasMajority ? seen.lostNodes.map(replicaSomewhere) : lostVoters;
-  // The leader has not yet noticed that it lost its majority, or the followers that they lost their leader.
+  // The leader hasn't noticed yet that it lost its majority, or the followers haven't noticed that they lost their
+  // leader.
   if (copies.some(({ isLed }) => isLed)) return lossWith(stream, newest, lost, { missing: [], isPending: true });
   const { soleVoter } = stream;
   const chosen = copies.find(({ replica }) => replica === soleVoter?.replica);
   if (soleVoter && soleVoter.replica !== "" && !isLostReplica(seen, soleVoter.replica)) {
-    // Only the chosen copy can tell whether it has already resumed. A second copy must not resume beside it.
+    // Only the chosen copy can tell whether it has already resumed. A second copy must not resume as well.
     if (chosen === undefined) return lossWith(stream, undefined, lost, unseen(seen, [soleVoter.replica]));
     if (chosen.endIndex === soleVoter.endIndex) return lossWith(stream, chosen, lost, { missing: [], isPending: true });
   }
@@ -91,19 +96,19 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
 }
 
 /**
- * Whether the stream has only new replicas that found nothing to copy from. Their logs name earlier voters, from which
- * the stream has since moved away. So its current voters are on nodes that don't answer.
+ * Whether the stream has only new replicas that found nothing to copy from. Their logs list former voters, and the
+ * stream has since moved away from those. So the stream's current voters must be on nodes that don't answer.
  */
 function isStranded({ nodes }: StoredStream, copies: readonly StreamCopy[], voters: readonly ReplicaId[]): boolean {
   if (copies.some(({ replica, voters: own }) => own.includes(replica))) return false;
-  // A node of the placement that lists no copy may have one: it is down, or is creating it.
+  // A node in the placement may have a copy even if it reported none: the node may be down, or still creating the copy.
   const mayVote = (node: NodeId) => nodes.includes(node) && !copies.some(({ replica }) => nodeOf(replica) === node);
   return !voters.map(nodeOf).some(mayVote) && !copies.some(({ replica }) => voters.includes(replica));
 }
 
 /**
- * Classifies replicas that no node reported: missing if their node doesn't answer with that disk, otherwise still being
- * opened.
+ * Classifies replicas that no node reported. A replica is missing if its node doesn't answer or reports a different
+ * disk. Otherwise the replica is still being opened.
  */
 function unseen({ answers }: CopiesSeen, replicas: readonly ReplicaId[]): Pick<LostMajority, "missing" | "isPending"> {
   const missing = replicas.filter((replica) => answers.get(nodeOf(replica))?.disk !== diskOf(replica)).map(nodeOf);
@@ -111,8 +116,8 @@ function unseen({ answers }: CopiesSeen, replicas: readonly ReplicaId[]): Pick<L
 }
 
 /**
- * Handles a stream that no answering node has. It is lost if its placed nodes are, unless a silent node still has a
- * copy.
+ * Handles a stream that no answering node has. The stream is lost if all nodes in its placement are lost. If at least
+ * half of them are lost and another one doesn't answer, the result is pending, because that node may still have a copy.
  */
 function withoutCopies(stream: StoredStream, { lostNodes, answers }: CopiesSeen): LostMajority | undefined {
   const { nodes } = stream;

@@ -32,7 +32,7 @@ export interface MetaRebuildOptions {
   readonly isStopped: () => boolean;
 }
 
-/** Whether the local `_meta` is corrupt and other nodes have a copy. A sole voter's can't be rebuilt. */
+/** Whether the local `_meta` is corrupt and other nodes have a copy. The log of a sole voter can't be rebuilt. */
 export async function needsMetaRebuild(folder: DataFolder): Promise<boolean> {
   const log = folder.log(metaGroup);
   if (log === undefined || decodeVoters(log.note).length < 2) return false;
@@ -40,7 +40,7 @@ export async function needsMetaRebuild(folder: DataFolder): Promise<boolean> {
   return log.corruption !== undefined;
 }
 
-/** Reads the batches that a start reads. After this, the log knows of corruption in them. */
+/** Reads the batches that the node needs at startup, so that the log detects any corruption in them. */
 async function readStartupBatches(log: GroupLog): Promise<void> {
   try {
     let newest = log.base.index;
@@ -74,10 +74,11 @@ export async function rebuildMetaFrom(folder: DataFolder, firstBatch: FirstMetaB
 }
 
 /**
- * Checks that the cluster found is this folder's own, when corruption has destroyed the cluster id. One of its voters
- * must have a disk that the folder knows as a voter. Disk ids are random, so no other cluster has one.
+ * Checks that the discovered cluster is the one this folder belongs to, after corruption has destroyed the cluster id.
+ * At least one of the cluster's voters must have the same disk id as a voter stored in the folder. Disk ids are random,
+ * so a different cluster can't match.
  * @param note The voters stored in the folder.
- * @throws {DataFolderError} It is another cluster.
+ * @throws {DataFolderError} The folder belongs to a different cluster.
  */
 export function checkSameCluster(
   note: Uint8Array,

@@ -9,11 +9,11 @@ import { mayBeUp } from "../base/member.ts";
 import type { NodeId } from "../raft/types.ts";
 import { type AdminContext, rejected } from "./admin-context.ts";
 
-/** Most nodes that an error names for each reason. */
+/** Maximum number of nodes listed in an error, for each reason. */
 const namesMax = 10;
 
 /**
- * Asks all nodes that are up. Nodes that were started with the `--insecure-*` flags pass.
+ * Asks all nodes that are up. Nodes that were started with the `--insecure-*` flags pass the check.
  * @throws {TailraceError} `cluster_refused`, naming the nodes and the flags to change.
  */
 export async function checkPeerPorts(context: AdminContext, what: string): Promise<void> {

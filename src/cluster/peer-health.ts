@@ -1,17 +1,17 @@
 /**
- * Caches the health that other nodes report. Each node is asked at most once in `askAgainMs`, however many callers
- * there are. If a new answer is slow, callers get the previous one, unless that is too old.
+ * Caches the health that other nodes report. Each node is asked at most once per `askAgainMs`, no matter how many
+ * callers there are. If a node is slow to answer, callers get its previous answer, unless that is too old.
  * @module
  */
 import type { Clock } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { ServerHealth } from "../server/api/cluster-view.ts";
 
-/** Least time between two requests to a node. */
+/** Minimum time between two requests to a node. */
 const askAgainMs = 2_000;
 /** An answer is usable for this long. `WatchServers` asks every 5 s by default. */
 const answerMaxAgeMs = 6_000;
-/** Time to wait for a newer answer: the node may have died since the previous one. */
+/** How long to wait for a new answer before using the previous answer. It is short, because the node may have died. */
 const nextMaxMs = 100;
 
 /** The latest request to a node. */
@@ -67,9 +67,10 @@ export class PeerHealthCache {
 }
 
 /**
- * Whether a node with this health can take leadership. A stopping node has just given it away, and a node with a full
- * disk would reject appends.
- * @param health Undefined if the node didn't answer in time. It follows the leader, so it is only slow.
+ * Whether a node with this health can take leadership. A stopping node has just handed its leadership over, and a node
+ * with a full disk would reject appends.
+ * @param health Undefined if the node didn't answer in time. Such a node can still lead: it is fetching from the
+ *   leader, so it is slow, not down.
  */
 export function canLead(health: ServerHealth | undefined): boolean {
   if (health === undefined || health.kind === "serving") return true;

@@ -1,10 +1,10 @@
 /**
  * Decides whether `/readyz` sends clients to this node and lets a rolling restart continue.
- * - After a start, the node must know a leader of the cluster, have its votes back, and have caught up in its streams.
- *   Only then can the next node stop without the loss of a majority.
- * - After that it is ready while the cluster has a leader. An election takes a second or two, during which appends
- *   wait. All nodes would become unready together and leave a load balancer with none, so a missing leader only counts
- *   after `leaderlessMaxMs`.
+ * - After startup, the node must know a leader of the cluster, be a voter again wherever it was one, and have caught up
+ *   in its streams. Only then can the next node stop without costing any group its majority.
+ * - After that, the node is ready as long as the cluster has a leader. An election takes a second or two, during which
+ *   appends wait. If that made nodes unready, all would become unready together, and a load balancer would have no node
+ *   left. So a missing leader counts only after `leaderlessMaxMs`.
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";
@@ -30,22 +30,23 @@ export interface ReadinessOptions {
 /** Interval at which the node checks whether the cluster has a leader. */
 const checkIntervalMs = 250;
 /**
- * After a start, the node waits this long for leaderless streams. A majority of their replicas may be permanently lost.
+ * After startup, the node waits at most this long for streams that have no leader. They may never get one, if a
+ * majority of their replicas is permanently lost.
  */
 const streamLeaderMaxMs = 30_000;
-/** Most streams that a reason names. */
+/** Maximum number of streams listed in `reason`. */
 const namesMax = 3;
 
 export class Readiness {
-  /** Resolves when the node is ready for the first time since its start. */
+  /** Resolves when the node is ready for the first time since startup. */
   readonly ready: Promise<void>;
   #becameReady: () => void = () => {};
   readonly #options: ReadinessOptions;
-  /** When the cluster last had a leader. Undefined if it has had none since the start. */
+  /** When the cluster last had a leader. Undefined if it has had no leader since this node started. */
   #ledAtMs: number | undefined;
-  /** When it first had one after the start. */
+  /** When the cluster first had a leader after this node started. */
   #firstLedAtMs: number | undefined;
-  /** The node has caught up since its start. */
+  /** Whether the node has caught up since startup. */
   #hasCaughtUp = false;
   /** The streams in which the node has caught up. */
   readonly #caughtUp = new Set<number>();
@@ -126,11 +127,11 @@ export class Readiness {
     return `the node is catching up with ${count === 1 ? "the stream" : `${count} streams:`} ${names.join(", ")}${more}`;
   }
 
-  /** Whether this replica leads or follows closely, and holds its node's vote if the node has one. */
+  /** Whether this replica is the leader or a caught-up follower, and no older replica on this node is still a voter. */
   #isCurrent(g: Group): boolean {
     const { log, self, role } = g;
     const { node, catchUpMaxBatches } = this.#options;
-    // With a new disk the node has a new replica. The old one keeps the vote until the new one has replaced it.
+    // With a new disk the node has a new replica. The old replica remains a voter until it is replaced.
     if (log.voters.some((voter) => voter !== self && nodeOf(voter) === node)) return false;
     if (role.kind === "leader" || log.voters.every((voter) => voter === self)) return true;
     const upstream = upstreamOf(g);

@@ -8,7 +8,7 @@ import type { Effect } from "../raft/effects.ts";
 import type { Hello, Input } from "../raft/inputs.ts";
 import type { FollowerMessage, LeaderMessage, NodeId } from "../raft/types.ts";
 
-/** The send times of a node's unanswered heartbeats, by number, oldest first. */
+/** The send times of a node's unanswered heartbeats, keyed by heartbeat number, oldest first. */
 type Heartbeats = Map<number, number>;
 
 export interface ReplicationWatchOptions {
@@ -19,7 +19,10 @@ export interface ReplicationWatchOptions {
   readonly roundTrip: (node: NodeId, ms: number) => void;
 }
 
-/** Most unanswered heartbeats tracked for a node. Linearizable reads send more of them than the timer does. */
+/**
+ * Maximum number of unanswered heartbeats tracked per node. Linearizable reads trigger heartbeats in addition to the
+ * periodic ones.
+ */
 const heartbeatsMax = 256;
 
 export class ReplicationWatch {
@@ -29,8 +32,8 @@ export class ReplicationWatch {
   /** Leaders that local replicas have seen, including themselves. Each group and term counts once. */
   leaders = 0;
   /**
-   * Elections won after the loss of a leader. Transfers don't count, nor does a group's first election after its
-   * creation or a start.
+   * Elections won after the loss of a leader. Transfers don't count, nor does a group's first election after the group
+   * was created or this node started.
    */
   reelections = 0;
   /** Replicas that restarted at a checkpoint because they were too far behind. */
@@ -88,7 +91,7 @@ export class ReplicationWatch {
       case "became leader":
       case "became leader without a batch":
         this.electionsWon += 1;
-        // Only the winner knows whether leadership was handed over, so followers don't count.
+        // Only the winner knows whether leadership was handed over, so only the winner counts reelections.
         if (this.#terms.has(group) && this.#transfers.get(group) !== term) this.reelections += 1;
         this.#transfers.delete(group);
         this.#onLeader(group, term);

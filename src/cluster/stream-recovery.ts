@@ -1,10 +1,10 @@
 /**
  * Recovers streams that have permanently lost a majority of their copies. Runs on the leader of `_meta`. Each step is
  * safe to repeat:
- * 1. The lost nodes lose their votes, so that their streams are placed on other nodes.
- * 2. `_meta` records the lost disks. From then on, all nodes reject messages from those disks. Otherwise two of them
- *    could come back, form a majority of a stream's old voters, and elect a leader.
- * 3. `_meta` names the one copy that each stream continues with. Its node makes it the only voter
+ * 1. `_meta` records the lost disks. From then on, all nodes reject messages from those disks. Otherwise two of the
+ *    disks could come back, form a majority of a stream's old voters, and elect a leader.
+ * 2. The lost nodes lose their votes, so that their streams are placed on other nodes.
+ * 3. `_meta` names the one copy that each stream continues with. The node with that copy makes it the only voter
  *    (`placement/reconciler.ts`), and other nodes copy the stream from it.
  * 4. Once the stream has a leader, `_meta` records that the decision was carried out. A stream whose deletion was
  *    waiting for a leader is deleted.
@@ -24,7 +24,7 @@ const what = "Cannot recover streams";
 const recoveryMaxMs = 30_000;
 /** Time for gossip to find the named nodes. A node that died before this one started stays unknown. */
 const gossipMaxMs = 5_000;
-/** Most decisions in one batch of `_meta`. */
+/** Maximum number of decisions in one batch of `_meta`. */
 const decisionsMax = 500;
 
 /** Resolves with the streams that lost their majority, and the result for each. @throws {TailraceError} */
@@ -37,7 +37,7 @@ export async function recoverStreams(
     const { answers, unsure } = await askAll(context, lostNodes);
     return { answers, found: lostMajorities({ streams: context.streams.stored(), lostNodes, answers, unsure }) };
   };
-  // Right after a start, gossip doesn't know all nodes yet: a live node must not count as lost.
+  // Right after startup, gossip doesn't know all nodes yet. Wait for it, so that a live node isn't taken for lost.
   const isKnown = (node: NodeId) => context.members().some(({ id, state }) => id === node && state !== "suspect");
   await context.until(() => lostNodes.every(isKnown), gossipMaxMs);
   let seen = await scan();
@@ -65,7 +65,8 @@ async function resumeStreams(
   found: readonly LostMajority[],
 ): Promise<readonly RecoveredStream[]> {
   /**
-   * Each loss as it was first seen. More may follow: a leader needs a moment to notice that it has lost its majority.
+   * Each stream's loss of majority, as it was first seen. More streams may be added later: a leader needs a moment to
+   * notice that it has lost its majority.
    */
   const losses = new Map(found.map((loss) => [loss.stream.id, loss]));
   const open = new Set<number>();
@@ -79,7 +80,8 @@ async function resumeStreams(
     const led = new Set(
       [...answers.values()].flatMap(({ copies }) => copies).flatMap(({ group, isLed }) => (isLed ? group : [])),
     );
-    // No loss among the existing copies doesn't prove recovery: the chosen node may still have to create its copy.
+    // A stream counts as recovered only if it also has a leader. It isn't enough that the existing copies show no lost
+    // majority: the chosen node may still have to create its copy.
     const continues = ({ id }: StoredStream) => led.has(id) && !left.has(id);
     await completeDecisions(context, streams.filter(continues));
     open.clear();
@@ -148,7 +150,10 @@ function checkLost(
   }
 }
 
-/** A disk that no log names can't be declared lost. It could come back and accept appends beside the recovered copy. */
+/**
+ * Rejects the request if a stream needs recovery from a lost node whose disk id is not in any log. Such a disk can't be
+ * recorded as lost, so it could come back and accept appends alongside the recovered copy.
+ */
 function checkDisksKnown(
   context: AdminContext,
   lostNodes: readonly NodeId[],
@@ -186,7 +191,7 @@ async function declareLost(
     });
     await context.committed(what, context.streams.chooseVoters(change));
   }
-  // A node that came back with an empty folder stays a voter, and is filled again.
+  // A node that came back with an empty folder stays a voter, and copies its data from the other nodes again.
   const gone = lostNodes.filter((node) => !answers.has(node));
   for (const node of gone) if (context.voters().includes(node)) await revokeVote(context, node, true);
 }
@@ -197,7 +202,10 @@ function replicasKnown(context: AdminContext, answers: ReadonlyMap<NodeId, NodeC
   return [...new Set([...meta, ...voters])];
 }
 
-/** Records which copy each stream continues with, where that can be decided and is still open. */
+/**
+ * Records which copy each stream continues with, for the streams where that can be decided now and hasn't been decided
+ * yet.
+ */
 async function decide(context: AdminContext, losses: readonly LostMajority[]): Promise<void> {
   const placements = losses.flatMap(({ stream, best, missing, isPending }) => {
     if (best === undefined || missing.length > 0 || isPending || stream.isDeleting) return [];
@@ -226,7 +234,7 @@ async function place(context: AdminContext, placements: readonly Placement[]): P
 
 /**
  * Completes pending deletions. A deletion waits for the stream's leader to stop appends, but these streams will never
- * have one.
+ * have a leader again.
  */
 async function completeDeletions(context: AdminContext, losses: readonly LostMajority[]): Promise<void> {
   const stuck = losses.filter(({ stream, missing }) => stream.isDeleting && missing.length === 0);

@@ -17,14 +17,14 @@ export interface HeldStream {
   readonly placed: number;
   /** The stream's replication factor. Until `load` has resolved, it is the value at creation. */
   readonly replicationFactor: () => number;
-  /** Reads the settings from the log, unless that was done since the start. */
+  /** Reads the settings from the log, unless they were already read since startup. */
   readonly load: () => Promise<void>;
 }
 
 /** A status request waits this long for settings. Loading continues, so a later request gets an exact result. */
 const loadMaxMs = 500;
 
-/** Returns the names of under-replicated streams. Only their leader reports them, so no stream is reported twice. */
+/** Returns the names of under-replicated streams. Only a stream's leader reports it, so no stream is reported twice. */
 export async function underReplicated(
   streams: readonly HeldStream[],
   clusterVoters: number,

@@ -11,10 +11,10 @@ import type { ChosenVoters } from "../wire/catalogue.ts";
 import { type AdminContext, notReady, rejected } from "./admin-context.ts";
 import { followersOf } from "./group-status.ts";
 
-/** Most streams that an error names. */
+/** Maximum number of streams listed in an error. */
 const namesMax = 5;
 
-/** Resolves with the voters, once the node is one. @throws {TailraceError} */
+/** Resolves with the list of voters, once the node has become a voter. @throws {TailraceError} */
 export async function addVoter(context: AdminContext, node: NodeId): Promise<readonly NodeId[]> {
   const what = `Cannot add node "${node}" to the voters`;
   const { streams } = context;
@@ -48,7 +48,7 @@ export async function removeVoter(context: AdminContext, node: NodeId, force: bo
   return await revokeVote(context, node, force);
 }
 
-/** Like `removeVoter`, but even if the node has the last copy of a stream. @throws {TailraceError} */
+/** Like `removeVoter`, but proceeds even if the node has the last copy of a stream. @throws {TailraceError} */
 export async function revokeVote(context: AdminContext, node: NodeId, force: boolean): Promise<readonly NodeId[]> {
   const what = cannotRemove(node);
   const { streams, self } = context;
@@ -81,7 +81,7 @@ function cannotRemove(node: NodeId): string {
 async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
   const placed = [...context.streams.stored()].filter(({ nodes, isDeleting }) => nodes.includes(node) && !isDeleting);
   const holders = [...new Set(placed.flatMap(({ nodes }) => nodes))];
-  // Gossip needs a few seconds to notice that a node is down.
+  // Ask each node directly, because gossip needs a few seconds to notice that a node is down.
   const isServing = async (holder: NodeId) =>
     holder === context.self || (await context.askHealthOf(holder)) !== undefined;
   const serving = await Promise.all(holders.map(isServing));
@@ -101,8 +101,8 @@ async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
 }
 
 /**
- * Removes the node's replicas from `_meta` one at a time, even if other voters are down. Waits for a running change
- * first.
+ * Removes the node's replicas from `_meta` one at a time, even if other voters are down. If another change of the
+ * voters is in progress, waits for it first.
  */
 async function forceRemove(context: AdminContext, node: NodeId): Promise<void> {
   const { driver } = context;

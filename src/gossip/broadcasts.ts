@@ -1,6 +1,6 @@
 /**
- * The queue of rumors to broadcast. It holds at most one rumor per member: a newer one replaces the older one. The
- * least sent rumors go first, and each is sent a limited number of times (SWIM 4.1).
+ * The queue of rumors to broadcast. It holds at most one rumor per member: a newer one replaces the older one. Rumors
+ * that were sent least often go first, and each is sent a limited number of times (SWIM 4.1).
  * @module
  */
 import { rumorBytes } from "./message-size.ts";
@@ -42,7 +42,8 @@ export class Broadcasts {
   }
 
   /**
-   * Returns rumors for one message, up to `maxBytes` in total. Drops those that have now been sent `sendsMax` times.
+   * Returns rumors for one message, up to `maxBytes` in total. A rumor leaves the queue once it has been sent
+   * `sendsMax` times.
    */
   take(maxBytes: number, sendsMax: number): Rumor[] {
     const taken: { id: NodeId; waiting: Waiting; sends: number }[] = [];

@@ -29,7 +29,10 @@ export function join(g: Gossip, out: Effect[]): void {
   if (seed !== undefined) startSync(g, out, seed);
 }
 
-/** Starts a sync with the doubted member. The request tells it about the suspicion, and its response refutes it. */
+/**
+ * Starts a sync with `g.doubted`, a suspected member that no helper is known to have pinged. The request tells the
+ * member that it is suspected, and its response refutes the suspicion.
+ */
 export function contactDoubted(g: Gossip, out: Effect[]): void {
   const { doubted } = g;
   if (doubted === undefined || g.sync.kind === "asking") return;
@@ -45,8 +48,9 @@ export function contactLost(g: Gossip, out: Effect[]): void {
   if (g.sync.kind === "asking") return;
   // rule contact-the-dead: after a partition each side considers the other dead
   const lost = [...lostMembers(g), ...unknownSeeds(g)];
-  // Per interval, the whole cluster makes about one attempt for each lost member, whatever its size. A member with few
-  // peers left tries in every interval. So does a member in bad health, which may itself be the one that is cut off.
+  // Per interval, the whole cluster makes about one attempt for each lost member, regardless of the cluster's size. A
+  // member with few peers left tries in every interval. So does a member with poor local health, because it may be cut
+  // off itself.
   const isCutOff = g.health > 0 && g.health >= g.settings.healthMax / 2;
   if (!isCutOff && g.random() * clusterSize(g) >= lost.length) return;
   const chosen = lost[Math.floor(g.random() * lost.length)];

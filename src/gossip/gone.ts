@@ -8,8 +8,8 @@ import type { Tombstone } from "./view.ts";
 
 /**
  * Records a tombstone, and emits an event if the member was in the view.
- * @param options.by The member that declared it gone.
- * @param options.shouldBroadcast Whether to broadcast it.
+ * @param options.by The member that declared the death or departure.
+ * @param options.shouldBroadcast Whether to broadcast the tombstone as a rumor.
  */
 export function bury(
   g: Gossip,

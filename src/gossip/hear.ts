@@ -129,13 +129,16 @@ function applyTombstone(
     claimedGone(g, out, { id, instance, incarnation });
     return;
   }
-  // A tombstone keeps its age. Otherwise members would renew it for each other forever.
+  // A tombstone keeps its age. Otherwise members would keep passing it to each other as new, and it would never expire.
   if (ageMs >= g.settings.tombstoneMs || !overridesKnown(g, { id, instance, incarnation }, how)) return;
   if (isTooLarge(g, out, info)) return;
   bury(g, out, { info, incarnation, how, sinceMs: g.nowMs - ageMs }, by);
 }
 
-/** An entry that fits in no page would stall syncs: the page that starts with it would be requested again and again. */
+/**
+ * Whether a member's info exceeds `tagsMaxBytes`. An entry that is too large for a page would stall syncs: the page
+ * that starts with it would be requested again and again.
+ */
 function isTooLarge(g: Gossip, out: Effect[], info: MemberInfo): boolean {
   const { tagsMaxBytes: value } = g.settings;
   if (infoBytes(info) <= value) return false;

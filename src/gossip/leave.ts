@@ -18,7 +18,7 @@ export function leave(g: Gossip, out: Effect[]): void {
       broadcast(g, out, { kind: "left", id, instance, incarnation: g.incarnation });
       return;
     }
-    // Another process may hold the name, and must not be reported as having left.
+    // Announce nothing: another process may hold this node id, and must not be reported as having left.
     case "contending":
     case "displaced":
       finishLeave(g, out);

@@ -16,7 +16,7 @@ function headBytes({ cluster, id, instance, address }: Sender): number {
   return texts(cluster, id, instance, address) + numberBytes + fieldBytes + emptyBodyBytes;
 }
 
-/** Largest size of a body without rumors and entries, not counting two ids and an address. */
+/** Upper bound for the fixed-size fields of a body. `bodyBytes` adds its ids, address, rumors and entries. */
 const emptyBodyBytes = 4 * numberBytes;
 
 function bodyBytes(message: Message): number {

@@ -30,8 +30,8 @@ export function advanceProbe(g: Gossip, out: Effect[]): void {
 }
 
 /**
- * Schedules a new member's probe at a random position. If that position has passed, it waits for the next round (SWIM
- * 4.3).
+ * Inserts a new member at a random position in the probe order. If the current round has passed that position, the
+ * member is first probed in the next round (SWIM 4.3).
  */
 export function scheduleProbe(g: Gossip, id: NodeId): void {
   // Departed members are normally skipped when their turn comes. Prune them here, so that churn can't grow the list.
@@ -54,7 +54,7 @@ export function probeDueMs(probe: Probe): number {
 
 /**
  * Detects from a very late timer that this process was paused: a suspended laptop, a frozen container, a long garbage
- * collection. Responses may still be unread, so the silence during the pause counts against no other member.
+ * collection. Responses may be waiting unread, so other members aren't blamed for their silence during the pause.
  */
 export function detectPause(g: Gossip): void {
   const lateMs = g.nowMs - probeDueMs(g.probe);
@@ -116,7 +116,10 @@ export function onPingRequest(g: Gossip, out: Effect[], request: MessageOf<"ping
   sendPacket(g, out, address, { kind: "ping", sender: senderOf(g), sequence, target, rumors });
 }
 
-/** A helper got no ack either. Its nack shows that this member's own connection works. */
+/**
+ * Handles a nack: a helper, which probed the target for this member, got no ack either. The nack shows that this
+ * member's own connection works.
+ */
 export function onNack(g: Gossip, { sender, sequence }: MessageOf<"nack">): void {
   const { probe } = g;
   if (probe.kind === "indirect" && probe.sequence === sequence) probe.nacks.add(sender.id);
@@ -164,13 +167,13 @@ function probeIndirectly(g: Gossip, out: Effect[], { target, sequence, endMs }: 
 }
 
 function failProbe(g: Gossip, out: Effect[], { target, asked, nacks }: Probe & { kind: "indirect" }): void {
-  // rule nacks-spare-health: they show that this member can send and receive. Without helpers it may be at fault itself.
+  // rule nacks-spare-health: nacks show that this member's network works. With no helpers, it may be at fault itself
   worsenHealth(g, asked > 0 ? asked - nacks.size : 1);
   const member = g.view.members.get(target);
   if (!member) return;
   const { info, incarnation } = member;
   suspect(g, out, { id: target, instance: info.instance, incarnation }, g.self.id);
-  // rule doubt-lone-failures: a single lost message may be the reason, and the next ping can be a whole round away
+  // rule doubt-lone-failures: one lost message may have caused the failure, and the next ping can be a round away
   if (nacks.size === 0) g.doubted = target;
 }
 

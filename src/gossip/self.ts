@@ -1,12 +1,12 @@
 /**
- * Handles claims about this member's own id. They may be about this process, an earlier process with the id, or a
- * *rival* that uses the id at the same time.
+ * Handles claims about this member's own id. The id is also called its *name*. A claim may be about this process, an
+ * earlier process with the id, or a *rival* that uses the id at the same time.
  * - Claims about this process are refuted with a higher incarnation (SWIM 4.2).
- * - Another process with the id may be long dead. This process takes over the name if the other one is known to be
+ * - Another process with the id may be long dead. This process takes over the name if the other process is known to be
  *   gone, had the same address, or doesn't answer.
- * - If the other one answers, two nodes were given the same id. The older process keeps it, and both report the
- *   conflict. The younger one is *displaced*: it refutes nothing, and checks again after `conflictIntervalMs`. So the
- *   name doesn't flap.
+ * - If the other process answers, two nodes were given the same id. The older process keeps the id, and both report the
+ *   conflict. The younger process is *displaced*: it refutes nothing, and checks again after `conflictIntervalMs`. This
+ *   keeps the name from flapping between the two.
  * @module
  */
 import { worsenHealth } from "./health.ts";
@@ -58,7 +58,7 @@ export function claimedAlive(g: Gossip, out: Effect[], rival: Rival): void {
       return;
     case "displaced":
       if (incarnation <= standing.rival.incarnation) return;
-      // rule ask-each-rival: the new one may be long dead
+      // rule ask-each-rival: the newly reported rival may be long dead
       if (info.instance !== standing.rival.info.instance) contend(g, out, rival, triesMax);
       else g.standing = { ...standing, rival };
       return;
@@ -68,14 +68,14 @@ export function claimedAlive(g: Gossip, out: Effect[], rival: Rival): void {
   }
 }
 
-/** Another process with this id has pinged this one. */
+/** Handles a ping from another process that has this member's id. */
 export function onRivalPing(g: Gossip, out: Effect[], address: string): void {
   if (g.standing.kind === "member") reportConflict(g, out, address, "self");
 }
 
 /**
- * Returns the rumors for the ack to a rival's ping. If that rival displaced this process, they confirm that it holds
- * the name.
+ * Returns the rumors for the ack to a rival's ping. If that rival displaced this process, the rumors confirm that the
+ * rival holds the name.
  */
 export function yieldTo({ standing }: Gossip, { instance }: Sender): readonly Rumor[] {
   if (standing.kind !== "displaced" || standing.rival.info.instance !== instance) return [];
@@ -91,7 +91,7 @@ export function onRivalAck(g: Gossip, out: Effect[], ack: Extract<Message, { rea
   const incarnation = Math.max(standing.rival.incarnation, sender.incarnation);
   const hasName = sender.incarnation > g.incarnation || (standing.wasDisplaced && sender.incarnation === g.incarnation);
   // The rival measured its uptime after the ping was sent and before the ack arrived. If both processes started within
-  // that time, neither can tell which one is older. Then a rival that has the name keeps it.
+  // that time, neither can tell which is older. In that case, if the rival already holds the name, it keeps the name.
   // rule holder-wins-ties
   const comparedMs = hasName ? standing.sentMs : g.nowMs;
   const upMs = comparedMs - g.startedMs;
@@ -133,7 +133,7 @@ export function announceSelf(g: Gossip, out: Effect[], above: number): void {
   broadcast(g, out, { kind: "alive", info: g.self, incarnation: g.incarnation });
 }
 
-/** Answers a `who` with this member's info. */
+/** Answers a `who` message with this member's info. */
 export function onWho(g: Gossip, out: Effect[], { address }: Sender): void {
   switch (g.standing.kind) {
     case "member": {
@@ -168,7 +168,7 @@ function refute(g: Gossip, out: Effect[], incarnation: number): void {
 function onRivalAlive(g: Gossip, out: Effect[], rival: Rival): void {
   const { info, incarnation } = rival;
   const { overridden } = g;
-  // rule answer-ends-takeover: a rival that answered with a higher incarnation is alive, even if this member can't reach it
+  // rule answer-ends-takeover: a rival that raised its incarnation after the takeover is alive, even if unreachable
   const hasAnswered = overridden?.instance === info.instance && incarnation > overridden.incarnation;
   if (hasAnswered) {
     g.standing = displacedBy(g, rival);

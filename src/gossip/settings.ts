@@ -5,13 +5,16 @@
  */
 
 export interface GossipSettings {
-  /** Each interval probes one member (SWIM 3.1: the protocol period). */
+  /** One member is probed per interval (SWIM 3.1: the protocol period). */
   readonly probeIntervalMs: number;
   /** Time without an ack after which the target is probed through other members. */
   readonly probeTimeoutMs: number;
   /** Number of members that are asked to probe indirectly (SWIM 3.1: k). */
   readonly indirectProbes: number;
-  /** The minimum suspicion timeout is this × log10(members) × the probe interval (Lifeguard, LHA-Suspicion: alpha). */
+  /**
+   * The minimum suspicion timeout is `suspicionMult` × log10(members) × the probe interval (Lifeguard, LHA-Suspicion:
+   * alpha).
+   */
   readonly suspicionMult: number;
   /**
    * Maximum suspicion timeout as a multiple of the minimum (Lifeguard, LHA-Suspicion: beta). With 1, confirmations have
@@ -24,19 +27,24 @@ export interface GossipSettings {
   readonly healthMax: number;
   /** Whether pings to a suspected member include the suspicion (Lifeguard, Buddy System). */
   readonly tellsSuspects: boolean;
-  /** A timer that is this late means that the process was paused. `Infinity` disables the detection. */
+  /**
+   * If a timer fires at least this late, the process is assumed to have been paused. `Infinity` disables the detection.
+   */
   readonly pauseMs: number;
   /** Interval between gossip messages while rumors are queued. */
   readonly gossipIntervalMs: number;
   /** Number of members that get a gossip message in each interval. */
   readonly gossipFanout: number;
-  /** Each member sends a rumor this × log10(members) times (SWIM 4.1: lambda). */
+  /** Each member sends a rumor `retransmitMult` × log10(members) times (SWIM 4.1: lambda). */
   readonly retransmitMult: number;
   /** Average interval between syncs with a random member. */
   readonly syncIntervalMs: number;
   /** How long a sync waits for its next message. Also the average delay between attempts to join. */
   readonly syncTimeoutMs: number;
-  /** Interval between attempts to contact dead members. `contact.ts` decides whether this member makes one. */
+  /**
+   * Interval between attempts to contact dead members. `contact.ts` decides whether this member makes an attempt in a
+   * given interval.
+   */
   readonly contactIntervalMs: number;
   /** How long members that died or left are remembered. */
   readonly tombstoneMs: number;
@@ -52,7 +60,7 @@ export interface GossipSettings {
   readonly membersMax: number;
   /** Maximum number of tombstones. The oldest are dropped first. */
   readonly tombstonesMax: number;
-  /** Maximum number of queued rumors. The most sent are dropped first. */
+  /** Maximum number of queued rumors. Those that were sent most often are dropped first. */
   readonly broadcastsMax: number;
   /** Maximum number of concurrent probes on behalf of other members. */
   readonly relaysMax: number;

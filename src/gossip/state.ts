@@ -54,7 +54,10 @@ export type Probe =
       readonly nacks: Set<NodeId>;
     };
 
-/** A probe on behalf of another member. The target's ack is forwarded. Without one, a nack is sent at `nackMs`. */
+/**
+ * A probe on behalf of another member. The target's ack is forwarded to that member. If no ack has arrived by `nackMs`,
+ * a nack is sent instead.
+ */
 export interface Relay {
   readonly to: string;
   readonly sequence: number;
@@ -75,7 +78,7 @@ export type Sync =
       readonly deadlineMs: number;
     };
 
-/** Counts of messages that were dropped since the start. */
+/** Counts of messages that were dropped since startup. */
 export interface Counters {
   /** Malformed. */
   junk: number;
@@ -101,15 +104,24 @@ export interface Gossip {
   self: MemberInfo;
   incarnation: number;
   standing: Standing;
-  /** The last process from which this one took over the name, and the incarnation with which it did so. */
+  /**
+   * The process from which this member last took over the name, and the incarnation that this member announced in doing
+   * so.
+   */
   overridden: { readonly instance: string; readonly incarnation: number } | undefined;
   seeds: readonly string[];
   readonly view: View;
   readonly broadcasts: Broadcasts;
-  /** 0 is healthy. Each point adds one base value to the probe interval and timeout (Lifeguard, LHA-Probe). */
+  /**
+   * The local health score; 0 is healthy. The probe interval and timeout are multiplied by `health + 1` (Lifeguard,
+   * LHA-Probe).
+   */
   health: number;
   probe: Probe;
-  /** A suspected member that no helper is known to have pinged. It is asked for a sync, so that it can refute the suspicion. */
+  /**
+   * A suspected member that no helper is known to have pinged. This member will start a sync with it, to let it refute
+   * the suspicion.
+   */
   doubted: NodeId | undefined;
   /** Members still to be probed in this round. Departed members are skipped. */
   probeOrder: NodeId[];
@@ -118,8 +130,8 @@ export interface Gossip {
   nextGossipMs: number;
   nextSyncMs: number;
   /**
-   * Remaining syncs that use a short interval. A new member needs them, because it missed the rumors from just before
-   * it joined.
+   * How many more syncs use a short interval. A new member syncs more often at first, because it missed the rumors that
+   * were spread just before it joined.
    */
   earlySyncs: number;
   nextJoinMs: number;
@@ -129,7 +141,7 @@ export interface Gossip {
   suspicionsEndMs: number;
   lastSequence: number;
   readonly counters: Counters;
-  /** When a conflict, and each limit, was last reported. */
+  /** The time of the last report, for name conflicts and for each limit. */
   readonly reportedAtMs: Map<"conflict" | Refusal["limit"], number>;
 }
 
@@ -179,7 +191,7 @@ export function createGossip(options: GossipOptions): Gossip {
     nextContactMs: within(settings.contactIntervalMs),
     nextReapMs: within(reapIntervalMs(settings)),
     suspicionsEndMs: Number.POSITIVE_INFINITY,
-    // Random, so that responses to an earlier process at this address don't match requests of this one.
+    // Random, so that responses to an earlier process at this address don't match this process's requests.
     lastSequence: Math.floor(random() * 2 ** 32),
     counters: { junk: 0, foreign: 0, misdirected: 0, stray: 0 },
     reportedAtMs: new Map(),

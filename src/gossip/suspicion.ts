@@ -1,5 +1,5 @@
 /**
- * The course of a suspicion: a failed probe starts it, confirmations shorten it, and it ends with a refutation or a
+ * The life cycle of a suspicion: a failed probe starts it, confirmations shorten it, and it ends with a refutation or a
  * death.
  * @module
  */
@@ -26,7 +26,7 @@ export function suspect(g: Gossip, out: Effect[], claim: Claim, by: NodeId): voi
   broadcast(g, out, { kind: "suspect", id, instance, incarnation, by });
 }
 
-/** Declares members dead whose suspicion has expired. */
+/** Declares a member dead when its suspicion has expired. */
 export function endSuspicions(g: Gossip, out: Effect[]): void {
   if (g.nowMs < g.suspicionsEndMs) return;
   for (const member of suspected(g)) {
@@ -61,7 +61,7 @@ function newSuspicion(g: Gossip, by: NodeId): Suspicion {
   return { kind: "suspect", sinceMs: g.nowMs, ...times, by: new Set([by]), deadlineMs };
 }
 
-/** Adds a confirmation. Returns false if it is a duplicate, or if there are enough already. */
+/** Adds a confirmation. Returns false if it is a duplicate, or if the suspicion has enough confirmations already. */
 function confirm(suspicion: Suspicion, by: NodeId): boolean {
   if (suspicion.by.has(by) || suspicion.by.size > suspicion.confirmationsMax) return false;
   suspicion.by.add(by);

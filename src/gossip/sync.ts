@@ -1,10 +1,10 @@
 /**
  * Push-pull sync: two members compare their whole views, and each adopts the other's newer entries.
  * - The initiator sends a digest first, so equal views cost one short response.
- * - Otherwise the responder sends its view in pages, sorted by id. Each page is complete for a range of ids. The
+ * - Otherwise the responder sends its view in pages, sorted by id. Each page has all entries for a range of ids. The
  *   initiator replies with the entries that the page lacks, and with the start of the next page. So no message exceeds
  *   `pageMaxBytes`, however large the cluster is, and the responder keeps no state.
- * - A lost message ends the sync. The next one starts from the beginning.
+ * - A lost message ends the sync. The next sync starts from the beginning.
  * @module
  */
 import { merge } from "./hear.ts";
@@ -15,7 +15,8 @@ import { compareIds } from "./view.ts";
 
 /**
  * Starts a sync with the member at an address.
- * @param about The id expected at that address. The request includes its entry, so that the member can refute it.
+ * @param about The id expected at that address. The request includes this view's entry for that id, so that the member
+ *   can refute being suspected or dead.
  */
 export function startSync(g: Gossip, out: Effect[], address: string, about?: NodeId): void {
   // A joining member learns only what the others already know, so it has nothing to broadcast.
@@ -79,7 +80,7 @@ export function onSyncSame(g: Gossip, { sequence }: MessageOf<"syncSame">): void
   g.earlySyncs = 0;
 }
 
-/** Merges a page of the responder's view, and replies with the entries that it lacks. */
+/** Merges a page of the responder's view, and replies with the entries that the page lacks. */
 export function onSyncPage(g: Gossip, out: Effect[], page: MessageOf<"syncPage">): void {
   const { sender, sequence, after, upTo, entries } = page;
   const { sync } = g;
@@ -175,7 +176,7 @@ function entryOf(g: Gossip, id: NodeId): Entry | undefined {
   const tombstone = g.view.tombstones.get(id);
   if (!tombstone) return undefined;
   const { info, incarnation, how, sinceMs } = tombstone;
-  // rule tombstones-keep-their-age: otherwise members would renew it for each other forever
+  // rule tombstones-keep-their-age: otherwise members would pass a tombstone back and forth, and it would never expire
   return { info, incarnation, is: how, ageMs: g.nowMs - sinceMs };
 }
 
@@ -184,7 +185,8 @@ function selfEntry(g: Gossip): Entry | undefined {
   switch (g.standing.kind) {
     case "member":
       return { ...own, is: "alive" };
-    // Another process has the name, or may have it. Members that don't know that process would believe this one.
+    // Another process holds the name, or may hold it. Send no entry: members that don't know the other process would
+    // accept this process as the holder.
     case "contending":
     case "displaced":
       // rule only-holders-claim-names

@@ -90,14 +90,14 @@ export type Message = { readonly sender: Sender } & (
       readonly upTo: NodeId | undefined;
       readonly entries: readonly Entry[];
     }
-  /** Entries that the page lacked, and the request for the next one. */
+  /** Entries that the page lacked, and the request for the next page. */
   | {
       readonly kind: "syncNext";
       readonly sequence: number;
       readonly after: NodeId;
       readonly entries: readonly Entry[];
     }
-  /** Entries that the last page lacked. It has no response. */
+  /** Entries that the last page lacked. This message gets no response. */
   | { readonly kind: "syncRest"; readonly entries: readonly Entry[] }
 );
 
@@ -137,7 +137,7 @@ export interface Conflict {
   readonly id: NodeId;
   readonly ownAddress: string;
   readonly otherAddress: string;
-  /** The process that holds the name now. The other one doesn't take part in the cluster. */
+  /** The process that holds the name now. The other process doesn't take part in the cluster. */
   readonly heldBy: "self" | "other";
 }
 

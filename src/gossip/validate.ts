@@ -1,6 +1,6 @@
 /**
- * Validates decoded messages. The caller counts and drops invalid ones, so that no peer can cause an exception.
- * The driver limits the size of a message before it decodes it.
+ * Validates decoded messages. The caller counts and drops invalid messages, so that no peer can cause an exception. The
+ * driver limits the size of a message before it decodes it.
  * @module
  */
 import { textBytes } from "./message-size.ts";
@@ -10,7 +10,9 @@ import type { Claim, Entry, MemberInfo, Message, Rumor } from "./types.ts";
 /** Leaves room to refute any accepted claim with a higher incarnation: safe integers end at 2^53. */
 const incarnationMax = 2 ** 52;
 
-/** Whether a message is well-formed. Oversized tags pass here, and are rejected later with the name of the limit. */
+/**
+ * Whether a message is well-formed. Oversized tags pass here, and are rejected later, in a report that names the limit.
+ */
 export function isValidMessage(message: Message, { tagsMaxBytes }: GossipSettings): boolean {
   const isName = (text: string) => text !== "" && textBytes(text) <= tagsMaxBytes;
   const isClaim = ({ id, instance, incarnation }: Claim) =>

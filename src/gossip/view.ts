@@ -1,7 +1,8 @@
 /**
  * One member's view of all other members, present and past. `hear.ts` decides how rumors change it.
  * - A member is in one of two tables: `members` (alive or suspected) or `tombstones` (dead or left).
- * - The state of an id only advances: to a higher incarnation, or within one in the order alive, suspect, dead, left.
+ * - The state of an id only advances: to a higher incarnation, or, within the same incarnation, in the order alive,
+ *   suspect, dead, left.
  * - The digest covers both tables. It ignores suspicions, because they resolve by themselves.
  * @module
  */
@@ -16,7 +17,7 @@ export interface Suspicion {
   readonly maxMs: number;
   /** Confirmations that reduce the timeout to `minMs`. */
   readonly confirmationsMax: number;
-  /** The members that suspect it, including the first one. */
+  /** The members that have raised or confirmed the suspicion. */
   readonly by: Set<NodeId>;
   deadlineMs: number;
 }

@@ -6,7 +6,7 @@
 import { type Profiler, Session } from "node:inspector";
 
 const sampleIntervalMicros = 1000;
-/** In Bun's profiles, a longer gap between two samples counts as idle. */
+/** In Bun's profiles, a gap between two samples counts as idle time if it is longer than this. */
 const gapMaxMicros = 5 * sampleIntervalMicros;
 
 /**
@@ -36,8 +36,9 @@ export async function profileCpu(ended: () => Promise<void>): Promise<string> {
 }
 
 /**
- * Adds the `(idle)` samples that V8 has. Bun samples only while JavaScript runs, and viewers attribute the time between
- * two samples to the earlier one. So whatever runs before a wait would look slow.
+ * Adds `(idle)` samples to a profile from Bun, like those in V8's profiles. Bun samples only while JavaScript runs, and
+ * viewers attribute the time between two samples to the earlier sample. Without idle samples, whatever runs just before
+ * a wait would look slow.
  */
 function withIdleTime(profile: Profiler.Profile, durationMicros: number): Profiler.Profile {
   const [root, ...others] = profile.nodes;

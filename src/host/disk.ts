@@ -1,6 +1,6 @@
 /**
  * The file system operations that the log needs. docs/disk.md lists what they guarantee, and what they don't. Paths are
- * absolute. Every call may throw `DiskError`, which is final. Calls that need space may throw `NoRoomError`
+ * absolute. Every call may throw `DiskError`, which is permanent. Calls that need space may throw `NoRoomError`
  * (base/disk-errors.ts).
  * @module
  */
@@ -39,7 +39,7 @@ export interface Disk {
   makeFolder(path: string, options?: FolderOptions): Promise<void>;
   /** Moves a file or folder within the volume, replacing an existing file. */
   rename(from: string, to: string): Promise<void>;
-  /** Removes a file, or a folder recursively. A missing one is not an error. */
+  /** Removes a file, or a folder recursively. A missing path is not an error. */
   remove(path: string): Promise<void>;
   /** Makes the entries of a folder durable. */
   syncFolder(path: string): Promise<void>;
@@ -56,10 +56,14 @@ export interface DiskFile {
   /** Its size in bytes. */
   size(): Promise<number>;
   /**
-   * Fills `into` from position `at`. Returns the number of bytes read, which is smaller only at the end of the file.
+   * Fills `into` from position `at`. Returns the number of bytes read, which is less than `into.length` only at the end
+   * of the file.
    */
   read(into: Uint8Array, at: number): Promise<number>;
-  /** Like `read`, for recently written bytes. They are cached, so a thread hop would cost more than the read. */
+  /**
+   * Like `read`, for recently written bytes. They are in the page cache, so handing the read to another thread would
+   * cost more than the read itself.
+   */
   readRecent(into: Uint8Array, at: number): Promise<number>;
   /** Writes all `parts` in order from position `at`, or throws. */
   write(parts: readonly Uint8Array[], at: number): Promise<void>;

@@ -10,7 +10,7 @@ export interface CostlyFileSystem {
 const network = "each sync goes over the network, and the lock of the data folder may not hold";
 const copyOnWrite = "it is copy-on-write, which makes syncs of the journal slower";
 
-/** By their magic numbers on Linux (statfs(2)). */
+/** Keyed by the file system's magic number on Linux (statfs(2)). */
 const costly = new Map<number, CostlyFileSystem>([
   [0x6969, { name: "NFS", cost: network }],
   [0xff534d42, { name: "CIFS", cost: network }],

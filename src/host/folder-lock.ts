@@ -1,8 +1,8 @@
 /**
  * Locks a data folder, because two nodes that write one journal would corrupt it.
- * - On Linux: `flock` on the file `lock`. No runtime exposes that system call, so the program `flock` takes the lock on
- *   our descriptor. The lock belongs to the open file: it outlives that program, and is released when our process ends
- *   in any way.
+ * - On Linux: `flock` on the file `lock`. No runtime exposes that system call, so we run the `flock` program to take
+ *   the lock on our descriptor. The lock belongs to the open file: it outlives that program, and is released when our
+ *   process ends in any way.
  * - Elsewhere (macOS has no such program): a file with the process id and start time (`pid-lock.ts`).
  * - Within one process: a set of the locked folders.
  * @module

@@ -1,9 +1,9 @@
 /**
  * Keeps the heap dense while many long-lived objects are created.
  *
- * Bun's collector never moves objects, and lets garbage grow as large as the live heap. Objects that are created
- * between requests then end up in all blocks of that garbage, and none of the blocks can be returned to the system. V8
- * compacts its heap, and needs no help.
+ * Bun's collector never moves objects, and lets garbage grow as large as the live heap. Long-lived objects that are
+ * created between requests are then scattered over all the heap blocks that hold this garbage, so none of the blocks
+ * can be returned to the system. V8 compacts its heap, and needs no help.
  * @module
  */
 

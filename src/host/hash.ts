@@ -3,7 +3,7 @@ import * as zlib from "node:zlib";
 
 /** Checksums and digests. */
 export interface Hash {
-  /** CRC-32 (IEEE, as in zlib) of `bytes`, continuing from the checksum `start` (0). */
+  /** CRC-32 (IEEE, as in zlib) of `bytes`, continuing from the checksum `start` (default: 0). */
   crc32(bytes: Uint8Array, start?: number): number;
   /** Writes the SHA-256 (32 bytes) of the concatenated `parts` into `into` at `at`. */
   sha256Into(parts: readonly Uint8Array[], into: Uint8Array, at: number): void;

@@ -15,7 +15,7 @@ export interface HeapType {
   bytes: number;
 }
 
-/** Further types are summed up. */
+/** Maximum number of types in a summary. The remaining types are combined into one entry, `(other)`. */
 const typesMax = 200;
 /**
  * Free memory that a summary needs, as a multiple of the heap size: for the runtime's graph, its text, and the parsed
@@ -29,7 +29,7 @@ interface SnapshotHeader {
 }
 
 /**
- * The types, the largest first. The process pauses while the snapshot is taken.
+ * Returns the types, sorted by total size, largest first. The process pauses while the snapshot is taken.
  * @throws {TailraceError} `limit`: the heap is too large, or the process might run out of memory.
  */
 export async function summarizeHeap(): Promise<HeapType[]> {
@@ -49,8 +49,8 @@ export async function summarizeHeap(): Promise<HeapType[]> {
 }
 
 /**
- * Parses the header, the nodes and the strings of a snapshot in V8's format. The edges, which are most of it, are
- * skipped.
+ * Parses the header, the nodes and the strings of a snapshot in V8's format. The edges, which make up most of the
+ * snapshot, are skipped.
  */
 function countTypes(snapshot: Buffer): HeapType[] {
   const after = (key: string) => {

@@ -3,8 +3,8 @@
  * without limit.
  * - A line that can't be written, because the reader is gone or the disk is full, is dropped and counted. Later lines
  *   are still attempted.
- * - While the reader is busy, lines are buffered up to `waitingMaxBytes`. On exit, the process flushes as many as it
- *   can.
+ * - While the reader is busy, lines are buffered up to `waitingMaxBytes`. On exit, the process flushes as many lines as
+ *   it can.
  * @module
  */
 import * as fs from "node:fs";
@@ -24,7 +24,7 @@ export class LineOutput {
   #waitingBytes = 0;
   /** The first buffered line was partly written. */
   #isMidLine = false;
-  /** A partly written line was dropped, so the next one must start with a newline. */
+  /** A partly written line was dropped, so the next line must start with a newline. */
   #needsNewline = false;
   #timer: NodeJS.Timeout | undefined;
   #lost = 0;
@@ -39,7 +39,7 @@ export class LineOutput {
     return this.#lost;
   }
 
-  /** Writes whole lines: `text` ends with a newline. Counts as one line if it is lost. */
+  /** Writes whole lines: `text` ends with a newline. If `text` is dropped, it counts as one lost line. */
   write(text: string): void {
     const bytes = Buffer.from(text);
     if (this.#waitingBytes + bytes.length > waitingMaxBytes) {
@@ -102,8 +102,8 @@ function nonBlocking(descriptor: 1 | 2): number {
   if (tty.isatty(descriptor)) return reopened(descriptor);
   const stat = fs.fstatSync(descriptor);
   if (!stat.isFIFO() && !stat.isSocket()) return descriptor;
-  // No runtime has fcntl. Bun and Node set O_NONBLOCK when they create the descriptor's stream, Deno when it creates
-  // this socket.
+  // No runtime has fcntl. Bun and Node set O_NONBLOCK when they create the descriptor's stream, and Deno sets it when
+  // it creates this socket.
   const stream = descriptor === 1 ? process.stdout : process.stderr;
   keptStreams.push("Deno" in globalThis ? new net.Socket({ fd: descriptor, readable: false, writable: true }) : stream);
   return descriptor;
@@ -118,7 +118,8 @@ function reopened(descriptor: 1 | 2): number {
   try {
     return fs.openSync(`/proc/self/fd/${descriptor}`, O_WRONLY | O_NONBLOCK | O_NOCTTY);
   } catch {
-    // On macOS, or on another user's terminal. Then Ctrl-S in the terminal blocks the process.
+    // Reopening fails on macOS, and for another user's terminal. The descriptor then stays blocking, so Ctrl-S in the
+    // terminal blocks the process.
     return descriptor;
   }
 }

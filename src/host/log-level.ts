@@ -1,6 +1,6 @@
 import type { Clock, Timer } from "./clock.ts";
 
-/** The root logger. pino's children inherit its level, unless they were given one of their own. */
+/** The root logger. pino's children inherit its level, unless they were given a level of their own. */
 export interface LeveledLogger {
   level: string;
   isLevelEnabled(level: string): boolean;
@@ -31,7 +31,7 @@ export class LogLevel {
   }
 
   /**
-   * @param options.cause For the log line, such as `SIGHUP`.
+   * @param options.cause The reason to give in the log line, such as `SIGHUP`.
    * @param options.durationS After this time, the last level without a time limit is restored.
    */
   set(level: string, { cause, durationS }: { cause: string; durationS?: number | undefined }): void {
@@ -47,7 +47,8 @@ export class LogLevel {
     }
     const forTime = durationS === undefined ? "" : ` for ${durationS} s`;
     const report = () => this.#logger.warn({ logLevel: level }, `The log level is ${level}${forTime}: ${cause}`);
-    // The line explains why the log goes quiet, so it is written under the old or the new level, whichever enables it.
+    // This warning explains why the log may go quiet, so it must not be filtered out. Write it before the change if the
+    // old level allows warnings, and otherwise after the change.
     const isEnabledBefore = this.#logger.isLevelEnabled("warn");
     if (isEnabledBefore) report();
     this.#logger.level = level;

@@ -1,6 +1,6 @@
 /**
- * The memory limit of this process. It reads the cgroup files itself, because the runtimes' `process.constrainedMemory`
- * differ in which cgroup versions and ancestors they consider.
+ * The memory limit of this process. This module reads the cgroup files itself, because the runtimes differ in which
+ * cgroup versions and ancestors their `process.constrainedMemory` considers.
  * @module
  */
 import * as fs from "node:fs";
@@ -16,7 +16,7 @@ export function memoryLimitBytes(): number {
   for (const [, controllers = "", group = ""] of read("/proc/self/cgroup").matchAll(/^\d+:([^:]*):(\/.*)$/gm)) {
     const isVersion2 = controllers === "";
     if (!isVersion2 && !controllers.split(",").includes("memory")) continue;
-    // A container may have its own group at the root of the mount. Then the folders below don't exist.
+    // A container may have its own group at the root of the mount. Then the subfolders in the group's path don't exist.
     for (let folder = group; ; folder = path.posix.dirname(folder)) {
       const file = isVersion2 ? `${folder}/memory.max` : `/memory${folder}/memory.limit_in_bytes`;
       const bytes = Number(read(`/sys/fs/cgroup${file}`));

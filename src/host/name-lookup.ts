@@ -1,9 +1,10 @@
 /**
- * Resolves host names without the runtime's own lookup. On Bun that runs on the threads that write and sync files, so
- * an unresponsive name server would stall appends.
- * - Like the C library, it reads /etc/hosts first, then queries the name servers with the search domains of
+ * Resolves host names without the runtime's own lookup. On Bun, that lookup runs on the threads that write and sync
+ * files, so an unresponsive name server would stall appends.
+ * - Like the C library, this module reads /etc/hosts first, then queries the name servers with the search domains of
  *   /etc/resolv.conf.
- * - Other names may still resolve in another way (mDNS, the machine's own name). They go to the runtime, one at a time.
+ * - Other names may still resolve in another way (mDNS, the machine's own name). They are passed to the runtime's
+ *   lookup, one at a time.
  * @module
  */
 import * as dns from "node:dns/promises";
@@ -18,7 +19,7 @@ export interface NameSources {
   readonly resolvConf: string;
   /** Queries the name servers for a fully qualified name. @throws {NameNotFoundError} */
   query(name: string): Promise<readonly string[]>;
-  /** Uses the runtime's lookup. Throws or returns nothing if that fails, or is busy with another name. */
+  /** Uses the runtime's lookup. Throws or returns no addresses if the lookup fails, or is busy with another name. */
   ask(host: string): Promise<readonly string[]>;
 }
 
@@ -85,7 +86,7 @@ export async function findAddresses(host: string, sources: NameSources): Promise
   return found;
 }
 
-/** Addresses that the text of /etc/hosts has for a name. */
+/** The addresses listed for a name in `hosts`, the contents of /etc/hosts. */
 function addressesIn(hosts: string, name: string): string[] {
   const lines = hosts.split("\n").map((line) => line.replace(/#.*/, "").trim().split(/\s+/));
   const found = lines.filter(([, ...names]) => names.some((one) => one.toLowerCase() === name));
@@ -108,7 +109,7 @@ function fullNames(name: string, resolvConf: string): string[] {
 }
 
 async function query(name: string): Promise<readonly string[]> {
-  // A new resolver picks up changes of the name servers.
+  // Create a resolver for each query, so that changes to the configured name servers are picked up.
   const resolver = new dns.Resolver({ timeout: queryTimeoutMs, tries: queryTries });
   const timer = setTimeout(() => resolver.cancel(), queryMaxMs);
   try {

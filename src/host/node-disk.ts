@@ -42,7 +42,7 @@ async function makeFolder(path: string, { isPrivate }: FolderOptions = { isPriva
   }
 }
 
-/** Like `mkdir` with `recursive`, which on Node misreports a read-only volume as ENOENT. */
+/** Replaces `mkdir` with the `recursive` option, because on Node that misreports a read-only volume as ENOENT. */
 async function makeFolders(path: string, mode: number): Promise<void> {
   try {
     await makeOneFolder(path, mode);

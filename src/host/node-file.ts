@@ -5,12 +5,12 @@ import type { DiskFile } from "./disk.ts";
 import { diskFailure, syncFailure } from "./system-errors.ts";
 
 /**
- * Writes up to this size run on the calling thread. Copying them to the page cache is faster than a thread hop, and
- * they can't queue behind syncs in the runtime's small thread pool.
+ * Writes up to this size run on the calling thread. Copying them to the page cache is faster than handing them to
+ * another thread, and they can't queue behind syncs in the runtime's small thread pool.
  */
 export const syncWriteMaxBytes = 64 << 10;
 
-/** Most parts that Linux takes in one call (IOV_MAX). */
+/** Maximum number of buffers that Linux accepts in one call (IOV_MAX). */
 const partsMax = 1024;
 
 /**

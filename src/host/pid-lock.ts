@@ -1,8 +1,8 @@
 /**
- * A lock for systems without `flock`: a file with the holder's process id and start time. The start time exposes the
- * stale file of a killed process, even if its id was reused.
- * It is meant for development. It cannot see holders in other containers or on other machines. And if three processes
- * race for a stale file, two of them might get the lock.
+ * A lock for systems without `flock`: a file with the holder's process id and start time. The start time shows whether
+ * the file was left behind by a killed process, even if the process id has been reused. This lock is meant for
+ * development. It cannot see holders in other containers or on other machines. And if three processes race for a stale
+ * file, two of them might get the lock.
  * @module
  */
 import { execFile } from "node:child_process";
@@ -60,7 +60,10 @@ async function isAlive(holder: string): Promise<boolean> {
   return Math.abs(running - Number(started)) <= startToleranceMs;
 }
 
-/** Removes a dead holder's file. If another process has replaced it meanwhile, restores it and returns false. */
+/**
+ * Removes a dead holder's file. If another process has replaced the file meanwhile, puts that process's file back and
+ * returns false.
+ */
 async function removeStale(path: string, expected: string): Promise<boolean> {
   const moved = `${path}.left.${process.pid}`;
   try {

@@ -57,7 +57,7 @@ function resourceLimits(): string[] {
   }
 }
 
-/** CPU time since the start, and resident memory. Cheap enough to be read each second. */
+/** CPU time since startup, and resident memory. Cheap enough to be read each second. */
 export function processUsage(): { cpuMicros: number; residentBytes: number } {
   const { user, system } = process.cpuUsage();
   return { cpuMicros: user + system, residentBytes: process.memoryUsage.rss() };

@@ -1,5 +1,5 @@
 const recentMaxBytes = 1 << 20;
-/** A longer line is dropped, so that it doesn't displace the others. */
+/** A line that is longer than this is dropped, so that it doesn't push out the other lines. */
 const lineMaxBytes = 64 << 10;
 
 /** The newest lines of a log. */
@@ -22,7 +22,7 @@ export class RecentLines {
     }
   }
 
-  /** The retained lines, the oldest first, and the number of dropped ones. */
+  /** The retained lines, the oldest first, and the number of dropped lines. */
   read(): { lines: string[]; omitted: number } {
     return { lines: [...this.#lines.values()], omitted: this.#added - this.#lines.size };
   }

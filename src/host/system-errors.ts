@@ -19,7 +19,7 @@ export function codeOf(error: unknown): string | undefined {
   return Object.entries(constants.errno).find(([, value]) => value === number)?.[0];
 }
 
-/** The error for any failed call but a sync. @param what Such as "Cannot open". */
+/** The error for any failed call except a sync. @param what The start of the message, such as "Cannot open". */
 export function diskFailure(what: string, path: string, error: unknown): NoRoomError | DiskError {
   const code = codeOf(error);
   if (code === "ENOSPC" && hasNoInodes(path))
@@ -29,7 +29,8 @@ export function diskFailure(what: string, path: string, error: unknown): NoRoomE
 }
 
 /**
- * The error for a failed sync. It is permanent, even for lack of space, because it is unknown which pages were lost.
+ * The error for a failed sync. The error is permanent even if the cause is a lack of space, because it is unknown which
+ * pages were lost.
  */
 export function syncFailure(path: string, error: unknown): DiskError {
   return new DiskError(sentence("Cannot sync", path, error), codeOf(error));

@@ -1,7 +1,8 @@
 /**
  * Certificates and keys in PEM files, read again when the files change.
  * - The files are compared by content: Kubernetes replaces a link to their folder, and `fs.watch` misses that.
- * - A new pair is used once it is complete and others would accept it. Until then the old one stays in use.
+ * - A new certificate and key are used once they match and the other side would accept them. Until then, the old pair
+ *   stays in use.
  * @module
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
@@ -30,7 +31,7 @@ export interface Validity {
 
 /** Ways in which a private key may have leaked. */
 export interface ExposedKeys {
-  /** The key file is world-readable, and its mode could be changed. */
+  /** The key file is world-readable, and is on a writable volume, so an operator could fix its mode. */
   readonly isReadable: boolean;
   /** The authorities' file contains a private key. */
   readonly isInCa: boolean;
@@ -105,7 +106,8 @@ export class TlsFiles {
   }
 
   /**
-   * Applies `check` to the current certificate, and to each later one. @throws {TlsFileError} if the current one fails.
+   * Applies `check` to the current certificate, and to each replacement.
+   * @throws {TlsFileError} if the current certificate fails the check.
    */
   checkEach(check: CertificateCheck): void {
     this.#check = check;
@@ -156,7 +158,10 @@ export class TlsFiles {
     if (problem !== undefined) throw new TlsFileError(problem.why, problem.todo);
   }
 
-  /** Rejects replacing currently valid certificates with invalid ones. @throws {TlsFileError} */
+  /**
+   * Rejects new certificates that are expired or not yet valid, if the current ones are valid.
+   * @throws {TlsFileError}
+   */
   #checkValidity(keys: TlsKeys): void {
     const nowMs = this.#options.clock.nowMicros() / 1_000;
     const isValid = ({ beginMs, endMs }: Validity) => beginMs <= nowMs && nowMs < endMs;

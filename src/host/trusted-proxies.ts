@@ -11,7 +11,7 @@ export const trustedProxiesHint = "Give IP addresses and CIDR ranges, such as 10
 const decisionsMax = 10_000;
 
 export class TrustedProxies {
-  /** One for each family: whether `::/0` covers IPv4 depends on the runtime. */
+  /** IPv4 and IPv6 have separate lists, because whether `::/0` covers IPv4 depends on the runtime. */
   readonly #ranges = { ipv4: new net.BlockList(), ipv6: new net.BlockList() };
   readonly #decisions = new RecentValues<boolean>(decisionsMax);
 
@@ -43,7 +43,7 @@ export class TrustedProxies {
    * Returns the client's address. Each proxy appends the address of its caller, so the client is the last entry that is
    * not a trusted proxy. Earlier entries may be forged. A proxy that reports no address counts as the client.
    * @param remoteAddress The other end of the connection.
-   * @param forwardedFor The header `X-Forwarded-For`; several are joined with commas.
+   * @param forwardedFor The header `X-Forwarded-For`; repeated headers are joined with commas.
    */
   clientOf(remoteAddress: string, forwardedFor = ""): string {
     let client = remoteAddress;

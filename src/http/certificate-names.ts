@@ -1,6 +1,7 @@
 /**
- * Reads the names in a certificate from its DER. The runtimes return them joined by commas and line breaks, and Deno
- * doesn't escape those within a name. So one name could pass for several, including a role that was never granted.
+ * Reads the names in a certificate from its DER encoding. The runtimes return the names joined by commas and line
+ * breaks, and Deno doesn't escape those characters within a name. So one name could pass for several, including a role
+ * that was never granted.
  * @module
  */
 import { certificateFields, type DerElement, elementsOf, extensionItems } from "../base/der.ts";
@@ -9,7 +10,7 @@ import { certificateFields, type DerElement, elementsOf, extensionItems } from "
 export interface CertificateNames {
   /** Empty if there is none. */
   readonly commonName: string;
-  /** Such as `DNS:example.org` and `URI:tailrace://node/n1`. Addresses are left out. */
+  /** Such as `DNS:example.org` and `URI:tailrace://node/n1`. IP addresses are left out. */
   readonly alternativeNames: readonly string[];
 }
 

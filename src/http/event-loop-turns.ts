@@ -1,6 +1,9 @@
-/** Most bytes of batches that are encoded in one turn of the event loop. */
+/** Maximum total size of the batches that are encoded in one turn of the event loop. */
 export const turnMaxBytes = 256 << 10;
-/** Turns without encoding between two turns with it. They are cheap, and Node accepts only one connection per turn. */
+/**
+ * The number of turns that are kept free of encoding after each turn that encodes. Such turns are cheap, and they are
+ * needed because Node accepts only one connection per turn.
+ */
 export const freeTurns = 8;
 /** The fixed cost of a batch, added to its size. */
 const batchBytes = 1 << 10;
@@ -19,7 +22,7 @@ export class EventLoopTurns {
   #isScheduled = false;
   #waiting: Waiting[] = [];
 
-  /** Resolves when a batch of `bytes` may be encoded. Returns undefined if that is now. */
+  /** Resolves when a batch of `bytes` may be encoded. Returns undefined if it may be encoded at once. */
   take(bytes: number): Promise<void> | undefined {
     if (!this.#isScheduled) this.#schedule();
     if (this.#leftBytes > 0) {

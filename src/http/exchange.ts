@@ -1,6 +1,7 @@
 /**
- * One HTTP request and its response, for any HTTP version. This class decides how a response is sent: in pieces, to
- * distinguish slow clients from stalled ones, and after a part of a rejected body was read. Subclasses move the bytes.
+ * One HTTP request and its response, for any HTTP version. This class decides how a response is sent. It writes in
+ * pieces, to distinguish slow clients from stalled ones. After an early response, it reads and discards the rest of the
+ * request for a limited time. Subclasses do the actual I/O.
  * @module
  */
 import type { ClientUse } from "../base/client-use.ts";
@@ -15,8 +16,8 @@ export type ResponseHeaders = Readonly<Record<string, string>>;
 /** Receives the body of a request. */
 export interface BodyReader {
   /**
-   * The reader calls `Exchange.taken` for the bytes that it has processed, which limits the client's rate. By default,
-   * bytes count as processed on delivery.
+   * If true, the reader calls `Exchange.taken` for the bytes that it has processed, which limits the client's rate. By
+   * default, bytes count as processed on delivery.
    */
   readonly isPaced?: boolean;
   /** @param chunk Its bytes never change afterwards. */
@@ -29,7 +30,7 @@ export interface BodyReader {
 
 /**
  * Why an exchange is reset. With "answered", the reset follows the end of the response. With "unavailable", the client
- * may repeat its request at another node: only for requests without effects.
+ * may repeat its request at another node, so use that reason only for requests without side effects.
  */
 export type ResetReason = "answered" | "canceled" | "internal error" | "unavailable";
 
@@ -41,7 +42,7 @@ export interface ClientCertificate {
   /** Hexadecimal. */
   readonly serialNumber: string;
   readonly expiresMs: number;
-  /** Why it must not be trusted. Undefined if an authority of the port has issued it, and it is valid. */
+  /** Why it must not be trusted. Undefined if it is valid and was issued by an authority that the port trusts. */
   readonly problem: string | undefined;
 }
 
@@ -59,7 +60,10 @@ export interface ExchangeOptions {
   readonly closeConnection?: () => void;
 }
 
-/** After an early response, how long the client may keep sending its request, and how long it may pause. */
+/**
+ * After an early response, how long the client may keep sending its request in total, and how long it may pause while
+ * doing so.
+ */
 const lingerMaxMs = 30_000;
 const lingerIdleMs = 5_000;
 
@@ -69,7 +73,10 @@ const pauseCheckMs = 10_000;
 /** Large responses are written in pieces, to distinguish a client that reads slowly from one that reads nothing. */
 const pieceMaxBytes = 64 << 10;
 
-/** A 401 response must name an authentication scheme (RFC 9110, section 15.5.2). There is none for certificates. */
+/**
+ * A 401 response must name an authentication scheme (RFC 9110, section 15.5.2). No scheme exists for client
+ * certificates.
+ */
 export const challenge = 'Bearer realm="tailrace"';
 
 const nobody: BodyReader = { data() {}, end() {} };
@@ -96,7 +103,7 @@ export abstract class Exchange {
   mayPause: (() => boolean) | undefined;
   /** The client has too many connections. */
   isExcess = false;
-  /** The client connected without TLS, although only proxies may do so. */
+  /** The client bypassed the trusted proxies: it connected without TLS, which only they may do. */
   isPastProxies = false;
   /** The client whose limits apply to the request. Undefined if none apply. */
   client: ClientUse | undefined;
@@ -127,8 +134,8 @@ export abstract class Exchange {
   /** Reports that the current reader, which is paced, has processed `bytes`. */
   abstract taken(bytes: number): void;
   /**
-   * Reports that the current reader counts `bytes` against its own limit, so the client may send as much in other
-   * requests.
+   * Reports that the current reader counts `bytes` against its own limit, so the client may send that many more bytes
+   * in other requests.
    */
   claimed(_bytes: number): void {}
   /** Whether the whole request has arrived. */
@@ -169,7 +176,7 @@ export abstract class Exchange {
   }
 
   /**
-   * Calls `listener` once: with true if the whole response was written, with false if the client disconnected before.
+   * Calls `listener` once: with true if the whole response was written, with false if the client disconnected first.
    */
   whenClosed(listener: (isComplete: boolean) => void): void {
     if (this.#isClosed) listener(false);
@@ -185,8 +192,8 @@ export abstract class Exchange {
   }
 
   /**
-   * Writes a chunk. If there is no room for more, returns a promise for it, which also resolves when the client is
-   * gone.
+   * Writes a chunk. If there is no room for more, returns a promise that resolves when there is room, or when the
+   * client is gone.
    */
   write(chunk: Uint8Array): Promise<void> | undefined {
     if (chunk.length > pieceMaxBytes) return this.#writePieces(chunk);
@@ -250,7 +257,7 @@ export abstract class Exchange {
   /**
    * Streams a response.
    * @param trailers Read after the body has ended.
-   * @returns False if the client disconnected before.
+   * @returns False if the client disconnected before the end.
    */
   async stream(
     status: number,
@@ -269,8 +276,8 @@ export abstract class Exchange {
   }
 
   /**
-   * Disconnects the client if it reads nothing for `maxMs`, even if it was allowed to pause. For a stopping node whose
-   * client can continue at another one.
+   * Disconnects the client if it reads nothing for `maxMs`, even if it was allowed to pause. Used when this node is
+   * stopping and the client can continue at another node.
    */
   hurry(maxMs: number): void {
     this.mayPause = undefined;
@@ -331,8 +338,8 @@ export abstract class Exchange {
     const last = this.method === "HEAD" ? undefined : chunk;
     const isBodyLeft = !this.isReceived;
     if (isBodyLeft && !this.isHttp2) {
-      // The connection closes after the response. If it still had bytes to read, it would be reset, and the response
-      // lost.
+      // The connection closes after the response. Closing it with unread request bytes would cause a TCP reset, and the
+      // response would be lost. So read the rest of the request first.
       if (last !== undefined) this.sendPiece(last);
       this.closed(true);
       this.#discardRest(() => this.sendEnd(undefined, trailers));

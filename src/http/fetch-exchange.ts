@@ -6,9 +6,9 @@
 import { plainBytes } from "../base/bytes.ts";
 import { type BodyReader, Exchange, type ExchangeOptions, type ResetReason, type ResponseHeaders } from "./exchange.ts";
 
-/** Most unprocessed bytes that are delivered to a paced reader. */
+/** Delivery to a paced reader pauses when it holds this many unprocessed bytes. */
 const aheadMaxBytes = 256 << 10;
-/** Most bytes of a response that wait for the server to take them. */
+/** Maximum number of response bytes that are queued until the server sends them. */
 const queuedMaxBytes = 64 << 10;
 
 export interface FetchExchangeOptions extends ExchangeOptions {
@@ -71,7 +71,7 @@ export class FetchExchange extends Exchange {
   }
 
   protected sendHead(status: number, headers: ResponseHeaders, extra: ResponseHeaders | undefined): void {
-    // The connection belongs to the server.
+    // Drop the `connection` header: the server manages its connections itself.
     const { connection: _, ...others } = { ...extra, ...headers };
     this.#head = { status, headers: others };
   }
@@ -107,7 +107,7 @@ export class FetchExchange extends Exchange {
 
   protected reset(why: ResetReason): void {
     if (this.#isAnswerOver) return;
-    // A response that ended normally would look complete.
+    // End the body with an error. If it ended normally, the truncated response would look complete.
     this.#body?.error(new Error(`tailrace cut off an answer: ${why}`));
     this.#abandon(why === "internal error" ? 500 : 503);
   }

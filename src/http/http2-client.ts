@@ -1,6 +1,6 @@
 /**
  * An HTTP/2 client of one server. It connects on the first request, reconnects as needed, and opens another connection
- * when all are at the server's limit of concurrent calls.
+ * when all existing connections are at the server's limit of concurrent calls.
  * - A request is sent only after the server's settings have arrived, so a request that fails earlier had no effect.
  * - The windows are 8 MiB: with the usual 64 KiB, a link with 40 ms of latency carries 1 MB/s.
  * - A connection whose pings go unanswered is destroyed, and all its calls fail.
@@ -30,10 +30,10 @@ import type { HeaderFields } from "./http2/hpack.ts";
 import type { ResponseHead } from "./http2/response-head.ts";
 import { Http2Socket } from "./http2-socket.ts";
 
-/** Options of a client. Times are in milliseconds. */
+/** Options of a client. Times are in milliseconds, and defaults are in parentheses. */
 export interface Http2ClientOptions {
   readonly clock: Clock;
-  /** Time limit for a new connection, until the server speaks HTTP/2 (10,000). */
+  /** Time limit for connecting and receiving the server's HTTP/2 settings (10,000). */
   readonly connectMaxMs?: number;
   /** Interval between pings (5,000). */
   readonly pingIntervalMs?: number;
@@ -41,7 +41,7 @@ export interface Http2ClientOptions {
   readonly lookup?: net.LookupFunction;
   /** Needed for `https:`. */
   readonly tls?: ClientTls;
-  /** Most unread bytes of all responses on a connection (16 MiB). */
+  /** Maximum number of unread bytes across all responses on a connection (16 MiB). */
   readonly connectionWindowBytes?: number;
   /** Whether open connections keep the process running (true). */
   readonly holdsProcess?: boolean;
@@ -63,11 +63,11 @@ export interface ClientTls {
 export interface SecuredConnection {
   /** The server's certificate. */
   readonly certificate: tls.PeerCertificate;
-  /** Sends further requests on a new connection. This one closes after its last call, or after `graceMs`. */
+  /** Sends further requests on a new connection. This connection closes after its last call, or after `graceMs`. */
   close(graceMs: number): void;
 }
 
-/** Headers or trailers of a response. Names are in lower case; one may come several times. */
+/** Headers or trailers of a response. Names are in lower case; a name may occur more than once. */
 export type ResponseFields = readonly { readonly name: string; readonly value: string }[];
 
 /** Receives the response to a request. `onEnd` or `onFailure` is the last event. */
@@ -89,14 +89,14 @@ export interface ClientRequest {
   readonly isWaiting: boolean;
   /**
    * Sends a part of the body, after `onWritable`.
-   * @returns Whether more can be sent at once. If not, `onWritable` tells when.
+   * @returns Whether more can be sent immediately. If not, wait for `onWritable`.
    */
   write(chunk: Uint8Array): boolean;
   /** Ends the body. */
   end(): void;
   /** Writes the buffered part of the request now, instead of at the end of this turn of the event loop. */
   flush(): void;
-  /** `bytes` of the response are processed, so the server may send as much again. */
+  /** Reports that `bytes` of the response were processed, so the server may send that many more. */
   consumed(bytes: number): void;
   /** Cancels the request: the reader gets no more events, and the server is told to stop. */
   cancel(): void;
@@ -116,9 +116,9 @@ export class CallEndedError extends Error {
 
 type Options = Required<Omit<Http2ClientOptions, "tls">> & { readonly tls?: ClientTls | undefined };
 
-/** Most requests that wait for a connection, or for room on it. */
+/** Maximum number of requests that wait for a connection, or for a free stream on a connection. */
 const waitingRequestsMax = 10_000;
-/** Most connections. A tailrace node accepts 1,000 calls on each. */
+/** Maximum number of connections. A tailrace node accepts 1,000 concurrent calls per connection. */
 const connectionsMax = 100;
 /** Backoff after an additional connection failed to open. */
 const connectAgainMs = 1_000;
@@ -129,7 +129,7 @@ const defaults = {
   connectMaxMs: 10_000,
   pingIntervalMs: 5_000,
   lookup: dns.lookup,
-  // One unread response must not stop the others.
+  // Larger than a stream's window, so that one unread response can't block the others.
   connectionWindowBytes: 16 << 20,
   holdsProcess: true,
 };
@@ -167,7 +167,8 @@ export class Http2Client {
   /**
    * Makes a request. The reader gets no event before this returns.
    * @param headers Names are in lower case.
-   * @param body The whole body; it must not change afterwards. If absent, it follows after `onWritable`.
+   * @param body The whole body; it must not change afterwards. If absent, the caller writes the body after
+   *   `onWritable`.
    * @throws {TypeError} A header can't be sent.
    */
   request(
@@ -194,7 +195,7 @@ export class Http2Client {
     return call;
   }
 
-  /** Ends all connections at once, and all calls. */
+  /** Ends all connections and calls immediately. */
   close(): void {
     this.#failWaiting(new NotReachedError(`the connection to ${this.authority} was closed`, false));
     for (const socket of this.#sockets) socket.destroy();
@@ -393,7 +394,7 @@ class ClientSocket implements ClientEvents {
   readonly #socket: net.Socket;
   #http2: Http2Socket | undefined;
   #isReady = false;
-  /** The time limit for connecting, then the next ping. */
+  /** At first the timer for the connect timeout, later the timer for the next ping. */
   #timer: Timer;
   #failure: Error | undefined;
   #isHandshaking: boolean;
@@ -443,7 +444,7 @@ class ClientSocket implements ClientEvents {
     return this.connection.isDraining;
   }
 
-  /** The server answered the TLS handshake with something else. */
+  /** Whether the server's reply to the TLS handshake was not TLS. */
   get isWithoutTls(): boolean {
     return this.#isHandshaking && isNoTls(this.#failure);
   }

@@ -45,7 +45,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   #reader: BodyReader | undefined;
   /** Bytes that a paced reader has received but not processed. */
   #heldBytes = 0;
-  /** Received before there was a reader. The connection's flow-control window limits it. */
+  /** Chunks that arrived before there was a reader. The connection's flow-control window limits their total size. */
   #unread: Uint8Array[] = [];
   #isEndRead = false;
   /** Status and headers, until it is known whether they are sent before the body or with it. */
@@ -89,7 +89,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   }
 
   read(reader: BodyReader): void {
-    // A request that is rejected before it is read need not be sent at all.
+    // Send "100 Continue" only now, so that the client needn't send the body of a request that is rejected unread.
     if (this.#reader === undefined && !this.#isReceived && this.header("expect")?.toLowerCase() === "100-continue") {
       this.#connection.sendContinue(this.#streamId);
       this.#flush();
@@ -187,7 +187,9 @@ export class Http2Exchange extends Exchange implements CallEvents {
     this.#flush();
   }
 
-  /** Delivers received data to the reader, so that the client may send as much again. */
+  /**
+   * Delivers received data to the reader, and frees its share of the flow-control window unless the reader is paced.
+   */
   #deliver(): void {
     if (this.#reader === undefined) return;
     for (let chunk = this.#unread.shift(); chunk !== undefined; chunk = this.#unread.shift()) {
@@ -207,7 +209,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
 
 let start = { status: 0, second: 0, block: nothing as HeaderBlock };
 
-/** The status and the `date` header. They rarely change within a second. */
+/** Encodes the status and the `date` header. The result is cached, because they rarely change within a second. */
 function startBlock(status: number, clock: Clock): HeaderBlock {
   const second = Math.floor(clock.nowMicros() / 1e6);
   if (second !== start.second || status !== start.status) {

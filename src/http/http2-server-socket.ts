@@ -11,9 +11,9 @@ import { ServerConnection, type ServerEvents } from "./http2/server-connection.t
 import { Http2Exchange, type Http2ExchangeOptions } from "./http2-exchange.ts";
 import { Http2Socket } from "./http2-socket.ts";
 
-/** Most responses, or parts of them, in one write. */
+/** Maximum number of responses, or parts of responses, in one write. */
 const togetherMax = 64;
-/** Most unanswered pings. A ping may be queued behind megabytes that a slow client has yet to read. */
+/** Maximum number of unanswered pings. A ping may be queued behind megabytes that a slow client has yet to read. */
 const silentPingsMax = 3;
 /** Delay before pinging a client that has half-closed the connection. */
 const endedCheckMs = 1_000;
@@ -31,7 +31,10 @@ export class Http2ServerSocket implements ServerEvents {
   readonly #options: Http2ServerSocketOptions;
   readonly #connection: ServerConnection;
   readonly #ofExchanges: Http2ExchangeOptions;
-  /** Requests to serve once all received data is processed: short ones are complete by then, and need no timers. */
+  /**
+   * New requests, which are served only after all received data has been processed. Short requests are complete by
+   * then, so they need no timers.
+   */
   #begun: Http2Exchange[] = [];
   #hadCall = false;
   /** Whether a call began since the last `wasUsed`. */
@@ -70,7 +73,7 @@ export class Http2ServerSocket implements ServerEvents {
     this.#socket.flushSoon();
   }
 
-  /** Lets calls end, then closes. */
+  /** Closes the connection after its open calls have ended. */
   close(): void {
     this.#connection.drain();
     this.#socket.flushSoon();
@@ -125,8 +128,9 @@ export class Http2ServerSocket implements ServerEvents {
   }
 
   /**
-   * The client has half-closed the connection, and may still wait for responses. If it is gone, its host rejects the
-   * next write, and the write after that fails.
+   * The client has half-closed the connection, and may still wait for responses. It may also be gone. In that case its
+   * host answers the next write with a TCP reset, and the write after that fails. The delayed ping provides such a
+   * write.
    */
   #onInputEnd(): void {
     this.#connection.inputEnded();

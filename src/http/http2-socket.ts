@@ -15,11 +15,14 @@ export interface Http2SocketOptions {
    * After this many calls of `flushSoon`, output is written at once, so that the other side can begin to process it.
    */
   readonly togetherMax: number;
-  /** Most pings in a row during which the other side neither sends nor reads anything. */
+  /** Maximum number of consecutive pings during which the other side neither sends nor reads anything. */
   readonly silentPingsMax: number;
   /** Called after received data was processed. */
   readonly onReceived: () => void;
-  /** Called instead of another ping. If the connection is over, the socket is destroyed instead. */
+  /**
+   * Called in place of the next ping once `silentPingsMax` is reached. If the connection has already ended, the socket
+   * is destroyed and this is not called.
+   */
   readonly onSilence: () => void;
 }
 
@@ -28,7 +31,7 @@ export class Http2Socket {
   readonly #connection: Connection;
   readonly #options: Http2SocketOptions;
   #isFlushDue = false;
-  /** The connection is working: `take` must not be called. */
+  /** True while the connection is processing input or producing output. `take` must not be called then. */
   #isBusy = false;
   /** Calls of `flushSoon` since the last write. */
   #unwritten = 0;
@@ -44,7 +47,8 @@ export class Http2Socket {
     this.#options = options;
     socket.on("data", (bytes: Uint8Array) => {
       if (!this.#isOver) this.#silentPings = 0;
-      // Several chunks may come in one turn.
+      // Several chunks may arrive in one turn. Write pending replies first, so that they don't accumulate and exceed
+      // `controlFramesMax`.
       if (connection.hasAnswers) this.#flush();
       this.#isBusy = true;
       connection.receive(plainBytes(bytes));
@@ -53,7 +57,8 @@ export class Http2Socket {
       this.flushSoon();
     });
     socket.on("drain", () => {
-      // Reading counts as a sign of life: a slow reader sees the ping only after all earlier output.
+      // The other side is reading, which counts as a sign of life: a slow reader sees the ping only after all earlier
+      // output.
       this.#silentPings = 0;
       this.#hasRoom = true;
       this.#flush();
@@ -78,7 +83,7 @@ export class Http2Socket {
     this.flushSoon();
   }
 
-  /** Writes the output of the connection at the end of this turn. Call it whenever there may be some. */
+  /** Writes the output of the connection at the end of this turn. Call it whenever there may be output. */
   flushSoon(): void {
     if (++this.#unwritten >= this.#options.togetherMax && !this.#isBusy) this.#flush();
     if (this.#isFlushDue) return;

@@ -17,7 +17,7 @@ import { type ResponseHead, responseHead } from "./response-head.ts";
 import { type PeerSettings, writeSettings } from "./settings.ts";
 import { Stream, type StreamEvents } from "./stream.ts";
 
-/** Events of a request. `onClose` with `refusedStream`: the server has not processed it. */
+/** Events of a request. `onClose` with `refusedStream` means that the server has not processed the request. */
 export interface ResponseEvents extends StreamEvents {
   /** The response begins; `onData` and `onEnd` follow. */
   onResponse(head: ResponseHead): void;
@@ -36,7 +36,7 @@ export interface ClientOptions extends Http2Options {
 
 const defaultOptions: ClientOptions = { ...defaultHttp2Options, streamIdMax: max31Bits };
 
-/** A stream before its response. */
+/** The state of a stream whose response hasn't begun. */
 const awaited = { hasHead: false, isReceived: false };
 const noBody = new Uint8Array(0);
 
@@ -48,7 +48,7 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
   readonly #encoder = new RequestEncoder();
   #isPrefaceDue = true;
   readonly #streamIdMax: number;
-  /** Most open calls that the server accepts; undefined until its settings have arrived. */
+  /** Maximum number of open calls that the server accepts; undefined until its settings have arrived. */
   #concurrentStreamsMax: number | undefined;
   #isDraining = false;
   /** The debug data of the server's GOAWAY. */
@@ -88,7 +88,7 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
     return this.#goAwayMessage;
   }
 
-  /** The error code of that message. */
+  /** The error code of the server's GOAWAY. */
   get goAwayCode(): number {
     return this.#goAwayCode;
   }
@@ -107,7 +107,8 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
    */
   request(fields: HeaderFields, events: ResponseEvents, body?: Uint8Array): number {
     assert(this.canRequest, "the server takes no request now");
-    // The server must read all headers in the order in which they are encoded. They need no window, so they never wait.
+    // The server must read all headers in the order in which they are encoded. Headers aren't subject to flow control,
+    // so they are never held back.
     const headers = this.#encoder.encode(fields);
     const streamId = this.lastStreamId === 0 ? 1 : this.lastStreamId + 2;
     this.lastStreamId = streamId;
@@ -144,7 +145,7 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
   protected onHeaders({ streamId, isEnd, fields }: HeaderReader): void {
     this.checkNotIdle("HEADERS", streamId);
     const stream = this.streams.get(streamId);
-    // Frames for a closed call were sent before the server knew that it had ended.
+    // Frames for a closed call were sent before the server learned that the call had ended.
     if (stream === undefined || stream.isClosed) return;
     if (stream.isReceived) throw new StreamError(streamId, ErrorCode.streamClosed);
     if (fields === undefined) throw new StreamError(streamId, ErrorCode.enhanceYourCalm);
@@ -202,7 +203,10 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
     this.#closeIfDrained();
   }
 
-  /** Data for an unknown stream belongs to a call that was reset before the server knew. Those calls aren't tracked. */
+  /**
+   * Data for an unknown stream belongs to a call that was reset before the server learned of the reset. The client
+   * doesn't track such calls, so it treats all such data as late.
+   */
   protected isLate(): boolean {
     return true;
   }

@@ -2,8 +2,9 @@
  * The part that both sides of an HTTP/2 connection share (RFC 9113): frames in, events out, and bytes to write. It has
  * no socket and no clock.
  *
- * The owner passes received bytes to `receive`. It writes the output of `take`, until that is empty, at the end of each
- * turn in which it received or sent something, and whenever its socket has room again.
+ * The owner passes received bytes to `receive`. The owner also calls `take` and writes the result, until `take` returns
+ * nothing. It does so at the end of each event loop turn in which it received or sent something, and whenever its
+ * socket has room again.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -21,7 +22,7 @@ import type { Stream, StreamEvents } from "./stream.ts";
 
 const encoder = new TextEncoder();
 
-/** The first bytes of a client. */
+/** The first bytes that a client sends. */
 export const preface = encoder.encode("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 
 const noFields: readonly HeaderField[] = [];
@@ -45,7 +46,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   protected isClosed = false;
   /** Open calls. */
   protected readonly streams = new Map<number, Stream<Events>>();
-  /** The highest stream that the client has opened. */
+  /** The highest stream id that the client has opened. */
   protected lastStreamId = 0;
   /** The initial send window of a stream. */
   protected sendWindow = windowDefaultBytes;
@@ -76,7 +77,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   protected abstract readonly events: ConnectionEvents;
   /** Name of the other side in messages. */
   protected abstract readonly peer: "client" | "server";
-  /** The highest stream of the other side that this one serves. */
+  /** The highest id among the streams that the other side has opened and this side serves. */
   protected abstract readonly acceptedStreamId: number;
   protected abstract onHeaders(headers: HeaderReader): void;
   protected abstract onSettings(settings: PeerSettings): void;
@@ -85,11 +86,11 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   protected abstract onPong(data: Uint8Array): void;
   /** All output of a stream has been handed over for writing. */
   protected abstract onSent(stream: Stream<Events>): void;
-  /** The other side has ended a stream, but this one hasn't. */
+  /** The other side has ended a stream, but this side hasn't ended it yet. */
   protected abstract onReceived(stream: Stream<Events>): void;
   /** A stream was closed. */
   protected abstract onStreamClosed(stream: Stream<Events>): void;
-  /** Whether data for a closed stream is valid, because it was sent before the other side knew. */
+  /** Whether data for a closed stream is valid, because it was sent before the other side learned of the closure. */
   protected abstract isLate(streamId: number): boolean;
 
   /** Open calls, which count toward the limit of concurrent streams. */
@@ -97,7 +98,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     return this.streams.size;
   }
 
-  /** Whether received frames were answered since the last `take`. */
+  /** Whether replies to received frames were queued since the last `take`. */
   get hasAnswers(): boolean {
     return this.answerCount > 0;
   }
@@ -131,9 +132,9 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   }
 
   /**
-   * Sends a part of the body. Does nothing if the call is over, like the methods below.
-   * @param chunk Must not change afterwards: it waits while the other side has no room.
-   * @returns Whether more can be sent at once. If not, `onWritable` tells when.
+   * Sends a part of the body. Like the methods below, it does nothing if the call is over.
+   * @param chunk Must not change afterwards: it stays queued until the other side has room.
+   * @returns Whether more can be sent immediately. If not, wait for `onWritable`.
    */
   write(streamId: number, chunk: Uint8Array): boolean {
     const stream = this.streams.get(streamId);
@@ -141,7 +142,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     assert(stream.hasBegun, "a body comes before its headers");
     if (chunk.length > 0) {
       stream.chunks.push(chunk);
-      // If other chunks are queued, it is sent after them.
+      // If earlier chunks are still queued, this chunk is sent after them.
       if (stream.chunks.length === 1) this.sender.send(stream);
     }
     if (this.#isWritable(stream)) return true;
@@ -157,7 +158,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
 
   /**
    * Reports that the owner counts `bytes` of a call against its own memory limit until it calls `consumed`. The other
-   * side may then send as much again in other calls.
+   * side may then send that many more bytes in other calls.
    */
   claimed(streamId: number, bytes: number): void {
     const stream = this.streams.get(streamId);
@@ -165,7 +166,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   }
 
   /**
-   * The owner has processed `bytes` of a call, so the other side may send as much again.
+   * Reports that the owner has processed `bytes` of a call, so the other side may send that many more.
    * @returns Whether there is something to write.
    */
   consumed(streamId: number, bytes: number): boolean {
@@ -306,7 +307,8 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     }
     const settings = readSettings(frame);
     this.#hasSettings = true;
-    // The other side's window grows when it reads this, so it comes before the data that needs it.
+    // The other side enlarges its receive window only when it reads this acknowledgement. So the acknowledgement must
+    // precede any data that needs the larger window.
     this.writer.begin(FrameType.settings, Flag.acknowledge, 0, 0);
     this.answerCount++;
     if (settings.windowBytes !== undefined) this.#resizeWindows(settings.windowBytes);
@@ -436,13 +438,13 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     this.#extendWindow(bytes);
   }
 
-  /** Lets the other side send more in a call, once half of its window is used up. Returns whether it did. */
+  /** Extends a call's receive window once half of the window is used up. Returns whether the window was extended. */
   #extendStreamWindow(stream: Stream<Events>): boolean {
     if (stream.isReceived || stream.isClosed) return false;
     const { receiveWindowFull: fullBytes, receiveWindow, unreadBytes } = stream;
     const usedBytes = fullBytes - receiveWindow - unreadBytes;
     if (usedBytes < fullBytes / 2) return false;
-    // If nothing is left to read, the call may have waited for data.
+    // If the owner has read everything, the window may be the bottleneck, so double it, up to `streamWindowMaxBytes`.
     const growthBytes = unreadBytes === 0 ? Math.min(fullBytes, this.options.streamWindowMaxBytes - fullBytes) : 0;
     stream.receiveWindowFull += growthBytes;
     stream.receiveWindow += usedBytes + growthBytes;
@@ -450,7 +452,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     return true;
   }
 
-  /** Lets the other side send as much again on the connection. */
+  /** Returns `bytes` to the connection's receive window. The update is sent once half of the window can be returned. */
   #extendWindow(bytes: number): void {
     this.#consumedBytes += bytes;
     if (this.#consumedBytes < this.options.connectionWindowBytes / 2 || this.isClosed) return;

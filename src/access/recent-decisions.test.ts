@@ -11,7 +11,8 @@ describe("RecentDecisions", () => {
       assert.equal(decisions.get("0"), true);
       mostKept = Math.max(mostKept, decisions.size);
     }
-    assert.equal(mostKept, decisionsMax);
+    // Key "0" leaves the older half as soon as it is used.
+    assert.equal(mostKept, decisionsMax - 1);
     assert.equal(decisions.get("1"), undefined);
     for (let at = 3 * decisionsMax - decisionsMax / 2 + 1; at < 3 * decisionsMax; at++) {
       assert.equal(decisions.get(String(at)), at % 2 === 0);

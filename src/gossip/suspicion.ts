@@ -39,7 +39,11 @@ export function endSuspicions(g: Gossip, out: Effect[]): void {
 
 /** Extends all suspicions after a pause of this process, because refutations may still be unread. */
 export function prolongSuspicions(g: Gossip, byMs: number): void {
-  for (const { standing } of suspected(g)) if (standing.kind === "suspect") standing.deadlineMs += byMs;
+  for (const { standing } of suspected(g)) {
+    if (standing.kind !== "suspect") continue;
+    standing.sinceMs += byMs;
+    standing.deadlineMs += byMs;
+  }
   g.suspicionsEndMs += byMs;
 }
 

@@ -12,7 +12,8 @@ import type { Digest, MemberInfo, NodeId } from "./types.ts";
 /** A suspicion. Unless it is refuted, the member is declared dead at `deadlineMs`. */
 export interface Suspicion {
   readonly kind: "suspect";
-  readonly sinceMs: number;
+  /** When the suspicion began, plus the pauses of this process since then. */
+  sinceMs: number;
   readonly minMs: number;
   readonly maxMs: number;
   /** Confirmations that reduce the timeout to `minMs`. */

@@ -3,8 +3,8 @@
  * files, so an unresponsive name server would stall appends.
  * - Like the C library, this module reads /etc/hosts first, then queries the name servers with the search domains of
  *   /etc/resolv.conf.
- * - Other names may still resolve in another way (mDNS, the machine's own name). They are passed to the runtime's
- *   lookup, one at a time.
+ * - A name that neither source resolves may still resolve in another way (mDNS, the machine's own name). Such names are
+ *   passed to the runtime's lookup, one at a time.
  * @module
  */
 import * as dns from "node:dns/promises";

@@ -1,5 +1,5 @@
 /**
- * Exchanges on a connection of our own HTTP/2 server.
+ * Implements `Exchange`, one request and its response, for a connection to our own HTTP/2 server.
  * @module
  */
 import { joinBytes } from "../base/bytes.ts";
@@ -17,7 +17,7 @@ const codes = {
   unavailable: ErrorCode.refusedStream,
 } as const;
 const nothing = new Uint8Array(0);
-/** Encoded headers, for objects that many responses share. */
+/** Caches the encoded form of header objects that many responses share. */
 const encoded = new WeakMap<ResponseHeaders, HeaderBlock>();
 
 /** Dependencies of an exchange. */
@@ -154,7 +154,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   protected sendPiece(piece: Uint8Array): boolean {
     this.flushHead();
     this.#hasRoom = this.#connection.write(this.#streamId, piece);
-    // Writing may make room at once.
+    // The flush may drain the queued output synchronously, and so set `#hasRoom` again.
     this.#flush();
     return this.#hasRoom;
   }

@@ -7,7 +7,7 @@ import { withoutTokenSecrets } from "../base/token-secrets.ts";
 import type { Clock } from "../host/clock.ts";
 
 const intervalMs = 60_000;
-/** Most peers that are logged within one interval. */
+/** Maximum number of peers that are logged within one interval. */
 const peersMax = 100;
 /** Peer names and messages are truncated, because they may quote a request of any size. */
 const nameMaxLength = 255;

@@ -92,8 +92,8 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
   const { pre, from } = request;
   // rule voter-names-itself
   const to = { group, term, from: self, to: from };
-  // An observer doesn't know the leader, but it can name the replica that it follows. The candidate may know only
-  // voters that have been replaced meanwhile.
+  // An observer doesn't know the leader, so it names the replica that it follows instead. The candidate may need this
+  // hint, because all the voters that it knows may have been replaced.
   const upstream = upstreamOf(g);
   const leader = g.leaderHint ?? (upstream?.isAccepted === true ? upstream.replica : null);
   const message: VoteResponse = { kind: "voted", ...to, pre, asked: request.term, granted: !rejection, leader };
@@ -151,8 +151,8 @@ export function rank(g: Group, lost: ReplicaId | null): number {
 }
 
 /**
- * Grants and saves a vote. If this replica is already fetching in the current term, it keeps doing so, because the
- * leader of that fetch has already won the term.
+ * Grants and saves a vote. If this replica is already fetching in the current term, it keeps doing so, because it
+ * fetches from a leader that has already won this term.
  */
 function grantVote(g: Group, to: ReplicaId, context: StepContext): void {
   g.votedFor = to;
@@ -165,7 +165,8 @@ function grantVote(g: Group, to: ReplicaId, context: StepContext): void {
 /**
  * Delays this replica's campaign in favor of a candidate that requests a pre-vote, because two campaigns would split
  * the votes. If this replica has already requested pre-votes as well, the replica with the lower rank hash continues.
- * That happens with thousands of groups, when messages take longer than the delay between two ranks.
+ * Such simultaneous campaigns happen with thousands of groups, when a message takes longer than `rankMs`, the delay
+ * between the campaigns of consecutive ranks.
  */
 function yieldTo(g: Group, first: ReplicaId, { nowMs, settings }: StepContext): void {
   const { role } = g;

@@ -1,6 +1,7 @@
 /**
- * Corrupts files between two processes: flips bits, truncates files or removes them. The log must detect the
- * corruption: either the startup fails, or the group or a read reports it. Corrupt index files are rebuilt.
+ * Corrupts files after one simulated process has ended and before the next starts: flips bits, truncates files or
+ * removes them. The log must detect the corruption: either the startup fails, or the group or a read reports it.
+ * Corrupt index files are rebuilt.
  * - No corruption is planted where it would look like the result of a crash: above a flushed position, or in the
  *   journal's newest frame.
  * - No corruption is planted while the newest frame is unsynced. A power cut during the next startup could lose that
@@ -96,7 +97,7 @@ async function plantInSegment(world: LogWorld, random: SimRandom): Promise<Plant
   return planted;
 }
 
-/** The segments of a log, each with its bytes below the flushed position. */
+/** Lists the segments of a log, and how many bytes of each lie below the flushed position. */
 function storesOf(world: LogWorld, group: number, { state, logNumber }: ReplayedGroup) {
   const folder = `/data/groups/${group}/${logNumber}`;
   const node = world.disk.find(folder);

@@ -93,7 +93,7 @@ export class StreamAppends {
 
   /**
    * Whether an append that was rejected by a limit or a full disk may be a duplicate. Temporary limits don't count,
-   * because the client retries them.
+   * because the client retries an append that they reject.
    */
   #mayBeDuplicate(error: unknown, { producer }: AppendOptions): error is TailraceError {
     if (!(error instanceof TailraceError) || producer === undefined || this.#log.replica === undefined) return false;

@@ -8,7 +8,7 @@ import type { ReadableSpan } from "@opentelemetry/sdk-trace";
 import { varintBytes, writeVarint } from "../base/varint.ts";
 
 const Wire = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
-/** Bits of a span's flags: whether it is known that the parent is remote, and whether it is. */
+/** Bits of a span's flags. `isRemote` says whether the parent is remote, and `hasIsRemote` whether that is known. */
 const hasIsRemote = 0x100;
 const isRemote = 0x200;
 const usualSpanBytes = 256;

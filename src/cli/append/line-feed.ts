@@ -122,7 +122,8 @@ export class LineFeed {
   /**
    * Reads an input to its end, or until the signal aborts. After an abort, an unfinished line is dropped.
    * @throws {AppendError} A batch failed.
-   * @throws {CommandError} when the input can't be read, or holds a line that is too long; `finish` may follow.
+   * @throws {CommandError} when the input can't be read, or holds a line that is too long. The caller may still call
+   *   `finish`.
    * @throws {OtherInputError}
    */
   async takeAll(source: LineSource, signal: AbortSignal): Promise<void> {
@@ -252,7 +253,8 @@ export class LineFeed {
   }
 
   /**
-   * Starts comparing the input with the earlier run's last batch, if that batch comes next or has a position header.
+   * Starts comparing the input with the earlier run's last batch, if that batch comes next or if a record header in
+   * it stores its position in the input.
    */
   #beginLastBatch(): void {
     const { batches = 0, last } = this.#earlier ?? {};

@@ -1,5 +1,5 @@
 /**
- * One call of a connection, on either side: its windows, and its queued output.
+ * The state of one HTTP/2 stream (one call), on the client or the server: its flow-control windows and queued output.
  * @module
  */
 import { assert } from "../../base/assert.ts";
@@ -17,7 +17,10 @@ export interface StreamEvents {
   onEnd(trailers: readonly HeaderField[]): void;
   /** More can be sent, after `write` returned false. */
   onWritable(): void;
-  /** The last event: request and response are complete (undefined), or the call ended early, with an `ErrorCode`. */
+  /**
+   * The last event of a call.
+   * @param errorCode An `ErrorCode` if the call ended early. Undefined if the request and the response are complete.
+   */
   onClose(errorCode: number | undefined): void;
 }
 
@@ -38,7 +41,7 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   sendWindow: number;
   /** How much the other side may send until the window is extended. */
   receiveWindow: number;
-  /** Full size of the receive window, which applies once all received data has been processed. */
+  /** The size to which the receive window is restored once all received data has been processed. */
   receiveWindowFull: number;
   /** Bytes that were received, but not processed. */
   unreadBytes = 0;

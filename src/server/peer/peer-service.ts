@@ -1,5 +1,6 @@
 /**
- * Serves requests of other nodes on the peer port: sessions that followers open, calls, and ranges of batches.
+ * Serves other nodes on the peer port: sessions that followers open, messages that need no session (`Call`), and
+ * requests for ranges of batches.
  * @module
  */
 
@@ -128,7 +129,7 @@ export class PeerSessions {
     this.#checkReplica(`${hello.from}/${hello.disk}/0`);
     const driver = this.#driver();
     // If the other node doesn't read, the loop below may block as long as the connection lasts. So `end` notifies the
-    // core itself.
+    // Raft core directly, without waiting for the loop to exit.
     const end = () => {
       session.outbox.end();
       this.#sessions.delete(session);

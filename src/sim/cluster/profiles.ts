@@ -79,7 +79,7 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
     faultGapMs: 250,
     steer: (random) => ({ segmentBytes: random.pick([1200, 8000, 1 << 20]) }),
   },
-  // Restarts with synced and unsynced votes, terms and batches, and crashes during startup.
+  // Nodes restart with both synced and unsynced votes, terms and batches. They also crash during startup.
   crashes: {
     weights: {
       ...{
@@ -132,7 +132,7 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
   },
   // No faults: leaders must not change, and slow or wasteful behavior becomes visible.
   calm: { weights: {}, faultGapMs: Number.POSITIVE_INFINITY, steer: () => ({ syncFails: 0 }) },
-  // The usual faults in longer runs: full segments and old checkpoints.
+  // The usual faults, but runs are longer, so that segments fill up and checkpoints grow old.
   long: { weights: {}, faultGapMs: 500, steer: (random) => ({ busyMs: random.between(8000, 30_000) }) },
 };
 

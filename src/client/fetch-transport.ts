@@ -200,7 +200,7 @@ function tooLarge(url: string, bytes: number): ConnectError {
 
 async function postByFetch(url: string, { headers, body, signal }: PostRequest): Promise<Response> {
   if (Symbol.asyncIterator in body) {
-    const why = new NotConnectedError("fetch can't send requests one by one");
+    const why = new NotConnectedError("fetch does not support request streams");
     throw new ConnectError(why.message, Code.Unimplemented, undefined, undefined, why);
   }
   try {

@@ -78,7 +78,7 @@ export function addRepair(program: Command, ended: Ended): void {
       ].join("\n"),
     )
     .argument("<folder>", "the data folder")
-    .option("--accept-loss", "repair the folder, and accept the loss, if any, that is listed without this flag")
+    .option("--accept-loss", "repair the folder, and accept any loss that a run without this flag lists")
     .option(
       "--new-disk-id",
       "give a copied folder a new disk id and node id, so that the original and the copy can both run. The copy of a standalone " +

@@ -9,13 +9,13 @@ import type { TailCommandOptions } from "./tail.ts";
 export function addTail(program: Command, ended: Ended): void {
   program
     .command("tail")
-    .summary("follow many streams, also those that are created later")
+    .summary("follow many streams, including those created later")
     .description(
       [
         "Prints new records of all matching streams as they arrive, each after the name of its stream, until Ctrl-C.",
         "",
         "Streams that are created later are printed from their first record. The records of each stream come in order, " +
-          "without gaps or duplicates, also if the node restarts. There is no order between streams. Control characters " +
+          "without gaps or duplicates, even if the node restarts. There is no order between streams. Control characters " +
           "are printed as \\x1b: use --json for the exact values.",
       ].join("\n"),
     )

@@ -13,7 +13,7 @@ const oneOf = (...words: string[]): Schema => ({ type: "string", enum: words });
 
 /** Schema and description of each query parameter. */
 const parameters = {
-  from: [text, "An offset, earliest (default), latest, -N for N records before the end, or a time of RFC 3339"],
+  from: [text, "An offset, earliest (default), latest, -N for N records before the end, or an RFC 3339 time"],
   end: [digits, "Stop before this offset"],
   max_records: [count, "Maximum number of records in the response"],
   max_bytes: [count, "Soft limit for the stored bytes in the response; 1 MiB by default"],
@@ -22,7 +22,10 @@ const parameters = {
   consistency: [oneOf("local", "linearizable"), "How fresh the response must be, in a cluster"],
   at_least_offset: [digits, "First wait, up to wait_ms, until the node has the records below this offset"],
   format: [oneOf("json", "ndjson", "text", "bytes"), "The format of the response; overrides the Accept header"],
-  values: [oneOf("text", "json", "base64"), "How values are encoded in JSON. If set, JSON is a list of records"],
+  values: [
+    oneOf("text", "json", "base64"),
+    "How values are encoded in JSON. If set, a JSON response is a list of records",
+  ],
   follow: [{ type: "boolean" }, "Send Server-Sent Events"],
   heartbeat_ms: [count, "Events: the heartbeat interval, 100 to 5000"],
   last_event_id: [text, "Events: continue after this event, unless the header Last-Event-ID names another"],
@@ -98,7 +101,7 @@ const readHeaders = {
   "Tailrace-Next-Offset": header("The offset to read from next"),
   "Tailrace-High-Watermark": header("The offset after the stream's last record"),
   "Tailrace-Lag-Ms": header("How far this node may be behind the leader"),
-  Link: header("The URL of the next read, until end is reached", text),
+  Link: header("The URL of the next read. Absent once the offset in `end` is reached", text),
   ETag: header("Only for a complete range", text),
 };
 const lastEventId = { "Last-Event-ID": "Events: continue after this event" };
@@ -152,7 +155,7 @@ const read: Operation = {
       },
       readHeaders,
     ),
-    204: { description: "There is no record for the format bytes, or the last event has ended the stream" },
+    204: { description: "format=bytes found no record, or the stream ended with the last event" },
     304: { description: "The range is the one that If-None-Match names" },
   },
 };

@@ -25,7 +25,7 @@ import type { TlsOptions } from "./base/tls-options.ts";
 import type { TracingOptions } from "./base/trace.ts";
 import { version } from "./base/version.ts";
 import { ClusterNode } from "./cluster/cluster-node.ts";
-import { holdProcess, systemClock } from "./host/clock.ts";
+import { holdProcess, systemClock, type Timer } from "./host/clock.ts";
 import type { Disk } from "./host/disk.ts";
 import { costlyFileSystem } from "./host/file-system.ts";
 import { collectAfterEach } from "./host/garbage.ts";
@@ -350,6 +350,7 @@ async function startNode(
   const stopMeasuring = registerRuntimeMetrics(registry, systemClock, memoryLimitBytes);
   warnOfFileSystem(dataFolder, logger);
   logStart(folder, streams, logger);
+  const journalCheck = checkJournalLater(folder, logger);
   const clockWatch = new ClockWatch({
     clock: systemClock,
     streams: () => lastTimes(folder, streams),
@@ -417,6 +418,7 @@ async function startNode(
     clockWatch.stop();
     diskWatch.stop();
     stopMeasuring();
+    journalCheck?.cancel();
     security.close();
     credentials.close();
     closing ??= closeNode({
@@ -563,6 +565,24 @@ function openFolder(
     settings: { ...log, appendQueueMaxBytes: limits.appendQueueMaxBytes },
     progress: (done, all) => progress(`${done} of ${all} streams recovered`),
     onCorruption,
+  });
+}
+
+/** The first seconds after a restart are busy with clients that have waited. */
+const journalCheckDelayMs = 5_000;
+
+/** After a startup that skipped the journal, checks it in the background. */
+function checkJournalLater(folder: DataFolder, logger: Logger): Timer | undefined {
+  if (!folder.report.isIndexed) return undefined;
+  const report = (place: string | undefined) => {
+    if (place === undefined) return;
+    logger.error(
+      `The journal is corrupt: ${place}. The node serves the batches that it can verify, but would not start after a crash. ` +
+        'Save its streams now with "tailrace backup". In a cluster, restart the node with an empty data folder instead',
+    );
+  };
+  return systemClock.after(journalCheckDelayMs, () => {
+    folder.checkJournal().then(report, (error) => logger.warn({ err: error }, "Cannot check the journal"));
   });
 }
 

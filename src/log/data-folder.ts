@@ -26,6 +26,7 @@ import { JournaledLog } from "./group-log.ts";
 import { logBeginning, noFloor, type SegmentPosition, stateBytes, writeState } from "./group-state.ts";
 import { IndexMemory } from "./index-memory.ts";
 import { Journal, type JournalHost } from "./journal.ts";
+import { findCorruptFrame } from "./journal-check.ts";
 import { removeJournalIndex, type StoppedJournal, writeJournalIndex } from "./journal-index.ts";
 import { JournalReclamation } from "./journal-reclamation.ts";
 import { removeGroup, removeLeftovers, removeLog } from "./leftovers.ts";
@@ -299,6 +300,16 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   async truncateCorrupt(group: number, to: SegmentPosition): Promise<void> {
     await present(this.#logs.get(group), `group ${group} does not exist`).truncateCorrupt(to);
+  }
+
+  checkJournal(): Promise<string | undefined> {
+    const { path, disk, hash } = this.#options;
+    const place = { folder: `${path}/journal`, owner: this.#ring.id, disk, hash };
+    return findCorruptFrame(place, {
+      endFrame: this.#ring.ring.nextNumber,
+      firstFrames: () => this.#journal.firstFrames,
+      isClosing: () => this.#closing !== undefined,
+    });
   }
 
   async close(): Promise<void> {

@@ -127,6 +127,11 @@ export class Journal {
     this.#scheduleWrite();
   }
 
+  /** Number of the first frame of each file, by the file's number; 0 if the file is free. */
+  get firstFrames(): ReadonlyMap<number, number> {
+    return this.#ring.firstFrames;
+  }
+
   /** The file to reclaim next. `undefined` if there is only one file, or the last reclaimed one is not reused yet. */
   get oldestSlot(): number | undefined {
     const [oldest, next] = this.#ring.live;

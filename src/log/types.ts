@@ -426,6 +426,11 @@ export interface DataFolder {
   rebuild(group: NewGroup, why?: string): Promise<GroupLog>;
   /** Deletes a group and its files. Resolves when the deletion is durable and the files are removed. */
   remove(group: number): Promise<void>;
+  /**
+   * Checks the frames of the journal that were written before this startup, while the folder is in use.
+   * @returns Where the first corrupt one is; `undefined` if there is none.
+   */
+  checkJournal(): Promise<string | undefined>;
   /** Completes pending appends, records a clean stop and releases the lock. */
   close(): Promise<void>;
 }

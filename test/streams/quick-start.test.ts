@@ -7,11 +7,13 @@ import * as path from "node:path";
 import { describe, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { pino } from "pino";
+import { BatchKind } from "../../src/base/batch.ts";
 import { type Connection, connectTo } from "../../src/cli/connection.ts";
-import { batchHeader } from "../../src/log/format.ts";
+import { batchHeader, frameHeader } from "../../src/log/format.ts";
 import { createNode } from "../../src/node.ts";
 import { Form } from "../../src/wire/gen/tailrace/v1/log_pb.ts";
-import { smallLog, temporaryFolder } from "../support/data-folder.ts";
+import { openFolder, smallLog, temporaryFolder } from "../support/data-folder.ts";
+import { until } from "../support/until.ts";
 
 const timeout = 120_000;
 const earliest = { at: { case: "earliest", value: true } } as const;
@@ -84,6 +86,44 @@ describe("a flipped byte, after a clean stop and a start that replays nothing,",
         });
       });
     }
+  }
+});
+
+test("a corrupt frame of the journal is reported soon after a quick start", { timeout }, async () => {
+  const data = temporaryFolder();
+  await serving(data, async ({ client }) => {
+    for (const name of names)
+      await client.log.append({ stream: "s", records: [{ value: Buffer.from(labelOf("s", name)) }] });
+  });
+  const file = path.join(data, "journal/0");
+  const bytes = fs.readFileSync(file);
+  const frameAt = bytes.indexOf(labelOf("s", "second")) & -frameHeader.border;
+  bytes[frameAt + 10] = (bytes[frameAt + 10] ?? 0) ^ 4;
+  fs.writeFileSync(file, bytes);
+  await serving(data, async ({ client, lines }) => {
+    await until(() => lines.some((line) => line.includes(`The journal is corrupt: journal/0, from byte ${frameAt}.`)));
+    assert.equal((await client.log.read({ stream: "s", start: earliest })).nextOffset, 3n);
+  });
+});
+
+test("the check of the journal reports nothing while appends reclaim its files", { timeout }, async () => {
+  const data = temporaryFolder();
+  const empty = new Uint8Array(0);
+  const batch = { kind: BatchKind.records, payload: new Uint8Array(100_000), recordCount: 1 };
+  for (let start = 0; start < 3; start++) {
+    const folder = await openFolder(data);
+    const group = { group: 1, checkpointState: empty, startOffset: 0, appendTimeMicros: 1, note: empty };
+    const log = folder.log(1) ?? folder.create(group).log;
+    let isAppending = true;
+    const check = async () => {
+      while (isAppending) assert.equal(await folder.checkJournal(), undefined);
+    };
+    const append = async () => {
+      for (let count = 0; count < 190; count++) await log.append(batch);
+      isAppending = false;
+    };
+    await Promise.all([check(), append()]);
+    await folder.close();
   }
 });
 

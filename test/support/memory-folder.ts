@@ -89,6 +89,9 @@ export class MemoryFolder implements DataFolder {
     }
   }
 
+  /** It has no journal. */
+  async checkJournal(): Promise<undefined> {}
+
   groups(): Iterable<number> {
     return this.#logs.keys();
   }

@@ -1,0 +1,44 @@
+/**
+ * Checks the frames that a startup from the journal's index has skipped. Reads verify batches, but never the frames
+ * around them, so without this check a corrupt frame would stay hidden until recovery needs it after a crash.
+ * @module
+ */
+import { FrameReader } from "./frame-reader.ts";
+import { endOf, openJournalFiles, type RingPlace } from "./ring-scan.ts";
+
+/** Small enough that checking a window doesn't delay requests. */
+const windowBytes = 256 << 10;
+
+/** A journal that is in use. */
+export interface CheckedJournal {
+  /** Frames from this number on were written by this process, and are not checked. */
+  readonly endFrame: number;
+  /** The current number of the first frame of each file, by the file's number; 0 if the file is free. */
+  firstFrames(): ReadonlyMap<number, number>;
+  isClosing(): boolean;
+}
+
+/** Returns where the first corrupt frame is, as a path within the data folder and a position. Writes nothing. */
+export async function findCorruptFrame(place: RingPlace, journal: CheckedJournal): Promise<string | undefined> {
+  const firstFrames = journal.firstFrames();
+  const files = await openJournalFiles(place);
+  try {
+    for (const { slot, file } of files) {
+      const first = firstFrames.get(slot) ?? 0;
+      if (first === 0 || first >= journal.endFrame) continue;
+      const end = Math.min(journal.endFrame, ...[...firstFrames.values()].filter((other) => other > first));
+      let next = first;
+      let position = 0;
+      for await (const frame of new FrameReader(file, place.owner, place.hash, windowBytes).frames()) {
+        if (journal.isClosing()) return undefined;
+        if (frame.number !== next || ++next === end) break;
+        position = endOf({ lastPosition: frame.position, lastBytes: frame.bytes.length });
+      }
+      // The file may have been reclaimed and overwritten during the check.
+      if (next < end && journal.firstFrames().get(slot) === first) return `journal/${slot}, from byte ${position}`;
+    }
+    return undefined;
+  } finally {
+    for (const { file } of files) await file.close();
+  }
+}

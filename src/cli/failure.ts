@@ -56,6 +56,7 @@ export function whatFailed(error: RequestError): string {
 function hintOf(error: RequestError): string {
   if (isUnknownServer(error)) return "Give the address of a node with --server";
   if (isWebPage(error)) {
+    if (error.code === Code.Unavailable) return "Check that the nodes behind the proxy are running";
     return "Check the address that --server gives, and any proxy in front of the node: it may require another certificate (--cert, --key)";
   }
   switch (error.kind) {

@@ -424,7 +424,10 @@ class ClientSocket implements ClientEvents {
       this.#http2 = new Http2Socket(socket, this.connection, {
         ...{ togetherMax: Number.POSITIVE_INFINITY, silentPingsMax },
         onReceived: () => owner.onRoom(),
-        onSilence: () => socket.destroy(),
+        onSilence: () => {
+          this.#failure ??= new Error(`no answer to pings for ${(silentPingsMax * options.pingIntervalMs) / 1000} s`);
+          socket.destroy();
+        },
       });
     });
     // Nothing is read after "finish", and the server need not close its side.

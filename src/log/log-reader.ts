@@ -19,7 +19,7 @@ import { copyOf, type Unsynced } from "./unsynced.ts";
 /** Bytes of unflushed batches that are read at once for their headers. */
 const headerScanBytes = 256 << 10;
 /** After a batch of at least this size, a read stops if another batch of the same size would exceed its limit. */
-const largeBatchBytes = 32 << 10;
+export const largeBatchBytes = 32 << 10;
 
 /** Reads one log. */
 export class LogReader {

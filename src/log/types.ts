@@ -137,7 +137,10 @@ export interface LogReadRequest {
    */
   readonly from: { readonly index: number } | { readonly offset: number };
   readonly belowIndex: number;
-  /** Soft limit in bytes of whole batches. The first batch is returned whatever its size. */
+  /**
+   * Soft limit in bytes of whole batches. The first batch is returned whatever its size. A read may end after a large
+   * batch if a second one of that size would not fit.
+   */
   readonly maxBytes: number;
   /**
    * Also reads batches between the durable end and `end`, which are still being written and may be rolled back. A

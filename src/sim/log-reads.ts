@@ -3,10 +3,12 @@
  * must return the known batches.
  * @module
  */
+
 import type { StoredBatch } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { TailraceError } from "../base/errors.ts";
 import { digestFollows } from "../log/batch-reader.ts";
+import { largeBatchBytes } from "../log/log-reader.ts";
 import type { GroupLog } from "../log/types.ts";
 import type { GroupModel } from "./log-model.ts";
 import { outcomeOf, type ProcessContext } from "./log-world.ts";
@@ -265,6 +267,10 @@ export class LogReads {
     let expected = model.expectedRead(request);
     const read = await this.#log.read(request);
     if (changes !== model.changes) return;
+    const sizes = read.map(batchBytes);
+    const lastBytes = sizes.at(-1) ?? 0;
+    const isNearlyFull = sizes.reduce((sum, bytes) => sum + bytes, lastBytes) > request.maxBytes;
+    if (lastBytes >= largeBatchBytes && isNearlyFull) expected.splice(read.length);
     // A removed log may have lost its last files already, and a corrupt one can be read only up to the corruption.
     const mayBeShort = model.wasRemoved || this.#log.corruption !== undefined || (model.isCorrupted && read.length > 0);
     if (mayBeShort) {

@@ -7,7 +7,7 @@
 import type { StoredBatch } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { TailraceError } from "../base/errors.ts";
-import { digestFollows } from "../log/batch-reader.ts";
+import { batchBytes, digestFollows } from "../log/batch-reader.ts";
 import { largeBatchBytes } from "../log/log-reader.ts";
 import type { GroupLog } from "../log/types.ts";
 import type { GroupModel } from "./log-model.ts";

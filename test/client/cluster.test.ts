@@ -1,7 +1,7 @@
 /** The client and a cluster of three nodes: which node it calls, and what it does when nodes fail. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, json, type Tailrace, text } from "../../src/client/index.ts";
+import { connect, json, nearest, type Picker, type Tailrace, text } from "../../src/client/index.ts";
 import { withCluster } from "../cluster/support/cluster.ts";
 import { client } from "../cluster/support/host.ts";
 import { between, whyNoCuts } from "../cluster/support/hosts.ts";
@@ -33,10 +33,16 @@ test("appends go to each stream's leader, and reads spread over its followers", 
     const [first] = cluster.nodes;
     assert.ok(first);
     const readers = new Set<string>();
-    for (let i = 0; i < 8; i++) {
+    // The follower is chosen at random, so a few clients may all choose the same one.
+    for (let i = 0; i < 8 || (readers.size < 2 && i < 40); i++) {
       const name = `spread/${i}`;
-      // Each client is a program of its own, and knows one address.
-      await using tailrace = connect(first.url);
+      let known = { nodes: 0, leaderUrl: "" };
+      const picker: Picker = (call, nodes) => {
+        known = { nodes: nodes.length, leaderUrl: call.leader?.url ?? "" };
+        return nearest()(call, nodes);
+      };
+      // Each client stands for a separate program that knows one address.
+      await using tailrace = connect(first.url, { picker });
       const stream = tailrace.stream(name, { codec: text });
       let { nextOffset } = await stream.append("first");
       const append = async () => {
@@ -44,18 +50,22 @@ test("appends go to each stream's leader, and reads spread over its followers", 
       };
       let leader: ClusterNode = first;
       let appends = new Map<string, number>();
-      // From the time when the client has found the nodes. A new stream may change its leader.
+      // Appends can reach the leader before discovery is complete. Wait for discovery too: the client picks a node for
+      // reads again whenever it finds a node, and avoids the leader only if it knows it. A new stream may also change
+      // its leader.
       await until(
         async () => {
           leader = await cluster.leaderOf(name);
           appends = await callsOf(cluster, "Append", () => repeat(append));
-          return appends.get(leader.id) === calls;
+          return appends.get(leader.id) === calls && known.nodes === 3 && known.leaderUrl === leader.url;
         },
-        () => `${leader.id} leads ${name}, appends went to ${JSON.stringify([...appends])}`,
+        () => `${leader.id} leads ${name}, appends went to ${JSON.stringify([...appends])}, ${JSON.stringify(known)}`,
       );
       const reads = await callsOf(cluster, "Read", () =>
         repeat(async () => assert.equal((await valuesOf(tailrace, name)).length, nextOffset)),
       );
+      // Balancing may have moved the leadership to the node that the client reads from.
+      if ((await cluster.leaderOf(name)) !== leader) continue;
       const [reader] = [...reads].filter(([, count]) => count > 0).map(([id]) => id);
       assert.ok(reader !== undefined && reader !== leader.id, `${reader} reads, ${leader.id} leads`);
       assert.equal(reads.get(reader), calls);

@@ -188,7 +188,7 @@ describe("producerPlace()", () => {
       refusal(Code.FailedPrecondition, { reason: Reason.STALE_EPOCH, producer: at(4, 6n) }),
     );
     const failure = await failureOf(producerPlace(client, "s", { id, epoch: 1 }));
-    assert.equal(failure.message, `Cannot append to stream "s" in the producer's epoch 1: it is in epoch 4`);
+    assert.equal(failure.message, `Cannot append to stream "s" in epoch 1: the producer is already in epoch 4`);
     assert.deepEqual(failure.conflict, { kind: "staleEpoch", expected: { epoch: 4, sequence: 6 } });
   });
 });

@@ -53,8 +53,8 @@ const producerIdBytes = 16;
 export const tryMaxMs = 60_000;
 
 /**
- * Appends a batch; resolves when it is durable. With a producer the batch is sent again if its outcome is unknown. An
- * answer with `duplicate` is a success: an earlier try had stored the batch.
+ * Appends a batch; resolves when it is durable. With a producer the batch is sent again if its outcome is unknown. A
+ * response with `duplicate` is a success: an earlier try had stored the batch.
  * @throws {RequestError} `conflict` is set if a condition of the append did not hold.
  */
 export async function appendBatch(client: TailraceClient, options: AppendOptions): Promise<AppendResponse> {
@@ -64,18 +64,16 @@ export async function appendBatch(client: TailraceClient, options: AppendOptions
   const request = {
     stream,
     batch: payload,
-    ...(expectedOffset === undefined ? {} : { expectedOffset: fromPosition(expectedOffset) }),
-    ...(fence === undefined ? {} : { fence }),
-    ...(streamId === undefined ? {} : { streamId }),
+    expectedOffset: expectedOffset === undefined ? undefined : fromPosition(expectedOffset),
+    fence,
+    streamId,
     ...(options.refuseElsewhere ? { routing: Routing.REFUSE } : {}),
   };
   let mayBeStored = false;
   const firstTryAtMs = Date.now();
   const send = () => {
-    const identity = producer && {
-      producer: producerMessage(producer, producer.sequence, mayBeStored ? firstTryAtMs : undefined),
-    };
-    return client.log.append({ ...request, ...identity }, callOptions);
+    const identity = producer && producerMessage(producer, producer.sequence, mayBeStored ? firstTryAtMs : undefined);
+    return client.log.append({ ...request, producer: identity }, callOptions);
   };
   let lastTryAtMs = Number.POSITIVE_INFINITY;
   for (let failedTries = 0; ; ) {
@@ -113,29 +111,26 @@ export async function appendNumbered(client: TailraceClient, batch: NumberedBatc
   const { stream, payload, sequence, signal } = batch;
   // Reject an empty name. Programs that take the name from an unset variable would all share one producer, and their
   // appends would be dropped as duplicates.
-  if (typeof batch.producer !== "string" || batch.producer === "") throw new TypeError("producer must be a name");
+  if (typeof batch.producer !== "string" || batch.producer === "")
+    throw new TypeError("producer must be a non-empty string");
   const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(batch.producer));
   const producer = { id: new Uint8Array(digest, 0, producerIdBytes), sequence };
   try {
-    const answer = await appendBatch(client, { stream, payload, producer, signal, triesMax: patientTriesMax });
-    checkDuplicate(batch, answer);
-    return answer;
+    const response = await appendBatch(client, { stream, payload, producer, signal, triesMax: patientTriesMax });
+    checkDuplicate(batch, response);
+    return response;
   } catch (error) {
     const { conflict, code, detail } = toRequestError(error);
     const isUnknown = conflict?.kind === "unknownProducer";
     if (detail === undefined || !(isUnknown || conflict?.kind === "sequenceGap")) throw error;
     const what = `append ${sequence} of producer "${batch.producer}"`;
     const message = isUnknown
-      ? `Cannot tell whether stream "${stream}" has ${what}: it doesn't know the producer, or has forgotten it`
+      ? `Cannot tell whether stream "${stream}" has ${what}: the producer is unknown or has expired`
       : `Cannot send ${what}: stream "${stream}" expects sequence ${conflict.expected.sequence}`;
-    const todo = "Read the stream to see what it has. Then continue there, or with another producer from sequence 0";
-    throw new RequestError(
-      "refused",
-      code,
-      message,
-      { ...detail, todo, ...(isUnknown && { fate: Fate.UNKNOWN }) },
-      error,
-    );
+    const todo =
+      "Read the stream to see what was stored. Then continue from there, or start a new producer at sequence 0";
+    const fate = isUnknown ? Fate.UNKNOWN : detail.fate;
+    throw new RequestError("refused", code, message, { ...detail, todo, fate }, error);
   }
 }
 
@@ -152,8 +147,8 @@ export function checkDuplicate(
   if (has === fromPosition(records)) return;
   const message = `the stream has a different batch ${sequence} of this producer, with ${has} records, not ${records}`;
   const todo =
-    "Two writers may use the same producer id. Read the stream to see what it has, and use an id or epoch for one " +
-    "input only";
+    "Two writers may use the same producer id. Read the stream to see what was stored, and give each input its own " +
+    "id or epoch";
   // The outcome is unknown, because later batches may be in flight.
   const detail = create(ErrorDetailSchema, { todo, fate: Fate.UNKNOWN });
   throw new RequestError("refused", Code.FailedPrecondition, message, detail);
@@ -164,9 +159,9 @@ export function checkDuplicate(
  * so does an empty response from a proxy.
  * @throws {RequestError} The response is incomplete, so the outcome is unknown.
  */
-export function acknowledged(answer: AppendResponse): AppendResponse {
-  if (answer.duplicate || answer.nextOffset !== undefined) return answer;
-  throw new RequestError("lost", Code.DataLoss, "the answer to the append is incomplete");
+export function acknowledged(response: AppendResponse): AppendResponse {
+  if (response.duplicate || response.nextOffset !== undefined) return response;
+  throw new RequestError("lost", Code.DataLoss, "the response to the append is incomplete");
 }
 
 /** A sequence number so high that no producer ever reaches it. */
@@ -186,18 +181,15 @@ export async function producerPlace(
   producer: Producer,
 ): Promise<ProducerPlace> {
   try {
-    acknowledged(
-      await whenAdmitted(() =>
-        client.log.append({ stream, batch: emptyRecord, producer: producerMessage(producer, unreachableSequence) }),
-      ),
-    );
+    const request = { stream, batch: emptyRecord, producer: producerMessage(producer, unreachableSequence) };
+    acknowledged(await whenAdmitted(() => client.log.append(request)));
   } catch (error) {
     const failure = toRequestError(error);
     const { conflict } = failure;
     if (conflict?.kind === "sequenceGap" || conflict?.kind === "unknownProducer") return conflict.expected;
     if (conflict?.kind !== "staleEpoch") throw failure;
     const [epoch, known] = [producer.epoch ?? 0, conflict.expected.epoch];
-    const message = `Cannot append to stream "${stream}" in the producer's epoch ${epoch}: it is in epoch ${known}`;
+    const message = `Cannot append to stream "${stream}" in epoch ${epoch}: the producer is already in epoch ${known}`;
     throw new RequestError("refused", failure.code, message, failure.detail, failure);
   }
   throw new RequestError("refused", Code.Internal, "the node accepted a batch with a wrong sequence");
@@ -216,7 +208,8 @@ export async function fenceStream(
 ): Promise<{ readonly streamId: bigint; readonly nextOffset: number }> {
   try {
     const { streamId, nextOffset } = await whenAdmitted(() => client.log.fence({ stream, token }));
-    if (streamId === 0n) throw new RequestError("lost", Code.DataLoss, "the answer to the fence is incomplete");
+    if (streamId === 0n)
+      throw new RequestError("lost", Code.DataLoss, "the response to the fence request is incomplete");
     return { streamId, nextOffset: toPosition(nextOffset, "next_offset") };
   } catch (error) {
     throw toRequestError(error);

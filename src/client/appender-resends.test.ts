@@ -72,7 +72,9 @@ async function appendTo(
 ) {
   const told: string[] = [];
   const appender = new Appender(node.client, {
-    ...{ stream: "s", producer, ...options },
+    stream: "s",
+    producer,
+    ...options,
     onAppended: ({ payload }, { startOffset }, wasThere) => {
       told.push(`${Buffer.from(payload)}@${startOffset}${wasThere ? " was there" : ""}`);
     },
@@ -200,7 +202,8 @@ describe("an appender with a producer", () => {
   test("close() ends the wait for the next try", async () => {
     const node = new ModelNode({ at: 0, isStored: false, failure: lost });
     const appender: Appender = new Appender(node.client, {
-      ...{ stream: "s", producer },
+      stream: "s",
+      producer,
       onDisconnected: () => appender.close(),
     });
     await appender.send({ payload: Buffer.from("a"), records: 1 });

@@ -14,6 +14,7 @@
 import { create } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { RequestQueue } from "../base/request-queue.ts";
+import { Waker } from "../base/waker.ts";
 import {
   type AppendResponse,
   type AppendStreamRequest,
@@ -30,7 +31,7 @@ import { backoffMs, defaultTriesMax, pause, Watchdog } from "./retry.ts";
 export interface AppendBatch {
   /** A serialized `tailrace.v1.Records`; must not change afterwards. */
   readonly payload: Uint8Array;
-  /** How many records it holds. */
+  /** The number of records in the payload. */
   readonly records: number;
   /** Append only if this is the stream's next offset. */
   readonly expectedOffset?: number | undefined;
@@ -99,7 +100,7 @@ interface InFlight<B> {
   readonly batch: B;
   /** Number of the batch in the producer's epoch. */
   readonly sequence: number;
-  /** When the caller passed it to `send`. */
+  /** When the caller passed the batch to `send`. */
   readonly sinceMs: number;
   /** The batch was sent on a connection that was lost. */
   mayBeStored: boolean;
@@ -119,7 +120,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   readonly #abort = new AbortController();
   /** The requests of the current call. Undefined between calls. */
   #requests: RequestQueue<AppendStreamRequest> | undefined;
-  /** Ends the current call if no answer comes. */
+  /** Ends the current call if no response arrives. */
   #watchdog: Watchdog | undefined;
   /** Number of in-flight batches that were written to the current call. */
   #sent = 0;
@@ -128,11 +129,11 @@ export class Appender<B extends AppendBatch = AppendBatch> {
    * rejected batch.
    */
   #sentMax = Number.POSITIVE_INFINITY;
-  /** Wakes the `send` that waits for room. */
-  #wake: (() => void) | undefined;
+  /** Wakes a `send` that waits because too many batches are in flight. */
+  readonly #sender = new Waker();
   #sequence: number;
   #acknowledged = 0;
-  /** Tries since the last answer. */
+  /** Tries since the last response. */
   #failedTries = 0;
   /**
    * Whether this appender has stored a new batch. If so, no earlier run can have stored the later batches: one that is
@@ -173,15 +174,11 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   }
 
   /**
-   * Sends a batch, as soon as there is room for it among those in flight. Await each call before the next.
+   * Sends a batch, as soon as fewer than `maxInFlight` are in flight. Await each call before the next.
    * @throws {AppendError} for this batch or one before it.
    */
   async send(batch: B): Promise<void> {
-    while (!this.hasRoom && !this.#failure) {
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve;
-      });
-    }
+    while (!this.hasRoom && !this.#failure) await this.#sender.sleep();
     if (this.#failure) throw this.#failure;
     this.#inFlight.push({ batch, sequence: this.#sequence++, sinceMs: Date.now(), mayBeStored: false, isSent: false });
     if (this.#options.hasNewCredential?.()) this.#endCall();
@@ -199,7 +196,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     if (this.#failure) throw this.#failure;
   }
 
-  /** Gives up: closes the call and abandons the batches in flight. */
+  /** Closes the call and abandons the batches in flight. */
   close(): void {
     this.#isFinished = true;
     this.#abort.abort();
@@ -273,7 +270,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
       for await (const { appended } of this.#client.log.appendStream(requests, { signal })) this.#onResponse(appended);
       const isAnswered = this.#inFlight.every(({ isSent }) => !isSent);
       if (isAnswered && (this.#isFinished || this.#requests !== requests)) return undefined;
-      const message = "the node ended the call before it had answered all batches";
+      const message = "the node ended the call before acknowledging all batches";
       return new RequestError("lost", Code.Unavailable, message);
     } catch (error) {
       return toRequestError(error, signal);
@@ -309,12 +306,11 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     requests.push(
       create(AppendStreamRequestSchema, {
         batch: payload,
-        ...(this.#isFirst ? { stream } : {}),
+        ...(this.#isFirst ? { stream, streamId: this.#streamId } : {}),
         ...(this.#isFirst && refuseElsewhere ? { routing: Routing.REFUSE } : {}),
-        ...(this.#isFirst && this.#streamId !== undefined ? { streamId: this.#streamId } : {}),
-        ...(producer === undefined ? {} : { producer: producerMessage(producer, sequence, firstTryAtMs) }),
-        ...(fence === undefined ? {} : { fence }),
-        ...(expectedOffset === undefined ? {} : { expectedOffset: fromPosition(expectedOffset) }),
+        producer: producer && producerMessage(producer, sequence, firstTryAtMs),
+        fence,
+        expectedOffset: expectedOffset === undefined ? undefined : fromPosition(expectedOffset),
       }),
     );
     this.#isFirst = false;
@@ -323,7 +319,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
   #onResponse(appended: AppendResponse | undefined): void {
     const [first] = this.#inFlight;
     if (this.#sent === 0 || first === undefined || appended === undefined) {
-      throw new RequestError("lost", Code.Internal, "the node sent an answer that belongs to no batch");
+      throw new RequestError("lost", Code.Internal, "the node sent a response that matches no batch");
     }
     checkDuplicate({ records: first.batch.records, sequence: first.sequence }, acknowledged(appended));
     this.#inFlight.shift();
@@ -339,7 +335,7 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     this.#options.onAppended?.(first.batch, appended, wasThere);
     this.#watch();
     this.#sendMore();
-    this.#wakeSender();
+    this.#sender.wake();
   }
 
   #fail(failure: RequestError): void {
@@ -347,12 +343,6 @@ export class Appender<B extends AppendBatch = AppendBatch> {
     const mayBeStored = this.#inFlight.some((inFlight) => inFlight.mayBeStored);
     const cause = mayBeStored ? withUnknownOutcome(failure) : failure;
     this.#failure = new AppendError(cause, this.#acknowledged, unacknowledged);
-    this.#wakeSender();
-  }
-
-  #wakeSender(): void {
-    const wake = this.#wake;
-    this.#wake = undefined;
-    wake?.();
+    this.#sender.wake();
   }
 }

@@ -58,14 +58,14 @@ const readOwnAppendsMs = 5_000;
 /** If the known leader is unreachable, the client asks for the leader again after this time. */
 const leaderMaxAgeMs = 5_000;
 
-/** An address, and what is known of the node there. */
+/** An address, and the state of the node at that address. */
 class Node implements ReachableNode {
   readonly url: string;
-  readonly isGiven: boolean;
+  readonly isConfigured: boolean;
   transport: Transport;
   readonly client: TailraceClient;
   found: FoundNode | undefined;
-  /** No call has failed since the last answer. */
+  /** No call has failed since the last response. */
   isUp = true;
   /** NaN until the expected node has answered at this address. */
   latencyMs = Number.NaN;
@@ -73,9 +73,9 @@ class Node implements ReachableNode {
   failedChecks = 0;
   checkAtMs = 0;
 
-  constructor(url: string, transport: Transport, isGiven: boolean) {
+  constructor(url: string, transport: Transport, isConfigured: boolean) {
     this.url = url;
-    this.isGiven = isGiven;
+    this.isConfigured = isConfigured;
     this.transport = transport;
     this.client = createClient({
       unary: (...call) => this.transport.unary(...call),
@@ -96,7 +96,7 @@ class Node implements ReachableNode {
   }
 }
 
-/** What the client knows of a stream. */
+/** The routing state of a stream. */
 interface KnownStream {
   leaderUrl?: string;
   leaderAtMs?: number;
@@ -202,9 +202,9 @@ export class ClusterTransport implements Transport {
       if (isDirect) message = withFields(input, { routing: Routing.REFUSE });
       if (isAfterAppend) message = withFields(input, { consistency: Consistency.LINEARIZABLE });
       try {
-        const answer = await send(node, message);
+        const response = await send(node, message);
         if (call?.kind === "append") known.appendedAtMs = Date.now();
-        return answer;
+        return response;
       } catch (error) {
         const failure = toRequestError(error, signal);
         if (isAfterAppend && failure.detail?.reason === Reason.NOT_READY) {
@@ -258,9 +258,9 @@ export class ClusterTransport implements Transport {
     const all = [...this.#nodes.values()];
     const nodes = all.filter((node) => !tried.has(node));
     const anyNode =
-      nodes.find(({ isGiven, isUp }) => isGiven && isUp) ??
+      nodes.find(({ isConfigured, isUp }) => isConfigured && isUp) ??
       nodes.find(({ isReachable }) => isReachable) ??
-      nodes.find(({ isGiven }) => isGiven);
+      nodes.find(({ isConfigured }) => isConfigured);
     return anyNode ?? (all[0] as Node);
   }
 
@@ -285,9 +285,9 @@ export class ClusterTransport implements Transport {
     Object.assign(this.#known(stream), { leaderUrl: trimmed(leaderUrl), leaderAtMs: Date.now() });
   }
 
-  #add(address: string, isGiven: boolean): Node {
+  #add(address: string, isConfigured: boolean): Node {
     const url = trimmed(address);
-    const node = new Node(url, this.#options.transportOf(url), isGiven);
+    const node = new Node(url, this.#options.transportOf(url), isConfigured);
     this.#nodes.set(url, node);
     return node;
   }
@@ -362,7 +362,7 @@ export class ClusterTransport implements Transport {
         // The node that sent the list may only be partitioned from the missing node, so check the missing node before
         // removing it.
         void this.#check(node, unlistedCheckMaxMs).then(() => {
-          if (!node.isUp && !node.isGiven && node.found === found) this.#nodes.delete(url);
+          if (!node.isUp && !node.isConfigured && node.found === found) this.#nodes.delete(url);
         });
       } else node.found = listed.get(url);
     }

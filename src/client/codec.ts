@@ -56,7 +56,7 @@ export function json<In, Out>(schema: StandardSchema<In, Out>): Codec<In, Out>;
 export function json<In, Out>(schema?: StandardSchema<In, Out>): Codec<In, Out> {
   const write = (value: unknown) => {
     const written: string | undefined = JSON.stringify(value);
-    if (written === undefined) throw new TypeError(`JSON has no ${typeof value}`);
+    if (written === undefined) throw new TypeError(`JSON cannot encode type ${typeof value}`);
     return text.encode(written);
   };
   const parse = (read: Uint8Array) => JSON.parse(text.decode(read) as string);

@@ -12,6 +12,7 @@ import { Outbox, type Pipeline } from "./outbox.ts";
 import { nearest, type Picker } from "./picker.ts";
 import { PrefixFollower, type PrefixReadOptions } from "./prefix-follower.ts";
 import { clusterNodes, isPage, type Resolver } from "./resolver.ts";
+import { either } from "./retry.ts";
 import { RecordReader, type StoredRecord } from "./stored-record.ts";
 import { Stream } from "./stream.ts";
 import { Token, type TokenSource } from "./token.ts";
@@ -75,9 +76,9 @@ export class Tailrace {
     const addresses = [address].flat().map(String);
     const wrong = addresses.find((each) => !isHttp(each));
     if (wrong !== undefined) throw new TypeError(`"${wrong}" is not a URL that starts with http:// or https://`);
-    const shown = addresses.find((each) => token !== undefined && !isPrivate(each));
-    if (shown !== undefined) {
-      throw new TypeError(`The token is not sent to ${shown}: without TLS, others on the network can read it`);
+    const exposed = addresses.find((each) => token !== undefined && !isPrivate(each));
+    if (exposed !== undefined) {
+      throw new TypeError(`Cannot send the token to ${exposed}: without TLS, others on the network can read it`);
     }
     const protocols = addresses.map((each) => new URL(each).protocol);
     // Browsers prompt the user before a public page may call addresses in the local network.
@@ -87,16 +88,10 @@ export class Tailrace {
       protocols.includes(new URL(found).protocol) &&
       (token === undefined || isPrivate(found)) &&
       !(isPublicPage && isLocal(found));
+    const closed = this.#closed.signal;
     this.services = createClient(
       typeof transport === "function"
-        ? new ClusterTransport({
-            addresses,
-            transportOf: transport,
-            mayCall,
-            resolver,
-            picker,
-            closed: this.#closed.signal,
-          })
+        ? new ClusterTransport({ addresses, transportOf: transport, mayCall, resolver, picker, closed })
         : transport,
     );
   }
@@ -106,25 +101,14 @@ export class Tailrace {
   stream<In, Out>(name: string, options: { readonly codec: Codec<In, Out> }): Stream<In, Out>;
   stream(name: string, { codec = bytes }: { readonly codec?: Codec<never, unknown> } = {}): Stream<never, unknown> {
     if ("~standard" in codec) throw new TypeError("A validator is not a codec: pass json(validator)");
-    const [client, closed] = [this.services, this.#closed.signal];
-    const [appending, committing] = [this.#appending, this.#committing];
+    const [client, closed, token] = [this.services, this.#closed.signal, this.#token];
+    const [appending, committing, pipeline] = [this.#appending, this.#committing, this.#pipeline];
     const outbox = () => {
-      const kept =
-        this.#outboxes.get(name) ??
-        new Outbox({ client, stream: name, closed, token: this.#token, pipeline: this.#pipeline });
+      const kept = this.#outboxes.get(name) ?? new Outbox({ client, stream: name, closed, token, pipeline });
       this.#outboxes.set(name, kept);
       return kept;
     };
-    return new Stream<never, unknown>({
-      client,
-      name,
-      codec,
-      token: this.#token,
-      appending,
-      committing,
-      closed,
-      outbox,
-    });
+    return new Stream<never, unknown>({ client, name, codec, token, appending, committing, closed, outbox });
   }
 
   /**
@@ -143,7 +127,7 @@ export class Tailrace {
   ): AsyncGenerator<RecordOfStream<unknown>, void> {
     const closed = this.#closed.signal;
     checkOpen(closed, `follow "${prefix}"`);
-    const signal = options.signal ? AbortSignal.any([options.signal, closed]) : closed;
+    const signal = either(options.signal, closed);
     const follower = new PrefixFollower(this.services, { ...options, prefix, signal });
     /** Has an entry only for the streams that have an offset to commit. */
     const committers = new Map<bigint, Committer>();
@@ -158,11 +142,8 @@ export class Tailrace {
       for await (const part of follower.parts()) {
         const { stream, streamId } = part;
         const done = (offset: number) => committerOf(stream, streamId).done(offset, streamId);
-        const records = new RecordReader(stream, codec).recordsOf(
-          part,
-          signal,
-          options.cursor === undefined ? undefined : done,
-        );
+        const onDone = options.cursor === undefined ? undefined : done;
+        const records = new RecordReader(stream, codec).recordsOf(part, signal, onDone);
         for (const record of records) yield { ...(record instanceof Promise ? await record : record), stream };
       }
     } finally {

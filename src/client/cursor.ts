@@ -6,7 +6,7 @@ import { fromPosition, toPosition } from "../wire/position.ts";
 import { checkWhole } from "./arguments.ts";
 import type { NodeClient } from "./client.ts";
 import { toRequestError } from "./errors.ts";
-import { pause, whenAnswered } from "./retry.ts";
+import { pause, responseMaxMs, whenAnswered } from "./retry.ts";
 
 /** A named position in a stream. It moves only forward. */
 export class Cursor {
@@ -31,22 +31,20 @@ export class Cursor {
    */
   async commit(offset: number, options: { readonly streamId?: bigint | undefined } = {}): Promise<void> {
     checkWhole(offset, "offset");
-    const position = { stream: this.#stream, cursor: this.name, offset: fromPosition(offset) };
     const { streamId } = options;
-    const request = streamId === undefined ? position : { ...position, streamId };
-    await whenAnswered(() => this.#client.consumers.commitCursor(request, { timeoutMs: answerMaxMs }));
+    const request = { stream: this.#stream, streamId, cursor: this.name, offset: fromPosition(offset) };
+    await whenAnswered(() => this.#client.consumers.commitCursor(request, { timeoutMs: responseMaxMs }));
   }
 
   /** Like `get`, but also returns the id of the stream that the offset belongs to. */
   async find(signal?: AbortSignal): Promise<{ readonly offset: number; readonly streamId: bigint } | undefined> {
     const request = { stream: this.#stream, cursor: this.name };
-    const options = { ...(signal && { signal }), timeoutMs: answerMaxMs };
+    const options = { ...(signal && { signal }), timeoutMs: responseMaxMs };
     const { cursor } = await whenAnswered(() => this.#client.consumers.getCursor(request, options), signal);
     return cursor && { offset: toPosition(cursor.offset, "offset"), streamId: cursor.streamId };
   }
 }
 
-const answerMaxMs = 30_000;
 /** Minimum interval between the commits of a reader. A reader also commits when it ends. */
 const commitEveryMs = 3_000;
 

@@ -1,15 +1,14 @@
 /**
- * The error of a failed request. Its `kind` says what the client knows about the outcome.
+ * The error of a failed request. Its `kind` says whether the outcome is known.
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
 import { isLasting, tlsProblem, wasNotTaken } from "../base/http2-errors.ts";
 import { type ErrorDetail, ErrorDetailSchema, Fate, Reason } from "../wire/gen/tailrace/v1/error_pb.ts";
 import { toPosition } from "../wire/position.ts";
-import { retryAfterMsOf } from "./retry-after.ts";
 
 /**
- * The client's knowledge of a failed request.
+ * How a request failed.
  * - `refused`: the request was rejected. `detail` says why. Without `detail`, a proxy or another server answered, and
  *   the outcome is unknown.
  * - `unreachable`: the request never reached a node, so it had no effect.
@@ -111,6 +110,21 @@ export class RequestError extends Error {
   }
 }
 
+/** Caps the wait that a proxy can ask for, so that a writer doesn't stall for hours. */
+export const retryAfterMaxMs = 5 * 60_000;
+
+/** The `Retry-After` header of a proxy, whose errors have no `ErrorDetail`, in milliseconds. 0 without the header. */
+function retryAfterMsOf(error: unknown): number {
+  if (!(error instanceof ConnectError)) return 0;
+  return readRetryAfter(error.metadata.get("retry-after") ?? "", Date.now());
+}
+
+/** @param text Seconds or an HTTP date; anything else counts as 0. */
+export function readRetryAfter(text: string, nowMs: number): number {
+  const waitMs = /^\s*\d+\s*$/.test(text) ? Number(text) * 1000 : Date.parse(text) - nowMs;
+  return Number.isNaN(waitMs) ? 0 : Math.min(Math.max(waitMs, 0), retryAfterMaxMs);
+}
+
 /**
  * Limits that clear only when calls end. The open calls may be the caller's own, so waiting for the limit to clear
  * could deadlock.
@@ -150,8 +164,8 @@ export function checkOpen(closed: AbortSignal, call: string): void {
 }
 
 /**
- * Nothing has arrived for too long. A call that is aborted with this error counts as a failure of the node, unlike a
- * call that the caller aborts.
+ * A call has received no data for too long. A call that is aborted with this error counts as a failure of the node,
+ * unlike a call that the caller aborts.
  */
 export class SilenceError extends RequestError {
   constructor(silenceMaxMs: number) {

@@ -31,9 +31,9 @@ export interface FetchTransportOptions {
 }
 
 /** Like `fetch` for a POST, but the body may be sent in parts while the response arrives. */
-export type Post = (url: string, request: PostRequest) => Promise<Answer>;
+export type Post = (url: string, request: PostRequest) => Promise<PostResponse>;
 
-export type Answer = Pick<Response, "status" | "headers"> &
+export type PostResponse = Pick<Response, "status" | "headers"> &
   ({ bytes(): Promise<Uint8Array> } | Pick<Response, "arrayBuffer">) & {
     readonly body: ReadableStream<Uint8Array> | null;
   };
@@ -48,8 +48,9 @@ const flagCompressed = 1;
 const flagEnd = 2;
 const prefixBytes = 5;
 const lengthDelimited = 2;
-/** Upper bound for a message from a node: a batch of 8 MiB, with room for the other fields. */
+/** Upper bound for a message from a node: a batch of 8 MiB, plus a margin for the other fields. */
 const messageMaxBytes = 16 << 20;
+const timedOut = "the response took too long";
 
 interface Call {
   readonly url: string;
@@ -59,26 +60,20 @@ interface Call {
   readonly timeoutMs: number | undefined;
   readonly signal: AbortSignal;
   /** The bearer token that is sent with this call. */
-  readonly shown: string | undefined;
+  readonly bearer: string | undefined;
 }
 
 export function createFetchTransport({ baseUrl, token, post = postByFetch }: FetchTransportOptions): Transport {
   const base = baseUrl.replace(/\/+$/, "");
   const urlOf = (method: DescMethodUnary | DescMethodStreaming) => `${base}/${method.parent.typeName}/${method.name}`;
   return {
-    async unary<I extends DescMessage, O extends DescMessage>(
-      method: DescMethodUnary<I, O>,
-      signal: AbortSignal | undefined,
-      timeoutMs: number | undefined,
-      header: HeadersInit | undefined,
-      input: MessageInitShape<I>,
-    ) {
+    async unary(method, signal, timeoutMs, header, input) {
       const body = joinBytes(serialized(method.input, input));
       const call = { url: urlOf(method), type: "application/proto", body, header, timeoutMs };
       const limit = new CallLimit(signal, timeoutMs);
-      return await limit.before(async () => {
+      return await limit.run(async () => {
         const send = async () =>
-          await open({ ...call, signal: limit.signal, shown: await token?.forCall() }, post, token);
+          await open({ ...call, signal: limit.signal, bearer: await token?.forCall() }, post, token);
         const response = await send().catch((error) => {
           if (isRenewable(error, token)) return send();
           throw error;
@@ -90,22 +85,16 @@ export function createFetchTransport({ baseUrl, token, post = postByFetch }: Fet
       });
     },
 
-    async stream<I extends DescMessage, O extends DescMessage>(
-      method: DescMethodStreaming<I, O>,
-      signal: AbortSignal | undefined,
-      timeoutMs: number | undefined,
-      header: HeadersInit | undefined,
-      input: AsyncIterable<MessageInitShape<I>>,
-    ) {
+    async stream(method, signal, timeoutMs, header, input) {
       const requests = enveloped(method.input, input);
       const body = method.methodKind === "server_streaming" ? await joined(requests) : requests;
       const call = { url: urlOf(method), type: "application/connect+proto", body, header, timeoutMs };
       const trailer = new Headers();
       const limit = new CallLimit(signal, timeoutMs);
-      return await limit.before(async () => {
-        const shown = await token?.forCall();
-        const response = await open({ ...call, signal: limit.signal, shown }, post, token);
-        const rejected = () => shown !== undefined && token?.reject(shown);
+      return await limit.run(async () => {
+        const bearer = await token?.forCall();
+        const response = await open({ ...call, signal: limit.signal, bearer }, post, token);
+        const rejected = () => bearer !== undefined && token?.reject(bearer);
         const message = messagesOf(method.output, response, { trailer, limit, rejected });
         return { stream: true, service: method.parent, method, header: response.headers, trailer, message };
       });
@@ -124,7 +113,7 @@ class CallLimit {
 
   constructor(caller: AbortSignal | undefined, timeoutMs: number | undefined) {
     this.#caller = caller;
-    const late = () => this.#abort.abort(new DOMException("the answer took too long", "TimeoutError"));
+    const late = () => this.#abort.abort(new DOMException(timedOut, "TimeoutError"));
     this.#timer = timeoutMs === undefined ? undefined : setTimeout(late, timeoutMs);
     caller?.addEventListener("abort", this.#follow);
     if (caller?.aborted) this.#follow();
@@ -135,7 +124,7 @@ class CallLimit {
   }
 
   /** Runs a unary call, or opens a stream. A failure ends the call. */
-  async before<T>(call: () => Promise<T>): Promise<T> {
+  async run<T>(call: () => Promise<T>): Promise<T> {
     // Race the call against the signal: the call may be waiting for the token provider, which doesn't receive the
     // signal.
     const ended = new Promise<never>((_, reject) => {
@@ -161,32 +150,30 @@ class CallLimit {
 }
 
 /** @throws {ConnectError} The node or a proxy rejected the request. */
-async function open(call: Call, post: Post, token: Token | undefined): Promise<Answer> {
-  const { url, type, body, header, timeoutMs, signal, shown } = call;
+async function open(call: Call, post: Post, token: Token | undefined): Promise<PostResponse> {
+  const { url, type, body, header, timeoutMs, signal, bearer } = call;
   const headers = new Headers(header);
   headers.set("content-type", type);
   headers.set("connect-protocol-version", "1");
   if (timeoutMs !== undefined) headers.set("connect-timeout-ms", String(timeoutMs));
-  if (shown !== undefined) headers.set("authorization", `Bearer ${shown}`);
+  if (bearer !== undefined) headers.set("authorization", `Bearer ${bearer}`);
   const response = await post(url, { headers, body, signal });
-  if (response.status === 200 && response.headers.get("content-type") === type) return response;
   const { status } = response;
-  if (status === 401 && shown !== undefined) token?.reject(shown);
-  const isFromNode = response.headers.get("content-type")?.startsWith("application/json");
+  const contentType = response.headers.get("content-type");
+  if (status === 200 && contentType === type) return response;
+  if (status === 401 && bearer !== undefined) token?.reject(bearer);
+  const isFromNode = contentType?.startsWith("application/json");
   if (status === 413 && !isFromNode && body instanceof Uint8Array) {
     await bytesOf(response).catch(() => {});
     throw tooLarge(url, body.length);
   }
-  const answer = status === 200 ? `with ${response.headers.get("content-type")}` : `with status ${status}`;
-  const fallback = new ConnectError(
-    `${new URL(url).origin} answered ${answer}, not as a node`,
-    codeFromHttpStatus(status),
-    response.headers,
-  );
+  const received = status === 200 ? `content type ${contentType}` : `status ${status}`;
+  const message = `the response from ${new URL(url).origin} (${received}) is not from a tailrace node`;
+  const fallback = new ConnectError(message, codeFromHttpStatus(status), response.headers);
   throw errorFromJsonBytes(await bytesOf(response), response.headers, fallback);
 }
 
-async function bytesOf(response: Answer): Promise<Uint8Array> {
+async function bytesOf(response: PostResponse): Promise<Uint8Array> {
   return "arrayBuffer" in response ? new Uint8Array(await response.arrayBuffer()) : await response.bytes();
 }
 
@@ -227,10 +214,8 @@ async function* enveloped<I extends DescMessage>(
   for await (const message of input) {
     const parts = serialized(schema, message);
     const prefix = new Uint8Array(prefixBytes);
-    new DataView(prefix.buffer).setUint32(
-      1,
-      parts.reduce((sum, { length }) => sum + length, 0),
-    );
+    const messageBytes = parts.reduce((sum, { length }) => sum + length, 0);
+    new DataView(prefix.buffer).setUint32(1, messageBytes);
     yield* [prefix, ...parts];
   }
 }
@@ -262,10 +247,10 @@ interface Receiving {
   readonly rejected: () => void;
 }
 
-/** Messages as they arrive. The last frame says how the call ended. */
+/** Yields messages as they arrive. The last frame says how the call ended. */
 async function* messagesOf<O extends DescMessage>(
   schema: O,
-  response: Answer,
+  response: PostResponse,
   { trailer, limit, rejected }: Receiving,
 ): AsyncGenerator<MessageShape<O>, void> {
   const reader = response.body?.getReader();
@@ -281,7 +266,7 @@ async function* messagesOf<O extends DescMessage>(
           yield fromBinary(schema, frame.data);
           continue;
         }
-        if ((frame.flags & flagCompressed) !== 0) throw new ConnectError("the answer is compressed", Code.Internal);
+        if ((frame.flags & flagCompressed) !== 0) throw new ConnectError("the response is compressed", Code.Internal);
         if ((frame.flags & flagEnd) === 0) continue;
         const { error, metadata } = endStreamFromJson(frame.data);
         if (error?.code === Code.Unauthenticated) rejected();
@@ -290,7 +275,7 @@ async function* messagesOf<O extends DescMessage>(
         return;
       }
       const part = await reader?.read();
-      if (part?.value === undefined) throw new ConnectError("the answer is cut off", Code.Unavailable);
+      if (part?.value === undefined) throw new ConnectError("the response is truncated", Code.Unavailable);
       frames.add(part.value);
     }
   } catch (error) {
@@ -344,8 +329,8 @@ class Frames {
 function failureOf(error: unknown, signal: AbortSignal): ConnectError {
   if (signal.aborted) {
     const isLate = signal.reason instanceof DOMException && signal.reason.name === "TimeoutError";
-    const [message, code] = isLate ? ["the answer took too long", Code.DeadlineExceeded] : ["aborted", Code.Canceled];
-    return new ConnectError(message as string, code as Code, undefined, undefined, error);
+    const code = isLate ? Code.DeadlineExceeded : Code.Canceled;
+    return new ConnectError(isLate ? timedOut : "aborted", code, undefined, undefined, error);
   }
   if (error instanceof ConnectError) return error;
   const message = error instanceof Error ? error.message : String(error);

@@ -344,7 +344,8 @@ describe("followParts()", () => {
     };
     const events: string[] = [];
     const options = {
-      ...{ stream, start: atOffset(6) },
+      stream,
+      start: atOffset(6),
       onDisconnected: ({ message }: RequestError) => events.push(message),
       onReconnected: (offset: number) => events.push(`back at ${offset}`),
     };

@@ -143,16 +143,11 @@ export async function checkSameLog(
 ): Promise<void> {
   if (last === undefined) return;
   const { offset, digest } = last;
+  const request = { stream, streamId, start: atOffset(offset), maxRecords: 1, signal };
   try {
-    for await (const { batches } of readParts(client, {
-      stream,
-      streamId,
-      start: atOffset(offset),
-      maxRecords: 1,
-      signal,
-    })) {
+    for await (const { batches } of readParts(client, request)) {
       if (batches.every((batch) => batch.digest.join() === digest)) return;
-      const message = `Stream "${stream}" has a different record at offset ${offset} than before: it has lost records`;
+      const message = `Stream "${stream}" has lost records: it has a different record at offset ${offset} than before`;
       const todo = "Find out at which offset the cluster was restored or recovered, and reread from there";
       throw new RequestError("refused", Code.DataLoss, message, create(ErrorDetailSchema, { stream, todo }));
     }
@@ -206,7 +201,7 @@ export function partOf(batch: Batch, next: number, streamId: bigint): ReadPart {
 /** Converts an end frame to an error. */
 function endOf(stream: string, end: TailEnd): RequestError {
   if (end.reason === TailEndReason.DELETED) {
-    const todo = "Follow the name again if a new stream has it now";
+    const todo = "If the stream was recreated, follow it again";
     const detail = create(ErrorDetailSchema, { reason: Reason.STREAM_NOT_FOUND, stream, todo });
     return new RequestError("refused", Code.NotFound, `Stream "${stream}" was deleted`, detail);
   }

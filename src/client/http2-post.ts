@@ -8,7 +8,7 @@ import { joinBytes } from "../base/bytes.ts";
 import { NotReachedError } from "../base/http2-errors.ts";
 import type { ClientRequest, Http2Client } from "../http/http2-client.ts";
 import { NotConnectedError } from "./errors.ts";
-import type { Answer, PostRequest } from "./fetch-transport.ts";
+import type { PostRequest, PostResponse } from "./fetch-transport.ts";
 
 /**
  * Each response has its own flow-control window. The connection's window is made so large that paused readers can't use
@@ -21,43 +21,43 @@ export const connectionWindowBytes = 2 ** 31 - 1;
  */
 const flushedMinBytes = 16 << 10;
 
-/** @param onOver Called once, when the call has ended in any way. */
+/** @param onEnded Called once, when the call has ended in any way. */
 export function postOver(
   client: Http2Client,
   url: string,
   { headers, body, signal }: PostRequest,
-  onOver = () => {},
-): Promise<Answer> {
-  return new Promise<Answer>((resolve, reject) => {
+  onEnded = () => {},
+): Promise<PostResponse> {
+  return new Promise<PostResponse>((resolve, reject) => {
     let request: ClientRequest | undefined;
-    let answer: ReadableStreamDefaultController<Uint8Array> | undefined;
+    let response: ReadableStreamDefaultController<Uint8Array> | undefined;
     let unreadBytes = 0;
-    let isOver = false;
+    let hasEnded = false;
     let onWritable = () => {};
     const writable = () =>
       new Promise<void>((wake) => {
         onWritable = wake;
       });
     const end = () => {
-      if (isOver) return;
-      isOver = true;
+      if (hasEnded) return;
+      hasEnded = true;
       request?.cancel();
       signal.removeEventListener("abort", abort);
       onWritable();
-      onOver();
+      onEnded();
     };
     const fail = (error: unknown) => {
-      if (isOver) return;
+      if (hasEnded) return;
       end();
-      answer?.error(error);
+      response?.error(error);
       reject(error instanceof NotReachedError ? new NotConnectedError(error.message, { cause: error }) : error);
     };
     const abort = () => fail(signal.reason);
     const source: UnderlyingDefaultSource<Uint8Array> = {
       start(controller) {
-        answer = controller;
+        response = controller;
       },
-      // The caller has read all that has arrived.
+      // The caller has read all received data.
       pull() {
         request?.consumed(unreadBytes);
         unreadBytes = 0;
@@ -84,11 +84,11 @@ export function postOver(
           },
           onData(bytes) {
             unreadBytes += bytes.length;
-            answer?.enqueue(bytes);
+            response?.enqueue(bytes);
           },
           onEnd() {
             end();
-            answer?.close();
+            response?.close();
           },
           onWritable: () => onWritable(),
           onFailure: fail,
@@ -101,11 +101,11 @@ export function postOver(
       if (isWhole) return opened.flush();
       await writable();
       for await (const part of body) {
-        if (isOver) return;
-        const room = opened.write(part) ? undefined : writable();
+        if (hasEnded) return;
+        const drained = opened.write(part) ? undefined : writable();
         // The node can work on a batch while the next one is encoded.
         if (part.length >= flushedMinBytes) opened.flush();
-        await room;
+        await drained;
       }
       opened.end();
     };

@@ -5,7 +5,7 @@
  */
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { checkServerIdentity, createSecureContext } from "node:tls";
-import { systemClock, type Timer } from "../host/clock.ts";
+import { holdProcess, systemClock, type Timer } from "../host/clock.ts";
 import { type ClientTls, Http2Client } from "../http/http2-client.ts";
 import type { Http } from "./connect.ts";
 import type { Post } from "./fetch-transport.ts";
@@ -51,7 +51,7 @@ export function http2(certificates: Certificates | (() => Certificates) = {}): H
 
 function checked(certificates: Certificates): ClientTls["files"]["keys"] {
   if (certificates instanceof Promise)
-    throw new TypeError("The function for certificates must return them, not a promise");
+    throw new TypeError("The certificates function must be synchronous, but it returned a promise");
   const keys: { ca?: string; cert?: string; key?: string } = {};
   for (const name of ["ca", "cert", "key"] as const) {
     const given = certificates[name];
@@ -73,17 +73,17 @@ function postTo(address: string, tls: ClientTls): Post {
   const options = { clock: systemClock, tls, connectionWindowBytes, holdsProcess: false };
   const client = new Http2Client(new URL(address).origin, options);
   let openCalls = 0;
-  /** Keeps the process running while there are calls. */
-  let busy: ReturnType<typeof setInterval> | undefined;
+  /** The process is kept alive while there are calls. */
+  let releaseProcess = () => {};
   let idle: Timer | undefined;
   return (url, request) => {
     if (openCalls++ === 0) {
       idle?.cancel();
-      busy = setInterval(() => {}, idleMaxMs);
+      releaseProcess = holdProcess();
     }
     return postOver(client, url, request, () => {
       if (--openCalls > 0) return;
-      clearInterval(busy);
+      releaseProcess();
       idle = systemClock.after(idleMaxMs, () => client.close());
     });
   };

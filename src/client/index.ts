@@ -39,13 +39,6 @@ export {
 } from "./reader.ts";
 export { clusterNodes, type FoundNode, type Resolver } from "./resolver.ts";
 export type { StoredRecord } from "./stored-record.ts";
-export type {
-  AppendConditions,
-  Appended,
-  From,
-  LeasedRecord,
-  Stream,
-  StreamReadOptions,
-} from "./stream.ts";
+export type { AppendConditions, Appended, From, LeasedRecord, Stream, StreamReadOptions } from "./stream.ts";
 export type { TokenSource } from "./token.ts";
 export type { WorkOptions } from "./worker.ts";

@@ -16,6 +16,7 @@ import type { TailraceClient } from "./client.ts";
 import { RequestError } from "./errors.ts";
 import type { AppendQueue, sendPipelined } from "./pipeline.ts";
 import { patientTriesMax } from "./retry.ts";
+import type { Appended } from "./stream.ts";
 import type { Token } from "./token.ts";
 
 /** Records to append together, atomically. */
@@ -24,17 +25,10 @@ export interface OutgoingAppend extends Omit<AppendBatch, "payload"> {
   readonly signal: AbortSignal | undefined;
 }
 
-/** The position of stored records. */
-export interface StoredRange {
-  readonly offset: number;
-  readonly nextOffset: number;
-  readonly streamId: bigint;
-}
-
 interface Waiting extends AppendBatch {
   /** Payload size plus `recordOverheadBytes` for each record. */
   readonly bytes: number;
-  readonly resolve: (range: StoredRange) => void;
+  readonly resolve: (range: Appended) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -46,7 +40,7 @@ const batchMaxBytes = 1 << 20;
 /** Counted for each record, so that the byte limits also apply to empty records. */
 const recordOverheadBytes = 32;
 /** Limit for unacknowledged bytes. Further appends are rejected. */
-export const unansweredMaxBytes = 64 << 20;
+const unacknowledgedMaxBytes = 64 << 20;
 
 export interface OutboxOptions {
   readonly client: TailraceClient;
@@ -58,23 +52,19 @@ export interface OutboxOptions {
 }
 
 export class Outbox {
-  readonly #client: TailraceClient;
-  readonly #stream: string;
-  readonly #closed: AbortSignal;
-  readonly #token: Token | undefined;
-  readonly #pipeline: Pipeline | undefined;
+  readonly #options: OutboxOptions;
   readonly #waiting: Waiting[] = [];
-  /** Appends that are neither answered nor aborted. */
+  /** Appends that are neither settled nor aborted. */
   readonly #awaited = new Set<Waiting>();
   /** Aborts the retries of the batches in flight. */
   #abandoned = new AbortController();
-  /** Callers of `ready` that are waiting for room. */
-  readonly #roomWaiters: (() => void)[] = [];
+  /** Callers of `ready` that wait for unacknowledged bytes to drain. */
+  readonly #readyWaiters: (() => void)[] = [];
   readonly #id = crypto.getRandomValues(new Uint8Array(16));
   #epoch = 0;
   #sequence = 0;
   #waitingBytes = 0;
-  #unansweredBytes = 0;
+  #unacknowledgedBytes = 0;
   #onAdded: (() => void) | undefined;
   /** Limits of a batch. They are lowered to the node's limits when the node rejects a batch as too large. */
   #maxRecords = batchMaxRecords;
@@ -87,15 +77,11 @@ export class Outbox {
    * an earlier append to be encoded.
    */
   #encoding: Promise<unknown> | undefined;
-  /** Calls without an answer, including those whose values are being encoded. */
+  /** Pending calls, including those whose values are being encoded. */
   openCalls = 0;
 
-  constructor({ client, stream, closed, token, pipeline }: OutboxOptions) {
-    this.#client = client;
-    this.#stream = stream;
-    this.#closed = closed;
-    this.#token = token;
-    this.#pipeline = pipeline;
+  constructor(options: OutboxOptions) {
+    this.#options = options;
   }
 
   /**
@@ -103,50 +89,51 @@ export class Outbox {
    * to encode.
    * @throws {RequestError}
    */
-  async append(outgoing: OutgoingAppend): Promise<StoredRange> {
+  async append(outgoing: OutgoingAppend): Promise<Appended> {
     const { payload } = outgoing;
     if (this.#encoding === undefined && payload instanceof Uint8Array) return this.#enqueue(outgoing, payload);
     const queued = Promise.allSettled([this.#encoding, payload]).then(async () => {
-      return { answer: this.#enqueue(outgoing, await payload) };
+      return { response: this.#enqueue(outgoing, await payload) };
     });
     this.#encoding = queued;
-    const { answer } = await queued.finally(() => {
+    const { response } = await queued.finally(() => {
       if (this.#encoding === queued) this.#encoding = undefined;
     });
-    return answer;
+    return response;
   }
 
-  /** Resolves when the unacknowledged bytes are at most half of `unansweredMaxBytes`. */
+  /** Resolves when the unacknowledged bytes are at most half of `unacknowledgedMaxBytes`. */
   async ready(): Promise<void> {
-    while (this.#encoding !== undefined || this.#unansweredBytes > unansweredMaxBytes / 2) {
-      // Values that are being encoded aren't counted in `#unansweredBytes` yet, so wait for them first.
+    while (this.#encoding !== undefined || this.#unacknowledgedBytes > unacknowledgedMaxBytes / 2) {
+      // Values that are being encoded aren't counted in `#unacknowledgedBytes` yet, so wait for them first.
       if (this.#encoding !== undefined) await this.#encoding.catch(() => {});
-      else await new Promise<void>((resolve) => this.#roomWaiters.push(resolve));
+      else await new Promise<void>((resolve) => this.#readyWaiters.push(resolve));
     }
   }
 
-  #enqueue({ records, expectedOffset, signal }: OutgoingAppend, payload: Uint8Array): Promise<StoredRange> {
+  #enqueue({ records, expectedOffset, signal }: OutgoingAppend, payload: Uint8Array): Promise<Appended> {
+    const { stream, closed } = this.#options;
     const bytes = payload.length + recordOverheadBytes * Math.max(records, 1);
-    if (this.#closed.aborted) return Promise.reject(notSent(this.#stream, "the client is closed"));
-    if (signal?.aborted) return Promise.reject(notSent(this.#stream, "the signal has aborted"));
-    if (this.#unansweredBytes > 0 && this.#unansweredBytes + bytes > unansweredMaxBytes) {
-      return Promise.reject(full(this.#stream));
+    if (closed.aborted) return Promise.reject(notSent(stream, "the client is closed"));
+    if (signal?.aborted) return Promise.reject(notSent(stream, "the signal has aborted"));
+    if (this.#unacknowledgedBytes > 0 && this.#unacknowledgedBytes + bytes > unacknowledgedMaxBytes) {
+      return Promise.reject(full(stream));
     }
     let abort = () => {};
     // Listen on a derived signal, because Node prints a warning if one signal has many listeners.
     const own = signal && AbortSignal.any([signal]);
-    const answer = new Promise<StoredRange>((resolve, reject) => {
+    const response = new Promise<Appended>((resolve, reject) => {
       const waiting = { payload, records, expectedOffset, bytes, resolve, reject };
       abort = () => this.#abort(waiting);
       own?.addEventListener("abort", abort);
       this.#awaited.add(waiting);
       this.#waiting.push(waiting);
       this.#waitingBytes += bytes;
-      this.#unansweredBytes += bytes;
+      this.#unacknowledgedBytes += bytes;
       this.#onAdded?.();
       if (!this.#isSending) void this.#sendAll();
     });
-    return own === undefined ? answer : answer.finally(() => own.removeEventListener("abort", abort));
+    return own === undefined ? response : response.finally(() => own.removeEventListener("abort", abort));
   }
 
   /**
@@ -154,6 +141,7 @@ export class Outbox {
    * append, because later batches depend on its sequence number.
    */
   #abort(waiting: Waiting): void {
+    const { stream } = this.#options;
     this.#awaited.delete(waiting);
     if (this.#awaited.size === 0) {
       this.#abandoned.abort();
@@ -161,22 +149,22 @@ export class Outbox {
     }
     const at = this.#waiting.indexOf(waiting);
     if (at < 0) {
-      const message = `The append to "${this.#stream}" was aborted after it was sent: it may still be stored`;
+      const message = `The append to "${stream}" was aborted after it was sent: it may still be stored`;
       waiting.reject(new RequestError("aborted", Code.Canceled, message));
       return;
     }
     this.#waiting.splice(at, 1);
     this.#waitingBytes -= waiting.bytes;
-    this.#settle([waiting], ({ reject }) => reject(notSent(this.#stream, "the signal has aborted")));
+    this.#settle([waiting], ({ reject }) => reject(notSent(stream, "the signal has aborted")));
   }
 
   async #sendAll(): Promise<void> {
+    const { pipeline } = this.#options;
     this.#isSending = true;
     // Appends made in the same tick share the first batch.
     await Promise.resolve();
     while (this.#waiting.length + this.#toResend.length > 0) {
-      if (this.#pipeline !== undefined && this.#toResend.length === 0 && this.#isFull)
-        await this.#sendPipelined(this.#pipeline);
+      if (pipeline !== undefined && this.#toResend.length === 0 && this.#isFull) await this.#sendPipelined(pipeline);
       else await this.#send(this.#toResend.shift() ?? this.#takeBatch());
     }
     this.#isSending = false;
@@ -209,6 +197,7 @@ export class Outbox {
 
   /** Never rejects. */
   async #sendPipelined(pipeline: Pipeline): Promise<void> {
+    const { client, stream, token } = this.#options;
     const queue: AppendQueue<Waiting> = {
       bytes: () => this.#waitingBytes,
       take: () => this.#takeBatch(),
@@ -216,14 +205,14 @@ export class Outbox {
       watch: (wake) => {
         this.#onAdded = wake;
       },
-      stored: (batch, answer) => this.#stored(batch, answer),
+      stored: (batch, response) => this.#stored(batch, response),
     };
-    const failure = await pipeline(this.#client, queue, {
-      stream: this.#stream,
+    const failure = await pipeline(client, queue, {
+      stream,
       producer: { id: this.#id, epoch: this.#epoch, sequence: this.#sequence },
       triesMax: patientTriesMax,
       // Without a token, the credential may be a client certificate that the transport reloads.
-      renewsCredential: () => this.#token?.isRenewable ?? true,
+      renewsCredential: () => token?.isRenewable ?? true,
     });
     if (failure === undefined) return;
     const { error, batches } = failure;
@@ -256,10 +245,11 @@ export class Outbox {
   }
 
   async #store(batch: readonly Waiting[]): Promise<AppendResponse> {
+    const { client, stream } = this.#options;
     const payload = joinBytes(batch.map((waiting) => waiting.payload));
     const send = () =>
-      appendBatch(this.#client, {
-        stream: this.#stream,
+      appendBatch(client, {
+        stream,
         payload,
         producer: { id: this.#id, epoch: this.#epoch, sequence: this.#sequence },
         triesMax: patientTriesMax,
@@ -283,11 +273,11 @@ export class Outbox {
     this.#sequence = 0;
   }
 
-  #stored(batch: readonly Waiting[], answer: AppendResponse): void {
+  #stored(batch: readonly Waiting[], response: AppendResponse): void {
     this.#sequence += 1;
     this.#settle(batch, ({ records, resolve, reject }, before) => {
       try {
-        resolve(rangeOf(answer, before, records));
+        resolve(rangeOf(response, before, records));
       } catch (error) {
         reject(error);
       }
@@ -297,12 +287,12 @@ export class Outbox {
   #settle(batch: readonly Waiting[], settle: (waiting: Waiting, recordsBefore: number) => void): void {
     let before = 0;
     for (const waiting of batch) {
-      this.#unansweredBytes -= waiting.bytes;
+      this.#unacknowledgedBytes -= waiting.bytes;
       this.#awaited.delete(waiting);
       settle(waiting, before);
       before += waiting.records;
     }
-    for (const wake of this.#roomWaiters.splice(0)) wake();
+    for (const wake of this.#readyWaiters.splice(0)) wake();
   }
 }
 
@@ -310,9 +300,9 @@ function isAboutRecords({ code, detail }: RequestError): boolean {
   return code === Code.InvalidArgument || /(record|batch|request)_max/.test(detail?.limit?.name ?? "");
 }
 
-function rangeOf({ startOffset, streamId }: AppendResponse, before: number, records: number): StoredRange {
+function rangeOf({ startOffset, streamId }: AppendResponse, before: number, records: number): Appended {
   if (startOffset === undefined) {
-    throw new RequestError("lost", Code.DataLoss, "the node has lost the offset");
+    throw new RequestError("lost", Code.DataLoss, "the records were stored, but the node no longer knows their offset");
   }
   const offset = toPosition(startOffset, "start_offset") + before;
   return { offset, nextOffset: offset + records, streamId };
@@ -324,7 +314,7 @@ function notSent(stream: string, why: string): RequestError {
 
 function full(stream: string): RequestError {
   const message =
-    `Cannot append to "${stream}": ${unansweredMaxBytes} bytes are unanswered (the ` +
-    "limit). Await earlier appends, or ready()";
+    `Cannot append to "${stream}": the limit of ${unacknowledgedMaxBytes} unacknowledged bytes is reached. ` +
+    "Await earlier appends, or ready()";
   return new RequestError("unreachable", Code.ResourceExhausted, message);
 }

@@ -22,7 +22,7 @@ export interface PickedCall {
 
 /**
  * Returns one of the nodes, or undefined to use a configured address. The reads of a stream stay on the chosen node as
- * long as it answers.
+ * long as that node responds.
  */
 export type Picker = (call: PickedCall, nodes: readonly ReachableNode[]) => ReachableNode | undefined;
 

@@ -1,9 +1,10 @@
 /**
- * Sends the batches of an outbox in one call, without waiting for each answer. Only `http2()` imports this module, so
+ * Sends the batches of an outbox in one call, without waiting for each response. Only `http2()` imports this module, so
  * that browser bundles don't include it.
  * @module
  */
 import { joinBytes } from "../base/bytes.ts";
+import { Waker } from "../base/waker.ts";
 import type { AppendResponse } from "../wire/gen/tailrace/v1/log_pb.ts";
 import { type AppendBatch, type AppendError, Appender, type AppenderOptions } from "./appender.ts";
 import type { TailraceClient } from "./client.ts";
@@ -19,7 +20,7 @@ export interface AppendQueue<Append extends AppendBatch> {
   /** Aborts when no caller is waiting any more for the batches that `take` returned. */
   readonly abandoned: AbortSignal;
   /** Called for each batch, in order, once it is durable. */
-  readonly stored: (batch: Append[], answer: AppendResponse) => void;
+  readonly stored: (batch: Append[], response: AppendResponse) => void;
 }
 
 export type PipelineOptions = Pick<
@@ -43,30 +44,28 @@ export async function sendPipelined<Append extends AppendBatch>(
   const sent: Append[][] = [];
   /** Buffers of acknowledged batches, for reuse: allocating a buffer takes longer than filling it. */
   const spare: ArrayBuffer[] = [];
-  let wake = () => {};
+  const waker = new Waker();
   let hasEnded = false;
   const appender = new Appender<AppendBatch & { readonly memory?: ArrayBuffer }>(client, {
     ...options,
     maxInFlight: batchesMax,
-    onAppended: ({ memory }, answer) => {
+    onAppended: ({ memory }, response) => {
       if (memory !== undefined) spare.push(memory);
-      queue.stored(sent.shift() ?? [], answer);
-      if (sent.length === 0) wake();
+      queue.stored(sent.shift() ?? [], response);
+      if (sent.length === 0) waker.wake();
     },
   });
   void appender.ended.then(() => {
     hasEnded = true;
-    wake();
+    waker.wake();
   });
   const close = () => appender.close();
   queue.abandoned.addEventListener("abort", close);
-  queue.watch(() => queue.bytes() >= batchMinBytes && wake());
+  queue.watch(() => queue.bytes() >= batchMinBytes && waker.wake());
   try {
     while (!hasEnded && !queue.abandoned.aborted && queue.bytes() + sent.length > 0) {
       if (sent.length > 0 && queue.bytes() < batchMinBytes) {
-        await new Promise<void>((resolve) => {
-          wake = resolve;
-        });
+        await waker.sleep();
         continue;
       }
       const batch = queue.take();

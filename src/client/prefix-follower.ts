@@ -19,7 +19,7 @@ import { Cursor } from "./cursor.ts";
 import { RequestError, SilenceError, toRequestError } from "./errors.ts";
 import { partOf } from "./follower.ts";
 import { atOffset, type ReadPart } from "./reader.ts";
-import { backoffMs, pause, silenceMaxMs, Watchdog, whenAnswered } from "./retry.ts";
+import { backoffMs, pause, responseMaxMs, silenceMaxMs, Watchdog, whenAnswered } from "./retry.ts";
 
 export interface PrefixReadOptions {
   /**
@@ -73,10 +73,9 @@ interface OpenTail {
 
 /** Maximum number of streams in a tail. By default a node accepts 100 (`tail_max_streams`). */
 const tailedMax = 100;
-/** Interval between listings. After a slow listing, the pause is `listShare` times its duration. */
+/** Interval between listings. After a slow listing, the pause is `listPauseFactor` times its duration. */
 const listEveryMs = 2_000;
-const listShare = 5;
-const listMaxMs = 30_000;
+const listPauseFactor = 5;
 const pageSize = 1_000;
 /** Maximum number of starting positions that are committed concurrently. */
 const commitsMax = 100;
@@ -124,7 +123,7 @@ export class PrefixFollower {
           if (this.#isFirstList || !toRequestError(error, signal).isPassing) throw error;
           continue;
         }
-        const restMs = listShare * (Date.now() - beginMs);
+        const restMs = listPauseFactor * (Date.now() - beginMs);
         const earliestMs = Date.now() + restMs;
         const listAtMs = Date.now() + Math.max(listEveryMs, restMs);
         let behind = this.#behind();
@@ -175,7 +174,7 @@ export class PrefixFollower {
     if (cursor === undefined) return offsets;
     let pageToken = "";
     do {
-      const options = { signal, timeoutMs: listMaxMs };
+      const options = { signal, timeoutMs: responseMaxMs };
       const list = () => this.#client.consumers.listCursors({ pageSize, pageToken }, options);
       const page = await whenAnswered(list, signal);
       for (const { name, streamId, offset } of page.cursors) {
@@ -194,7 +193,7 @@ export class PrefixFollower {
     let pageToken = "";
     do {
       const request = { prefix, pageSize, pageToken };
-      const options = { signal, timeoutMs: listMaxMs };
+      const options = { signal, timeoutMs: responseMaxMs };
       const page = await whenAnswered(() => this.#client.streams.listStreams(request, options), signal);
       for (const { id, name, state, logStart, highWatermark } of page.streams) {
         const known = this.#positions.get(id);
@@ -288,16 +287,16 @@ export class PrefixFollower {
         // Avoid an unhandled rejection while other streams are being read.
         tail.next.catch(() => {});
         const beginMs = Date.now();
-        const answer = await Promise.race([tail.next, due]);
-        if (answer === undefined) {
+        const result = await Promise.race([tail.next, due]);
+        if (result === undefined) {
           tail.waitedMs += Date.now() - beginMs;
           if (tail.waitedMs > silenceMaxMs) throw new SilenceError(silenceMaxMs);
           return;
         }
         tail.next = undefined;
         tail.waitedMs = 0;
-        if (answer.done) throw new RequestError("lost", Code.Unavailable, "the tail ended early");
-        const part = this.#take(tail.positions, answer.value);
+        if (result.done) throw new RequestError("lost", Code.Unavailable, "the tail ended early");
+        const part = this.#take(tail.positions, result.value);
         if (part !== undefined) yield part;
       }
       await due;
@@ -336,8 +335,8 @@ export class PrefixFollower {
   #open(positions: readonly StreamPosition[], signal: AbortSignal, isToEnd: boolean): AsyncIterable<TailResponse> {
     const streams = positions.map(({ stream, streamId, next, end }) => {
       const start = create(PositionSchema, { at: atOffset(next) });
-      const endOffset = fromPosition(Math.min(end, next + turnMaxRecords));
-      return isToEnd ? { stream, streamId, start, endOffset } : { stream, streamId, start };
+      const endOffset = isToEnd ? fromPosition(Math.min(end, next + turnMaxRecords)) : undefined;
+      return { stream, streamId, start, endOffset };
     });
     return this.#client.log.tail({ streams, form: Form.PAYLOAD }, { signal });
   }

@@ -9,7 +9,7 @@ import type { Batch } from "../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "../wire/position.ts";
 import type { TailraceClient } from "./client.ts";
 import { RequestError, toRequestError } from "./errors.ts";
-import { whenAdmitted, whenAnswered } from "./retry.ts";
+import { either, responseMaxMs, whenAdmitted, whenAnswered } from "./retry.ts";
 
 /** Where to start: a case of the field `at` of the message `Position`. */
 export type StartPosition = NonNullable<MessageInitShape<typeof PositionSchema>["at"]>;
@@ -29,7 +29,7 @@ export interface ReadOptions extends Freshness {
   readonly streamId?: bigint | undefined;
   /** At most this many records. */
   readonly maxRecords?: number | undefined;
-  /** After the first answer, repeat requests for about a minute while the connection fails or nodes aren't ready. */
+  /** After the first response, repeat requests for about a minute while the connection fails or nodes aren't ready. */
   readonly isPatient?: boolean | undefined;
   readonly signal?: AbortSignal | undefined;
 }
@@ -41,12 +41,10 @@ export interface ReadPart {
   readonly streamId: bigint;
   /** Offset of the first record. In an empty part, the offset at which reading continues. */
   readonly startOffset: number;
-  /** Where to continue. */
+  /** The offset at which reading continues. */
   readonly nextOffset: number;
 }
 
-/** After this time without a response, the connection counts as dead. */
-const answerMaxMs = 30_000;
 /** How long a node may wait for an offset that it doesn't have yet. */
 const offsetMaxWaitMs = 10_000;
 /** The only stream whose id is 0. */
@@ -55,13 +53,13 @@ const metaStream = "_meta";
 const requestMaxRecords = 2 ** 32 - 1;
 
 /**
- * Reads from `start` to the high watermark of the first answer, then ends. The next part is requested while the caller
- * processes the current part. The first part may be empty: it says where reading begins.
+ * Reads from `start` to the high watermark of the first response, then ends. The next part is requested while the
+ * caller processes the current part. The first part may be empty: it says where reading begins.
  * @throws {RequestError}
  */
 export async function* readParts(client: TailraceClient, options: ReadOptions): AsyncGenerator<ReadPart, void> {
   const abort = new AbortController();
-  const signal = options.signal ? AbortSignal.any([options.signal, abort.signal]) : abort.signal;
+  const signal = either(options.signal, abort.signal);
   let left = options.maxRecords ?? Number.POSITIVE_INFINITY;
   const ask = (start: StartPosition, streamId?: bigint, endOffset?: bigint): Promise<ReadResponse> => {
     const request = {
@@ -69,39 +67,36 @@ export async function* readParts(client: TailraceClient, options: ReadOptions): 
       start: create(PositionSchema, { at: start }),
       form: Form.PAYLOAD,
       maxRecords: left > requestMaxRecords ? 0 : left,
-      ...(streamId === undefined ? {} : { streamId }),
-      // A different node may answer, and may lag behind the first one.
+      streamId,
+      // A different node may respond, and may lag behind the first one.
       ...(endOffset === undefined
         ? freshnessOf(options)
         : { endOffset, atLeastOffset: endOffset, waitMs: offsetMaxWaitMs }),
     };
     const send = async () =>
-      checkComplete(await client.log.read(request, { signal, timeoutMs: answerMaxMs }), options.stream);
+      checkComplete(await client.log.read(request, { signal, timeoutMs: responseMaxMs }), options.stream);
     const repeat = endOffset === undefined ? whenAdmitted : whenAnswered;
-    const answer = options.isPatient ? repeat(send, signal) : send();
-    answer.catch(() => {}); // Avoids an unhandled rejection if the caller stops before this is awaited.
-    return answer;
+    const response = options.isPatient ? repeat(send, signal) : send();
+    response.catch(() => {}); // Avoids an unhandled rejection if the caller stops before this is awaited.
+    return response;
   };
   try {
-    let answer = await ask(options.start, options.streamId);
-    const end = answer.highWatermark;
+    let response = await ask(options.start, options.streamId);
+    const end = response.highWatermark;
     for (let isFirst = true; ; isFirst = false) {
-      const { batches, streamId, nextOffset } = answer;
+      const { batches, streamId, nextOffset } = response;
       const records = batches.reduce((sum, batch) => sum + recordsOf(batch), 0);
       left -= records;
       const isLast = nextOffset >= end || left <= 0;
       if (records === 0 && !isLast && !isFirst) {
-        throw new RequestError(
-          "refused",
-          Code.Internal,
-          `the node sent no records from offset ${nextOffset} to ${end}`,
-        );
+        const message = `the node sent no records from offset ${nextOffset} to ${end}`;
+        throw new RequestError("refused", Code.Internal, message);
       }
       const following = isLast ? undefined : ask({ case: "offset", value: nextOffset }, streamId, end);
       const next = toPosition(nextOffset, "next_offset");
       yield { batches, streamId, startOffset: next - records, nextOffset: next };
       if (following === undefined) return;
-      answer = await following;
+      response = await following;
     }
   } catch (error) {
     throw toRequestError(error, options.signal);
@@ -120,7 +115,7 @@ function checkComplete(response: ReadResponse, stream: string): ReadResponse {
   const { batches, streamId, nextOffset, highWatermark } = response;
   const isEmptyStream = batches.length === 0 && nextOffset === 0n && (streamId !== 0n || stream === metaStream);
   if (highWatermark > 0n || isEmptyStream) return response;
-  throw new RequestError("lost", Code.DataLoss, "the answer to the read is incomplete");
+  throw new RequestError("lost", Code.DataLoss, "the response to the read is incomplete");
 }
 
 /** The freshness fields of the first request. Later requests read up to the high watermark of the first response. */
@@ -132,12 +127,7 @@ function freshnessOf({ start, linearizable, atLeastOffset }: ReadOptions) {
   // `atLeastOffset` would keep waiting, for a record to return.
   const isBehind = start.case === "offset" && start.value >= offset;
   const endOffset = isBehind ? start.value : start.case === "latest" ? offset : undefined;
-  return {
-    ...consistency,
-    atLeastOffset: offset,
-    waitMs: offsetMaxWaitMs,
-    ...(endOffset === undefined ? {} : { endOffset }),
-  };
+  return { ...consistency, atLeastOffset: offset, waitMs: offsetMaxWaitMs, endOffset };
 }
 
 /** The number of records in a batch that belong to the requested range. */

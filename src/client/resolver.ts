@@ -16,7 +16,7 @@ import { Watchdog } from "./retry.ts";
 
 /** A node that a resolver has discovered. */
 export interface FoundNode {
-  /** URL of its API. */
+  /** URL of the node's API. */
   readonly url: string;
   /**
    * The node's cluster id and node id. The client uses the URL only if the node at that URL reports the same identity.
@@ -24,7 +24,7 @@ export interface FoundNode {
    */
   readonly identity?: string | undefined;
   readonly region?: string | undefined;
-  /** Streams that it leads, as far as they are known. */
+  /** Streams that the node leads. The list may be incomplete. */
   readonly leads?: readonly string[] | undefined;
 }
 
@@ -52,9 +52,9 @@ export const clusterNodes: Resolver = async function* (client, signal) {
   if (first.servers.length < 2 || isPage()) return;
   const watchdog = new Watchdog(signal);
   try {
-    for await (const answer of client.cluster.watchServers({ namesMax }, { signal: watchdog.signal })) {
+    for await (const response of client.cluster.watchServers({ namesMax }, { signal: watchdog.signal })) {
       watchdog.reset();
-      yield nodesIn(answer);
+      yield nodesIn(response);
     }
   } finally {
     watchdog.end();

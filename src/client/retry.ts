@@ -29,6 +29,9 @@ export async function whenAdmitted<T>(request: () => Promise<T>, signal?: AbortS
   }
 }
 
+/** After this time without a response to a unary call, the connection counts as dead. */
+export const responseMaxMs = 30_000;
+
 /** Default number of tries: about 15 s, in which a node can restart. */
 export const defaultTriesMax = 10;
 
@@ -73,6 +76,11 @@ export function pause(delayMs: number, signal?: AbortSignal, isIdle = false): Pr
     signal?.addEventListener("abort", done);
     if (signal?.aborted) done();
   });
+}
+
+/** A signal that aborts as soon as one of the two aborts. */
+export function either(optional: AbortSignal | undefined, signal: AbortSignal): AbortSignal {
+  return optional ? AbortSignal.any([optional, signal]) : signal;
 }
 
 /** Lets the process exit while the timer is pending. In browsers and Deno a timer is a number, so this does nothing. */

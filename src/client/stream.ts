@@ -14,7 +14,7 @@ import { followParts } from "./follower.ts";
 import { type NewRecord, payloadOf, type RecordFields } from "./new-record.ts";
 import type { Outbox } from "./outbox.ts";
 import { atOffset, type ReadPart, readParts, type StartPosition } from "./reader.ts";
-import { whenAnswered } from "./retry.ts";
+import { either, whenAnswered } from "./retry.ts";
 import { dateOf, RecordReader, type StoredRecord } from "./stored-record.ts";
 import type { Token } from "./token.ts";
 import { runWorker, type WorkOptions } from "./worker.ts";
@@ -121,25 +121,25 @@ export class Stream<In, Out = In> {
     const { appending, codec } = this.#context;
     if (expectedOffset !== undefined) checkWhole(expectedOffset, "expectedOffset");
     const outbox = this.#context.outbox();
-    const answer = outbox.append({
+    const pending = outbox.append({
       payload: payloadOf(records, codec),
       records: records.length,
       expectedOffset,
       signal,
     });
-    appending.add(answer);
+    appending.add(pending);
     outbox.openCalls += 1;
     try {
-      return await answer;
+      return await pending;
     } finally {
-      appending.delete(answer);
+      appending.delete(pending);
       outbox.openCalls -= 1;
     }
   }
 
   /**
-   * Resolves when there is room for more appends. Use it if you don't await each append: with more than 64 MiB pending,
-   * appends are rejected.
+   * Resolves when the client can accept more appends. Use it if you don't await each append: with more than
+   * 64 MiB pending, appends are rejected.
    */
   async ready(): Promise<void> {
     await this.#context.outbox().ready();
@@ -157,17 +157,17 @@ export class Stream<In, Out = In> {
     checkOpen(closed, `append to "${this.name}"`);
     checkWhole(numbering.sequence, "sequence");
     const batch = { ...numbering, stream: this.name, records: records.length };
-    const answer = Promise.resolve(payloadOf(records, codec)).then((payload) =>
+    const pending = Promise.resolve(payloadOf(records, codec)).then((payload) =>
       appendNumbered(client, { ...batch, payload }),
     );
-    appending.add(answer);
+    appending.add(pending);
     try {
-      const { startOffset, streamId } = await answer;
+      const { startOffset, streamId } = await pending;
       if (startOffset === undefined) return undefined;
       const offset = toPosition(startOffset, "start_offset");
       return { offset, nextOffset: offset + batch.records, streamId };
     } finally {
-      appending.delete(answer);
+      appending.delete(pending);
     }
   }
 
@@ -178,7 +178,7 @@ export class Stream<In, Out = In> {
   async *read(options: StreamReadOptions = {}): AsyncGenerator<StoredRecord<Out>, void> {
     const { closed, committing } = this.#context;
     checkOpen(closed, `read "${this.name}"`);
-    const signal = options.signal ? AbortSignal.any([options.signal, closed]) : closed;
+    const signal = either(options.signal, closed);
     const cursor = options.cursor === undefined ? undefined : this.cursor(options.cursor);
     const committer = cursor && new Committer((offset, streamId) => cursor.commit(offset, { streamId }), committing);
     try {
@@ -238,7 +238,7 @@ export class Stream<In, Out = In> {
       client,
       group,
       stream: name,
-      signal: options.signal ? AbortSignal.any([options.signal, closed]) : closed,
+      signal: either(options.signal, closed),
       work: async ({ record, offset, deliveries, appendTime }, signal) => {
         if (record === undefined) throw new TypeError("the node sent no record");
         const stored = await this.#records.recordOf(record, Number(offset), dateOf(appendTime));

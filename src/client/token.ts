@@ -2,6 +2,7 @@
  * A client's token, given as a string or as a function that fetches a fresh token.
  * @module
  */
+
 /**
  * A token, or a function that returns one. The function is called again before a JWT expires, and when a node rejects a
  * token.

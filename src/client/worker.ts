@@ -9,7 +9,7 @@ import type { ReceivedRecord } from "../wire/gen/tailrace/v1/consumer_pb.ts";
 import { checkWhole } from "./arguments.ts";
 import type { NodeClient } from "./client.ts";
 import { hasTooManyOpen, toRequestError } from "./errors.ts";
-import { backoffMs, patientTriesMax, pause, whenAnswered } from "./retry.ts";
+import { backoffMs, patientTriesMax, pause, responseMaxMs, whenAnswered } from "./retry.ts";
 
 export interface WorkOptions {
   /** Maximum number of records in progress, up to 1,000. No two of them have the same key. Default: 10. */
@@ -40,7 +40,6 @@ export interface WorkContext extends WorkOptions {
 
 /** How long a node waits for records before it sends an empty response. */
 const waitMs = 10_000;
-const answerMaxMs = 30_000;
 const leaseMaxMs = 12 * 3_600_000;
 /** Pause after a lease couldn't be extended. */
 const retryDelayMs = 1_000;
@@ -70,15 +69,17 @@ export async function runWorker(context: WorkContext): Promise<void> {
       await ended();
       continue;
     }
-    const wanted = { stream, group, maxRecords: concurrency - running, waitMs, leaseMs };
-    const request = streamId === undefined ? wanted : { ...wanted, streamId };
+    const request = { stream, streamId, group, maxRecords: concurrency - running, waitMs, leaseMs };
     try {
-      const answer = await client.consumers.receiveRecords(request, { signal: stop, timeoutMs: waitMs + answerMaxMs });
-      streamId = answer.streamId;
+      const response = await client.consumers.receiveRecords(request, {
+        signal: stop,
+        timeoutMs: waitMs + responseMaxMs,
+      });
+      streamId = response.streamId;
       failedTries = 0;
-      if (answer.records.length === 0) continue;
-      const lease = new Lease(client, { stream, streamId, group, leaseId: answer.leaseId }, answer);
-      for (const received of answer.records) {
+      if (response.records.length === 0) continue;
+      const lease = new Lease(client, { stream, streamId, group, leaseId: response.leaseId }, response);
+      for (const received of response.records) {
         running += 1;
         void workOn(context, lease, received)
           .catch((error) => failed.abort(error))
@@ -103,13 +104,10 @@ export async function runWorker(context: WorkContext): Promise<void> {
 
 /** Rejects only if `onError` throws. */
 async function workOn(context: WorkContext, lease: Lease, received: ReceivedRecord): Promise<void> {
-  const {
-    work,
-    stream,
-    group,
-    onError = (error) => console.error(`Record ${offset} of "${stream}" failed in group "${group}":`, error),
-  } = context;
   const { offset, deliveries } = received;
+  const { work, stream, group } = context;
+  const log = (error: unknown) => console.error(`Record ${offset} of "${stream}" failed in group "${group}":`, error);
+  const { onError = log } = context;
   try {
     await work(received, lease.signalOf(offset));
     await lease.acknowledge(offset);
@@ -172,7 +170,7 @@ class Lease {
   /** Never rejects: if the request fails, the record is delivered again anyway when its lease expires. */
   async release(offset: bigint, delayMs: number): Promise<void> {
     const request = { ...this.#name, offsets: [offset], delayMs };
-    const options = { timeoutMs: answerMaxMs };
+    const options = { timeoutMs: responseMaxMs };
     await whenAnswered(() => this.#client.consumers.releaseRecords(request, options)).catch(() => {});
   }
 
@@ -181,7 +179,7 @@ class Lease {
     try {
       while (this.#done.length > 0) {
         const request = { ...this.#name, offsets: this.#done.splice(0) };
-        await whenAnswered(() => this.#client.consumers.acknowledgeRecords(request, { timeoutMs: answerMaxMs }));
+        await whenAnswered(() => this.#client.consumers.acknowledgeRecords(request, { timeoutMs: responseMaxMs }));
       }
     } finally {
       this.#acknowledging = undefined;
@@ -201,8 +199,8 @@ class Lease {
       const [beginMs, offsets] = [Date.now(), [...this.#open.keys()]];
       try {
         const request = { ...this.#name, offsets, leaseMs };
-        const answer = await this.#client.consumers.extendLease(request, { timeoutMs });
-        this.#lose(answer.lostOffsets);
+        const response = await this.#client.consumers.extendLease(request, { timeoutMs });
+        this.#lose(response.lostOffsets);
         endMs = beginMs + leaseMs;
         delayMs = everyMs;
       } catch {

@@ -56,6 +56,6 @@ test("a sequence number that is skipped, or reused for a different number of rec
   });
   await assert.rejects(appendOnce("wrong", "checkout", 0, "b", "c"), /a different batch 0 of this producer/);
   for (const name of ["", undefined as never])
-    await assert.rejects(appendOnce("wrong", name, 0, "b"), /producer must be a name/);
+    await assert.rejects(appendOnce("wrong", name, 0, "b"), /producer must be a non-empty string/);
   assert.deepEqual(await valuesOf("wrong"), ["a"]);
 });

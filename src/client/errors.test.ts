@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readRetryAfter, retryAfterMaxMs } from "./retry-after.ts";
+import { readRetryAfter, retryAfterMaxMs } from "./errors.ts";
 
 test("readRetryAfter() takes seconds and dates, up to a limit", () => {
   const nowMs = Date.parse("2026-05-01T12:00:00Z");

@@ -17,7 +17,7 @@ const form = /^(tailrace_([0-9a-f]{16})_([0-9a-f]{40}))([0-9a-f]{8})$/;
 
 export interface NewAccessToken {
   readonly id: string;
-  /** The whole token. The user is shown it only once. */
+  /** The whole token. It is shown to the user only once. */
   readonly text: string;
   readonly secretHash: Uint8Array;
 }

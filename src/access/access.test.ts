@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import { describe, test } from "node:test";
 import fc from "../../test/support/properties.ts";
-import { createAccess, model } from "./access.ts";
+import { Access, model } from "./access.ts";
 import { clusterOperations, isClusterOperation, type Operation, operations, streamOperations } from "./operations.ts";
 import { formatPolicy, type Policy, parsePolicy, type Rule } from "./policy.ts";
 import { anonymous, type Subject } from "./subject.ts";
@@ -29,7 +29,7 @@ describe("a policy", () => {
 
   test("gives roles to subjects, and accepts those of a credential", () => {
     const roles = new Map([["ops", ["cert:ops-*", "token:7"]]]);
-    const access = createAccess({ roles, rules: [{ subject: "role:ops", allow: ["observe"], streams: [] }] });
+    const access = new Access({ roles, rules: [{ subject: "role:ops", allow: ["observe"], streams: [] }] });
     assert.equal(access.decide(named("cert:ops-1"), "observe"), true);
     assert.equal(access.decide(named("token:7"), "observe"), true);
     assert.equal(access.decide(named("jwt:a:b", ["dev", "ops"]), "observe"), true);
@@ -57,8 +57,9 @@ describe("a policy", () => {
   });
 
   test("blocks subjects and single certificates, whatever the rules say", () => {
-    const access = createAccess({
-      ...{ blocked: ["cert:old-*", "serial:a1"], roles: new Map() },
+    const access = new Access({
+      blocked: ["cert:old-*", "serial:a1"],
+      roles: new Map(),
       rules: [{ subject: "*", allow: ["read"], streams: ["*"] }],
     });
     const administrator = { ...named("cert:root"), isAdministrator: true };
@@ -72,14 +73,12 @@ describe("a policy", () => {
       why: 'The policy blocks "serial:a1", whatever its rules allow',
     });
     assert.equal(access.blocksCertificate("a1"), true);
-    access.change({ roles: new Map(), rules: [] });
-    assert.equal(access.decide(stolen, "administer"), true);
+    assert.equal(allowing().decide(stolen, "administer"), true);
   });
 
   test("matches a wildcard certificate with [*], and no other certificate", () => {
     const [exact, beginning] = ["cert:[*].example.com", "cert:a[*]*"];
-    const all = allowing({ subject: "*", allow: ["read"], streams: ["a"] });
-    all.change({
+    const all = new Access({
       blocked: [exact, beginning],
       roles: new Map(),
       rules: [{ subject: "*", allow: ["read"], streams: ["a"] }],
@@ -123,9 +122,11 @@ describe("a policy", () => {
   test("allows a token what its creator may do, or what a rule allows to it, within its limits", () => {
     const creator = named("cert:alice");
     const token: Subject = {
-      ...{ ...named("token:1"), creator, limits: { operations: ["read", "append"], streams: ["orders/*", "news"] } },
+      ...named("token:1"),
+      creator,
+      limits: { operations: ["read", "append"], streams: ["orders/*", "news"] },
     };
-    const access = allowing(
+    let access = allowing(
       { subject: "cert:alice", allow: ["read", "delete"], streams: ["orders/*", "prices"] },
       { subject: "token:*", allow: ["append"], streams: ["news"] },
     );
@@ -136,16 +137,15 @@ describe("a policy", () => {
         ),
       );
     assert.deepEqual(allowed(), ["read orders/eu", "append news"]);
-    access.change(policyOf());
+    access = allowing();
     assert.deepEqual(allowed(), []);
     assert.equal(access.decide({ ...token, creator: { ...creator, isAdministrator: true } }, "append", "news"), true);
   });
 
-  test("takes effect as soon as it changes", () => {
+  test("shares no cached decision with another policy", () => {
     const reads = policyOf({ subject: "cert:a", allow: ["read"], streams: ["*"] });
-    const access = createAccess(reads);
     const decisions = [reads, policyOf(), reads].map((policy) => {
-      access.change(policy);
+      const access = new Access(policy);
       return [1, 2].map(() => access.decide(named("cert:a"), "read", "a"));
     });
     assert.deepEqual(decisions, [
@@ -197,7 +197,7 @@ test("a stream operation without a stream, or a cluster operation with one, fail
 });
 
 describe("explain()", () => {
-  const access = createAccess({
+  const access = new Access({
     roles: new Map([["billing", ["cert:alice"]]]),
     rules: [
       { subject: "cert:bob", allow: ["read"], streams: ["*"] },
@@ -219,11 +219,11 @@ describe("explain()", () => {
   test("names the rules that cover the subject if none allows it", () => {
     assert.deepEqual(access.explain(alice, "delete", "news"), {
       allowed: false,
-      why: 'No rule allows "cert:alice" to delete "news". It is covered by rules[1], rules[2], rules[3]',
+      why: 'No rule allows "cert:alice" to delete "news". Rules for this subject: rules[1], rules[2], rules[3]',
     });
     assert.deepEqual(access.explain(anonymous, "observe"), {
       allowed: false,
-      why: 'No rule allows "anonymous" to observe the cluster. No rule covers it',
+      why: 'No rule allows "anonymous" to observe the cluster. No rule applies to this subject',
     });
   });
 
@@ -248,9 +248,8 @@ describe("explain()", () => {
 test("agrees with a plain reading of the rules, before and after a change", () => {
   fc.assert(
     fc.property(policies, policies, fc.array(requests, { minLength: 1, maxLength: 20 }), (first, second, asked) => {
-      const access = createAccess(parsePolicy(formatPolicy(first)));
       for (const policy of [first, second, first]) {
-        access.change(parsePolicy(formatPolicy(policy)));
+        const access = new Access(parsePolicy(formatPolicy(policy)));
         for (const { subject, operation, stream } of [...asked, ...asked]) {
           const wanted = reference(policy, subject, operation, stream);
           assert.equal(access.decide(subject, operation, stream), wanted);
@@ -351,7 +350,9 @@ const requests = fc
   })
   .map(({ operation, stream, name, roles, isAdministrator, limits, creator }) => {
     const subject: Subject = {
-      ...{ name, roles, isAdministrator },
+      name,
+      roles,
+      isAdministrator,
       ...(limits === undefined ? {} : { limits }),
       ...(creator === undefined ? {} : { creator: named(creator, roles) }),
     };
@@ -367,5 +368,5 @@ function policyOf(...rules: readonly Rule[]): Policy {
 }
 
 function allowing(...rules: readonly Rule[]) {
-  return createAccess(policyOf(...rules));
+  return new Access(policyOf(...rules));
 }

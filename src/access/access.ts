@@ -15,23 +15,6 @@ import { coversSubject, type Policy, rolePrefix } from "./policy.ts";
 import { RecentDecisions } from "./recent-decisions.ts";
 import type { Subject, SubjectLimits } from "./subject.ts";
 
-/** Access decisions. An operation on the cluster has no `stream`; all others have one. */
-export interface Access {
-  /** Whether the subject may do this now. */
-  decide(subject: Subject, operation: Operation, stream?: string): boolean;
-  /** Like `decide`, but also returns the reason. Slower. */
-  explain(subject: Subject, operation: Operation, stream?: string): Explanation;
-  /** The policy's `blocked` entry that matches the subject. Undefined if the subject is not blocked. */
-  blockOf(subject: Subject): string | undefined;
-  /**
-   * Whether the policy blocks a certificate.
-   * @param serialNumber As `serialNumberOf()` returns it.
-   */
-  blocksCertificate(serialNumber: string): boolean;
-  /** Replaces the policy. The next decision follows the new one. */
-  change(policy: Policy): void;
-}
-
 export interface Explanation {
   readonly allowed: boolean;
   /** A sentence that names the rule, or says what is missing. */
@@ -40,45 +23,53 @@ export interface Explanation {
   readonly rule?: number;
 }
 
-export function createAccess(policy: Policy): Access {
-  let decisions = new Decisions(policy);
-  let blocked = new BlockedCallers(policy.blocked);
-  const mayDo = (subject: Subject, operation: Operation, stream?: string): boolean =>
-    subject.isAdministrator || decisions.allows(subject, operation, stream);
-  const explainOwn = (subject: Subject, operation: Operation, stream?: string): Explanation => {
-    if (!subject.isAdministrator) return decisions.explain(subject, operation, stream);
-    return { allowed: true, why: `${quoted(subject.name)} is an administrator, who may do everything` };
-  };
-  return {
-    decide(subject, operation, stream) {
-      assertStream(operation, stream);
-      if (blocked.entryFor(subject) !== undefined || !isWithin(subject.limits, operation, stream)) return false;
-      const { creator } = subject;
-      return mayDo(subject, operation, stream) || (creator !== undefined && mayDo(creator, operation, stream));
-    },
-    explain(subject, operation, stream) {
-      assertStream(operation, stream);
-      const entry = blocked.entryFor(subject);
-      if (entry !== undefined) {
-        return { allowed: false, why: `The policy blocks ${quoted(entry)}, whatever its rules allow` };
-      }
-      if (!isWithin(subject.limits, operation, stream)) {
-        const why = `The token ${quoted(subject.name)} was not created to ${actionText(operation, stream)}`;
-        return { allowed: false, why };
-      }
-      const own = explainOwn(subject, operation, stream);
-      if (own.allowed || subject.creator === undefined) return own;
-      const creators = explainOwn(subject.creator, operation, stream);
-      return { ...creators, why: `${creators.why}. ${quoted(subject.creator.name)} created ${quoted(subject.name)}` };
-    },
-    blockOf: (subject) => blocked.entryFor(subject),
-    blocksCertificate: (serialNumber) => blocked.hasCertificate(serialNumber),
-    change(changed) {
-      decisions = new Decisions(changed);
-      blocked = new BlockedCallers(changed.blocked);
-    },
-  };
+/** The access decisions of one policy. An operation on the cluster has no `stream`; all others have one. */
+export class Access {
+  readonly #blocked: BlockedCallers;
+  readonly #rules: Rules;
+
+  constructor(policy: Policy) {
+    this.#blocked = new BlockedCallers(policy.blocked);
+    this.#rules = new Rules(policy);
+  }
+
+  /** Whether the subject may perform the operation. */
+  decide(subject: Subject, operation: Operation, stream?: string): boolean {
+    assertStream(operation, stream);
+    if (this.blockOf(subject) !== undefined || !isWithin(subject.limits, operation, stream)) return false;
+    if (this.#rules.allow(subject, operation, stream)) return true;
+    return subject.creator !== undefined && this.#rules.allow(subject.creator, operation, stream);
+  }
+
+  /** Like `decide`, but also returns the reason. Slower. */
+  explain(subject: Subject, operation: Operation, stream?: string): Explanation {
+    assertStream(operation, stream);
+    const entry = this.blockOf(subject);
+    if (entry !== undefined) {
+      return { allowed: false, why: `The policy blocks ${quoted(entry)}, whatever its rules allow` };
+    }
+    if (!isWithin(subject.limits, operation, stream)) {
+      const why = `The token ${quoted(subject.name)} was not created to ${actionText(operation, stream)}`;
+      return { allowed: false, why };
+    }
+    const own = this.#rules.explain(subject, operation, stream);
+    if (own.allowed || subject.creator === undefined) return own;
+    const creators = this.#rules.explain(subject.creator, operation, stream);
+    return { ...creators, why: `${creators.why}. ${quoted(subject.creator.name)} created ${quoted(subject.name)}` };
+  }
+
+  /** The policy's `blocked` entry that matches the subject. Undefined if the subject is not blocked. */
+  blockOf(subject: Subject): string | undefined {
+    return this.#blocked.entryFor(subject);
+  }
+
+  /** @param serialNumber As `serialNumberOf()` returns it. */
+  blocksCertificate(serialNumber: string): boolean {
+    return this.#blocked.hasCertificate(serialNumber);
+  }
 }
+
+export const createAccess = (policy: Policy): Access => new Access(policy);
 
 /**
  * casbin's model. `r.subjects` lists all names under which rules can match the caller. User input is passed only as
@@ -115,8 +106,8 @@ class PolicyEnforcer extends Enforcer {
   }
 }
 
-/** The decisions of one policy. */
-class Decisions {
+/** Evaluates the rules of a policy. Administrators need no rule. */
+class Rules {
   readonly #enforcer = new PolicyEnforcer();
   readonly #recent = new RecentDecisions();
   readonly #keys = new WeakMap<Subject, string>();
@@ -147,7 +138,8 @@ class Decisions {
     this.#wildcards = [...this.#names.keys()].filter((pattern) => pattern.includes("*"));
   }
 
-  allows(subject: Subject, operation: Operation, stream = ""): boolean {
+  allow(subject: Subject, operation: Operation, stream = ""): boolean {
+    if (subject.isAdministrator) return true;
     const key = `${this.#keyOf(subject)}${operation} ${stream}`;
     const known = this.#recent.get(key);
     if (known !== undefined) return known;
@@ -167,15 +159,24 @@ class Decisions {
   }
 
   explain(subject: Subject, operation: Operation, stream = ""): Explanation {
+    if (subject.isAdministrator) {
+      return { allowed: true, why: `${quoted(subject.name)} is an administrator, who may do everything` };
+    }
     const [allowed, grant] = this.#evaluate(subject, operation, stream);
     if (allowed) {
       const rule = Number(grant[3]);
-      const { subject: named = "" } = this.#rules[rule] ?? {};
-      return { allowed, why: `rules[${rule}] allows ${quoted(named)} to ${actionText(operation, grant[2])}`, rule };
+      return {
+        allowed,
+        why: `rules[${rule}] allows ${quoted(grant[0] ?? "")} to ${actionText(operation, grant[2])}`,
+        rule,
+      };
     }
     const names = this.#namesOf(subject);
     const rules = this.#rules.flatMap(({ subject: named }, at) => (names.includes(named) ? [`rules[${at}]`] : []));
-    const others = rules.length === 0 ? "No rule covers it" : `It is covered by ${rules.slice(0, 10).join(", ")}`;
+    const others =
+      rules.length === 0
+        ? "No rule applies to this subject"
+        : `Rules for this subject: ${rules.slice(0, 10).join(", ")}`;
     return {
       allowed,
       why: `No rule allows ${quoted(subject.name)} to ${actionText(operation, stream)}. ${others}`,
@@ -203,9 +204,8 @@ class Decisions {
   }
 
   #addName(pattern: string, name: string): void {
-    const names = this.#names.get(pattern);
-    if (names === undefined) this.#names.set(pattern, new Set([name]));
-    else names.add(name);
+    const names = this.#names.get(pattern) ?? new Set();
+    this.#names.set(pattern, names.add(name));
   }
 }
 

@@ -4,17 +4,13 @@ import { TokenError } from "./token-error.ts";
 const credentials = /^bearer +([\w\-.~+/]+=*)$/i;
 
 /**
- * The bearer token of a request; undefined if it has no `authorization` header.
- * @param headers Every value of `authorization`. Node's `IncomingMessage.headers` has only the first: use
- * `headersDistinct`.
- * @throws {TokenError} "malformed": several headers, several credentials in one, a scheme other than Bearer, or no
- * token.
+ * Extracts the token from an `authorization` header.
+ * @param header If a request has several such headers, their values joined with commas.
+ * @throws {TokenError} "malformed": several credentials, a scheme other than Bearer, or no token.
  */
-export function bearerToken(headers: readonly string[]): string | undefined {
-  const [header] = headers;
-  if (header === undefined) return undefined;
+export function bearerToken(header: string): string {
   // Reject multiple credentials: a proxy and the node might each pick a different one.
-  if (headers.length > 1 || header.includes(",")) {
+  if (header.includes(",")) {
     throw new TokenError(
       "malformed",
       "the request has several credentials",

@@ -110,7 +110,7 @@ describe("a JWT", () => {
     { title: "of a list of issuers", change: { iss: [issuer] }, reason: "wrong_issuer", says: '"iss"' },
     { title: "for another audience", change: { aud: others.aud }, reason: "wrong_audience", says: '"aud"' },
     { title: "for no audience", change: { aud: [] }, reason: "wrong_audience", says: '"aud"' },
-    { title: "that has expired", change: { exp: nowS - 60 }, reason: "expired", says: "new one" },
+    { title: "that has expired", change: { exp: nowS - 60 }, reason: "expired", says: "new token" },
     { title: "that begins later", change: { nbf: nowS + 61 }, reason: "not_yet_valid", says: '"nbf"' },
   ];
   for (const { title, change, reason, says } of rejected) {

@@ -7,15 +7,9 @@
  */
 import { hash } from "node:crypto";
 import type { LookupFunction } from "node:net";
-import {
-  type CryptoKey,
-  decodeProtectedHeader,
-  errors,
-  type JWTClaimVerificationOptions,
-  type JWTPayload,
-  jwtVerify,
-} from "jose";
+import { decodeProtectedHeader, errors, type JWTClaimVerificationOptions, type JWTPayload, jwtVerify } from "jose";
 import { clockToleranceMicros } from "../base/clock-tolerance.ts";
+import { RecentValues } from "../base/recent-values.ts";
 import type { Clock } from "../host/clock.ts";
 import { KeySet, type KeySetStatus, unavailable } from "./key-set.ts";
 import { fileSource, parseKeySetUrl, urlSource } from "./key-set-source.ts";
@@ -25,8 +19,8 @@ import { type JwtAlgorithm, jwtAlgorithms, type VerificationKeys } from "./verif
 
 /** Node's servers accept 16 KiB of headers in total. */
 export const tokenMaxLength = 16 << 10;
-/** Size of the LRU cache of verified tokens. */
-const cacheMax = 4_096;
+/** Size of the cache of verified tokens, which keeps at least the most recently used half. */
+const cacheMax = 8_192;
 const subjectMaxLength = 1_024;
 const rolesMax = 256;
 /** The clock tolerance is capped because it extends the lifetime of every token. */
@@ -75,10 +69,8 @@ export class JwtVerifier {
   readonly #rolesClaim: string | undefined;
   readonly #clock: Clock;
   readonly #keySet: KeySet;
-  /** Verified tokens, keyed by their hash so that no token stays in memory. The least recently used is first. */
-  readonly #cache = new Map<string, VerifiedToken>();
-  /** The keys that the cached tokens were verified with. */
-  #cachedFor: VerificationKeys | undefined;
+  /** The tokens that each version of the key set has verified, keyed by their hash so that no token stays in memory. */
+  readonly #caches = new WeakMap<VerificationKeys, RecentValues<VerifiedToken>>();
 
   /**
    * Starts reading the key set. The caller must call `close`.
@@ -118,15 +110,20 @@ export class JwtVerifier {
     }
     const keys = await this.#keySet.current();
     const digest = hash("sha256", token, "base64url");
-    const cached = this.#fromCache(digest, keys);
-    if (cached !== undefined) return cached;
+    const cached = this.#cacheOf(keys).get(digest);
+    if (cached !== undefined && cached.expiresAtMicros > this.#clock.nowMicros()) return cached;
     const header = this.#readHeader(token);
+    const verifyWith = async (version: VerificationKeys) => {
+      const verified = await this.#check(token, header, version);
+      this.#cacheOf(version).set(digest, verified);
+      return verified;
+    };
     try {
-      return this.#addToCache(digest, keys, await this.#check(token, header, keys));
+      return await verifyWith(keys);
     } catch (error) {
       if (!isKeyError(error)) throw error;
       const newer = await this.#keySet.newerThan(keys);
-      if (newer !== undefined) return this.#addToCache(digest, newer, await this.#check(token, header, newer));
+      if (newer !== undefined) return await verifyWith(newer);
       // The issuer may have a new key, but the key set can't be read now.
       if (error.reason === "unknown_key" && this.#keySet.status.failure !== undefined) throw unavailable();
       throw error;
@@ -138,27 +135,10 @@ export class JwtVerifier {
     this.#keySet.close();
   }
 
-  #fromCache(digest: string, keys: VerificationKeys): VerifiedToken | undefined {
-    if (this.#cachedFor !== keys) {
-      this.#cache.clear();
-      this.#cachedFor = keys;
-    }
-    const verified = this.#cache.get(digest);
-    if (verified === undefined) return undefined;
-    this.#cache.delete(digest);
-    if (verified.expiresAtMicros <= this.#clock.nowMicros()) return undefined;
-    this.#cache.set(digest, verified);
-    return verified;
-  }
-
-  #addToCache(digest: string, keys: VerificationKeys, verified: VerifiedToken): VerifiedToken {
-    if (this.#cachedFor !== keys) return verified;
-    this.#cache.set(digest, verified);
-    if (this.#cache.size > cacheMax) {
-      const [oldest = ""] = this.#cache.keys();
-      this.#cache.delete(oldest);
-    }
-    return verified;
+  #cacheOf(keys: VerificationKeys): RecentValues<VerifiedToken> {
+    const cache = this.#caches.get(keys) ?? new RecentValues<VerifiedToken>(cacheMax);
+    this.#caches.set(keys, cache);
+    return cache;
   }
 
   /**
@@ -190,27 +170,24 @@ export class JwtVerifier {
       .slice(0, triedKeysMax);
     let failure = new TokenError(
       "unknown_key",
-      "the token is signed with a key that is not in the node's key set, or not for that algorithm",
+      "the node's key set has no key that matches the token's key id and algorithm",
       "Get a new token from the issuer",
     );
     for (const key of candidates) {
       try {
-        return this.#toVerified(await this.#checkWith(token, key, algorithm));
+        const currentDate = new Date(this.#clock.nowMicros() / 1000);
+        const { payload } = await jwtVerify(token, key, { ...this.#claims, algorithms: [algorithm], currentDate });
+        return this.#toVerified(payload);
       } catch (error) {
         if (!(error instanceof errors.JWSSignatureVerificationFailed)) throw toTokenError(error);
-        failure = new TokenError("bad_signature", "the token's signature is wrong", "Get a new token from the issuer");
+        failure = new TokenError(
+          "bad_signature",
+          "the token's signature is invalid",
+          "Get a new token from the issuer",
+        );
       }
     }
     throw failure;
-  }
-
-  async #checkWith(token: string, key: CryptoKey, algorithm: string): Promise<JWTPayload> {
-    const { payload } = await jwtVerify(token, key, {
-      ...this.#claims,
-      algorithms: [algorithm],
-      currentDate: new Date(this.#clock.nowMicros() / 1000),
-    });
-    return payload;
   }
 
   #toVerified(payload: JWTPayload): VerifiedToken {
@@ -290,7 +267,7 @@ function isName(value: unknown): value is string {
 /** @param error The error of `jwtVerify`. It contains the token's payload, so it is not attached as a `cause`. */
 function toTokenError(error: unknown): unknown {
   if (error instanceof errors.JWTExpired) {
-    return new TokenError("expired", "the token has expired", "Get a new one from the issuer");
+    return new TokenError("expired", "the token has expired", "Get a new token from the issuer");
   }
   if (error instanceof errors.JWTClaimValidationFailed) return claimError(error);
   return error instanceof errors.JOSEError ? malformed("has a form that this node can't read") : error;
@@ -316,14 +293,14 @@ function claimError({ claim, reason }: errors.JWTClaimValidationFailed): TokenEr
       return new TokenError(
         "wrong_issuer",
         'the token is from an issuer that this node does not accept (claim "iss")',
-        "Get one from an issuer in --jwt-issuers of the node",
+        "Get a token from an issuer that the node lists in --jwt-issuers",
       );
     default:
-      return malformed(`has a wrong claim "${claim}"`);
+      return malformed(`has an invalid claim "${claim}"`);
   }
 }
 
 /** @param why The rest of a sentence that begins with "the token". */
 function malformed(why: string): TokenError {
-  return new TokenError("malformed", `the token ${why}`, `Get another one from the issuer`);
+  return new TokenError("malformed", `the token ${why}`, "Get a new token from the issuer");
 }

@@ -1,8 +1,8 @@
 /**
- * Where the text of a key set (JWKS) comes from: a file, or a URL.
+ * Reads the text of a key set (JWKS) from a file or a URL.
  * @module
  */
-import * as fs from "node:fs/promises";
+import { createReadStream } from "node:fs";
 import * as http from "node:http";
 import * as https from "node:https";
 import type { LookupFunction } from "node:net";
@@ -37,7 +37,7 @@ export function fileSource(path: string): KeySetSource {
     name: path,
     intervalMs: fileIntervalMs,
     knownKeysMaxMs: Number.POSITIVE_INFINITY,
-    read: () => readText(path),
+    read: () => readText(createReadStream(path)),
   };
 }
 
@@ -74,34 +74,16 @@ export function parseKeySetUrl(text: string): URL {
   return url;
 }
 
-async function readText(path: string): Promise<string> {
-  const file = await fs.open(path);
-  try {
-    const text = new BoundedText();
-    for (;;) {
-      const { buffer, bytesRead } = await file.read(new Uint8Array(64 << 10));
-      if (bytesRead === 0) return text.end();
-      text.add(buffer.subarray(0, bytesRead));
-    }
-  } finally {
-    await file.close();
-  }
-}
-
 /** Follows redirects only within the origin, because the operator trusts no other host. */
 async function fetchText(url: URL, lookup: LookupFunction, signal: AbortSignal): Promise<string> {
   let target = url;
   for (let redirects = 0; redirects <= redirectsMax; redirects++) {
     const response = await get(target, lookup, signal);
     const { statusCode = 0, headers } = response;
-    if (statusCode === 200) {
-      const text = new BoundedText();
-      for await (const chunk of response) text.add(chunk);
-      return text.end();
-    }
+    if (statusCode === 200) return await readText(response);
     response.destroy();
     const location = statusCode >= 300 && statusCode < 400 ? headers.location : undefined;
-    if (location === undefined) throw new Error(`the server answered with status ${statusCode}, not 200`);
+    if (location === undefined) throw new Error(`the server responded with status ${statusCode}, not 200`);
     if (!URL.canParse(location, target.href)) throw new Error("the server redirects to an invalid URL");
     target = new URL(location, target);
     if (target.origin !== url.origin) {
@@ -120,18 +102,14 @@ function get(url: URL, lookup: LookupFunction, signal: AbortSignal): Promise<htt
   });
 }
 
-/** Collects chunks of text up to `keySetMaxBytes`. */
-class BoundedText {
-  readonly #chunks: Uint8Array[] = [];
-  #bytes = 0;
-
-  add(chunk: Uint8Array): void {
-    this.#bytes += chunk.length;
-    if (this.#bytes > keySetMaxBytes) throw new Error(`it is over the limit key_set_max_bytes of ${keySetMaxBytes}`);
-    this.#chunks.push(chunk);
+/** Collects chunks into a text of at most `keySetMaxBytes`. */
+async function readText(source: AsyncIterable<Uint8Array>): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  let bytes = 0;
+  for await (const chunk of source) {
+    bytes += chunk.length;
+    if (bytes > keySetMaxBytes) throw new Error(`it is over the limit key_set_max_bytes of ${keySetMaxBytes}`);
+    chunks.push(chunk);
   }
-
-  end(): string {
-    return decodeText(joinBytes(this.#chunks));
-  }
+  return decodeText(joinBytes(chunks));
 }

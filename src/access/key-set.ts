@@ -14,7 +14,7 @@ const waitingMax = 1_000;
 
 /** The state of a key set, for the operator. */
 export interface KeySetStatus {
-  /** Its file or URL. */
+  /** The file or URL of the key set. */
   readonly source: string;
   /** Number of usable keys. */
   readonly keys: number;
@@ -22,7 +22,7 @@ export interface KeySetStatus {
   readonly ignored: readonly string[];
   /** Whether any of the ignored keys is a private key. */
   readonly hasPrivateKeys: boolean;
-  /** Why the last read failed; undefined if it did not. */
+  /** Why the last read failed. Undefined if it succeeded. */
   readonly failure: string | undefined;
   /** Number of reads that have failed since startup. */
   readonly failures: number;

@@ -20,7 +20,7 @@ export function isClusterOperation(operation: Operation): operation is ClusterOp
 }
 
 /**
- * The right that a caller needs. `field` is the path of the field that names the stream; if it is repeated, the
+ * The permission that a caller needs. `field` is the path of the field that names the stream; if it is repeated, the
  * operation is needed for each stream.
  */
 export type Requirement =
@@ -28,7 +28,7 @@ export type Requirement =
   | { readonly of: "request"; readonly operation: StreamOperation; readonly field: string }
   /** The response leaves out streams for which the caller lacks the operation. */
   | { readonly of: "response"; readonly operation: StreamOperation; readonly field: string }
-  /** Every authenticated caller may do it, but only to its own resources. */
+  /** Allowed for every authenticated caller, but only on its own resources. */
   | { readonly of: "caller" };
 
 /**

@@ -118,7 +118,7 @@ describe("parsePolicy() names the rule and the field of", () => {
     {
       policy: { rules: [{ ...rule, allow: ["read", "administer"] }] },
       message:
-        "Invalid rules[0].allow: observe and administer concern the whole cluster, the other operations only some streams",
+        "Invalid rules[0].allow: observe and administer are cluster operations, and can't share a rule with stream operations",
     },
     {
       policy: { rules: [{ ...rule, allow: ["administer"] }] },

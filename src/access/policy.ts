@@ -8,7 +8,7 @@ import { accessTokenId } from "./access-token.ts";
 import { clusterOperations, isClusterOperation, type Operation, operations, streamOperations } from "./operations.ts";
 import { serialNumberOf, serialPrefix } from "./serial-number.ts";
 
-/** Who may do what. Anything that no rule allows is denied. */
+/** The permissions of all callers. Anything that no rule allows is denied. */
 export interface Policy {
   /** Members of each role, as subject patterns. Subjects whose credential names the role are members, too. */
   readonly roles: ReadonlyMap<string, readonly string[]>;
@@ -187,27 +187,27 @@ function ruleIn(value: unknown, field: string): Rule {
   const subject = namedSubject(textOf(rule["subject"], `${field}.subject`));
   if (subject.startsWith(rolePrefix)) checkName(subject.slice(rolePrefix.length), `${field}.subject`);
   else checkSubjectPattern(subject, `${field}.subject`);
-  const allow = operationsIn(rule["allow"], `${field}.allow`);
-  const isOfCluster = allow.some(isClusterOperation);
-  if (isOfCluster && !allow.every(isClusterOperation)) {
+  const allow = nonEmptyTexts(rule["allow"], `${field}.allow`, checkOperation).filter(isOperation);
+  const isOnCluster = allow.some(isClusterOperation);
+  if (isOnCluster && !allow.every(isClusterOperation)) {
     throw invalidField(
       `${field}.allow`,
-      `${clusterOperations.join(" and ")} concern the whole cluster, the other operations only some streams`,
+      `${clusterOperations.join(" and ")} are cluster operations, and can't share a rule with stream operations`,
       "Split it into two rules",
     );
   }
-  if (isOfCluster && rule["streams"] !== undefined) {
-    throw invalidField(`${field}.streams`, `${allow.join(" and ")} can't be limited to some streams`, "Leave it out");
+  if (isOnCluster && rule["streams"] !== undefined) {
+    throw invalidField(
+      `${field}.streams`,
+      `${allow.join(" and ")} can't be limited to some streams`,
+      "Remove the field",
+    );
   }
   return {
     subject,
     allow,
-    streams: isOfCluster ? [] : nonEmptyTexts(rule["streams"], `${field}.streams`, checkStreamPattern),
+    streams: isOnCluster ? [] : nonEmptyTexts(rule["streams"], `${field}.streams`, checkStreamPattern),
   };
-}
-
-function operationsIn(value: unknown, field: string): readonly Operation[] {
-  return nonEmptyTexts(value, field, checkOperation).filter(isOperation);
 }
 
 function isOperation(name: string): name is Operation {
@@ -243,7 +243,7 @@ function checkName(name: string, field: string, plain = name): void {
   if (!plain.includes("*")) return;
   const todo =
     "A subject can be a prefix followed by one *, such as cert:billing-*. Write [*] for a literal *, " +
-    "as in cert:[*].example.com. Roles can have neither";
+    "as in cert:[*].example.com. Role names can contain neither";
   throw invalidField(field, `${shown(name)} has a * where none is allowed`, todo);
 }
 
@@ -293,14 +293,8 @@ function kindOf(value: unknown): string {
 function checkLimit(name: keyof typeof policyLimits, actual: number, field: string): void {
   const value = policyLimits[name];
   if (actual <= value) return;
-  throw limitExceeded(
-    `Invalid ${field}`,
-    { name, value, actual },
-    "Shorten the policy, for example with roles and patterns",
-    {
-      field,
-    },
-  );
+  const todo = "Shorten the policy, for example with roles and patterns";
+  throw limitExceeded(`Invalid ${field}`, { name, value, actual }, todo, { field });
 }
 
 function shown(text: string): string {

@@ -6,11 +6,7 @@ export const serialPrefix = "serial:";
  * Returns undefined if the text isn't hexadecimal.
  */
 export function serialNumberOf(text: string): string | undefined {
-  const isNumber = /^[0-9a-f]+(:[0-9a-f]+)*$/i.test(text);
-  return isNumber
-    ? text
-        .toLowerCase()
-        .replaceAll(":", "")
-        .replace(/^0+(?=.)/, "")
-    : undefined;
+  if (!/^[0-9a-f]+(:[0-9a-f]+)*$/i.test(text)) return undefined;
+  const digits = text.toLowerCase().replaceAll(":", "");
+  return digits.replace(/^0+(?=.)/, "");
 }

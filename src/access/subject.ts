@@ -14,7 +14,7 @@ export interface Subject {
    * blocked.
    */
   readonly isAdministrator: boolean;
-  /** Its certificate's serial number, as `serialNumberOf()` returns it. Absent for other credentials. */
+  /** The certificate's serial number, as `serialNumberOf()` returns it. Absent for other credentials. */
   readonly serialNumber?: string;
   /** The limits of an access token. Absent for other credentials. */
   readonly limits?: SubjectLimits;

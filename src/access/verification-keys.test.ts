@@ -27,7 +27,7 @@ describe("a key set", () => {
     assert.deepEqual(ignored, [
       "key 2 of 10: it is not for signatures",
       "key 3 of 10: it is not for checking signatures",
-      "key 4 of 10: it is a private key, so whoever reads the set can sign tokens. Replace it",
+      "key 4 of 10: it is a private key, so anyone who reads the set can sign tokens. Replace it",
       'key 5 of 10: its "kid" is not a string',
       "key 6 of 10: it is malformed",
       "key 7 of 10: no allowed algorithm fits its type",

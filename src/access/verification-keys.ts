@@ -32,7 +32,7 @@ export const keySetMaxKeys = 100;
 const rsaMinBits = 2048;
 
 export interface VerificationKey {
-  /** Its `kid`. */
+  /** The `kid` of the key. */
   readonly id: string | undefined;
   /**
    * The imported key, once for each algorithm that is permitted by the key's type, its `alg` field and the allow-list.
@@ -84,12 +84,12 @@ function isPrivate(member: unknown): boolean {
   return typeof member === "object" && member !== null && ("d" in member || "priv" in member);
 }
 
-/** The key, or why it is ignored. */
+/** Returns the key, or the reason for ignoring it. */
 async function importKey(member: unknown, allowed: readonly JwtAlgorithm[]): Promise<VerificationKey | string> {
   if (typeof member !== "object" || member === null) return "it is not an object";
   const jwk: JWK = member;
   if (jwk.kid !== undefined && typeof jwk.kid !== "string") return 'its "kid" is not a string';
-  if (isPrivate(jwk)) return "it is a private key, so whoever reads the set can sign tokens. Replace it";
+  if (isPrivate(jwk)) return "it is a private key, so anyone who reads the set can sign tokens. Replace it";
   if (jwk.use !== undefined && jwk.use !== "sig") return "it is not for signatures";
   if (jwk.key_ops !== undefined && !(Array.isArray(jwk.key_ops) && jwk.key_ops.includes("verify"))) {
     return "it is not for checking signatures";

@@ -64,7 +64,7 @@ test("the key is matched with its certificate among several authorities", async 
 test("a certificate that may not sign is not an authority", async () => {
   const pair = await createAuthority(terms(30));
   const issued = await issueCertificate(await openAuthority(certificatesIn(pair), pair.key), client, terms(10));
-  await assert.rejects(openAuthority(certificatesIn(issued), issued.key), /no certificate of an authority/);
+  await assert.rejects(openAuthority(certificatesIn(issued), issued.key), /no CA certificate/);
 });
 
 test("serial numbers are positive, whatever their first byte is", async () => {

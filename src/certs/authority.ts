@@ -21,7 +21,6 @@ import {
   type X509Certificate,
   X509CertificateGenerator,
 } from "@peculiar/x509";
-import { unreachable } from "../base/assert.ts";
 import { CertificateError } from "./certificate-error.ts";
 import { nodeUri, roleUri } from "./identity.ts";
 import { pemBlocks, toPem } from "./pem.ts";
@@ -38,6 +37,7 @@ export interface Authority {
   readonly key: CryptoKey;
 }
 
+/** The validity period and serial number of a new certificate. */
 export interface Terms {
   readonly nowMs: number;
   /** Counted from `nowMs`. A certificate never outlives its authority. */
@@ -68,6 +68,12 @@ const hash = "SHA-256";
  */
 const keptExtensions = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.37"];
 
+const usages = {
+  server: [ExtendedKeyUsage.serverAuth],
+  peer: [ExtendedKeyUsage.serverAuth, ExtendedKeyUsage.clientAuth],
+  client: [ExtendedKeyUsage.clientAuth],
+};
+
 export async function createAuthority(terms: Terms): Promise<PemPair> {
   const keys = await generateKeys();
   // Two authorities may be trusted at once, so each needs a distinct name.
@@ -96,7 +102,10 @@ export async function createAuthority(terms: Terms): Promise<PemPair> {
 export async function openAuthority(certificates: readonly X509Certificate[], keyPem: string): Promise<Authority> {
   const authorities = certificates.filter(isAuthority);
   if (authorities.length === 0) {
-    throw new CertificateError("It has no certificate of an authority", "Name a folder with ca.crt and ca.key");
+    throw new CertificateError(
+      "Its certificate file contains no CA certificate",
+      "Name a folder with ca.crt and ca.key",
+    );
   }
   const der = privateKeyIn(keyPem);
   for (const certificate of authorities) {
@@ -112,7 +121,7 @@ export function issueCertificate(authority: Authority, request: CertificateReque
   return sign(authority, commonName(request.kind === "peer" ? request.nodeId : request.name), terms, [
     new BasicConstraintsExtension(false, undefined, true),
     new KeyUsagesExtension(KeyUsageFlags.digitalSignature, true),
-    new ExtendedKeyUsageExtension(usages(request.kind)),
+    new ExtendedKeyUsageExtension(usages[request.kind]),
     ...(names.length === 0 ? [] : [new SubjectAlternativeNameExtension(names)]),
   ]);
 }
@@ -146,7 +155,7 @@ async function sign(
   if (authorityEnd.getTime() <= terms.nowMs) {
     throw new CertificateError(
       `The authority "${authorityName}" expired on ${authorityEnd.toISOString().slice(0, 10)}`,
-      'Make another one with "tailrace certs init --out FOLDER"',
+      'Create a new authority with "tailrace certs init --out FOLDER"',
     );
   }
   const keys = await generateKeys();
@@ -183,19 +192,6 @@ function alternativeNames(request: CertificateRequest): JsonGeneralName[] {
   }
 }
 
-function usages(kind: CertificateRequest["kind"]): ExtendedKeyUsage[] {
-  switch (kind) {
-    case "server":
-      return [ExtendedKeyUsage.serverAuth];
-    case "peer":
-      return [ExtendedKeyUsage.serverAuth, ExtendedKeyUsage.clientAuth];
-    case "client":
-      return [ExtendedKeyUsage.clientAuth];
-    default:
-      return unreachable(kind);
-  }
-}
-
 function commonName(name: string): JsonName {
   return [{ CN: [name] }];
 }
@@ -205,7 +201,7 @@ function notBefore({ nowMs }: Terms): Date {
 }
 
 function hexOf(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+  return Buffer.from(bytes).toString("hex");
 }
 
 async function generateKeys(): Promise<CryptoKeyPair> {

@@ -20,7 +20,7 @@ export interface CertificateFile {
   /** Whether the file contains a private key. */
   readonly hasKey: boolean;
   /** Number of certificates that can't be parsed. */
-  readonly damaged: number;
+  readonly corrupt: number;
 }
 
 export interface CertificateFacts {
@@ -48,7 +48,7 @@ export function readCertificates(bytes: Uint8Array): CertificateFile {
   // DER starts with the tag of a sequence. PEM text is unlikely to start with that byte, the digit 0.
   if (bytes[0] === 0x30) {
     const certificate = parse(Uint8Array.from(bytes));
-    return { certificates: certificate === undefined ? [] : [certificate], hasKey: false, damaged: 0 };
+    return { certificates: certificate === undefined ? [] : [certificate], hasKey: false, corrupt: 0 };
   }
   const blocks = pemBlocks(decodeText(bytes));
   const parsed = blocks
@@ -58,7 +58,7 @@ export function readCertificates(bytes: Uint8Array): CertificateFile {
   return {
     certificates,
     hasKey: blocks.some(({ label }) => label.endsWith("PRIVATE KEY")),
-    damaged: parsed.length - certificates.length,
+    corrupt: parsed.length - certificates.length,
   };
 }
 

@@ -32,7 +32,7 @@ Operations on streams (a stream name can end with a *, such as 'orders/*'):
   delete              delete streams, and trim their oldest records
 
 Operations on the whole cluster:
-  observe             see its status and metrics
+  observe             see the cluster's status and metrics
   administer          change this policy, voters and leaders
 
 Examples:
@@ -44,12 +44,9 @@ Examples:
   tailrace acl check cert:billing read invoices/eu
 ${exitCodeHelp}`,
     );
-  acl
-    .command("show")
+  policyCommand(acl, "show")
     .summary("print the policy")
     .description("Prints the policy as JSON, in the format that tailrace acl set accepts.")
-    .addOption(serverOption())
-    .option("--json", "print one JSON object with the policy and its version")
     .addHelpText("after", `\nExample:\n  tailrace acl show > policy.json\n${exitCodeHelp}`)
     .action(async (options: AclOptions) => {
       const { showPolicy } = await import("./acl.ts");
@@ -63,9 +60,16 @@ ${exitCodeHelp}`,
   addCheck(acl, ended);
 }
 
+/** Adds a subcommand that can print the policy as JSON. */
+function policyCommand(acl: Command, name: string): Command {
+  return acl
+    .command(name)
+    .addOption(serverOption())
+    .option("--json", "print one JSON object with the policy and its version");
+}
+
 function addSet(acl: Command, ended: Ended): void {
-  acl
-    .command("set")
+  policyCommand(acl, "set")
     .summary("replace the policy")
     .description(
       [
@@ -80,8 +84,6 @@ function addSet(acl: Command, ended: Ended): void {
       "replace the policy only if it has this version (see acl show --json); 0 means that no policy exists yet",
       parseOffset,
     )
-    .addOption(serverOption())
-    .option("--json", "print one JSON object with the policy and its version")
     .addHelpText(
       "after",
       `
@@ -97,8 +99,7 @@ ${exitCodeHelp}`,
 }
 
 function addAllow(acl: Command, ended: Ended): void {
-  acl
-    .command("allow")
+  policyCommand(acl, "allow")
     .summary("add a permission to the policy")
     .description(
       [
@@ -112,8 +113,6 @@ function addAllow(acl: Command, ended: Ended): void {
     .argument("<subject>", "the caller or role, such as cert:billing or role:operators")
     .argument("<operations>", "comma-separated operations, such as append,read", parseList)
     .argument("[streams...]", "names, or patterns such as 'orders/*'; omit them for observe and administer")
-    .addOption(serverOption())
-    .option("--json", "print one JSON object with the policy and its version")
     .addHelpText(
       "after",
       `
@@ -129,8 +128,7 @@ ${exitCodeHelp}`,
 }
 
 function addRemove(acl: Command, ended: Ended): void {
-  acl
-    .command("remove")
+  policyCommand(acl, "remove")
     .summary("remove permissions from the policy")
     .description(
       [
@@ -143,8 +141,6 @@ function addRemove(acl: Command, ended: Ended): void {
     .argument("<subject>", "the subject, as spelled in the rule")
     .argument("[operations]", "comma-separated operations, such as append,read (default: all)", parseList)
     .argument("[streams...]", "names and patterns, as spelled in the rule (default: all)")
-    .addOption(serverOption())
-    .option("--json", "print one JSON object with the policy and its version")
     .addHelpText(
       "after",
       `
@@ -153,19 +149,16 @@ Examples:
   tailrace acl remove cert:billing
 ${exitCodeHelp}`,
     )
-    .action(
-      async (subject: string, operations: readonly string[] | undefined, streams: string[], options: AclOptions) => {
-        const { remove } = await import("./acl.ts");
-        ended(await remove({ subject, operations: operations ?? [], streams }, options));
-      },
-    );
+    .action(async (subject: string, operations: string[] | undefined, streams: string[], options: AclOptions) => {
+      const { remove } = await import("./acl.ts");
+      ended(await remove({ subject, operations: operations ?? [], streams }, options));
+    });
 }
 
 const callerHelp = "a subject such as cert:billing or 'cert:billing-*', or a certificate as serial:NUMBER";
 
 function addBlock(acl: Command, ended: Ended): void {
-  acl
-    .command("block")
+  policyCommand(acl, "block")
     .summary("reject a subject or a certificate immediately")
     .description(
       [
@@ -176,8 +169,6 @@ function addBlock(acl: Command, ended: Ended): void {
       ].join("\n"),
     )
     .argument("<caller>", callerHelp)
-    .addOption(serverOption())
-    .option("--json", "print one JSON object with the policy and its version")
     .addHelpText(
       "after",
       `
@@ -194,13 +185,10 @@ ${exitCodeHelp}`,
 }
 
 function addUnblock(acl: Command, ended: Ended): void {
-  acl
-    .command("unblock")
+  policyCommand(acl, "unblock")
     .summary("remove a block")
     .description("Removes a block that was added with tailrace acl block.")
     .argument("<caller>", callerHelp)
-    .addOption(serverOption())
-    .option("--json", "print one JSON object with the policy and its version")
     .addHelpText("after", `\nExample:\n  tailrace acl unblock cert:billing\n${exitCodeHelp}`)
     .action(async (caller: string, options: AclOptions) => {
       const { unblock } = await import("./acl.ts");

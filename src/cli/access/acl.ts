@@ -9,13 +9,13 @@ import {
   checkOperation,
   formatPolicy,
   namedSubject,
+  noPolicy,
   type Policy,
   parsePolicy,
   policyLimits,
 } from "../../access/policy.ts";
 import { decodeText } from "../../base/text-file.ts";
 import { administratorRole } from "../../certs/identity.ts";
-import type { NodeClient } from "../../client/index.ts";
 import type { AccessPolicy } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { openSources } from "../append/line-source.ts";
@@ -47,8 +47,6 @@ export interface GivenPermission {
   readonly streams: readonly string[];
 }
 
-const noPolicy: Policy = { roles: new Map(), rules: [] };
-
 /** `tailrace acl show`; resolves with the exit code. */
 export async function showPolicy({ server, json }: AclOptions): Promise<number> {
   const { policy } = await withClient(server, (client) => client.access.getPolicy({}));
@@ -74,9 +72,8 @@ export async function allow(given: GivenPermission, options: AclOptions): Promis
     const message = `name the streams that ${subject} may ${onStreams}, such as 'orders/*', or '*' for all.`;
     throw new CommandError(message, exitCodes.usage);
   }
-  return await changePolicy(options, (policy) => {
-    return formatPolicy(withPermission(policy, { subject, allow: operations, streams }));
-  });
+  const rule = { subject, allow: operations, streams };
+  return await changePolicy(options, (policy) => formatPolicy(withPermission(policy, rule)));
 }
 
 /** `tailrace acl remove`; resolves with the exit code. */
@@ -118,12 +115,12 @@ export async function checkAccess(
 ): Promise<number> {
   const request = { subject, operation, stream, serialNumber };
   const isCertificate = subject.startsWith("cert:") && !roles.includes(administratorRole);
-  const [answer, asAdministrator] = await withClient(server, async ({ access }) => {
+  const [response, asAdministrator] = await withClient(server, async ({ access }) => {
     const first = await access.checkAccess({ ...request, roles: [...roles] });
     if (first.allowed || !isCertificate) return [first];
     return [first, await access.checkAccess({ ...request, roles: [...roles, administratorRole] })];
   });
-  const { allowed, why, rule, policyVersion } = answer;
+  const { allowed, why, rule, policyVersion } = response;
   const facts = { allowed, why, rule, policyVersion: toPosition(policyVersion, "policy_version") };
   const line = json ? JSON.stringify(facts) : `${allowed ? "allowed" : "denied"}: ${why}`;
   await standardOutput().write(`${line}\n`);
@@ -139,7 +136,14 @@ async function changePolicy(
   changed: (policy: Policy) => string,
   expectVersion?: number,
 ): Promise<number> {
-  const { before, after } = await withClient(server, (client) => replacePolicy(client, changed, expectVersion));
+  const { before, after } = await withClient(server, async ({ access }) => {
+    const { policy: before } = await access.getPolicy({});
+    const text = changed(policyOf(before));
+    const expectedVersion = expectVersion === undefined ? (before?.version ?? 0n) : BigInt(expectVersion);
+    if (before?.json === text && before.version === expectedVersion) return { before, after: before };
+    const { policy: after } = await access.setPolicy({ policy: text, expectedVersion });
+    return { before, after };
+  });
   if (json) {
     await standardOutput().write(`${jsonOf(after)}\n`);
     return exitCodes.ok;
@@ -151,20 +155,6 @@ async function changePolicy(
   const known = policyHints(policyOf(before));
   for (const hint of policyHints(policyOf(after))) if (!known.includes(hint)) notice(hint);
   return exitCodes.ok;
-}
-
-async function replacePolicy(
-  { access }: NodeClient,
-  changed: (policy: Policy) => string,
-  expectVersion: number | undefined,
-): Promise<{ before: AccessPolicy | undefined; after: AccessPolicy | undefined }> {
-  const { policy: before } = await access.getPolicy({});
-  const json = changed(policyOf(before));
-  const expectedVersion = expectVersion === undefined ? (before?.version ?? 0n) : BigInt(expectVersion);
-  if (before !== undefined && before.json === json && before.version === expectedVersion)
-    return { before, after: before };
-  const { policy: after } = await access.setPolicy({ policy: json, expectedVersion });
-  return { before, after };
 }
 
 function policyOf(message: AccessPolicy | undefined): Policy {

@@ -12,7 +12,9 @@ import { parseName } from "../settings/cluster-flags.ts";
 import { readHost } from "./certificate-host.ts";
 import type { InitOptions, IssueOptions, RenewOptions } from "./certs.ts";
 
-const defaultFolder = "./certs";
+export const defaultFolder = "./certs";
+/** The default of `tailrace serve --data`. */
+export const defaultDataFolder = "./data";
 const lifetimeHelp = "lifetime, such as 90d; limited by the expiry of the authority";
 const defaultLifetime = "365d";
 
@@ -86,7 +88,7 @@ function addInit(certs: Command, ended: Ended): void {
     .addOption(
       new Option("--data <folder>", "data folder of the node, which need not exist yet")
         .env("TAILRACE_DATA")
-        .default("./data")
+        .default(defaultDataFolder)
         .argParser(parseFolder),
     )
     .option("--json", "print the files as JSON")

@@ -40,6 +40,7 @@ import { shellWord } from "../shell-word.ts";
 import { formatCount, formatDuration } from "../units.ts";
 import { createFiles, replaceFiles, type WholeFile } from "../whole-files.ts";
 import { readHost } from "./certificate-host.ts";
+import { defaultDataFolder, defaultFolder } from "./certs-commands.ts";
 
 export interface InitOptions {
   readonly json?: boolean;
@@ -51,28 +52,18 @@ export interface InitOptions {
   readonly data: string;
 }
 
-export interface IssueOptions {
-  readonly json?: boolean;
-  /** Folder of the authority. Defaults to `out` if that contains an authority, otherwise to `./certs`. */
-  readonly authority?: string;
-  /** Folder for the new files. Defaults to the authority's folder. */
-  readonly out?: string;
-  /** Seconds. */
-  readonly expires: number;
-}
-
 export interface RenewOptions {
   readonly json?: boolean;
-  /** Folder of the authority. Defaults to the folder of each certificate. */
+  /** Folder of the authority. Its default depends on the command. */
   readonly authority?: string;
-  /** Seconds. */
+  /** The lifetime in seconds. */
   readonly expires: number;
 }
 
-/** The default of `tailrace certs init --out`. */
-const defaultAuthorityFolder = "./certs";
-/** The default of `tailrace serve --data`. */
-const defaultDataFolder = "./data";
+export interface IssueOptions extends RenewOptions {
+  /** Folder for the new files. Defaults to the authority's folder. */
+  readonly out?: string;
+}
 
 const dayMs = 86_400_000;
 const authorityLifetimeMs = 3650 * dayMs;
@@ -104,7 +95,7 @@ export async function initCerts(options: InitOptions): Promise<number> {
   await rejectExisting(files, 'Use another folder with --out, or add certificates with "tailrace certs issue"');
   await createFiles(files);
   const facts = { folder: out, nodeId, files: files.map((file) => file.path) };
-  await printResult(options, facts, initText({ out, data, nodeId, hosts }).replace(/\n$/, ""));
+  await printResult(options, facts, initText(options, nodeId, hosts));
   if (stored !== undefined && stored !== nodeId && nodeId !== anyNode) {
     notice(`${data} belongs to node ${stored}. Start ${nodeId} with a different --data folder.`);
   }
@@ -115,7 +106,7 @@ export async function initCerts(options: InitOptions): Promise<number> {
 export async function issueCert(request: CertificateRequest, options: IssueOptions): Promise<number> {
   const { out } = options;
   const hasOwn = out !== undefined && (await exists(path.join(out, "ca.crt")));
-  const folder = options.authority ?? (hasOwn ? out : defaultAuthorityFolder);
+  const folder = options.authority ?? (hasOwn ? out : defaultFolder);
   const authority = await readAuthority(folder);
   const name = request.kind === "peer" ? peerFile(request.nodeId) : `${request.kind}-${request.name}`;
   const base = path.join(out ?? folder, name);
@@ -123,8 +114,8 @@ export async function issueCert(request: CertificateRequest, options: IssueOptio
   const files = filesOf(base, pair);
   await rejectExisting(files, `Replace it with "tailrace certs renew ${shellWord(`${base}.crt`)}"`);
   await createFiles(files);
-  const facts = jsonOfPair(`${base}.crt`, `${base}.key`, pair);
-  await printResult(options, facts, `created ${base}.crt and ${base}.key, ${expiryOf(pair)}`);
+  const { facts, expiry } = describePair(`${base}.crt`, `${base}.key`, pair);
+  await printResult(options, facts, `created ${base}.crt and ${base}.key, ${expiry}`);
   return exitCodes.ok;
 }
 
@@ -158,7 +149,8 @@ export async function renewCerts(files: readonly string[], options: RenewOptions
       { path: key, text: pair.key, mode: secretMode },
       { path: file, text: pair.certificate, mode: publicMode },
     ]);
-    await printResult(options, jsonOfPair(file, key, pair), `renewed ${file}, ${expiryOf(pair)}`);
+    const { facts, expiry } = describePair(file, key, pair);
+    await printResult(options, facts, `renewed ${file}, ${expiry}`);
     if ((mode & 0o077) !== 0) {
       notice(
         `${key} was accessible to other users. Now only its owner can read it: check that the node runs as that user.`,
@@ -192,7 +184,7 @@ export async function showCerts(files: readonly string[], { json }: { readonly j
 async function readToShow(file: string, hasOthers: boolean) {
   try {
     const found = await readCertificateFile(file);
-    const isKeyOnly = found.hasKey && found.certificates.length === 0 && found.damaged === 0;
+    const isKeyOnly = found.hasKey && found.certificates.length === 0 && found.corrupt === 0;
     const problem = isKeyOnly && hasOthers ? undefined : problemOf(file, found);
     return { certificates: found.certificates, problem };
   } catch (error) {
@@ -252,13 +244,13 @@ async function readAuthority(folder: string): Promise<Authority> {
 async function readCertificateToRenew(file: string) {
   const found = await readCertificateFile(file);
   const problem = problemOf(file, found);
-  if (problem !== undefined) throw new CommandError(`cannot renew it: ${problem}`);
+  if (problem !== undefined) throw new CommandError(`cannot renew the certificate: ${problem}`);
   const certificate = present(found.certificates[0], "a file without a problem has a certificate");
   if (isAuthority(certificate)) return certificate;
-  if (found.hasKey) {
-    throw new CommandError(`cannot renew ${file}: it also contains a private key. Move the key to ${keyFileOf(file)}.`);
-  }
   const key = keyFileOf(file);
+  if (found.hasKey) {
+    throw new CommandError(`cannot renew ${file}: it also contains a private key. Move the key to ${key}.`);
+  }
   await fs.access(key).catch(() => {
     throw new CommandError(`cannot renew ${file}: its key is not in ${key}. Move the key there, or issue a new pair.`);
   });
@@ -285,8 +277,8 @@ async function readFile(file: string, todo: string): Promise<Uint8Array> {
 }
 
 /** Explains why the certificates in a file can't be used. Returns undefined if they can. */
-function problemOf(file: string, { certificates, hasKey, damaged }: CertificateFile): string | undefined {
-  if (damaged > 0) return `${file} has a corrupt certificate. Copy the file again.`;
+function problemOf(file: string, { certificates, hasKey, corrupt }: CertificateFile): string | undefined {
+  if (corrupt > 0) return `${file} has a corrupt certificate. Copy the file again.`;
   if (certificates.length > 0) return undefined;
   if (hasKey) return `${file} has a private key and no certificate. Give the certificate file instead.`;
   return (
@@ -299,31 +291,17 @@ function certificatesIn({ certificate }: PemPair) {
   return readCertificates(new TextEncoder().encode(certificate)).certificates;
 }
 
-function jsonOfPair(file: string, keyFile: string, pair: PemPair): object {
-  return { file, keyFile, notAfter: notAfterOf(pair) };
-}
-
-function expiryOf(pair: PemPair): string {
-  return `valid until ${timeOf(notAfterOf(pair))}`;
-}
-
-function notAfterOf(pair: PemPair): Date {
-  const [certificate] = certificatesIn(pair);
-  return present(certificate, "a new pair has a certificate").notAfter;
+/** The JSON and the text that report a new certificate. */
+function describePair(file: string, keyFile: string, pair: PemPair) {
+  const { notAfter } = present(certificatesIn(pair)[0], "a new pair has a certificate");
+  return { facts: { file, keyFile, notAfter }, expiry: `valid until ${timeOf(notAfter)}` };
 }
 
 function timeOf(time: Date): string {
   return time.toISOString().replace(/\.\d+Z$/, "Z");
 }
 
-interface InitResult {
-  readonly out: string;
-  readonly data: string;
-  readonly nodeId: string;
-  readonly hosts: readonly Host[];
-}
-
-function initText({ out, data, nodeId, hosts }: InitResult): string {
+function initText({ out, data }: InitOptions, nodeId: string, hosts: readonly Host[]): string {
   const dataFlag = data === defaultDataFolder ? "" : `--data ${shellWord(data)} `;
   const file = (name: string) => shellWord(path.join(out, name));
   const server = serverAddresses(hosts);
@@ -342,8 +320,7 @@ Start the node:
 
 Call it as the administrator:
   tailrace cluster status --server ${server.url} --ca ${file("ca.crt")} \\
-    --cert ${file("client-admin.crt")} --key ${file("client-admin.key")}
-`;
+    --cert ${file("client-admin.crt")} --key ${file("client-admin.key")}`;
 }
 
 /** Listen addresses and a URL that match the certificate's hosts. By default a node listens on 127.0.0.1. */
@@ -389,10 +366,8 @@ function factsText(file: string, facts: CertificateFacts): string {
 function roleText({ isAuthority, isServer, isClient, nodeId, roles }: CertificateFacts): string {
   if (isAuthority) return "authority";
   const uses = [...(isServer ? ["server"] : []), ...(isClient ? ["client"] : [])];
-  return [
-    ...(nodeId === undefined ? uses : [nodeId === anyNode ? "peer (any node)" : `peer ${nodeId}`]),
-    ...roles,
-  ].join(", ");
+  const peer = nodeId === anyNode ? "peer (any node)" : `peer ${nodeId}`;
+  return [...(nodeId === undefined ? uses : [peer]), ...roles].join(", ");
 }
 
 function remainingText({ notBefore, notAfter }: CertificateFacts): string {

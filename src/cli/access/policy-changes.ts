@@ -62,8 +62,8 @@ export function differenceOf(before: Policy, after: Policy): readonly string[] {
 }
 
 /**
- * What is left of a rule after a removal. If the removal affects only some of the rule's operations on only some of its
- * streams, the rule is split in two.
+ * The remainder of a rule after a removal. If the removal affects only some of the rule's operations on only some of
+ * its streams, the rule is split in two.
  */
 function remaining(rule: Rule, { allow, streams }: Removal): readonly Rule[] {
   const keptOperations = rule.allow.filter((operation) => allow !== undefined && !allow.includes(operation));

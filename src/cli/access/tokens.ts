@@ -19,7 +19,7 @@ export interface TokensOptions {
 export interface CreateTokenOptions extends TokensOptions {
   readonly allow: readonly string[];
   readonly streams?: readonly string[];
-  /** Seconds. */
+  /** The lifetime in seconds. */
   readonly expires: number;
 }
 
@@ -32,7 +32,7 @@ export async function createToken({ server, json, allow, streams = [], expires }
   const lifetimeS = Number(accessToken.expires.seconds - accessToken.created.seconds);
   // Tolerate a difference of one second, because both times are rounded.
   const isShorter = lifetimeS < expires - 1;
-  const why = isShorter ? " with the credential that created it, earlier than requested" : "";
+  const why = isShorter ? ", earlier than requested, because your own credential expires then" : "";
   const until = `it expires at ${shortTime(accessToken.expires)}${why}`;
   if (!json) notice(`keep this token, which is shown only once: ${until}. Its id is ${accessToken.id}.`);
   else if (isShorter) notice(`${until}.`);

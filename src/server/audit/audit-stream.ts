@@ -8,6 +8,7 @@ import type { ProducerStamp } from "../../base/batch.ts";
 import { TailraceError } from "../../base/errors.ts";
 import { limitName } from "../../base/limits.ts";
 import { RecordsWriter } from "../../base/records-writer.ts";
+import { Waker } from "../../base/waker.ts";
 import type { Clock, Timer } from "../../host/clock.ts";
 
 /** Limit on the queued entries, in characters. */
@@ -26,7 +27,7 @@ const sizeLimits: readonly string[] = [
   "journaled_batch_max_bytes",
 ];
 
-/** Appends a serialized `tailrace.v1.Records`. Idempotent for a given producer stamp. */
+/** Appends a serialized `tailrace.v1.Records`. Idempotent for a given producer and sequence. */
 export type AuditAppend = (payload: Uint8Array, producer: ProducerStamp) => Promise<void>;
 
 export interface AuditStreamOptions {
@@ -46,7 +47,7 @@ export class AuditStream {
   #running: Promise<void> = Promise.resolve();
   #isRunning = false;
   #isClosed = false;
-  #wake: () => void = () => {};
+  readonly #waker = new Waker();
   #isFailing = false;
 
   constructor(options: AuditStreamOptions) {
@@ -72,7 +73,7 @@ export class AuditStream {
   /** Accepts no more entries. Resolves when the queued ones are stored, or after `maxMs`. */
   async close(maxMs: number): Promise<void> {
     this.#isClosed = true;
-    this.#wake();
+    this.#waker.wake();
     let timer: Timer | undefined;
     const late = new Promise<void>((resolve) => {
       timer = this.#options.clock.after(maxMs, resolve);
@@ -124,24 +125,23 @@ export class AuditStream {
       if (error instanceof TailraceError && error.reason === "unknown_producer") this.#producer = this.#newProducer();
       else if (!this.#isFailing) {
         this.#isFailing = true;
-        logger.warn({ err: error }, "The stream _audit can't be written now: new entries may only be in this log");
+        logger.warn(
+          { err: error },
+          "Cannot append to the stream _audit: new audit entries may appear only in this log",
+        );
       }
       return isTooLarge ? "too large" : "failed";
     }
-    if (this.#isFailing) logger.info("The stream _audit is written again");
+    if (this.#isFailing) logger.info("Appends to the stream _audit have resumed");
     this.#isFailing = false;
     this.#producer = { ...this.#producer, sequence: this.#producer.sequence + 1 };
     return "stored";
   }
 
-  #pause(): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = this.#options.clock.after(retryAfterMs, resolve);
-      this.#wake = () => {
-        timer.cancel();
-        resolve();
-      };
-    });
+  async #pause(): Promise<void> {
+    const timer = this.#options.clock.after(retryAfterMs, this.#waker.wake);
+    await this.#waker.sleep();
+    timer.cancel();
   }
 
   #newProducer(): ProducerStamp {

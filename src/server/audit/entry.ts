@@ -1,5 +1,5 @@
 /**
- * An audit entry: who did what to which stream, and the outcome. docs/security.md describes its fields.
+ * An audit entry: the caller, method, stream and outcome of a call. docs/security.md describes its fields.
  * @module
  */
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
@@ -67,27 +67,8 @@ function short(text: string): string {
 }
 
 /** The entry as it is written to the log and the stream. */
-export function entryFields(entry: AuditEntry, node: string) {
-  const { address, subject, roles, serial, unverified, method, operation, stream, target, outcome, why } = entry;
-  const { requestId, count, firstMicros, lastMicros } = entry;
-  return {
-    time: timeOf(lastMicros),
-    since: timeOf(firstMicros),
-    node,
-    address,
-    subject,
-    roles,
-    serial,
-    unverified,
-    method,
-    operation,
-    stream,
-    target,
-    outcome,
-    why,
-    requestId,
-    count,
-  };
+export function entryFields({ count, firstMicros, lastMicros, ...facts }: AuditEntry, node: string) {
+  return { time: timeOf(lastMicros), since: timeOf(firstMicros), node, ...facts, count };
 }
 
 function timeOf(micros: number): string {

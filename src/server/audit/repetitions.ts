@@ -39,16 +39,16 @@ export class Repetitions {
    */
   add(facts: AuditedFacts, client: string, nowMicros: number): AuditEntry | undefined {
     const isOk = facts.outcome === "ok";
-    const once = { count: 1, firstMicros: nowMicros, lastMicros: nowMicros };
+    const entry = { ...facts, count: 1, firstMicros: nowMicros, lastMicros: nowMicros };
     // Successful calls with a target aren't aggregated: each changes a different token or policy version, and an entry
     // can name only one target.
-    if (isOk && facts.target !== "") return { ...facts, ...once };
+    if (isOk && facts.target !== "") return entry;
     const { serial, unverified, method, stream, outcome, why } = facts;
     const key = JSON.stringify([client, serial, unverified, method, stream, outcome, why]);
     let kind = this.#kinds.get(key);
     if (kind === undefined) {
       if (this.#kinds.size >= kindsMax) {
-        if (isOk) return { ...facts, ...once };
+        if (isOk) return entry;
         this.#others = oneMore(this.#others, nowMicros);
         return undefined;
       }
@@ -59,7 +59,7 @@ export class Repetitions {
     kind.isActive = true;
     if (kind.atOnceLeft > 0) {
       kind.atOnceLeft--;
-      return { ...facts, ...once };
+      return entry;
     }
     kind.counted = oneMore(kind.counted, nowMicros);
     return undefined;

@@ -62,7 +62,9 @@ describe("access tokens", () => {
     const id = text.split("_")[1];
     assert.deepEqual(await tokens.verify(text), {
       subject: {
-        ...{ name: `token:${id}`, roles: [], isAdministrator: false },
+        name: `token:${id}`,
+        roles: [],
+        isAdministrator: false,
         // Only a newer version knows the other operation.
         limits: { operations: ["read"], streams: ["orders/*"] },
         creator: { name: "cert:a", roles: [], isAdministrator: false },
@@ -119,7 +121,8 @@ describe("access tokens", () => {
     const verify = () => tokens.verify(createAccessToken().text);
     const waiting = Array.from({ length: tokensWaitingMax }, async () => await assert.rejects(async () => verify()));
     await assert.rejects(async () => await verify(), {
-      ...{ reason: "not_ready", message: /tokens_waiting_max is 1000/ },
+      reason: "not_ready",
+      message: /tokens_waiting_max is 1000/,
       facts: { retryAfterMs: 1_000, limit: { name: "tokens_waiting_max", value: tokensWaitingMax } },
     });
     await tokens.verify(known);

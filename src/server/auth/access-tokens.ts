@@ -87,11 +87,11 @@ export class AccessTokens {
         throw new TokenError(
           "revoked",
           "the access token was revoked, has expired, or belongs to another cluster",
-          "Ask its creator for a new one",
+          "Ask the token's creator for a new one",
         );
       }
       if (stored.expiresMicros <= this.#clock.nowMicros()) {
-        throw new TokenError("expired", "the access token has expired", "Ask its creator for a new one");
+        throw new TokenError("expired", "the access token has expired", "Ask the token's creator for a new one");
       }
       return this.#callerOf(stored);
     };
@@ -111,7 +111,7 @@ export class AccessTokens {
     return new TailraceError("unauthenticated", {
       what: "Cannot serve the request",
       why: "the access token was revoked",
-      todo: "Ask its creator for a new one",
+      todo: "Ask the token's creator for a new one",
     });
   }
 

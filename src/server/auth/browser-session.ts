@@ -31,15 +31,15 @@ export async function beginSession(c: Context<ApiEnv>, { clock }: ApiContext, ca
     throw new TailraceError("denied", {
       what: "Cannot begin a session",
       why: "its cookie would be valid only for pages of the node's own origin, and this request is from another origin",
-      todo: "Send the token in the header authorization of each request instead",
+      todo: "Send the token in the authorization header of each request instead",
     });
   }
   const header = c.req.header("authorization");
-  const token = header === undefined ? undefined : bearerToken([header]);
+  const token = header === undefined ? undefined : bearerToken(header);
   const { caller } = call;
   if (token === undefined || caller === undefined) {
     const todo = "Send the header authorization: Bearer TOKEN, to a node that accepts tokens";
-    throw invalidField("authorization", "a session begins with a token", todo);
+    throw invalidField("authorization", "a session requires a token", todo);
   }
   const maxBytes = cookieMaxBytes - cookieName.length;
   if (token.length > maxBytes) {

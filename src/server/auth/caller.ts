@@ -22,7 +22,7 @@ export function grantsEndMicros(caller: Caller, clock: Clock): number {
   throw new TailraceError("unauthenticated", {
     what: "Cannot serve the request",
     why: "the caller's token has expired, and is accepted only briefly to allow for clock skew",
-    todo: "Get a new one from the issuer",
+    todo: "Get a new token from the issuer",
   });
 }
 

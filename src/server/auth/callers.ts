@@ -39,6 +39,7 @@ export interface CallersOptions {
 /** A caller without a credential. */
 export const anonymousCaller: Caller = { subject: anonymous, expiresAtMicros: Number.MAX_SAFE_INTEGER };
 const cannot = "Cannot serve the request";
+const useClientCertificate = 'Use a client certificate, such as one from "tailrace certs issue client"';
 const retryAfterMs = 1_000;
 const bearerScheme = /^bearer +(.*)/i;
 
@@ -128,14 +129,12 @@ export class Callers {
   identify(credentials: Credentials): Caller | Promise<Caller> {
     const { tokens, acceptsCertificates } = this.#options;
     const header = credentials.header("authorization");
-    const shown = authorizationOf(credentials);
-    const byToken = shown === undefined ? undefined : this.#fromToken(shown);
-    if (byToken !== undefined) return byToken;
-    const knowsCallers = acceptsCertificates || tokens !== undefined;
+    const bearer = authorizationOf(credentials);
+    if (bearer !== undefined && (tokens !== undefined || namesAccessToken(bearer))) return this.#fromToken(bearer);
     // Reject the request even if it has a certificate. A gateway forwards the headers of its users, and they must not
     // get the permissions of the gateway's certificate.
-    if (header !== undefined && knowsCallers) {
-      const todo = "Leave out the header authorization, or send a token from tailrace tokens create";
+    if (header !== undefined && acceptsCertificates) {
+      const todo = "Omit the authorization header, or send a token from tailrace tokens create";
       throw unauthenticated("this node accepts only access tokens of the cluster", todo);
     }
     if (credentials.certificate !== undefined) return this.#fromCertificate(credentials.certificate);
@@ -144,7 +143,7 @@ export class Callers {
       throw unauthenticated(
         "the session cookie is valid only for pages of the node's own origin, " +
           "and the request lacks the header Sec-Fetch-Site: same-origin",
-        "Use a page of the node's origin and a current browser, or send the token in the header authorization",
+        "Use a page of the node's origin and a current browser, or send the token in the authorization header",
       );
     }
     const { isStarting, isOnCopy } = this.#options.permissions;
@@ -153,25 +152,24 @@ export class Callers {
       : noCredential({ certificates: acceptsCertificates, tokens: tokens !== undefined });
   }
 
-  /** Undefined if the node doesn't accept tokens of this kind. */
-  #fromToken(header: string): Promise<Caller> | undefined {
+  async #fromToken(header: string): Promise<Caller> {
     const { tokens, openCalls } = this.#options;
-    const verify = async (): Promise<Caller> => {
-      const token = bearerToken([header]);
-      if (token === undefined)
-        throw new TokenError("malformed", "the authorization header is empty", "Send a token in it");
+    try {
+      const token = bearerToken(header);
       if (isAccessToken(token)) return await openCalls.accessTokens.verify(token);
-      return await present(tokens, "only these two kinds are checked").verify(token);
-    };
-    return tokens !== undefined || namesAccessToken(header) ? withMappedErrors(verify) : undefined;
+      return await present(tokens, "a JWT is checked only on a node with a key set").verify(token);
+    } catch (error) {
+      if (!(error instanceof TokenError)) throw error;
+      const { reason, message: why, todo } = error;
+      if (reason !== "key_set_unavailable") throw unauthenticated(why, todo);
+      throw new TailraceError("not_ready", { what: cannot, why, todo }, { retryAfterMs });
+    }
   }
 
   #fromCertificate(certificate: ClientCertificate): Caller {
     const known = this.#byCertificate.get(certificate) ?? callerOf(certificate);
     this.#byCertificate.set(certificate, known);
-    if (known.expiresAtMicros <= this.#options.clock.nowMicros()) {
-      throw expired();
-    }
+    if (known.expiresAtMicros <= this.#options.clock.nowMicros()) throw expired();
     return known;
   }
 }
@@ -214,7 +212,7 @@ function namesAccessToken(header: string): boolean {
   return isAccessToken(bearerScheme.exec(header)?.[1] ?? "");
 }
 
-/** The subject of a trusted certificate. */
+/** The subject that a certificate names. This function doesn't check whether the certificate is trusted. */
 export function subjectOf(certificate: ClientCertificate, roles: readonly string[]): Subject {
   return {
     name: `cert:${nameOf(certificate)}`,
@@ -227,14 +225,12 @@ export function subjectOf(certificate: ClientCertificate, roles: readonly string
 /** @throws {TailraceError} The certificate is not trusted. */
 function callerOf(certificate: ClientCertificate): Caller {
   const { alternativeNames, problem, expiresMs } = certificate;
-  if (problem !== undefined) {
-    throw untrusted(problem);
-  }
+  if (problem !== undefined) throw untrusted(problem);
   const uris = alternativeNames.flatMap((name) => (name.startsWith("URI:") ? [name.slice("URI:".length)] : []));
   if (nodeIdsIn(uris).length > 0) {
     throw unauthenticated(
-      "the certificate is that of a node, which is valid only between nodes",
-      'Use a client certificate, such as one from "tailrace certs issue client"',
+      "the certificate is a peer certificate, which is valid only between nodes",
+      useClientCertificate,
     );
   }
   return { subject: subjectOf(certificate, rolesIn(uris)), expiresAtMicros: expiresMs * 1_000 };
@@ -257,14 +253,14 @@ function nameOf({ commonName, alternativeNames }: ClientCertificate): string {
 function untrusted(problem: string): TailraceError {
   switch (problem) {
     case "CERT_HAS_EXPIRED":
-      return unauthenticated("the client's certificate has expired", 'Renew it, such as with "tailrace certs renew"');
+      return unauthenticated(
+        "the client's certificate has expired",
+        'Renew it, for example with "tailrace certs renew"',
+      );
     case "CERT_NOT_YET_VALID":
       return unauthenticated("the client's certificate is not valid yet", "Check the clocks of both machines");
     case "INVALID_PURPOSE":
-      return unauthenticated(
-        "the client's certificate is not for clients",
-        'Use a client certificate, such as one from "tailrace certs issue client"',
-      );
+      return unauthenticated("the certificate is not valid for client authentication", useClientCertificate);
     default:
       return unauthenticated(
         `the client's certificate is not trusted (${problem})`,
@@ -273,21 +269,10 @@ function untrusted(problem: string): TailraceError {
   }
 }
 
-async function withMappedErrors(verify: () => Promise<Caller>): Promise<Caller> {
-  try {
-    return await verify();
-  } catch (error) {
-    if (!(error instanceof TokenError)) throw error;
-    const { reason, message: why, todo } = error;
-    if (reason !== "key_set_unavailable") throw unauthenticated(why, todo);
-    throw new TailraceError("not_ready", { what: cannot, why, todo }, { retryAfterMs });
-  }
-}
-
 /** The kinds of credentials that a node is configured to verify. It can always verify the cluster's access tokens. */
 export interface CheckedCredentials {
   readonly certificates: boolean;
-  /** JWT. */
+  /** Whether the node verifies JWTs. */
   readonly tokens: boolean;
 }
 
@@ -304,7 +289,7 @@ export function noCredential(checked: CheckedCredentials, facts: Pick<ErrorFacts
   const todo = checked.certificates
     ? `Connect with a client certificate (tailrace --cert and --key), or send ${token}`
     : `Send ${token}`;
-  return unauthenticated("the caller is not known", todo, facts);
+  return unauthenticated("the caller is not authenticated", todo, facts);
 }
 
 /** The error for a direct request to a node that accepts requests only from proxies. */
@@ -324,7 +309,7 @@ export function policyUnknown(isOnCopy: boolean): TailraceError {
   const words = isOnCopy
     ? {
         // Only administrators get the full reason.
-        why: "the node stays out of its cluster",
+        why: "the node cannot join its cluster",
         todo: "Call another node. This node's log gives the reason and the remedy",
       }
     : { why: "the node is starting, and may not know the access policy yet", todo: "Try again in a moment" };
@@ -333,7 +318,7 @@ export function policyUnknown(isOnCopy: boolean): TailraceError {
 
 /** The error for a credential that expired after it was accepted. */
 export function expired(): TailraceError {
-  return unauthenticated("the caller's credential has expired", "Call again with a new one");
+  return unauthenticated("the caller's credential has expired", "Retry with a new credential");
 }
 
 function unauthenticated(why: string, todo: string, facts: ErrorFacts = {}): TailraceError {

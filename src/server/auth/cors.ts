@@ -14,12 +14,8 @@ const exposedHeaders = [
     (name) => `tailrace-${name}`,
   ),
 ].join(",");
-const preflightHeaders = {
-  "access-control-allow-methods": "GET,HEAD,POST,PUT,PATCH,DELETE,OPTIONS",
-  "access-control-max-age": String(preflightMaxAgeS),
-};
 
-/** For preflights that name no headers. */
+/** The allowed headers if a preflight requests none. */
 const usualHeaders = [...connectCors.allowedHeaders, "authorization", "x-request-id"].join(",");
 
 const varyByOrigin = Object.freeze({ vary: "Origin" });
@@ -35,11 +31,9 @@ export interface Cors {
 /** Lets web pages of the allowed origins use all protocols, and read all headers that the protocols need. */
 export function createCors(origins: PageOrigins): Cors {
   const grant = (origin: string | undefined): Record<string, string> => {
-    if (origins.isOpen) {
-      return { "access-control-allow-origin": "*", "access-control-expose-headers": exposedHeaders };
-    }
-    if (origin === undefined || !origins.includes(origin)) return {};
-    return { "access-control-allow-origin": origin, "access-control-expose-headers": exposedHeaders };
+    const allowed = origins.isOpen ? "*" : origin;
+    if (allowed === undefined || !origins.includes(allowed)) return {};
+    return { "access-control-allow-origin": allowed, "access-control-expose-headers": exposedHeaders };
   };
   return {
     async middleware(c, next) {
@@ -51,10 +45,11 @@ export function createCors(origins: PageOrigins): Cors {
         const network = isPrivate && isGranted ? { "access-control-allow-private-network": "true" } : {};
         // An allowed page may send any header: tracing libraries, for example, add their own.
         const headers = c.req.header("access-control-request-headers") ?? usualHeaders;
-        const allowed = { ...preflightHeaders, "access-control-allow-headers": headers };
         return c.body(null, 204, {
           ...granted,
-          ...allowed,
+          "access-control-allow-methods": "GET,HEAD,POST,PUT,PATCH,DELETE,OPTIONS",
+          "access-control-max-age": String(preflightMaxAgeS),
+          "access-control-allow-headers": headers,
           ...network,
           vary: "Origin, Access-Control-Request-Headers",
         });

@@ -87,7 +87,7 @@ export class NodeSecurity {
     if (!servers.every(({ health }) => health?.takesClientCertificates === false)) return;
     logger.warn(
       "Nobody can administer the cluster: the access policy names no administrators, and no node accepts client " +
-        "certificates. Start any node of the cluster with --tls-cert, --tls-key and --client-ca, too",
+        "certificates. Restart at least one node with --tls-cert, --tls-key and --client-ca",
     );
   }
 

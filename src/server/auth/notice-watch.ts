@@ -17,7 +17,7 @@ export interface NoticeWatchOptions {
 /** Logs each notice when it appears and when it is resolved, and once a day in between. */
 export class NoticeWatch {
   readonly #options: NoticeWatchOptions;
-  /** By kind. */
+  /** The notices that were logged, keyed by kind. */
   readonly #logged = new Map<string, { readonly notice: Notice; readonly atMs: number }>();
   #timer: Timer | undefined;
 

@@ -64,8 +64,13 @@ describe("with many open calls", () => {
     const { id, text, secretHash } = createAccessToken();
     const creator = { name: "cert:a", roles: [], isAdministrator: false };
     const stored: StoredToken = {
-      ...{ id, secretHash, creator, operations: ["read"], streams: ["a"] },
-      ...{ createdMicros: 0, expiresMicros: expiresAtMicros },
+      id,
+      secretHash,
+      creator,
+      operations: ["read"],
+      streams: ["a"],
+      createdMicros: 0,
+      expiresMicros: expiresAtMicros,
     };
     let changed = () => {};
     const cluster = {

@@ -49,16 +49,10 @@ export class OpenCalls {
   /** Ends the open calls for which `whyNot` returns a reason. */
   async #review(whyNot: (use: Use) => TailraceError | undefined): Promise<void> {
     for (const [at, use] of [...this.#open].entries()) {
-      if (at > 0 && at % checkedPerTurnMax === 0) await this.#nextTurn();
+      if (at > 0 && at % checkedPerTurnMax === 0) await new Promise<void>((wake) => this.#clock.after(0, wake));
       const why = this.#open.has(use) ? whyNot(use) : undefined;
       if (why !== undefined) use.call.end(why);
     }
-  }
-
-  #nextTurn(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#clock.after(0, resolve);
-    });
   }
 
   /**

@@ -53,8 +53,8 @@ export class PageOrigins {
       const isSame = site === undefined ? isAtHost(origin, host) : site === "same-origin";
       return isSame || this.#isNamed(origin, byCertificate) ? undefined : origin;
     }
-    const isOther =
-      site === "cross-site" || (site === "same-site" && (byCertificate || !isLoopback(hostnameOf(host) ?? "")));
+    const hostname = parse(`http://${host}`)?.hostname ?? "";
+    const isOther = site === "cross-site" || (site === "same-site" && (byCertificate || !isLoopback(hostname)));
     return isOther && !isNavigation(exchange) ? "another site" : undefined;
   }
 
@@ -108,10 +108,6 @@ function isOfThisMachine(origin: string): boolean {
 function isAtHost(origin: string, host: string | undefined): boolean {
   const url = parse(origin);
   return url !== undefined && host !== undefined && url.host === parse(`${url.protocol}//${host}`)?.host;
-}
-
-function hostnameOf(host: string | undefined): string | undefined {
-  return parse(`http://${host}`)?.hostname;
 }
 
 function parse(url: string): URL | undefined {

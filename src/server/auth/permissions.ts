@@ -2,7 +2,7 @@
  * Enforces the access policy: each handler requires the operations that it needs.
  * @module
  */
-import { type Access, createAccess, isWithin } from "../../access/access.ts";
+import { Access, isWithin } from "../../access/access.ts";
 import type { Operation } from "../../access/operations.ts";
 import { noPolicy, operationsOf, type Policy } from "../../access/policy.ts";
 import { serialNumberOf, serialPrefix } from "../../access/serial-number.ts";
@@ -20,8 +20,7 @@ export class Permissions {
   isStarting = false;
   /** True if the node doesn't join its cluster, because its data folder is a copy. */
   isOnCopy = false;
-  readonly #access: Access = createAccess(noPolicy);
-  #hasPolicy = false;
+  #access = new Access(noPolicy);
   #anonymousMay: readonly Operation[] | undefined;
   #namesAdministrators = false;
   /** Called after each change of the policy. */
@@ -33,7 +32,7 @@ export class Permissions {
 
   /** Whether a policy has been set. */
   get hasPolicy(): boolean {
-    return this.#hasPolicy;
+    return this.#anonymousMay !== undefined;
   }
 
   /** The operations that the policy allows without a credential. Undefined if there is no policy. */
@@ -64,12 +63,11 @@ export class Permissions {
     const who = entry.startsWith(serialPrefix)
       ? `the certificate with the serial number ${entry.slice(serialPrefix.length)}`
       : `"${subject.name}"`;
-    const words = {
+    return new TailraceError("denied", {
       what: "Cannot serve the request",
       why: `the access policy blocks ${who}`,
       todo: "Ask an administrator of the cluster to unblock it",
-    };
-    return new TailraceError("denied", words);
+    });
   }
 
   /** Whether the policy blocks a certificate, of a client or a node. */
@@ -78,8 +76,7 @@ export class Permissions {
   }
 
   use(policy: Policy): void {
-    this.#access.change(policy);
-    this.#hasPolicy = true;
+    this.#access = new Access(policy);
     this.#anonymousMay = operationsOf(anonymous.name, policy);
     this.#namesAdministrators = policy.rules.some(({ allow }) => allow.includes("administer"));
     this.onChange();
@@ -93,7 +90,7 @@ export class Permissions {
   /** Undefined if the node is open. */
   #callerOf({ caller }: Called): Caller | undefined {
     // A call has no caller if it began while this node, or the forwarding node, was open.
-    return caller ?? (this.#hasPolicy ? anonymousCaller : undefined);
+    return caller ?? (this.hasPolicy ? anonymousCaller : undefined);
   }
 
   /**
@@ -107,27 +104,22 @@ export class Permissions {
 
   /** The error if the caller lacks the permission. */
   whyNot(call: Called, operation: Operation, stream: string | undefined, asked?: string): TailraceError | undefined {
-    if (this.allows(call, operation, stream)) return undefined;
-    if (this.isStarting) return policyUnknown(this.isOnCopy);
     const caller = this.#callerOf(call);
-    const blocked = caller && this.whyBlocked(caller);
+    if (caller === undefined || this.allows(call, operation, stream)) return undefined;
+    if (this.isStarting) return policyUnknown(this.isOnCopy);
+    const blocked = this.whyBlocked(caller);
     if (blocked !== undefined) return blocked;
-    const subject = caller?.subject.name ?? "";
-    if (subject === anonymous.name)
-      return noCredential(this.checkedCredentials, stream === undefined ? {} : { stream });
+    const { name, creator, limits } = caller.subject;
+    const facts = stream === undefined ? {} : { stream };
+    if (name === anonymous.name) return noCredential(this.checkedCredentials, facts);
     const verb = asked ?? (operation === "append" ? "append to" : operation);
-    const permission = asked === undefined ? "it" : `"${operation}", which that needs,`;
-    const what = stream === undefined ? `${verb} the cluster` : `${verb} stream "${stream}"`;
-    const { creator, limits } = caller?.subject ?? {};
-    const orCreator = creator === undefined ? "" : `, nor to "${creator.name}", who created it`;
-    const isInScope = isWithin(limits, operation, stream);
-    const words = {
-      what: `Cannot ${what}`,
-      why: isInScope
-        ? `no rule of the access policy allows ${permission} to "${subject}"${orCreator}`
-        : `the access token "${subject}" was not created for this operation`,
-      todo: isInScope ? "Ask an administrator of the cluster to allow it" : "Ask its creator for another one",
-    };
-    return new TailraceError("denied", words, stream === undefined ? {} : { stream });
+    const what = stream === undefined ? `Cannot ${verb} the cluster` : `Cannot ${verb} stream "${stream}"`;
+    if (!isWithin(limits, operation, stream)) {
+      const why = `the access token "${name}" was not created for this operation`;
+      return new TailraceError("denied", { what, why, todo: "Ask the token's creator for another one" }, facts);
+    }
+    const orCreator = creator === undefined ? "" : ` or to its creator "${creator.name}"`;
+    const why = `no rule of the access policy grants "${operation}" to "${name}"${orCreator}`;
+    return new TailraceError("denied", { what, why, todo: "Ask an administrator of the cluster to allow it" }, facts);
   }
 }

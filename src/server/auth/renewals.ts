@@ -56,7 +56,7 @@ export class Renewals {
     return names.slice(0, querySubjectsMax).flatMap((name) => this.#latest.get(name) ?? []);
   }
 
-  /** Resolves once `after` includes the tokens that other nodes have seen. */
+  /** Asks the other nodes for a newer token of the caller. Afterwards, `after()` returns any that they have seen. */
   async seek(caller: Caller): Promise<void> {
     if (this.after(caller) !== undefined) return;
     if (this.#next === undefined || this.#next.names.size >= querySubjectsMax) this.#next = this.#ask();

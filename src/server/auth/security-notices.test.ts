@@ -27,7 +27,7 @@ describe("certificateNotice()", () => {
     [
       "expired",
       certificate(10, 0),
-      "tls_cert_expired, problem: the certificate in a.crt (--tls-cert) expired at 2030-06-01T12:00Z: others reject it",
+      "tls_cert_expired, problem: the certificate in a.crt (--tls-cert) expired at 2030-06-01T12:00Z: clients or peers reject it",
     ],
     [
       "an expired authority",
@@ -39,7 +39,7 @@ describe("certificateNotice()", () => {
       "not valid yet",
       certificate(-1, 10),
       "tls_cert_not_yet_valid, problem: the certificate in a.crt (--tls-cert) is not valid before 2030-06-02T12:00Z: " +
-        "others reject it",
+        "clients or peers reject it",
     ],
   ];
   for (const [name, used, expected] of cases) {

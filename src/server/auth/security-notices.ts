@@ -16,11 +16,11 @@ export interface UsedCertificate extends Validity {
 }
 
 /** How long before a certificate expires the warning begins. */
-export const expiryWarningMs = 21 * 86_400_000;
+const expiryWarningMs = 21 * 86_400_000;
 /**
  * Short-lived certificates are renewed late, so their warning begins when only this share of their lifetime is left.
  */
-export const expiryWarningShare = 0.2;
+const expiryWarningShare = 0.2;
 /** Limit on the ignored keys that a notice names. */
 const ignoredKeysMax = 3;
 
@@ -53,15 +53,17 @@ export function exposedKeyNotices(ports: {
         kind: `${key}_readable`,
         severity: "warning",
         what: `every user of this machine can read the private key in ${files.paths.key} (--${key.replace("_", "-")})`,
-        todo: `Run "chmod 600 ${files.paths.key}". The user of the node must own the file`,
+        todo: `Run "chmod 600 ${files.paths.key}". The file must belong to the user that runs the node`,
       });
     }
     if (files?.exposedKeys.isInCa) {
       notices.push({
         kind: `${ca}_has_key`,
         severity: "warning",
-        what: `${files.paths.ca} (--${ca.replace("_", "-")}) has a private key. If it is the authority's, it can issue certificates`,
-        todo: "Leave only certificates in the file, and move to another authority if others could read it",
+        what:
+          `${files.paths.ca} (--${ca.replace("_", "-")}) has a private key. ` +
+          "If it is the authority's key, anyone who reads it can issue certificates",
+        todo: "Leave only certificates in the file, and replace the authority if others could have read its key",
       });
     }
   };
@@ -80,21 +82,17 @@ export function certificateNotice(certificate: UsedCertificate, nowMs: number): 
   const { name, path, beginMs, endMs } = certificate;
   const isAuthority = name === "client_ca" || name === "peer_ca";
   const which = `the ${isAuthority ? "authority" : "certificate"} in ${path} (--${name.replace("_", "-")})`;
-  const effect = isAuthority ? "certificates that it issued are rejected" : "others reject it";
+  const effect = isAuthority ? "certificates that it issued are rejected" : "clients or peers reject it";
   const todo = isAuthority
-    ? 'Move to another one: see "Move to another authority" in docs/security.md'
-    : `Renew it, such as with "tailrace certs renew ${path}"`;
+    ? 'Replace the authority: see "Move to another authority" in docs/security.md'
+    : `Renew it, for example with "tailrace certs renew ${path}"`;
   if (beginMs > nowMs) {
     const what = `${which} is not valid before ${timeOf(beginMs)}: ${effect}`;
     return { kind: `${name}_not_yet_valid`, severity: "problem", what, todo: "Check the clock of this machine" };
   }
   if (endMs <= nowMs) {
-    return {
-      kind: `${name}_expired`,
-      severity: "problem",
-      what: `${which} expired at ${timeOf(endMs)}: ${effect}`,
-      todo,
-    };
+    const what = `${which} expired at ${timeOf(endMs)}: ${effect}`;
+    return { kind: `${name}_expired`, severity: "problem", what, todo };
   }
   const warningMs = Math.min(expiryWarningMs, (endMs - beginMs) * expiryWarningShare);
   if (endMs - nowMs > warningMs) return undefined;

@@ -6,7 +6,7 @@ import type { TlsFailure } from "../../http/tls-front.ts";
 /** Each reason is logged at most once per interval. */
 const logIntervalMs = 600_000;
 
-/** Completes "A client at ADDRESS" with what happened and what to do. */
+/** Completes "A client at ADDRESS" with the failure and a hint. */
 const words: Readonly<Record<TlsFailure, string>> = {
   without_tls: "connected without TLS, which this port requires. Use https:// in its URL",
   unexpected_tls:
@@ -15,9 +15,9 @@ const words: Readonly<Record<TlsFailure, string>> = {
   certificate_rejected:
     "rejected this node's certificate. Make it trust the issuing authority, for example with tailrace --ca",
   disconnected:
-    "disconnected in the TLS handshake, or after it without a request. Some load balancers probe ports that way. " +
+    "disconnected during the TLS handshake or before its first request. Some load balancers probe ports that way. " +
     'Other clients may be rejecting this node\'s certificate: check its host names with "tailrace certs show"',
-  handshake_failed: "failed in the TLS handshake",
+  handshake_failed: "failed the TLS handshake",
 };
 
 /** Counts the clients of the API port that can't connect because of TLS, and logs examples. */

@@ -26,7 +26,6 @@ import type { TracingOptions } from "./base/trace.ts";
 import { version } from "./base/version.ts";
 import { ClusterNode } from "./cluster/cluster-node.ts";
 import { holdProcess, systemClock, type Timer } from "./host/clock.ts";
-import type { Disk } from "./host/disk.ts";
 import { costlyFileSystem } from "./host/file-system.ts";
 import { collectAfterEach } from "./host/garbage.ts";
 import { systemHash } from "./host/hash.ts";
@@ -35,7 +34,6 @@ import { LogLevel } from "./host/log-level.ts";
 import { memoryLimitBytes } from "./host/memory-limit.ts";
 import { nodeDisk } from "./host/node-disk.ts";
 import { systemRandom } from "./host/random.ts";
-import type { Exchange } from "./http/exchange.ts";
 import { openDataFolder } from "./log/data-folder.ts";
 import { FullDiskWatch } from "./log/full-disk-watch.ts";
 import type { LogOptions } from "./log/settings.ts";
@@ -102,7 +100,7 @@ export interface NodeOptions {
   /** Returns the number of log lines that were dropped, for `/metrics`. Without it, dropped lines aren't counted. */
   readonly lostLogLines?: () => number;
   /**
-   * Extras for DebugService, as `tailrace serve` provides them. Without them the service shows no settings or log
+   * Data sources of DebugService, which `tailrace serve` provides. Without them the service shows no settings or log
    * lines, and a request to change the log level applies to `logger`.
    */
   readonly debug?: Pick<DebugContext, "logLevel" | "recentLog" | "settings">;
@@ -266,7 +264,10 @@ async function startNode(
       peers: options.cluster && { addresses: [options.cluster.peerListen.host], tls: peerTls },
       hasProxies: proxies !== undefined,
       accepted: options.insecure ?? { noTls: false, noAuthentication: false },
-      ...{ tokens, permissions, clock: systemClock, logger },
+      tokens,
+      permissions,
+      clock: systemClock,
+      logger,
     },
     registry,
   );
@@ -274,41 +275,52 @@ async function startNode(
   logger.info({ url, dataFolder }, `${opening} the data folder ${dataFolder}`);
 
   const syncSeconds = new Distribution(secondsBuckets);
-  const disk = nodeDisk((ms) => syncSeconds.add(ms / 1000));
   let streams: LocalStreams | undefined;
   let served: Streams<ServedStream>;
   try {
     if (options.cluster) {
-      const identity = {
+      const { renewals } = openCalls;
+      renewals.askOthers = async (names) => (await cluster?.latestCallers(names)) ?? [];
+      cluster = await ClusterNode.listen({
         cluster: options.cluster,
         dataFolder,
         version,
-        api: { scheme: tls ? ("https" as const) : ("http" as const), host, port },
-      };
-      const serveForwarded = (exchange: Exchange) => api.serve(exchange);
-      const denied = api.peerDenied;
-      const isBlocked = (serialNumber: string) => permissions.blocksCertificate(serialNumber);
-      const { renewals } = openCalls;
-      renewals.askOthers = async (names) => (await cluster?.latestCallers(names)) ?? [];
-      const latestCallers = (names: readonly string[]) => renewals.latest(names);
-      const dependencies = { tls: peerTls, isBlocked, latestCallers, logger, registry, progress, broken, health };
-      const traces = tracer?.replication;
-      cluster = await ClusterNode.listen({
-        ...identity,
-        ...dependencies,
-        traces,
+        api: { scheme: tls ? "https" : "http", host, port },
+        tls: peerTls,
+        isBlocked: (serialNumber) => permissions.blocksCertificate(serialNumber),
+        latestCallers: (names) => renewals.latest(names),
+        logger,
+        traces: tracer?.replication,
+        registry,
+        serveForwarded: (exchange) => api.serve(exchange),
+        denied: api.peerDenied,
         limits,
         createOnAppend,
-        serveForwarded,
-        denied,
+        health,
+        progress,
+        broken,
       });
     }
-    const onCorruption = (id: number, why: string) => logCorruption(logger, { id, name: nameOf(streams, id) }, why);
-    folder = await openFolder(options, dataFolder, limits, { disk, progress, onCorruption });
+    folder = await openDataFolder({
+      path: dataFolder,
+      ...(options.nodeId === undefined ? {} : { nodeId: options.nodeId }),
+      disk: nodeDisk((ms) => syncSeconds.add(ms / 1000)),
+      clock: systemClock,
+      hash: systemHash,
+      random: systemRandom,
+      idsFrom: metaGroup,
+      settings: { ...options.log, appendQueueMaxBytes: limits.appendQueueMaxBytes },
+      progress: (done, all) => progress(`${done} of ${all} streams recovered`),
+      onCorruption: (id, why) => logCorruption(logger, streams, id, why),
+    });
     tracer?.start(folder.nodeId);
     const logs = cluster ? await cluster.join(folder) : new StandaloneReplicas(folder, limits);
     streams = await openStreams({
-      ...{ logs, limits, defaults, clock: systemClock, broken },
+      logs,
+      limits,
+      defaults,
+      clock: systemClock,
+      broken,
       createOnAppend,
       nearLimit: (usedBytes, maxBytes) => warnOfUsage(logger, usedBytes, maxBytes),
       retentionIntervalMs: options.retentionIntervalMs ?? 10_000,
@@ -392,25 +404,16 @@ async function startNode(
       return error;
     }),
     fault.then((error) => {
-      if (error instanceof DataFolderError) {
-        state = { kind: "failed", why: error.message };
-        logger.fatal(`${error.message}. ${error.todo}`);
-        return error;
-      }
-      if (isOutOfMemory(error)) {
-        state = { kind: "failed", why: "the node is out of memory" };
-        logger.fatal({ err: error }, outOfMemoryMessage);
-        return error;
-      }
-      state = { kind: "failed", why: "the node had an internal error" };
-      logger.fatal({ err: error }, "The node stops after an internal error. Please report it");
+      state = { kind: "failed", why: logFault(error, logger) };
       return error;
     }),
   ]);
   const prepareToStop = () => {
     if (isStopping) return;
     isStopping = true;
-    logger.info("Preparing to stop: the node is not ready and hands its leadership over, but still serves");
+    logger.info(
+      "Preparing to stop: the node now reports that it is not ready and transfers its leadership, but still serves requests",
+    );
     cluster?.drainLeadership();
   };
   const close = (): Promise<void> => {
@@ -421,16 +424,8 @@ async function startNode(
     journalCheck?.cancel();
     security.close();
     credentials.close();
-    closing ??= closeNode({
-      api,
-      audit,
-      tracer,
-      streams,
-      folder,
-      cluster,
-      logger,
-      graceMs: options.shutdownGraceMs ?? 25_000,
-    });
+    const graceMs = options.shutdownGraceMs ?? 25_000;
+    closing ??= closeNode({ api, audit, tracer, streams, folder, cluster, logger, graceMs });
     return closing;
   };
   return { app: api.app, url, addresses, dataFolder, ready, failed, prepareToStop, close };
@@ -467,6 +462,20 @@ async function closeNode(node: {
   logger.info("Stopped");
 }
 
+/** Logs a fatal error, and returns the reason that `/readyz` reports. */
+function logFault(error: Error, logger: Logger): string {
+  if (error instanceof DataFolderError) {
+    logger.fatal(`${error.message}. ${error.todo}`);
+    return error.message;
+  }
+  if (isOutOfMemory(error)) {
+    logger.fatal({ err: error }, outOfMemoryMessage);
+    return "the node is out of memory";
+  }
+  logger.fatal({ err: error }, "The node stops after an internal error. Please report it");
+  return "the node had an internal error";
+}
+
 async function openTracer({ tracing, cluster }: NodeOptions, logger: Logger): Promise<NodeTracer | undefined> {
   if (tracing === undefined) return undefined;
   const { NodeTracer } = await import("./trace/tracer.ts");
@@ -489,7 +498,9 @@ function openAudit(logger: Logger, registry: Registry, node: () => string): Node
     begin = resolve;
   });
   const stream = new AuditStream({
-    ...{ clock: systemClock, logger, producerId: () => systemRandom.bytes(16) },
+    clock: systemClock,
+    logger,
+    producerId: () => systemRandom.bytes(16),
     append: async (payload, producer) => await (await started)(payload, producer),
   });
   registerAuditMetric(registry, () => stream.dropped);
@@ -544,31 +555,7 @@ const failedLeaveMaxMs = 1_000;
 /** The share of the shutdown grace time that must remain after each step. The rest is for closing the log. */
 const stopping = { handedOver: 0.7, drained: 0.35, answered: 0.25, left: 0.15, exported: 0.05 };
 
-function openFolder(
-  { nodeId, log }: NodeOptions,
-  dataFolder: string,
-  limits: Limits,
-  {
-    disk,
-    progress,
-    onCorruption,
-  }: { disk: Disk; progress: (text: string) => void; onCorruption: (group: number, why: string) => void },
-): Promise<DataFolder> {
-  return openDataFolder({
-    path: dataFolder,
-    ...(nodeId === undefined ? {} : { nodeId }),
-    disk,
-    clock: systemClock,
-    hash: systemHash,
-    random: systemRandom,
-    idsFrom: metaGroup,
-    settings: { ...log, appendQueueMaxBytes: limits.appendQueueMaxBytes },
-    progress: (done, all) => progress(`${done} of ${all} streams recovered`),
-    onCorruption,
-  });
-}
-
-/** The first seconds after a restart are busy with clients that have waited. */
+/** The check of the journal is delayed, because waiting clients keep a restarted node busy for its first seconds. */
 const journalCheckDelayMs = 5_000;
 
 /** After a startup that skipped the journal, checks it in the background. */
@@ -608,11 +595,13 @@ function logStart(folder: DataFolder, streams: LocalStreams, logger: Logger): vo
   }
   for (const group of folder.groups()) {
     const damage = folder.log(group)?.corruption;
-    if (damage !== undefined) logCorruption(logger, { id: group, name: nameOf(streams, group) }, damage);
+    if (damage !== undefined) logCorruption(logger, streams, group, damage);
   }
 }
 
-function logCorruption(logger: Logger, { id, name }: { id: number; name: string | undefined }, damage: string): void {
+/** @param streams Undefined until the catalogue is open. */
+function logCorruption(logger: Logger, streams: LocalStreams | undefined, id: number, damage: string): void {
+  const name = [...(streams?.stored() ?? [])].find((stored) => stored.id === id)?.creation.name;
   const stream = name === undefined ? `The stream with id ${id}` : `Stream ${JSON.stringify(name)} (id ${id})`;
   logger.error({ streamId: id, damage }, `${stream} is corrupt and accepts no appends: ${damage}`);
 }
@@ -625,19 +614,14 @@ function* lastTimes(folder: DataFolder, streams: LocalStreams): Generator<LastTi
   }
 }
 
-/** The name of a stream, once the catalogue is known. */
-function nameOf(streams: LocalStreams | undefined, id: number): string | undefined {
-  for (const stored of streams?.stored() ?? []) if (stored.id === id) return stored.creation.name;
-  return undefined;
-}
-
 function healthOf(
   state: NodeState,
   opened: DataFolder | undefined,
   isStopping: boolean,
   limitReached: string | undefined,
 ): ServerHealth {
-  if (isStopping) return { kind: "stopping", why: "it is stopping, and hands its streams over to other leaders" };
+  if (isStopping)
+    return { kind: "stopping", why: "it is stopping, and transfers the leadership of its streams to other nodes" };
   if (state.kind === "failed") return { kind: "degraded", why: state.why };
   if (state.kind === "recovering") return { kind: "starting", why: state.progress };
   const folder = present(opened, "a node that serves has its data folder open");
@@ -670,7 +654,7 @@ function whyNotStandalone(folder: DataFolder): string | undefined {
  */
 function nearLimit({ storedBytes }: LocalStreams, { storedMaxBytes }: Limits): string | undefined {
   if (storedMaxBytes === 0 || storedBytes < almostFull * storedMaxBytes) return undefined;
-  return `its streams hold ${storedBytes} bytes of ${storedMaxBytes}, the limit stored_max_bytes: appends that don't fit are rejected`;
+  return `its streams hold ${storedBytes} bytes, and the limit stored_max_bytes is ${storedMaxBytes}: appends that don't fit are rejected`;
 }
 
 const almostFull = 0.95;

@@ -63,7 +63,7 @@ export function checkedSettings(options: NodeOptions): CheckedSettings {
 
 function checkWithoutPort({ tls, cluster }: NodeOptions): void {
   if (tls !== undefined) {
-    throw new StartError("The option tls is for the node's own port", "Add listen, or let your server terminate TLS");
+    throw new StartError("The option tls requires the option listen", "Add listen, or let your server terminate TLS");
   }
   if (cluster !== undefined && cluster.advertiseApi === undefined) {
     throw new StartError(
@@ -130,12 +130,8 @@ export interface Credentials {
 }
 
 /** @throws {TlsFileError | StartError} A file can't be used. */
-export async function openCredentials({
-  tls,
-  cluster,
-  tokens,
-  logger,
-}: NodeOptions & { logger: Logger }): Promise<Credentials> {
+export async function openCredentials(options: NodeOptions & { logger: Logger }): Promise<Credentials> {
+  const { tls, cluster, tokens, logger } = options;
   const opened: { close(): void }[] = [];
   const close = () => {
     for (const one of opened) one.close();
@@ -145,7 +141,7 @@ export async function openCredentials({
       logger.error(`Ignoring the changed certificate files: ${message}. ${todo}`);
     const files = await TlsFiles.open(paths, { clock: systemClock, use, onUnusable });
     opened.push(files);
-    const connections = use === "peer" ? "connections between nodes" : "connections of clients";
+    const connections = use === "peer" ? "connections between nodes" : "client connections";
     files.onChange((changed) => logger.info(`New ${connections} use the changed ${changed.join(", ")}`));
     return { files, isRequired };
   };
@@ -193,7 +189,10 @@ export function explainStart(error: unknown, dataFolder: string): unknown {
     return new StartError(`${what}: ${error.message}`, "Change journal_files or journal_file_bytes");
   if (!(error instanceof NoRoomError || error instanceof DiskError)) return error;
   if (error.code === "ENOTDIR" || error.code === "EEXIST") {
-    return new StartError(`${what}: the path is a file, or lies below one`, "Choose another folder, or move the file");
+    return new StartError(
+      `${what}: the path is a file, or has a file as a parent`,
+      "Choose another folder, or move the file",
+    );
   }
   return new StartError(`${what}: ${error.message}`, diskAdvice(error.code).todo);
 }
@@ -208,7 +207,7 @@ export function fewThreads(): { threads: number; why: string; todo: string } | u
   if (threads >= threadsMin) return undefined;
   return {
     threads,
-    why: `Only ${threads} threads read and write files, so calls wait for each other`,
+    why: `Only ${threads} threads read and write files, so disk operations wait for each other`,
     todo: "Start the node with UV_THREADPOOL_SIZE=16",
   };
 }

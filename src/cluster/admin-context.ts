@@ -7,8 +7,9 @@
 import { invalidField, TailraceError } from "../base/errors.ts";
 import type { Member, MemberList } from "../base/member.ts";
 import type { Clock } from "../host/clock.ts";
+import { sleep } from "../host/sleep.ts";
 import type { Group } from "../raft/group.ts";
-import { type NodeId, nodeOf } from "../raft/types.ts";
+import type { NodeId, ReplicaId } from "../raft/types.ts";
 import type { RaftDriver } from "../replica/raft-driver.ts";
 import { NotLeaderError, OutcomeUnknownError, RejectedError } from "../replica/replica-errors.ts";
 import type { ServerHealth } from "../server/api/cluster-view.ts";
@@ -16,6 +17,7 @@ import type { NodeCopies } from "../server/peer/copies.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";
 import type { CatalogueNeed } from "../wire/catalogue.ts";
+import { nodesOf } from "./group-status.ts";
 
 export interface AdminDependencies {
   readonly driver: RaftDriver;
@@ -49,25 +51,12 @@ const pollIntervalMs = 50;
 export class AdminContext {
   readonly driver: RaftDriver;
   readonly streams: AdminDependencies["streams"];
-  readonly leadersChosen: () => void;
-  readonly copiesOf: AdminDependencies["copiesOf"];
-  readonly askWhetherReads: AdminDependencies["askWhetherReads"];
-  readonly health: AdminDependencies["health"];
-  readonly askHealthOf: AdminDependencies["askHealthOf"];
-  readonly #nodes: MemberList;
-  readonly #clock: Clock;
+  readonly dependencies: AdminDependencies;
 
-  constructor(parts: AdminDependencies) {
-    const { driver, streams, nodes, clock, leadersChosen, copiesOf, askWhetherReads, health, askHealthOf } = parts;
-    this.driver = driver;
-    this.streams = streams;
-    this.leadersChosen = leadersChosen;
-    this.copiesOf = copiesOf;
-    this.askWhetherReads = askWhetherReads;
-    this.health = health;
-    this.askHealthOf = askHealthOf;
-    this.#nodes = nodes;
-    this.#clock = clock;
+  constructor(dependencies: AdminDependencies) {
+    this.driver = dependencies.driver;
+    this.streams = dependencies.streams;
+    this.dependencies = dependencies;
   }
 
   get self(): NodeId {
@@ -81,20 +70,29 @@ export class AdminContext {
     throw notReady(what, "this node is still starting", "Try again in a moment");
   }
 
-  /** The cluster's voters, ordered by id. */
+  /** The voters of `_meta`. */
+  metaVoters(): readonly ReplicaId[] {
+    return this.driver.core.group(metaGroup)?.log.voters ?? [];
+  }
+
+  /** The nodes that are voters of the cluster, ordered by id. */
   voters(): readonly NodeId[] {
-    const voters = this.driver.core.group(metaGroup)?.log.voters ?? [];
-    return [...new Set(voters.map(nodeOf))].sort();
+    return nodesOf(this.metaVoters());
+  }
+
+  /** The health of this node or another one. Undefined if the node doesn't respond. */
+  async healthOf(node: NodeId): Promise<ServerHealth | undefined> {
+    return node === this.self ? this.dependencies.health() : await this.dependencies.askHealthOf(node);
   }
 
   /** All known members, including this node. */
   members(): readonly Member[] {
-    return this.#nodes.members();
+    return this.dependencies.nodes.members();
   }
 
   /** Returns the member with this id. @throws {TailraceError} `invalid_field` if there is none. */
   member(node: NodeId): Member {
-    const members = this.#nodes.members();
+    const members = this.members();
     const found = members.find(({ id }) => id === node);
     if (found) return found;
     const todo = `Name one of ${members.map(({ id }) => id).join(", ")}`;
@@ -102,7 +100,7 @@ export class AdminContext {
   }
 
   isUp(node: NodeId): boolean {
-    return this.#nodes.members().some(({ id, state }) => id === node && state === "alive");
+    return this.members().some(({ id, state }) => id === node && state === "alive");
   }
 
   /** Waits briefly for a node to be alive, because it may have just started. */
@@ -126,10 +124,11 @@ export class AdminContext {
 
   /** Polls a condition, and resolves with whether it became true in time. */
   async until(condition: () => boolean | Promise<boolean>, waitMaxMs = changeMaxMs): Promise<boolean> {
-    const endMs = this.#clock.monotonicMs() + waitMaxMs;
+    const { clock } = this.dependencies;
+    const endMs = clock.monotonicMs() + waitMaxMs;
     while (!(await condition())) {
-      if (this.#clock.monotonicMs() >= endMs) return false;
-      await new Promise<void>((resolve) => this.#clock.after(pollIntervalMs, resolve));
+      if (clock.monotonicMs() >= endMs) return false;
+      await sleep(clock, pollIntervalMs);
     }
     return true;
   }
@@ -143,4 +142,9 @@ export function rejected(what: string, why: string, todo: string): TailraceError
 /** The error for a change that is not complete, but may succeed later. */
 export function notReady(what: string, why: string, todo: string): TailraceError {
   return new TailraceError("not_ready", { what, why, todo }, { retryAfterMs: 1000 });
+}
+
+/** Lists at most `max` names for a message, followed by the number of omitted ones. */
+export function listed(names: readonly string[], max: number): string {
+  return names.slice(0, max).join(", ") + (names.length > max ? ` and ${names.length - max} more` : "");
 }

@@ -1,6 +1,6 @@
 /**
  * The changes that an operator makes to a cluster: voters, leaders, recovery, the access policy and tokens. The leader
- * of `_meta` makes each change, and other nodes forward the request to it. A request is answered when its change is
+ * of `_meta` makes each change, and other nodes forward the request to it. The response is sent when the change is
  * complete.
  * @module
  */
@@ -15,18 +15,17 @@ import type {
 import { NoResponseError, UnreachableError } from "../server/forward/peers.ts";
 import type { Client } from "../stream/types.ts";
 import type { StoredPolicy, StoredToken } from "../wire/catalogue.ts";
+import { checkPeerPorts, checkReaders } from "./access-preconditions.ts";
 import { AdminContext, type AdminDependencies, notReady } from "./admin-context.ts";
-import { checkReaders } from "./catalogue-readers.ts";
 import { leaderOf } from "./group-status.ts";
 import { transfer } from "./leader-changes.ts";
-import { checkPeerPorts } from "./open-peer-ports.ts";
 import { recoverStreams } from "./stream-recovery.ts";
 import { addVoter, removeVoter } from "./voter-changes.ts";
 
 export interface ClusterAdminOptions extends AdminDependencies {
   /**
    * Returns a client for another node. That node makes the change itself, or answers `not_leader`. The client's methods
-   * throw `UnreachableError` if the request was not sent, and `NoResponseError` if no answer came.
+   * throw `UnreachableError` if the request was not sent, and `NoResponseError` if no response arrived.
    */
   readonly at: (node: NodeId) => ClusterChanges;
 }
@@ -135,20 +134,7 @@ export class ClusterAdmin implements ClusterChanges {
         if (!isNotLeader && !(error instanceof UnreachableError)) throw error;
       }
     }
-    const all = context.voters();
-    if (2 * voters.length <= all.length) {
-      const why = `it has no leader, and only ${voters.length} of its ${all.length} voters ${voters.length === 1 ? "is" : "are"} up`;
-      throw notReady(
-        what,
-        why,
-        "Run tailrace cluster status: it names the missing voters, and what to do if they are lost",
-      );
-    }
-    throw notReady(
-      what,
-      "no leader of the cluster was found",
-      "Try again in a few seconds, or see tailrace cluster status",
-    );
+    throw noLeader(voters.length, context.voters().length);
   }
 }
 
@@ -158,7 +144,16 @@ type Remote<T> = (leader: ClusterChanges, forwarded: Client) => Promise<T>;
 const what = "Cannot change the cluster";
 
 function notLeader(leader: NodeId | undefined): TailraceError {
-  const who = leader === undefined ? "and does not know the leader" : `the leader is ${leader}`;
-  const todo = "Ask another node";
-  return new TailraceError("not_leader", { what, why: `this node does not lead the cluster, ${who}`, todo });
+  const why = `this node is not the leader (${leader === undefined ? "no leader is known" : `the leader is ${leader}`})`;
+  return new TailraceError("not_leader", { what, why, todo: "Ask another node" });
+}
+
+function noLeader(upCount: number, voterCount: number): TailraceError {
+  if (2 * upCount > voterCount) {
+    const todo = "Try again in a few seconds, or see tailrace cluster status";
+    return notReady(what, "no leader of the cluster was found", todo);
+  }
+  const why = `it has no leader, and only ${upCount} of its ${voterCount} voters ${upCount === 1 ? "is" : "are"} up`;
+  const todo = "Run tailrace cluster status: it names the missing voters, and what to do if they are lost";
+  return notReady(what, why, todo);
 }

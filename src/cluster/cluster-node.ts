@@ -11,7 +11,8 @@ import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { newClusterId } from "../base/cluster-id.ts";
 import type { ClusterOptions } from "../base/cluster-options.ts";
-import { isRefused, wasNotProcessed } from "../base/http2-errors.ts";
+import { messageOf } from "../base/error-message.ts";
+import { isRefused } from "../base/http2-errors.ts";
 import type { Limits } from "../base/limits.ts";
 import { type Member, mayBeUp } from "../base/member.ts";
 import type { ReplicationTraces } from "../base/trace.ts";
@@ -21,6 +22,7 @@ import { systemHash } from "../host/hash.ts";
 import { lookupToConnect, resolveHost } from "../host/name-lookup.ts";
 import { nodeDisk } from "../host/node-disk.ts";
 import { systemRandom } from "../host/random.ts";
+import { sleep } from "../host/sleep.ts";
 import type { TlsFiles } from "../host/tls-files.ts";
 import type { Exchange } from "../http/exchange.ts";
 import { Http2Client, type SecuredConnection } from "../http/http2-client.ts";
@@ -28,10 +30,10 @@ import { loadId } from "../log/folder-id.ts";
 import type { DataFolder } from "../log/types.ts";
 import { advertisedAddress } from "../membership/advertised-address.ts";
 import { type Membership, openMembership } from "../membership/membership.ts";
-import { clusterOf, createMeta, firstBatchOf } from "../membership/meta-creation.ts";
+import { clusterOf, createMeta, firstBatchOf, newMetaLog } from "../membership/meta-creation.ts";
 import { ThrottledLog } from "../membership/throttled-log.ts";
 import type { JoinAnswer } from "../membership/types.ts";
-import { place } from "../placement/place.ts";
+import { loadsOf, place } from "../placement/place.ts";
 import { Reconciler } from "../placement/reconciler.ts";
 import { diskOf, lanSettings, type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
 import { ClusterReplicas } from "../replica/cluster-replicas.ts";
@@ -39,12 +41,12 @@ import { hexOf } from "../replica/core-batch.ts";
 import { RaftDriver } from "../replica/raft-driver.ts";
 import { sharedLimits } from "../replica/replica.ts";
 import { isCorruption, NotLeaderError } from "../replica/replica-errors.ts";
+import type { ReplicaGroup } from "../replica/replica-group.ts";
 import type { ClusterView, ServerHealth } from "../server/api/cluster-view.ts";
 import type { Caller } from "../server/auth/caller.ts";
 import { clusterAt } from "../server/forward/cluster-changes.ts";
 import { ClusterStreams } from "../server/forward/cluster-streams.ts";
 import { type ClusterMetrics, registerClusterMetrics } from "../server/metrics/cluster-metrics.ts";
-import type { SystemStreams } from "../server/peer/audit.ts";
 import { askCopies, askDisk, type NodeCopies } from "../server/peer/copies.ts";
 import { Forward } from "../server/peer/forward.ts";
 import { askHealth, askWhetherReads } from "../server/peer/health.ts";
@@ -54,7 +56,6 @@ import { checkPeerServer, type ExpectedServer, whyNotOwn } from "../server/peer/
 import { PeerNetwork } from "../server/peer/peer-network.ts";
 import { blockedCallsMaxMs, createPeerPort, type PeerPort, type PeerPortOptions } from "../server/peer/peer-port.ts";
 import { Transports } from "../server/peer/transports.ts";
-import { auditName } from "../stream/audit-settings.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { LocalStreams } from "../stream/streams.ts";
 import { ClusterAdmin } from "./cluster-admin.ts";
@@ -62,7 +63,7 @@ import { logRaftEvents } from "./event-log.ts";
 import { leaderOf } from "./group-status.ts";
 import { LeadershipDrain, transfersAtOnce } from "./leadership-drain.ts";
 import { LocalView, withDeparted } from "./local-view.ts";
-import { checkSameCluster, needsMetaRebuild, rebuildMeta, rebuildMetaFrom } from "./meta-rebuild.ts";
+import { checkSameCluster, needsMetaRebuild, rebuildMeta } from "./meta-rebuild.ts";
 import { metricsSource } from "./metrics-source.ts";
 import { canLead, PeerHealthCache } from "./peer-health.ts";
 import { Readiness } from "./readiness.ts";
@@ -112,6 +113,17 @@ const leaderWaitMs = 10_000;
 /** A heartbeat counts as missed if it gets no response within this many heartbeat intervals. */
 const missedAfterHeartbeats = 2;
 
+/** The parts of a node that exist once it has joined its cluster. */
+interface Joined {
+  readonly clusterId: string;
+  readonly membership: Membership;
+  readonly network: PeerNetwork;
+  readonly driver: RaftDriver;
+  readonly logs: ClusterReplicas;
+  /** Whether the local catalogue is good enough to start serving while the cluster has no leader. */
+  readonly mayServeLeaderless: boolean;
+}
+
 export class ClusterNode {
   readonly #options: ClusterNodeOptions;
   readonly #port: PeerPort;
@@ -125,8 +137,7 @@ export class ClusterNode {
   readonly #net: MemberNetwork;
   #isClosed = false;
   #membership: Membership | undefined;
-  #network: PeerNetwork | undefined;
-  #parts: { driver: RaftDriver; logs: ClusterReplicas; mayServeLeaderless: boolean; clusterId: string } | undefined;
+  #joined: Joined | undefined;
   #streams: LocalStreams | undefined;
   #reconciler: Reconciler | undefined;
   #readiness: Readiness | undefined;
@@ -154,15 +165,18 @@ export class ClusterNode {
     this.#transports = new Transports((url, reached) => this.#connect(url, isSecured ? { reached } : {}));
     this.#net = new MemberNetwork(this.#transports);
     this.#port = createPeerPort({
-      ...{ throttledLog: this.#throttledLog, clock: systemClock, logger, tls: options.tls },
+      throttledLog: this.#throttledLog,
+      clock: systemClock,
+      logger,
+      tls: options.tls,
       isBlocked: options.isBlocked,
       latestCallers: options.latestCallers,
       members: () => this.#membership,
-      sessions: () => this.#network?.sessions,
+      sessions: () => this.#joined?.network.sessions,
       health: () => (this.#node === undefined ? undefined : { node: this.#node, health: options.health() }),
-      copies: (clusterId, nodes) => (clusterId === this.#parts?.clusterId ? this.#copies(nodes) : undefined),
-      audit: (clusterId) => (clusterId === this.#parts?.clusterId ? this.#ledAudit() : undefined),
-      tokens: (clusterId) => (clusterId === this.#parts?.clusterId ? this.#view : undefined),
+      copies: (clusterId, nodes) => (clusterId === this.#joined?.clusterId ? this.#copies(nodes) : undefined),
+      systemStreams: (clusterId) => (clusterId === this.#joined?.clusterId ? this.#streams : undefined),
+      tokens: (clusterId) => (clusterId === this.#joined?.clusterId ? this.#view : undefined),
       serveForwarded: options.serveForwarded,
       denied: options.denied,
     });
@@ -191,7 +205,7 @@ export class ClusterNode {
     const { peerListen, advertisePeer } = options.cluster;
     const { port } = await node.#port.listen(peerListen);
     node.#peerAddress = advertisePeer ?? advertisedAddress(peerListen.host, port, machineAddresses());
-    options.logger.info({ peerAddress: node.#peerAddress }, `Other nodes reach this one at ${node.#peerAddress}`);
+    options.logger.info({ peerAddress: node.#peerAddress }, `Other nodes reach this node at ${node.#peerAddress}`);
     return node;
   }
 
@@ -224,7 +238,7 @@ export class ClusterNode {
     // A node that can't read its cluster id must not bootstrap a new cluster.
     const { bootstrapExpect: _, ...joining } = cluster;
     const membership = await this.#openMembership(folder, clusterId, isIdUnreadable ? joining : cluster, () => {
-      const latest = this.#parts?.driver.core.group(metaGroup)?.log.voters ?? voters;
+      const latest = this.#joined?.driver.core.group(metaGroup)?.log.voters ?? voters;
       return firstBatch && clusterId !== undefined ? { firstBatch, voters: latest } : undefined;
     });
     this.#membership = membership;
@@ -237,29 +251,27 @@ export class ClusterNode {
       if (isIdUnreadable) {
         const { note } = present(folder.log(metaGroup), "a corrupt log exists");
         checkSameCluster(note, { clusterId: found.clusterId, voters });
-        await rebuildMetaFrom(folder, firstBatch);
+        await folder.rebuild(newMetaLog(firstBatch));
       } else await createMeta(folder, firstBatch);
       clusterId = found.clusterId;
-      logger.info(
-        { clusterId, voters },
-        found.kind === "bootstrapped" ? `Bootstrapped the cluster ${clusterId}` : `Joined the cluster ${clusterId}`,
-      );
+      const verb = found.kind === "bootstrapped" ? "Bootstrapped" : "Joined";
+      logger.info({ clusterId, voters }, `${verb} the cluster ${clusterId}`);
       if (voters.some((voter) => nodeOf(voter) === folder.nodeId && voter !== self)) {
         logger.warn(
           { voters },
-          `Node ${folder.nodeId} was a voter of this cluster with another disk. With this empty one it is a new replica, ` +
-            "and becomes a voter when it has caught up",
+          `Node ${folder.nodeId} was a voter of this cluster with another disk. It now has an empty disk, so it joins as a new replica ` +
+            "and becomes a voter again when it has caught up",
         );
       }
     }
     if (isMetaCorrupt && !isIdUnreadable) {
-      progress("the list of streams is corrupt here: waiting for another node that has it");
+      progress("the list of streams is corrupt on this node: waiting to copy it from another node");
       const isStopped = () => this.#isClosed;
       await rebuildMeta({ folder, clusterId, membership, net: this.#net, clock: systemClock, isStopped });
     }
     // A node whose catalogue was rebuilt knows no streams until it hears from a leader.
     const mayServeLeaderless = !isMetaCorrupt && (known !== undefined || createsCluster);
-    return this.#replicate(folder, { clusterId, mayServeLeaderless }, membership);
+    return this.#replicate(folder, { clusterId, membership, mayServeLeaderless });
   }
 
   #logMetaCorruption(folder: DataFolder): void {
@@ -294,20 +306,26 @@ export class ClusterNode {
    */
   async serve(streams: LocalStreams): Promise<ClusterStreams> {
     const { cluster, logger, limits, createOnAppend } = this.#options;
-    const { parts, membership } = this.#joined();
-    const { driver } = parts;
+    const { driver, membership, clusterId, mayServeLeaderless } = this.#afterJoin;
     this.#streams = streams;
     const forward = new Forward({
-      ...{ clusterId: parts.clusterId, node: driver.options.node, addressOf: (node) => membership.addressOf(node) },
-      apiUrlOf: (node) => membership.members().find(({ id }) => id === node)?.apiUrl ?? "",
+      clusterId,
+      node: driver.options.node,
+      addressOf: (node) => membership.addressOf(node),
+      apiUrlOf: (node) => this.#member(node)?.apiUrl ?? "",
       connect: (url, node) => this.#connect(url, { node }),
-      ...{ clock: systemClock, answerMaxMs: limits.forwardMaxMs },
-      wasNotProcessed,
+      clock: systemClock,
+      answerMaxMs: limits.forwardMaxMs,
     });
     this.#forward = forward;
     this.#reconciler = new Reconciler({
-      ...{ driver: parts.driver, streams, membership, clock: systemClock, logger },
-      ...{ votersWanted: cluster.votersWanted, isObserver: cluster.role === "observer" },
+      driver,
+      streams,
+      membership,
+      clock: systemClock,
+      logger,
+      votersWanted: cluster.votersWanted,
+      isObserver: cluster.role === "observer",
       hasSeeds: cluster.seeds.length > 0,
       settingsOf: async ({ creation, id }, matters) =>
         await present(this.#clusterStreams, "a node that is ready has streams").settingsOf(creation.name, id, matters),
@@ -318,28 +336,35 @@ export class ClusterNode {
     });
     const sinceMs = systemClock.monotonicMs();
     this.#options.progress("waiting for a leader of the cluster");
-    while (!this.#knowsCatalogue()) {
-      if (parts.mayServeLeaderless && systemClock.monotonicMs() > sinceMs + leaderWaitMs) {
+    while (driver.core.group(metaGroup)?.commitIsCurrent !== true) {
+      if (mayServeLeaderless && systemClock.monotonicMs() > sinceMs + leaderWaitMs) {
         logger.error(
           "No leader of the cluster was found. Streams can be neither read nor written until there is one. " +
             "A majority of the voters must be up and reach each other",
         );
         break;
       }
-      await new Promise<void>((resolve) => systemClock.after(20, resolve));
+      await sleep(systemClock, 20);
       if (this.#failure) throw this.#failure;
     }
     await streams.caughtUp();
     this.#readiness = new Readiness({
-      ...{ node: driver.options.node, meta: () => driver.core.group(metaGroup), clock: systemClock },
-      ...{ group: (id) => driver.core.group(id), streams: () => streams.stored() },
-      isUp: (node) => membership.members().some(({ id, state }) => id === node && state === "alive"),
+      node: driver.options.node,
+      meta: () => driver.core.group(metaGroup),
+      clock: systemClock,
+      group: (id) => driver.core.group(id),
+      streams: () => streams.stored(),
+      isUp: (node) => this.#member(node)?.state === "alive",
       // This is also how long an append waits for a new leader.
       leaderlessMaxMs: limits.leaderMaxWaitMs,
       catchUpMaxBatches: driver.options.settings.catchUpMaxBatches,
     });
     this.#clusterStreams = new ClusterStreams({
-      ...{ local: streams, peers: forward, clock: systemClock, limits, createOnAppend },
+      local: streams,
+      peers: forward,
+      clock: systemClock,
+      limits,
+      createOnAppend,
       holders: (group) => this.#holders(group),
       isAlive: (node) => membership.isAlive(node),
       onMembers: (listener) => membership.onChange(listener),
@@ -371,18 +396,12 @@ export class ClusterNode {
 
   /** Creates this node's view of the cluster, and registers the cluster's metrics. Call it once, after `serve`. */
   view(): ClusterView {
-    const { parts, membership } = this.#joined();
-    const { driver, clusterId } = parts;
+    const { driver, membership, clusterId } = this.#afterJoin;
     const streams = present(this.#streams, "a node has streams once it serves");
     const { cluster, health, registry } = this.#options;
     const forward = present(this.#forward, "a node that serves forwards requests");
     const nodes = withDeparted(membership, streams, () => driver.core.group(metaGroup));
-    /** Asks another node at its peer port. Undefined if its address isn't known. */
-    const ask = async <T>(node: NodeId, question: (transport: Transport) => Promise<T>) => {
-      const address = membership.members().find(({ id }) => id === node)?.peerAddress;
-      return address === undefined ? undefined : await question(this.#transports.to(address, node));
-    };
-    const askHealthOf = (node: NodeId) => ask(node, (transport) => askHealth(transport, node));
+    const askHealthOf = (node: NodeId) => this.#askHealth(node);
     const changes = new ClusterAdmin({
       driver,
       streams,
@@ -392,11 +411,11 @@ export class ClusterNode {
       clock: systemClock,
       at: (node) => clusterAt(forward, node),
       leadersChosen: () => this.#reconciler?.leadersChosen(),
-      askWhetherReads: (node, need) => ask(node, (transport) => askWhetherReads(transport, node, need)),
+      askWhetherReads: (node, need) => this.#ask(node, (transport) => askWhetherReads(transport, node, need)),
       copiesOf: async (node, voters) =>
         node === driver.options.node
           ? this.#copies(voters)
-          : await ask(node, (transport) => askCopies(transport, clusterId, node, voters)),
+          : await this.#ask(node, (transport) => askCopies(transport, clusterId, node, voters)),
     });
     const view = new LocalView({
       clusterId,
@@ -410,20 +429,14 @@ export class ClusterNode {
       watch: this.#watch,
       healths: new PeerHealthCache(askHealthOf, systemClock),
       streamOf: (id) => streams.byId(id),
-      askDiskOf: (node) => ask(node, (transport) => askDisk(transport, clusterId, node)),
+      askDiskOf: (node) => this.#ask(node, (transport) => askDisk(transport, clusterId, node)),
       caughtUp: (client, what) =>
         present(this.#clusterStreams, "a node that serves has streams").caughtUp(client, "", what),
       blockedSerialNumberOf: (node) => this.#port.blockedSerialNumberOf(node),
     });
     this.#view = view;
     const underReplicated = () => view.underReplicated();
-    const source = metricsSource({
-      driver,
-      streams,
-      watch: this.#watch,
-      underReplicated,
-      members: () => nodes.members(),
-    });
+    const source = metricsSource({ driver, streams, watch: this.#watch, underReplicated, members: nodes.members });
     this.#metrics = registerClusterMetrics(registry, source);
     return view;
   }
@@ -433,21 +446,9 @@ export class ClusterNode {
     return this.#streams?.chosenVoters.lostDisks.includes(disk) ?? false;
   }
 
-  /** Lets other nodes use the audit stream. Undefined until this node has opened its streams. */
-  #ledAudit(): SystemStreams | undefined {
-    const streams = this.#streams;
-    return (
-      streams && {
-        create: () => streams.audit(),
-        createCursors: () => streams.cursors(),
-        append: async (payload, producer) => await streams.get(auditName).append(payload, { producer, bySystem: true }),
-      }
-    );
-  }
-
   /** The local copies of the streams that have a voter on one of `nodes`. */
   #copies(nodes: readonly NodeId[]): NodeCopies {
-    const { driver } = this.#joined().parts;
+    const { driver } = this.#afterJoin;
     const copies = [...(this.#streams?.stored() ?? [])].flatMap(({ id }) => {
       const g = driver.core.group(id);
       const log = driver.group(id)?.log;
@@ -464,18 +465,13 @@ export class ClusterNode {
   /** The nodes that hold a group, in the order in which to ask them: live nodes first. */
   #holders(group: number): readonly NodeId[] {
     const named = this.#streams?.nodesOf(group) ?? [];
-    const voters = (this.#parts?.driver.core.group(group)?.log.voters ?? []).map(nodeOf);
+    const voters = (this.#joined?.driver.core.group(group)?.log.voters ?? []).map(nodeOf);
     const members = this.#membership?.members() ?? [];
     // A stream that a standalone node created stays on that node until it gets a placement. It could be on any member.
     const unplaced = named.length > 0 ? [] : members.filter(({ isSelf }) => !isSelf).map(({ id }) => id);
     const all = [...new Set([...named, ...voters, ...unplaced])].filter((node) => node !== "");
     const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
     return [...all.filter((node) => up.has(node)), ...all.filter((node) => !up.has(node))];
-  }
-
-  /** Whether a leader has confirmed that this node's catalogue is current. */
-  #knowsCatalogue(): boolean {
-    return this.#parts?.driver.core.group(metaGroup)?.commitIsCurrent === true;
   }
 
   /** The API URL of another live node, preferably in the same region. Empty if none is known. */
@@ -508,39 +504,50 @@ export class ClusterNode {
 
   /** From now on, transfers leadership of every group away from this node. The node keeps serving. */
   drainLeadership(): void {
-    const { driver } = this.#joined().parts;
     this.#drain ??= new LeadershipDrain({
-      led: () => this.#led().flatMap((group) => driver.group(group) ?? []),
+      led: () => this.#led(),
       canLead: (node) => this.#canLead(node),
       clock: systemClock,
     });
   }
 
   async #canLead(node: NodeId): Promise<boolean> {
-    const address = this.#membership?.members().find(({ id }) => id === node)?.peerAddress;
-    return address === undefined || canLead(await askHealth(this.#transports.to(address, node), node));
+    return canLead(await this.#askHealth(node));
+  }
+
+  #askHealth(node: NodeId): Promise<ServerHealth | undefined> {
+    return this.#ask(node, (transport) => askHealth(transport, node));
+  }
+
+  /** Sends a request to the peer port of another node. Undefined if the node's address isn't known. */
+  async #ask<T>(node: NodeId, request: (transport: Transport) => Promise<T>): Promise<T | undefined> {
+    const address = this.#member(node)?.peerAddress;
+    return address === undefined ? undefined : await request(this.#transports.to(address, node));
+  }
+
+  #member(node: NodeId): Member | undefined {
+    return this.#membership?.members().find(({ id }) => id === node);
   }
 
   /** Transfers leadership of as many groups as possible within `graceMs`. */
   async handOver(graceMs: number): Promise<void> {
     this.#drain?.stop();
     this.#reconciler?.stop();
-    const { driver, logs } = this.#parts ?? {};
-    if (!driver || !logs) return;
+    if (!this.#joined) return;
     const endMs = systemClock.monotonicMs() + graceMs;
     for (let led = this.#led(); led.length > 0 && systemClock.monotonicMs() < endMs; led = this.#led()) {
       await Promise.race([
-        Promise.allSettled(led.slice(0, transfersAtOnce).map((group) => driver.group(group)?.transfer())),
-        new Promise<void>((resolve) => systemClock.after(Math.max(endMs - systemClock.monotonicMs(), 1), resolve)),
+        Promise.allSettled(led.slice(0, transfersAtOnce).map((group) => group.transfer())),
+        sleep(systemClock, Math.max(endMs - systemClock.monotonicMs(), 1)),
       ]);
-      await new Promise<void>((resolve) => systemClock.after(20, resolve));
+      await sleep(systemClock, 20);
     }
   }
 
   /** Fails all requests that are waiting for a leader, a majority or another node. Their outcome is unknown. */
   giveUp(): void {
     this.#clusterStreams?.giveUp();
-    this.#parts?.driver.stop();
+    this.#joined?.driver.stop();
     this.#forward?.close();
   }
 
@@ -554,32 +561,26 @@ export class ClusterNode {
     this.#reconciler?.stop();
     this.#readiness?.stop();
     this.#view?.stop();
-    const late = new Promise<void>((resolve) => systemClock.after(maxMs, resolve));
-    await Promise.race([this.#membership?.leave(), late]);
+    await Promise.race([this.#membership?.leave(), sleep(systemClock, maxMs)]);
     this.#membership?.stop();
-    this.#parts?.driver.stop();
-    this.#network?.close();
+    this.#joined?.driver.stop();
+    this.#joined?.network.close();
     this.#forward?.close();
     this.#transports.close();
     await this.#port.close(Math.max(endMs - systemClock.monotonicMs(), 0));
   }
 
   /** The groups that this node leads and that have another voter. */
-  #led(): number[] {
-    const { parts } = this.#joined();
-    const led: number[] = [];
-    for (const replica of parts.logs.replicas()) {
-      const g = parts.driver.core.group(replica.group);
-      if (g?.role.kind === "leader" && g.log.voters.length > 1) led.push(replica.group);
-    }
-    return led;
+  #led(): ReplicaGroup[] {
+    const { driver, logs } = this.#afterJoin;
+    return [...logs.replicas()].flatMap(({ group }) => {
+      const g = driver.core.group(group);
+      return g?.role.kind === "leader" && g.log.voters.length > 1 ? (driver.group(group) ?? []) : [];
+    });
   }
 
-  #joined() {
-    const parts = this.#parts;
-    const membership = this.#membership;
-    if (!parts || !membership) throw new Error("join() has not resolved yet");
-    return { parts, membership };
+  get #afterJoin(): Joined {
+    return present(this.#joined, "join() has resolved");
   }
 
   #openMembership(
@@ -592,47 +593,67 @@ export class ClusterNode {
     const apiUrl =
       cluster.advertiseApi ?? `${api.scheme}://${advertisedAddress(api.host, api.port, machineAddresses())}`;
     return openMembership({
-      ...{ nodeId: folder.nodeId, diskId: hexOf(folder.diskId), options: cluster, version, folder: dataFolder, logger },
+      nodeId: folder.nodeId,
+      diskId: hexOf(folder.diskId),
+      options: cluster,
+      version,
+      folder: dataFolder,
+      logger,
       ...(clusterId === undefined ? {} : { clusterId }),
-      ...{ peerAddress: this.#peerAddress, apiUrl, firstBatch, throttledLog: this.#throttledLog, clock: systemClock },
+      peerAddress: this.#peerAddress,
+      apiUrl,
+      firstBatch,
+      throttledLog: this.#throttledLog,
+      clock: systemClock,
       isLost: (node, disk) => this.#isLost(`${node}/${disk}`),
       hasFolder: () => isAtPath(folder, dataFolder),
       mustEnd: (why) => {
-        this.#parts?.driver.stop();
+        this.#joined?.driver.stop();
         this.#failure = why;
         this.#options.broken(why);
       },
       net: this.#net,
-      ...{ resolve: resolveHost, random: systemRandom, disk: nodeDisk(), hash: systemHash },
+      resolve: resolveHost,
+      random: systemRandom,
+      disk: nodeDisk(),
+      hash: systemHash,
     });
   }
 
   #replicate(
     folder: DataFolder,
-    { clusterId, mayServeLeaderless }: { clusterId: string; mayServeLeaderless: boolean },
-    membership: Membership,
+    { clusterId, membership, mayServeLeaderless }: Pick<Joined, "clusterId" | "membership" | "mayServeLeaderless">,
   ): ClusterReplicas {
     const { cluster, logger, broken, traces } = this.#options;
     const network = new PeerNetwork(
       {
-        ...{ clusterId, node: folder.nodeId, hash: systemHash },
+        clusterId,
+        node: folder.nodeId,
+        hash: systemHash,
         addressOf: (node) => membership.addressOf(node),
         connect: (url, node) => this.#connect(url, { node }),
         isRefused,
         traces,
         isLost: (replica) => this.#isLost(diskOf(replica)),
-        endLog: (group) => this.#parts?.logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null)),
+        endLog: (group) => this.#joined?.logs.replica(group)?.end() ?? Promise.reject(new NotLeaderError(group, null)),
         onProtocolError: (node, error) => {
           const sender = node === "" ? "another node" : `node ${JSON.stringify(node)}`;
-          const why = error instanceof Error ? error.message : String(error);
-          this.#throttledLog.report(sender, `Invalid message from ${sender}: ${why}`);
+          this.#throttledLog.report(sender, `Invalid message from ${sender}: ${messageOf(error)}`);
         },
       },
       () => driver,
     );
     const driver: RaftDriver = new RaftDriver({
-      ...{ node: folder.nodeId, disk: hexOf(folder.diskId), incarnation: folder.incarnation, folder, net: network },
-      ...{ clock: systemClock, hash: systemHash, random: randomFraction, settings: lanSettings, broken },
+      node: folder.nodeId,
+      disk: hexOf(folder.diskId),
+      incarnation: folder.incarnation,
+      folder,
+      net: network,
+      clock: systemClock,
+      hash: systemHash,
+      random: randomFraction,
+      settings: lanSettings,
+      broken,
       traces,
       stepped: (input, effects) => {
         this.#watch.stepped(input, effects);
@@ -640,7 +661,10 @@ export class ClusterNode {
       },
     });
     const logs = new ClusterReplicas({
-      ...{ driver, folder, isObserver: cluster.role === "observer", shared: sharedLimits(this.#options.limits) },
+      driver,
+      folder,
+      isObserver: cluster.role === "observer",
+      shared: sharedLimits(this.#options.limits),
       place: ({ replicationFactor }) => this.#placeNew(replicationFactor, driver, membership),
       endLog: (group, replica) =>
         this.#clusterStreams?.endLog(group, replica) ?? Promise.reject(new NotLeaderError(group, null)),
@@ -663,8 +687,7 @@ export class ClusterNode {
         );
       },
     });
-    this.#network = network;
-    this.#parts = { driver, logs, mayServeLeaderless, clusterId };
+    this.#joined = { clusterId, membership, network, driver, logs, mayServeLeaderless };
     return logs;
   }
 
@@ -672,16 +695,13 @@ export class ClusterNode {
     const meta = driver.core.group(metaGroup);
     const members = membership.members();
     const up = new Set(members.filter(({ state }) => state === "alive").map(({ id }) => id));
-    const load = new Map<NodeId, { replicas: number; leaders: number }>();
-    for (const { nodes } of this.#streams?.stored() ?? []) {
-      for (const [at, node] of nodes.entries()) {
-        const { replicas, leaders } = load.get(node) ?? { replicas: 0, leaders: 0 };
-        load.set(node, { replicas: replicas + 1, leaders: leaders + (at === 0 ? 1 : 0) });
-      }
-    }
+    const load = loadsOf(this.#streams?.stored() ?? []);
     return place({
-      ...{ factor, load, voters: [...new Set((meta?.log.voters ?? []).map(nodeOf))] },
-      ...{ regions: new Map(members.map(({ id, region }) => [id, region])), alive: (node) => up.has(node) },
+      factor,
+      load,
+      voters: [...new Set((meta?.log.voters ?? []).map(nodeOf))],
+      regions: new Map(members.map(({ id, region }) => [id, region])),
+      alive: (node) => up.has(node),
     });
   }
 }

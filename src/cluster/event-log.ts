@@ -20,22 +20,25 @@ const lines: Partial<Record<RaftEvent, LogLine>> = {
   },
   "restarted at a checkpoint": {
     level: "info",
-    what: "was too far behind on this node: copying it again from the leader's first checkpoint",
+    what: "fell too far behind on this node: copying it again from the leader's first checkpoint",
   },
   "a follower lost data": {
     level: "error",
     what:
       "has a replica that lost stored data, for example because its data folder was restored from an older copy. " +
-      "It does not count toward a majority until it has caught up",
+      "That replica does not count toward a majority until it has caught up",
   },
   "stepped down: a follower recovered": {
     level: "info",
-    what: "has a replica that caught up after losing data: it counts toward a majority again after the next election",
+    what: "has a replica that caught up after losing data. That replica counts toward a majority again after the next election",
   },
-  "stepped down: cannot write": { level: "warn", what: "lost its leader on this node: the disk accepts no writes" },
+  "stepped down: cannot write": {
+    level: "warn",
+    what: "needs a new leader: this node stepped down because its disk accepts no writes",
+  },
   "stopped: the leader lost data": {
     level: "error",
-    what: "is stopped on this node: a follower has batches of this leader's term that the leader lost",
+    what: "is stopped on this node: the node was its leader, but has lost batches of that term which a follower still has",
   },
   "stopped: two valid logs conflict": {
     level: "error",
@@ -47,7 +50,7 @@ const lines: Partial<Record<RaftEvent, LogLine>> = {
   },
   "stopped: asked to truncate committed batches": {
     level: "error",
-    what: "is stopped on this node: a leader asked it to remove committed batches. Please report this",
+    what: "is stopped on this node: a leader asked this node to remove committed batches. Please report this",
   },
 };
 

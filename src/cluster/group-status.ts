@@ -46,7 +46,9 @@ export function followersOf(g: Group): readonly FollowerStatus[] {
   return [...replicas].map((replica) => {
     const fetch = pendingFetches.get(replica);
     return {
-      ...{ replica, node: nodeOf(replica), isFollowing: fetch !== undefined },
+      replica,
+      node: nodeOf(replica),
+      isFollowing: fetch !== undefined,
       durableEnd: role.progress.has(replica) ? durableEndOf(g, role, replica) : undefined,
       isFull: fetch !== undefined && fetch.inFlight.length > 0 && fetch.inFlightBytes >= fetch.credit,
     };
@@ -56,4 +58,9 @@ export function followersOf(g: Group): readonly FollowerStatus[] {
 /** The number of batches below `end` that a follower lacks. Undefined if it hasn't reported its position. */
 export function behind({ durableEnd }: FollowerStatus, end: number): number | undefined {
   return durableEnd === undefined ? undefined : Math.max(end - durableEnd, 0);
+}
+
+/** The nodes that hold these replicas, ordered by id. */
+export function nodesOf(replicas: readonly ReplicaId[]): NodeId[] {
+  return [...new Set(replicas.map(nodeOf))].sort();
 }

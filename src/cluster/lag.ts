@@ -73,7 +73,9 @@ async function lagOf({ led, follower, batches, streams }: Worst, nowMicros: numb
   const reason = reasonOf(follower);
   const appendedMicros = durableEnd === undefined ? undefined : await appendTimeAt(log, durableEnd, end);
   return {
-    ...{ stream: led.name, reason, streams },
+    stream: led.name,
+    reason,
+    streams,
     ...(batches === undefined ? {} : { batches }),
     ...(durableEnd === undefined ? {} : { bytes: bytesBetween(log, durableEnd, end) }),
     ...(appendedMicros === undefined ? {} : { ms: Math.max(nowMicros - appendedMicros, 0) / 1000 }),

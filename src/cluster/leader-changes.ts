@@ -51,8 +51,7 @@ async function drainNode(
     }
   }
   const moved = await applyPlacements(context, placements);
-  const isMeta = id === context.self;
-  const meta = isMeta ? await transferMeta(context, to).catch(failedMove) : nothingMoved;
+  const meta = id === context.self ? await transferMeta(context, to).catch(failedMove) : nothingMoved;
   return {
     moved: moved.moved + meta.moved,
     failed: failed + moved.failed + meta.failed,
@@ -66,7 +65,7 @@ async function transferMeta(context: AdminContext, to: NodeId | undefined): Prom
   if (to === context.self) return nothingMoved;
   const chosen = to === undefined ? undefined : meta.log.voters.findLast((voter) => nodeOf(voter) === to);
   if (to !== undefined && chosen === undefined) throw rejected(what, `node "${to}" is not a voter`, "Name a voter");
-  if (to !== undefined && !context.isUp(to)) throw rejected(what, `node "${to}" is down`, "Start it, then try again");
+  if (to !== undefined) checkUp(context, to);
   // After a change of leader, the followers need a moment to start fetching from the new leader.
   await context.until(
     () => (chosen === undefined ? meta.pendingFetches.size > 0 : meta.pendingFetches.has(chosen)),
@@ -90,7 +89,7 @@ function withNewLeader(
   if (to !== undefined && !nodes.includes(to)) {
     throw rejected(what, `node "${to}" is not a voter of "${creation.name}"`, `Name one of ${nodes.join(", ")}`);
   }
-  if (to !== undefined && !context.isUp(to)) throw rejected(what, `node "${to}" is down`, "Start it, then try again");
+  if (to !== undefined) checkUp(context, to);
   const up = nodes.filter((node) => node !== current && context.isUp(node));
   const led = (node: NodeId) => leads.get(node) ?? 0;
   const chosen = to ?? up.sort((a, b) => led(a) - led(b))[0];
@@ -99,6 +98,10 @@ function withNewLeader(
   }
   leads.set(chosen, led(chosen) + 1);
   return { id, nodes: [chosen, ...nodes.filter((node) => node !== chosen)] };
+}
+
+function checkUp(context: AdminContext, node: NodeId): void {
+  if (!context.isUp(node)) throw rejected(what, `node "${node}" is down`, "Start it, then try again");
 }
 
 function spread(context: AdminContext): readonly Placement[] {
@@ -111,7 +114,7 @@ function spread(context: AdminContext): readonly Placement[] {
 async function applyPlacements(context: AdminContext, placements: readonly Placement[]): Promise<LeadershipMoved> {
   if (placements.length === 0) return nothingMoved;
   const { streams, driver } = context;
-  context.leadersChosen();
+  context.dependencies.leadersChosen();
   await context.committed(what, streams.place(placements));
   const isDone = ({ id, nodes: [first] }: Placement) => {
     const g = driver.core.group(id);
@@ -124,16 +127,19 @@ async function applyPlacements(context: AdminContext, placements: readonly Place
   return {
     moved: placements.length - late.length,
     failed: late.length,
-    failure: first && `node ${first.nodes[0]} has not taken over yet. It will when it has caught up`,
+    failure: first && `node ${first.nodes[0]} has not taken over yet. It will become the leader once it has caught up`,
   };
 }
 
 function streamOf(context: AdminContext, name: string): StoredStream {
   const found = liveStreams(context).find(({ creation }) => creation.name === name);
   if (found) return found;
-  throw new TailraceError("stream_not_found", {
-    ...{ what: `Cannot find stream "${name}"`, why: "no stream has that name", todo: "See tailrace streams ls" },
-  });
+  const words = {
+    what: `Cannot find stream "${name}"`,
+    why: "no stream has that name",
+    todo: "See tailrace streams ls",
+  };
+  throw new TailraceError("stream_not_found", words);
 }
 
 function liveStreams(context: AdminContext): readonly StoredStream[] {

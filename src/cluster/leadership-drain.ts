@@ -47,7 +47,7 @@ export class LeadershipDrain {
         const [best] = candidates.sort((a, b) => (b.durableEnd ?? 0) - (a.durableEnd ?? 0));
         return best && group.transfer(best.replica);
       });
-      // The next check repeats a transfer that failed.
+      // A failed transfer is retried at the next check.
       await Promise.allSettled(transfers);
     }
     if (!this.#isStopped) this.#timer = this.#options.clock.after(checkIntervalMs, () => void this.#run());

@@ -5,10 +5,8 @@
  */
 import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
 import { isSystemName } from "../base/stream-name.ts";
-import type { Clock } from "../host/clock.ts";
 import type { Group } from "../raft/group.ts";
 import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
-import type { RaftDriver } from "../replica/raft-driver.ts";
 import type {
   ClusterChanges,
   ClusterStatus,
@@ -17,7 +15,6 @@ import type {
   LeadershipMoved,
   LeadershipRequest,
   RecoveredStream,
-  ServerHealth,
   ServerStatus,
 } from "../server/api/cluster-view.ts";
 import type { ClusterTokens } from "../server/auth/access-tokens.ts";
@@ -26,25 +23,22 @@ import type { LocalStreams } from "../stream/streams.ts";
 import type { Client, Stream } from "../stream/types.ts";
 import type { StoredPolicy, StoredStream, StoredToken } from "../wire/catalogue.ts";
 import { downgradeOf } from "../wire/downgrade.ts";
-import { isLed, leaderOf } from "./group-status.ts";
+import type { ClusterAdminOptions } from "./cluster-admin.ts";
+import { isLed, leaderOf, nodesOf } from "./group-status.ts";
 import { type LedGroup, lagsOf } from "./lag.ts";
 import { replicaSomewhere } from "./lost-copies.ts";
 import type { PeerHealthCache } from "./peer-health.ts";
 import type { ReplicationWatch } from "./replication-watch.ts";
 import { type HeldStream, underReplicated } from "./under-replicated.ts";
 
-export interface LocalViewOptions {
+export interface LocalViewOptions extends Pick<ClusterAdminOptions, "driver" | "nodes" | "health" | "clock"> {
+  readonly changes: ClusterChanges;
   readonly clusterId: string;
-  readonly driver: RaftDriver;
-  readonly streams: Pick<LocalStreams, "stored" | "policy" | "tokens" | "chosenVoters" | "onChange">;
+  readonly streams: ClusterAdminOptions["streams"] & Pick<LocalStreams, "onChange">;
   /** The stream with this id. Undefined if it is deleted. */
   readonly streamOf: (id: number) => Pick<Stream, "settings" | "ready"> | undefined;
-  readonly nodes: MemberList;
   readonly watch: ReplicationWatch;
-  readonly changes: ClusterChanges;
   readonly votersWanted: number;
-  /** This node's health. */
-  readonly health: () => ServerHealth;
   /** The health of other nodes. */
   readonly healths: Pick<PeerHealthCache, "of">;
   /** Asks another node for its disk, `NODE/DISK`. Undefined if it doesn't answer. */
@@ -56,7 +50,6 @@ export interface LocalViewOptions {
   readonly caughtUp: (client: Client, what: string) => Promise<void>;
   /** The serial number of another node's certificate, if this node rejects it because the access policy blocks it. */
   readonly blockedSerialNumberOf: (node: NodeId) => string | undefined;
-  readonly clock: Clock;
 }
 
 /** The client identity for requests that the node makes on its own behalf. */
@@ -102,25 +95,27 @@ export class LocalView implements ClusterView {
     const others = members.filter(({ isSelf, state }) => !isSelf && state === "alive").map(({ id }) => id);
     const voters = nodesOf(meta?.log.voters ?? []);
     const [lags, peerHealths, lacking] = await Promise.all([
-      lagsOf(this.#led(meta, stored), clock.nowMicros()),
+      lagsOf(this.#led(stored), clock.nowMicros()),
       healths.of(others),
       this.underReplicated(),
     ]);
-    const observers = new Set(members.filter(({ role }) => role === "observer").map(({ id }) => id));
-    const server = ({ state, isSelf, ...member }: Member): ServerStatus => ({
-      ...{ ...member, state, isSelf, stateSinceMicros: this.#sinceMicros(member.id, state) },
+    const server = (member: Member): ServerStatus => ({
+      ...member,
+      stateSinceMicros: this.#sinceMicros(member.id, member.state),
       leads: tally.leads.get(member.id) ?? { count: 0, first: [] },
-      holds: observers.has(member.id) ? stored.length : (tally.holds.get(member.id) ?? 0),
-      ...{ health: isSelf ? health() : peerHealths.get(member.id), lag: lags.get(member.id) },
+      holds: member.role === "observer" ? stored.length : (tally.holds.get(member.id) ?? 0),
+      health: member.isSelf ? health() : peerHealths.get(member.id),
+      lag: lags.get(member.id),
       blockedSerialNumber: blockedSerialNumberOf(member.id),
     });
     return {
-      ...{ id: clusterId, leader: meta && leaderOf(meta), term: meta?.term ?? 0, votersWanted },
+      id: clusterId,
+      leader: meta && leaderOf(meta),
+      term: meta?.term ?? 0,
+      votersWanted,
       voters,
-      ...{
-        streams: stored.filter(({ creation }) => !isSystemName(creation.name)).length,
-        servers: members.map(server),
-      },
+      streams: stored.filter(({ creation }) => !isSystemName(creation.name)).length,
+      servers: members.map(server),
       leaderless: {
         count: tally.withoutLeader.count,
         first: await this.#leaderless(tally.withoutLeader.first, others),
@@ -205,17 +200,18 @@ export class LocalView implements ClusterView {
     });
   }
 
-  *#led(meta: Group | undefined, stored: readonly StoredStream[]): Iterable<LedGroup> {
+  /** The groups that this node leads. */
+  #led(stored: readonly StoredStream[]): LedGroup[] {
     const { driver } = this.#options;
-    const of = (name: string, group: Group, placement: readonly NodeId[]): LedGroup[] => {
-      const log = driver.group(group.group)?.log;
-      return log && group.role.kind === "leader" ? [{ name, group, log, placement }] : [];
-    };
-    if (meta) yield* of(metaName, meta, []);
-    for (const { id, creation, nodes } of stored) {
+    const led = (id: number, name: string, placement: readonly NodeId[]): LedGroup[] => {
       const group = driver.core.group(id);
-      if (group) yield* of(creation.name, group, nodes);
-    }
+      const log = driver.group(id)?.log;
+      return log && group?.role.kind === "leader" ? [{ name, group, log, placement }] : [];
+    };
+    return [
+      ...led(metaGroup, metaName, []),
+      ...stored.flatMap(({ id, creation, nodes }) => led(id, creation.name, nodes)),
+    ];
   }
 
   #held(streams: readonly StoredStream[]): HeldStream[] {
@@ -313,8 +309,4 @@ export function withDeparted(
       return members.map((member) => (departed.has(member.id) ? { ...member, state: "left" as const } : member));
     },
   };
-}
-
-function nodesOf(replicas: readonly ReplicaId[]): readonly NodeId[] {
-  return [...new Set(replicas.map(nodeOf))].sort();
 }

@@ -10,7 +10,7 @@ import { diskOf, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import type { NodeCopies, StreamCopy } from "../server/peer/copies.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 
-/** The input of the search. */
+/** The streams of the cluster, and the copies that the nodes have reported. */
 export interface CopiesSeen {
   readonly streams: Iterable<StoredStream>;
   /** The nodes whose disks the operator has declared lost. */
@@ -82,17 +82,17 @@ function lossOf(stream: StoredStream, copies: readonly StreamCopy[], seen: Copie
   const lost = hasMajority ? seen.lostNodes.map(replicaSomewhere) : lostVoters;
   // The leader hasn't noticed yet that it lost its majority, or the followers haven't noticed that they lost their
   // leader.
-  if (copies.some(({ isLed }) => isLed)) return lossWith(stream, newest, lost, { missing: [], isPending: true });
+  if (copies.some(({ isLed }) => isLed)) return { stream, best: newest, lost, missing: [], isPending: true };
   const { soleVoter } = stream;
   const chosen = copies.find(({ replica }) => replica === soleVoter?.replica);
   if (soleVoter && soleVoter.replica !== "" && !isLostReplica(seen, soleVoter.replica)) {
     // Only the chosen copy can tell whether it has already resumed. A second copy must not resume as well.
-    if (chosen === undefined) return lossWith(stream, undefined, lost, unseen(seen, [soleVoter.replica]));
-    if (chosen.endIndex === soleVoter.endIndex) return lossWith(stream, chosen, lost, { missing: [], isPending: true });
+    if (chosen === undefined) return { stream, best: undefined, lost, ...unseen(seen, [soleVoter.replica]) };
+    if (chosen.endIndex === soleVoter.endIndex) return { stream, best: chosen, lost, missing: [], isPending: true };
   }
-  if (hasMajority) return lossWith(stream, newest, lost, { missing: seen.unsure, isPending: seen.unsure.length > 0 });
+  if (hasMajority) return { stream, best: newest, lost, missing: seen.unsure, isPending: seen.unsure.length > 0 };
   const others = left.filter((voter) => !copies.some(({ replica }) => replica === voter));
-  return lossWith(stream, newest, lost, unseen(seen, others));
+  return { stream, best: newest, lost, ...unseen(seen, others) };
 }
 
 /**
@@ -125,17 +125,7 @@ function withoutCopies(stream: StoredStream, { lostNodes, answers }: CopiesSeen)
   const missing = nodes.filter((node) => !lostNodes.includes(node) && !answers.has(node));
   const isLost = missing.length > 0 ? 2 * lost.length >= nodes.length : !nodes.some((node) => answers.has(node));
   if (lost.length === 0 || !isLost) return undefined;
-  const unseen = { missing, isPending: missing.length > 0 };
-  return lossWith(stream, undefined, lost.map(replicaSomewhere), unseen);
-}
-
-function lossWith(
-  stream: StoredStream,
-  best: StreamCopy | undefined,
-  lost: readonly ReplicaId[],
-  unseen: Pick<LostMajority, "missing" | "isPending">,
-): LostMajority {
-  return { stream, best, lost, ...unseen };
+  return { stream, best: undefined, lost: lost.map(replicaSomewhere), missing, isPending: missing.length > 0 };
 }
 
 function mostComplete(copies: readonly StreamCopy[]): StreamCopy | undefined {

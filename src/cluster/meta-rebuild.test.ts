@@ -23,7 +23,7 @@ describe("a folder with an unreadable cluster id accepts the cluster that it fin
       () => checkSameCluster(note, { clusterId, voters }),
       (error) =>
         error instanceof DataFolderError &&
-        /another cluster, (0123456789abcdef){2}: none of the voters .* is a voter there \(a, b, c\)$/.test(
+        /another cluster, (0123456789abcdef){2}: none of the voters .* \(a, b, c\) is a voter of that cluster$/.test(
           error.message,
         ) &&
         error.todo.startsWith("Set --seeds to nodes of this folder's cluster"),

@@ -9,10 +9,11 @@ import { BatchKind } from "../base/batch.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { MemberList } from "../base/member.ts";
 import type { Clock } from "../host/clock.ts";
+import { sleep } from "../host/sleep.ts";
 import type { DataFolder, GroupLog } from "../log/types.ts";
+import { newMetaLog } from "../membership/meta-creation.ts";
 import type { FirstMetaBatch, MemberNet } from "../membership/types.ts";
 import { diskOf, nodeOf, type ReplicaId } from "../raft/types.ts";
-import { newGroup } from "../replica/cluster-replicas.ts";
 import { nameOf } from "../replica/core-batch.ts";
 import { isCorruption } from "../replica/replica-errors.ts";
 import { metaGroup, metaName } from "../stream/meta-log.ts";
@@ -48,7 +49,7 @@ async function readStartupBatches(log: GroupLog): Promise<void> {
     const belowIndex = log.durableEnd.index;
     for (let next = newest; next < belowIndex; ) {
       const batches = await log.read({ from: { index: next }, belowIndex, maxBytes: readBytes });
-      next = present(batches.at(-1), `batch ${next} of ${metaName} is not there`).index + 1;
+      next = present(batches.at(-1), `batch ${next} of ${metaName} exists`).index + 1;
     }
   } catch (error) {
     if (!isCorruption(error)) throw error;
@@ -61,16 +62,12 @@ export async function rebuildMeta(options: MetaRebuildOptions): Promise<void> {
   for (;;) {
     const firstBatch = await fetchFirstBatch(options);
     if (isStopped()) return;
-    if (firstBatch) return await rebuildMetaFrom(folder, firstBatch);
-    await new Promise<void>((resolve) => clock.after(askIntervalMs, resolve));
+    if (firstBatch) {
+      await folder.rebuild(newMetaLog(firstBatch));
+      return;
+    }
+    await sleep(clock, askIntervalMs);
   }
-}
-
-/** Replaces the log of `_meta` with one that has only its first batch. */
-export async function rebuildMetaFrom(folder: DataFolder, firstBatch: FirstMetaBatch): Promise<void> {
-  const { checkpoint, startOffset, appendTimeMicros } = firstBatch;
-  const creation = { name: metaName, startOffset, checkpoint };
-  await folder.rebuild(newGroup({ group: metaGroup, creation, appendTimeMicros }));
 }
 
 /**
@@ -89,17 +86,13 @@ export function checkSameCluster(
   if (known.some((replica) => disks.has(diskOf(replica)))) return;
   throw new DataFolderError(
     `The list of streams is corrupt in this data folder, and the seeds belong to another cluster, ${found.clusterId}: none of ` +
-      `the voters that this folder knows is a voter there (${known.map(nodeOf).join(", ")})`,
+      `the voters recorded in this folder (${known.map(nodeOf).join(", ")}) is a voter of that cluster`,
     "Set --seeds to nodes of this folder's cluster. To join the other cluster, start with an empty data folder",
   );
 }
 
-async function fetchFirstBatch({
-  membership,
-  net,
-  clusterId,
-  folder,
-}: MetaRebuildOptions): Promise<FirstMetaBatch | undefined> {
+async function fetchFirstBatch(options: MetaRebuildOptions): Promise<FirstMetaBatch | undefined> {
+  const { membership, net, clusterId, folder } = options;
   for (const { isSelf, state, peerAddress } of membership.members()) {
     if (isSelf || state !== "alive") continue;
     try {

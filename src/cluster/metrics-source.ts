@@ -72,7 +72,10 @@ function metricsOf(driver: RaftDriver, group: number, name: string): GroupMetric
   if (!g || !replica) return undefined;
   const known = Math.max(g.log.commit, upstreamOf(g)?.reportedCommit ?? 0);
   return {
-    ...{ name, term: g.term, role: roleOf(g), hasLeader: isLed(g) },
+    name,
+    term: g.term,
+    role: roleOf(g),
+    hasLeader: isLed(g),
     applyLag: Math.max(known - replica.log.commit.index, 0),
     followers: followersOf(g).map((follower) => ({
       node: follower.node,

@@ -3,7 +3,9 @@
  * callers there are. If a node is slow to answer, callers get its previous answer, unless that is too old.
  * @module
  */
+
 import type { Clock } from "../host/clock.ts";
+import { sleep } from "../host/sleep.ts";
 import type { NodeId } from "../raft/types.ts";
 import type { ServerHealth } from "../server/api/cluster-view.ts";
 
@@ -49,10 +51,7 @@ export class PeerHealthCache {
     const { last, answer } = asked;
     if (last === undefined || nowMs >= last.atMs + answerMaxAgeMs) return await answer;
     if (last.atMs === asked.atMs) return last.health;
-    const late = new Promise<ServerHealth | undefined>((resolve) => {
-      this.#clock.after(nextMaxMs, () => resolve(last.health));
-    });
-    return await Promise.race([answer, late]);
+    return await Promise.race([answer, sleep(this.#clock, nextMaxMs).then(() => last.health)]);
   }
 
   #askAgain(node: NodeId, last: Asked["last"], atMs: number): Asked {

@@ -22,7 +22,10 @@ interface Replica {
 function replica(id: number, { self = a, voters = [a, b, c], follows, lacks = 0 }: Replica): Group {
   const log = {
     base: { index: 0, before: { term: 0, digest: new Uint8Array(32) } },
-    ...{ terms: [{ term: 0, index: 0 }], end, commit: end, digests: [new Uint8Array(32)] },
+    terms: [{ term: 0, index: 0 }],
+    end,
+    commit: end,
+    digests: [new Uint8Array(32)],
     voterSets: [{ index: 0, voters }],
   };
   const hardState = { term: 1, votedFor: null };
@@ -42,7 +45,7 @@ function stream(id: number, nodes: readonly string[] = ["a", "b", "c"]): StoredS
   return { id, nodes, creation, createdMicros: 0, isDeleting: false };
 }
 
-/** Node a, with its replicas by id; group 0 is the cluster's own log. */
+/** Node a, with its replicas by id; group 0 is the catalogue. */
 class Node {
   readonly groups = new Map<number, Group>();
   readonly streams: StoredStream[] = [];
@@ -64,7 +67,10 @@ class Node {
       },
     };
     this.#readiness = new Readiness({
-      ...{ node: "a", clock, leaderlessMaxMs, catchUpMaxBatches: 1000 },
+      node: "a",
+      clock,
+      leaderlessMaxMs,
+      catchUpMaxBatches: 1000,
       meta: () => this.groups.get(0),
       group: (id) => this.groups.get(id),
       streams: () => this.streams,
@@ -107,17 +113,17 @@ describe("after its start a node is", () => {
     {
       name: "not ready while it is far behind in the cluster's log",
       groups: { 0: { follows: "b", lacks: 1001 } },
-      reason: /catching up with the cluster's own log$/,
+      reason: /catching up with the catalogue$/,
     },
     {
       name: "not ready while its previous disk has its vote",
       groups: { 0: { ...led, self: "a/09/0" } },
-      reason: /catching up with the cluster's own log$/,
+      reason: /catching up with the catalogue$/,
     },
     {
       name: "not ready while both disks have a vote",
       groups: { 0: { ...led, self: "a/09/0", voters: [a, b, c, "a/09/0"] } },
-      reason: /catching up with the cluster's own log$/,
+      reason: /catching up with the catalogue$/,
     },
     {
       name: "not ready while it is far behind in a stream",

@@ -1,5 +1,5 @@
 /**
- * Decides whether `/readyz` sends clients to this node and lets a rolling restart continue.
+ * Decides whether `/readyz` reports this node as ready, which admits clients and lets a rolling restart continue.
  * - After startup, the node must know a leader of the cluster, be a voter again wherever it was one, and have caught up
  *   in its streams. Only then can the next node stop without costing any group its majority.
  * - After that, the node is ready as long as the cluster has a leader. An election takes a second or two, during which
@@ -7,10 +7,12 @@
  *   left. So a missing leader counts only after `leaderlessMaxMs`.
  * @module
  */
+
 import type { Clock, Timer } from "../host/clock.ts";
 import { type Group, upstreamOf } from "../raft/group.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
+import { listed } from "./admin-context.ts";
 import { leaderOf } from "./group-status.ts";
 
 export interface ReadinessOptions {
@@ -106,25 +108,20 @@ export class Readiness {
   #behind(isLate: boolean): string | undefined {
     const { meta, group, streams, node } = this.#options;
     const cluster = meta();
-    if (!cluster || !this.#isCurrent(cluster)) return "the node is catching up with the cluster's own log";
+    if (!cluster || !this.#isCurrent(cluster)) return "the node is catching up with the catalogue";
     const names: string[] = [];
-    let count = 0;
     for (const { id, nodes, creation, isDeleting } of streams()) {
       if (isDeleting || !nodes.includes(node) || this.#caughtUp.has(id)) continue;
       const found = group(id);
       const isLost = isLate && (found === undefined || leaderOf(found) === undefined);
       // A stream that is being moved here does not need this replica yet.
       const isNeeded = found === undefined || found.log.voters.some((voter) => nodeOf(voter) === node);
-      if (isLost || !isNeeded || (found && this.#isCurrent(found))) {
-        this.#caughtUp.add(id);
-        continue;
-      }
-      count += 1;
-      if (names.length < namesMax) names.push(creation.name);
+      if (isLost || !isNeeded || (found && this.#isCurrent(found))) this.#caughtUp.add(id);
+      else names.push(creation.name);
     }
-    if (count === 0) return undefined;
-    const more = count > names.length ? ` and ${count - names.length} more` : "";
-    return `the node is catching up with ${count === 1 ? "the stream" : `${count} streams:`} ${names.join(", ")}${more}`;
+    if (names.length === 0) return undefined;
+    const which = names.length === 1 ? "the stream" : `${names.length} streams:`;
+    return `the node is catching up with ${which} ${listed(names, namesMax)}`;
   }
 
   /** Whether this replica is the leader or a caught-up follower, and no older replica on this node is still a voter. */

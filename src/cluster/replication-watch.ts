@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Listeners } from "../base/listeners.ts";
 import type { Effect } from "../raft/effects.ts";
 import type { Hello, Input } from "../raft/inputs.ts";
 import type { FollowerMessage, LeaderMessage, NodeId } from "../raft/types.ts";
@@ -53,7 +54,7 @@ export class ReplicationWatch {
   readonly #terms = new Map<number, number>();
   /** By group, the term in which the local replica was asked to take over leadership. */
   readonly #transfers = new Map<number, number>();
-  readonly #listeners = new Set<() => void>();
+  readonly #listeners = new Listeners();
 
   constructor(options: ReplicationWatchOptions) {
     this.#options = options;
@@ -61,8 +62,7 @@ export class ReplicationWatch {
 
   /** Calls `listener` when a group's leader or voters change, until the returned function is called. */
   onChange(listener: () => void): () => void {
-    this.#listeners.add(listener);
-    return () => void this.#listeners.delete(listener);
+    return this.#listeners.add(listener);
   }
 
   /** Called after each step of the driver. */
@@ -80,7 +80,7 @@ export class ReplicationWatch {
   }
 
   #onEvent({ event, group, term }: Extract<Effect, { kind: "event" }>): void {
-    if (event.startsWith("stepped down") || event.startsWith("stopped")) this.#changed();
+    if (event.startsWith("stepped down") || event.startsWith("stopped")) this.#listeners.call();
     switch (event) {
       case "started an election":
         this.elections += 1;
@@ -107,7 +107,7 @@ export class ReplicationWatch {
         return;
       case "lost its leader":
       case "changed voters":
-        this.#changed();
+        this.#listeners.call();
         return;
       default:
     }
@@ -118,11 +118,7 @@ export class ReplicationWatch {
     if (term <= (this.#terms.get(group) ?? -1)) return;
     this.#terms.set(group, term);
     this.leaders += 1;
-    this.#changed();
-  }
-
-  #changed(): void {
-    for (const listener of this.#listeners) listener();
+    this.#listeners.call();
   }
 
   #onSent({ from }: Hello, messages: readonly LeaderMessage[]): void {

@@ -20,7 +20,10 @@ function clusterWith(
   const left = [...answers];
   let streams = ["a", "c"].map(
     (node, i): StoredStream => ({
-      ...{ id: i + 1, createdMicros: 0, nodes: [node, ...lostNodes], isDeleting: node === deleting },
+      id: i + 1,
+      createdMicros: 0,
+      nodes: [node, ...lostNodes],
+      isDeleting: node === deleting,
       creation: { name: `s${i + 1}`, startOffset: 0, checkpoint: new Uint8Array(0) },
     }),
   );
@@ -38,7 +41,9 @@ function clusterWith(
   const context = new AdminContext({
     driver: { options: { node: "a" }, core: { group: () => undefined } } as never,
     streams: {
-      ...{ chosenVoters, chooseVoters: async () => {}, stored: () => streams.values() },
+      chosenVoters,
+      chooseVoters: async () => {},
+      stored: () => streams.values(),
       async place(placements: readonly { readonly id: number; readonly soleVoter?: SoleVoter }[]) {
         for (const { id, soleVoter } of placements) {
           if (soleVoter === undefined) continue;
@@ -55,8 +60,11 @@ function clusterWith(
       members: () => ["a", "c", ...lostNodes].filter(known).map((id) => ({ id, state: "alive" })) as never,
       onChange: () => () => {},
     },
-    ...{ clock: systemClock, leadersChosen: () => {}, askWhetherReads: async () => true },
-    ...{ health: () => ({ kind: "serving" as const }), askHealthOf: async () => undefined },
+    clock: systemClock,
+    leadersChosen: () => {},
+    askWhetherReads: async () => true,
+    health: () => ({ kind: "serving" as const }),
+    askHealthOf: async () => undefined,
     async copiesOf(node) {
       const first = node === "c" ? left.shift() : undefined;
       return first ? first(copyOn(node)) : (disks.get(node) ?? answer(node));
@@ -110,5 +118,5 @@ test("a live node doesn't count as lost before gossip knows it", async () => {
   const known = (node?: string) => node !== "d" || performance.now() > beginMs + 300;
   const disks = new Map(lostNodes.map((node): [string, NodeCopies] => [node, { disk: `${node}/old`, copies: [] }]));
   const { context } = clusterWith([], { known, disks });
-  await assert.rejects(recoverStreams(context, ["d"], true), /node "d" answers, and its data is not lost/);
+  await assert.rejects(recoverStreams(context, ["d"], true), /node "d" is running and still has its data/);
 });

@@ -13,9 +13,9 @@
 import { diskOf, type NodeId, nodeOf } from "../raft/types.ts";
 import type { RecoveredStream } from "../server/api/cluster-view.ts";
 import type { NodeCopies } from "../server/peer/copies.ts";
-import { metaGroup } from "../stream/meta-log.ts";
 import type { ChosenVoters, Placement, StoredStream } from "../wire/catalogue.ts";
 import { type AdminContext, notReady, rejected } from "./admin-context.ts";
+import { nodesOf } from "./group-status.ts";
 import { type CopiesSeen, copyLeft, isLostReplica, type LostMajority, lostMajorities } from "./lost-copies.ts";
 import { revokeVote } from "./voter-changes.ts";
 
@@ -107,9 +107,9 @@ async function askAll(
   const all = [...new Set([...members, ...lostNodes])];
   const ask = async (node: NodeId) => {
     // A node that is starting lists only the copies that it has opened so far.
-    const health = node === context.self ? context.health() : await context.askHealthOf(node);
+    const health = await context.healthOf(node);
     if (health?.kind === "serving" || health?.kind === "degraded") started.add(node);
-    const copies = await context.copiesOf(node, all);
+    const copies = await context.dependencies.copiesOf(node, all);
     if (copies) answers.set(node, copies);
   };
   await Promise.all(members.map(ask));
@@ -140,12 +140,9 @@ function checkLost(
       throw notReady(what, `node "${node}" is up, but has not reported which copies it has`, todo);
     }
     if (answers.has(node) && !wasLost && !ofNode.some((replica) => isLostReplica(seen, replica))) {
-      const why = `node "${node}" answers, and its data is not lost`;
-      throw rejected(
-        what,
-        why,
-        "Name only nodes whose disks are permanently lost. See tailrace cluster status for what is wrong",
-      );
+      const why = `node "${node}" is running and still has its data`;
+      const todo = "Name only nodes whose disks are permanently lost. See tailrace cluster status for what is wrong";
+      throw rejected(what, why, todo);
     }
   }
 }
@@ -167,8 +164,8 @@ function checkDisksKnown(
     throw rejected(
       what,
       `node "${node}" was removed before "${loss.stream.creation.name}" had moved, and the cluster no longer knows its disk`,
-      "Start it with its data. If that is permanently lost, delete the streams that this command lists without --accept-loss, " +
-        "then run it again to complete their deletion",
+      "Start the node with its data. If the data is permanently lost, run this command without --accept-loss and delete the " +
+        "streams that it lists. Then run it with --accept-loss to complete their deletion",
     );
   }
 }
@@ -197,9 +194,8 @@ async function declareLost(
 }
 
 function replicasKnown(context: AdminContext, answers: ReadonlyMap<NodeId, NodeCopies>): readonly string[] {
-  const meta = context.driver.core.group(metaGroup)?.log.voters ?? [];
   const voters = [...answers.values()].flatMap(({ copies }) => copies.flatMap((copy) => copy.voters));
-  return [...new Set([...meta, ...voters])];
+  return [...new Set([...context.metaVoters(), ...voters])];
 }
 
 /**
@@ -245,7 +241,11 @@ function recovered(loss: LostMajority, isRecovered: boolean): RecoveredStream {
   const { stream, lost, missing } = loss;
   const left = copyLeft(loss);
   return {
-    ...{ name: stream.creation.name, node: left && nodeOf(left.replica), endOffset: left?.endOffset ?? 0 },
-    ...{ lost: [...new Set(lost.map(nodeOf))].sort(), missing, isRecovered },
+    name: stream.creation.name,
+    node: left && nodeOf(left.replica),
+    endOffset: left?.endOffset ?? 0,
+    lost: nodesOf(lost),
+    missing,
+    isRecovered,
   };
 }

@@ -8,8 +8,8 @@ import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { RejectedError } from "../replica/replica-errors.ts";
 import { metaGroup } from "../stream/meta-log.ts";
 import type { ChosenVoters } from "../wire/catalogue.ts";
-import { type AdminContext, notReady, rejected } from "./admin-context.ts";
-import { followersOf } from "./group-status.ts";
+import { type AdminContext, listed, notReady, rejected } from "./admin-context.ts";
+import { followersOf, nodesOf } from "./group-status.ts";
 
 /** Maximum number of streams listed in an error. */
 const namesMax = 5;
@@ -25,7 +25,7 @@ export async function addVoter(context: AdminContext, node: NodeId): Promise<rea
     if (known.role === "observer") {
       throw rejected(what, "it was started as an observer", "Start it again with --role voter");
     }
-    if (known.state !== "alive") throw rejected(what, `it is ${known.state}`, "Start it, then add it");
+    if (known.state !== "alive") throw rejected(what, `its state is "${known.state}"`, "Start it, then add it");
   }
   if (!isVoter || streams.chosenVoters.removed.includes(node)) {
     const change = ({ added, removed, lostDisks }: ChosenVoters): ChosenVoters => ({
@@ -37,7 +37,7 @@ export async function addVoter(context: AdminContext, node: NodeId): Promise<rea
   }
   const isDone = await context.until(() => context.voters().includes(node));
   if (isDone) return context.voters();
-  throw notReady(what, "it has not caught up with the cluster's own log", "It will become a voter when it has");
+  throw notReady(what, "it has not caught up with the catalogue yet", "It will become a voter once it has caught up");
 }
 
 /**
@@ -56,7 +56,7 @@ export async function revokeVote(context: AdminContext, node: NodeId, force: boo
   const isVoter = context.voters().includes(node);
   if (!isVoter) context.member(node);
   const remaining = meta.log.voters.filter((voter) => nodeOf(voter) !== node);
-  if (remaining.length === 0) throw rejected(what, "it is the only voter", "Add another one first");
+  if (remaining.length === 0) throw rejected(what, "it is the only voter", "Add another voter first");
   if (isVoter && !force) checkMajority(what, meta, remaining);
   const change = ({ added, removed, lostDisks }: ChosenVoters): ChosenVoters => ({
     added: added.filter((other) => other !== node),
@@ -67,7 +67,11 @@ export async function revokeVote(context: AdminContext, node: NodeId, force: boo
   if (force && node !== self) await context.committed(what, forceRemove(context, node));
   const isDone = await context.until(() => !context.voters().includes(node));
   if (isDone) return context.voters();
-  throw notReady(what, "the other voters have not confirmed it", "It will be removed when a majority of them is up");
+  throw notReady(
+    what,
+    "the other voters have not confirmed the removal",
+    "The node will be removed when a majority of them is up",
+  );
 }
 
 function cannotRemove(node: NodeId): string {
@@ -82,20 +86,17 @@ async function checkCopies(context: AdminContext, node: NodeId): Promise<void> {
   const placed = [...context.streams.stored()].filter(({ nodes, isDeleting }) => nodes.includes(node) && !isDeleting);
   const holders = [...new Set(placed.flatMap(({ nodes }) => nodes))];
   // Ask each node directly, because gossip needs a few seconds to notice that a node is down.
-  const isServing = async (holder: NodeId) =>
-    holder === context.self || (await context.askHealthOf(holder)) !== undefined;
-  const serving = await Promise.all(holders.map(isServing));
-  const down = new Set(holders.filter((_, at) => !serving[at]));
+  const healths = await Promise.all(holders.map((holder) => context.healthOf(holder)));
+  const down = new Set(holders.filter((_, at) => healths[at] === undefined));
   const stranded = placed.filter(({ nodes }) => nodes.every((holder) => down.has(holder)));
   if (stranded.length === 0) return;
-  const names = stranded.slice(0, namesMax).map(({ creation }) => creation.name);
-  const more = stranded.length > namesMax ? ` and ${stranded.length - namesMax} more` : "";
+  const names = stranded.map(({ creation }) => creation.name);
   const needed = [...new Set(stranded.flatMap(({ nodes }) => nodes))].sort();
   const has = needed.length === 1 ? "it has the only copy" : "no node that is up has a copy";
   throw rejected(
     cannotRemove(node),
-    `it does not answer, and ${has} of ${names.join(", ")}${more}`,
-    `Start it with its data, remove it, and stop it when tailrace cluster status shows that it holds no stream. If the data is ` +
+    `it does not answer, and ${has} of ${listed(names, namesMax)}`,
+    `Start the node with its data, then remove it, and stop it when tailrace cluster status shows that it holds no stream. If the data is ` +
       `permanently lost, run "tailrace cluster recover ${needed.join(" ")}"`,
   );
 }
@@ -108,7 +109,7 @@ async function forceRemove(context: AdminContext, node: NodeId): Promise<void> {
   const { driver } = context;
   let last: unknown;
   const isDone = await context.until(async () => {
-    const voters = driver.core.group(metaGroup)?.log.voters ?? [];
+    const voters = context.metaVoters();
     const gone = voters.find((voter) => nodeOf(voter) === node);
     const replica = driver.group(metaGroup);
     if (gone === undefined || replica === undefined) return true;
@@ -129,6 +130,11 @@ function checkMajority(what: string, meta: Group, remaining: readonly ReplicaId[
   const following = new Set(followersOf(meta).flatMap(({ replica, isFollowing }) => (isFollowing ? [replica] : [])));
   const missing = remaining.filter((voter) => voter !== meta.self && !following.has(voter));
   if (2 * (remaining.length - missing.length) > remaining.length) return;
-  const names = [...new Set(missing.map(nodeOf))].join(", ");
-  throw rejected(what, `without it, ${names} must be up for a majority`, `Start ${names}, or use --force`);
+  const missingNodes = nodesOf(missing);
+  const names = missingNodes.join(", ");
+  throw rejected(
+    what,
+    `the remaining voters have no majority while ${names} ${missingNodes.length === 1 ? "is" : "are"} down`,
+    `Start ${names}, or use --force`,
+  );
 }

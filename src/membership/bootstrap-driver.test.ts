@@ -25,9 +25,15 @@ test("a node that is killed while it saves an acceptance has either sent nothing
       hasSpoken = resolve;
     });
     const bootstrap = new BootstrapDriver({
-      ...{ self: "b/disk/0", expect: 2, clusterId: undefined, clock: systemClock, logger: pino({ enabled: false }) },
+      self: "b/disk/0",
+      expect: 2,
+      clusterId: undefined,
+      clock: systemClock,
+      logger: pino({ enabled: false }),
       file: await BootstrapFile.open(data, disk, systemHash),
-      ...{ random: () => 0, newClusterId: () => "none", exists: () => {} },
+      random: () => 0,
+      newClusterId: () => "none",
+      exists: () => {},
       send: (_, message) => {
         sent.push(message);
         hasSpoken();
@@ -37,7 +43,7 @@ test("a node that is killed while it saves an acceptance has either sent nothing
     bootstrap.receive({ kind: "propose", from: "a/disk/0", proposal });
     await Promise.race([spoken, disk.died]);
     bootstrap.stop();
-    const { promises: found } = await BootstrapFile.open(data, nodeDisk(), systemHash);
+    const { agreement: found } = await BootstrapFile.open(data, nodeDisk(), systemHash);
     if (sent.length > 0) {
       assert.deepEqual(sent, [{ kind: "accepted", from: "b/disk/0", clusterId: "x" }]);
       assert.deepEqual(found.accepted, proposal, `after ${calls} calls`);

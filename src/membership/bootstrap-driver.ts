@@ -5,8 +5,13 @@
 import type { Logger } from "pino";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { NodeId, ReplicaId } from "../raft/types.ts";
-import type { Proposal } from "./bootstrap.ts";
-import { Bootstrap, type BootstrapEffect, type BootstrapInput, type BootstrapMessage } from "./bootstrap.ts";
+import {
+  Bootstrap,
+  type BootstrapEffect,
+  type BootstrapInput,
+  type BootstrapMessage,
+  type Proposal,
+} from "./bootstrap.ts";
 import type { BootstrapFile } from "./bootstrap-file.ts";
 
 export interface BootstrapDriverOptions {
@@ -33,25 +38,12 @@ export class BootstrapDriver {
   #isStopped = false;
 
   constructor(options: BootstrapDriverOptions) {
-    const { self, expect, clusterId, file, random, newClusterId, clock } = options;
-    const promises = file.promises;
-    const ineligible =
-      clusterId !== undefined
-        ? `it belongs to cluster ${clusterId}`
-        : // A proposal that was accepted before a restart still binds the node.
-          expect === 0 && !promises.accepted
-          ? "its node only joins existing clusters"
-          : undefined;
+    const { self, file, random, newClusterId, clock } = options;
+    const expect = options.expect === 0 ? Number.POSITIVE_INFINITY : options.expect;
+    const ineligible = whyIneligible(options);
     this.#options = options;
     this.#core = new Bootstrap(
-      {
-        self,
-        expect: expect === 0 ? Number.POSITIVE_INFINITY : expect,
-        ineligible,
-        state: promises,
-        random,
-        newClusterId,
-      },
+      { self, expect, ineligible, state: file.agreement, random, newClusterId },
       clock.monotonicMs(),
     );
     this.#step({ kind: "tick" });
@@ -100,7 +92,7 @@ export class BootstrapDriver {
     const { file, send, exists, logger, clock } = this.#options;
     switch (effect.kind) {
       case "save":
-        file.savePromises(effect.state).then(
+        file.saveAgreement(effect.state).then(
           () => this.#step({ kind: "saved" }),
           (error: unknown) => {
             // Messages that depend on the save are never sent, so the node drops out of the agreement until it
@@ -132,4 +124,10 @@ export class BootstrapDriver {
         return;
     }
   }
+}
+
+function whyIneligible({ clusterId, expect, file }: BootstrapDriverOptions): string | undefined {
+  if (clusterId !== undefined) return `it belongs to cluster ${clusterId}`;
+  // A proposal that was accepted before a restart still binds the node.
+  return expect === 0 && !file.agreement.accepted ? "its node only joins existing clusters" : undefined;
 }

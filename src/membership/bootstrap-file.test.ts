@@ -12,7 +12,7 @@ import { BootstrapFile } from "./bootstrap-file.ts";
 const nothing: BootstrapState = { accepted: undefined, refused: [] };
 
 /** States of different lengths, so that a mixture of two is detected. */
-function promises(number: number): BootstrapState {
+function agreement(number: number): BootstrapState {
   const clusterId = `cluster ${number}`;
   const refused = Array.from({ length: (number * 7) % 40 }, (_, i) => `refused ${number}.${i}`);
   return { accepted: number % 3 === 0 ? undefined : { clusterId, replicas: ["a/0/0", "b/1/0"] }, refused };
@@ -27,7 +27,7 @@ function machine(seed: number): { timeline: Timeline; disk: SimDisk } {
 }
 
 async function opened(timeline: Timeline, disk: Disk): Promise<BootstrapState> {
-  return (await passTime(timeline, BootstrapFile.open("/data", disk, systemHash))).promises;
+  return (await passTime(timeline, BootstrapFile.open("/data", disk, systemHash))).agreement;
 }
 
 describe("the bootstrap file", () => {
@@ -41,7 +41,7 @@ describe("the bootstrap file", () => {
       const file = await passTime(timeline, BootstrapFile.open("/data", process, systemHash));
       let saved = 0;
       for (let number = 1; number <= 12; number++) {
-        void file.savePromises(promises(number)).then(() => {
+        void file.saveAgreement(agreement(number)).then(() => {
           saved = number;
         });
       }
@@ -55,16 +55,16 @@ describe("the bootstrap file", () => {
       await passTime(timeline, cut);
       if (saved < 12) cuts += 1;
       const found = await opened(timeline, disk.attach());
-      const allowed = [saved, saved + 1].map((number) => (number === 0 ? nothing : promises(number)));
+      const allowed = [saved, saved + 1].map((number) => (number === 0 ? nothing : agreement(number)));
       assert.ok(
         allowed.some((one) => JSON.stringify(one) === JSON.stringify(found)),
         `seed ${seed}: ${saved} were kept, and it found ${JSON.stringify(found)}`,
       );
       disk.powerCut();
       const again = await passTime(timeline, BootstrapFile.open("/data", disk.attach(), systemHash));
-      assert.deepEqual(again.promises, found, `seed ${seed}`);
+      assert.deepEqual(again.agreement, found, `seed ${seed}`);
       // The remains of a longer file after a kill do no harm.
-      await passTime(timeline, again.savePromises(nothing));
+      await passTime(timeline, again.saveAgreement(nothing));
       assert.deepEqual(await opened(timeline, disk.attach()), nothing, `seed ${seed}`);
     }
     assert.ok(cuts > 200, `${cuts} of 300 runs were cut in the middle`);
@@ -75,7 +75,7 @@ describe("the bootstrap file", () => {
     const process = disk.attach();
     await passTime(timeline, process.makeFolder("/data"));
     const file = await passTime(timeline, BootstrapFile.open("/data", process, systemHash));
-    await passTime(timeline, file.savePromises(promises(1)));
+    await passTime(timeline, file.saveAgreement(agreement(1)));
     const stored = await passTime(timeline, process.open("/data/bootstrap", { create: false }));
     assert.ok(stored);
     const bytes = new Uint8Array(await passTime(timeline, stored.size()));

@@ -5,7 +5,9 @@
  * - Updates are written one at a time, in order.
  * @module
  */
+
 import { present } from "../base/assert.ts";
+import { joinBytes } from "../base/bytes.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { Disk, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
@@ -20,16 +22,16 @@ export interface CopyRecord {
 }
 
 interface Contents {
-  readonly promises: BootstrapState;
+  readonly agreement: BootstrapState;
   /** The instance ids of other processes that were started with this folder's disk id, oldest first. */
   readonly claims: readonly string[];
   readonly copy: CopyRecord | undefined;
 }
 
-const empty: Contents = { promises: { accepted: undefined, refused: [] }, claims: [], copy: undefined };
+const empty: Contents = { agreement: { accepted: undefined, refused: [] }, claims: [], copy: undefined };
 const magic = "tailrace-bootstrap 1";
 /**
- * Maximum number of stored claims. A process checks for its claim within seconds, so the file only needs room for the
+ * Maximum number of stored claims. A process checks for its claim within seconds, so the file only has to hold the
  * claims of processes that start at about the same time.
  */
 const claimsMax = 64;
@@ -40,7 +42,7 @@ export class BootstrapFile {
   readonly #hash: Hash;
   #contents: Contents;
   /** Resolves when all reads and updates so far have ended; never rejects. */
-  #idle: Promise<void> = Promise.resolve();
+  #idle: Promise<unknown> = Promise.resolve();
 
   private constructor(folder: string, disk: Disk, hash: Hash, contents: Contents) {
     this.#folder = folder;
@@ -58,8 +60,8 @@ export class BootstrapFile {
     return new BootstrapFile(folder, disk, hash, contents ?? empty);
   }
 
-  get promises(): BootstrapState {
-    return this.#contents.promises;
+  get agreement(): BootstrapState {
+    return this.#contents.agreement;
   }
 
   /** Undefined unless this folder was found to be a copy. */
@@ -71,8 +73,8 @@ export class BootstrapFile {
    * Resolves when the state is durable.
    * @throws {NoRoomError | DiskError} The state may not be durable.
    */
-  async savePromises(promises: BootstrapState): Promise<void> {
-    await this.#update((contents) => ({ ...contents, promises }));
+  async saveAgreement(agreement: BootstrapState): Promise<void> {
+    await this.#update((contents) => ({ ...contents, agreement }));
   }
 
   /** Durably records that another process was started with this disk id. @throws {NoRoomError | DiskError} */
@@ -84,16 +86,14 @@ export class BootstrapFile {
    * Whether a claim is in the file now, whichever process wrote it.
    * @throws {DataFolderError | DiskError} The file can't be read.
    */
-  async hasClaim(instance: string): Promise<boolean> {
-    let isFound = false;
-    await this.#serialized(async () => {
+  hasClaim(instance: string): Promise<boolean> {
+    return this.#serialized(async () => {
       // A network file system may keep reporting from its cache that the file doesn't exist, until this process changes
       // the folder. So create and remove a temporary file first.
       await (await this.#disk.open(`${this.#folder}/${fileName}.new`, { create: true }))?.close();
       await this.#disk.remove(`${this.#folder}/${fileName}.new`);
-      isFound = (await read(this.#folder, this.#disk, this.#hash))?.claims.includes(instance) === true;
+      return (await read(this.#folder, this.#disk, this.#hash))?.claims.includes(instance) === true;
     });
-    return isFound;
   }
 
   /** Durably records that the folder is a copy. Undefined clears the record. @throws {NoRoomError | DiskError} */
@@ -113,7 +113,7 @@ export class BootstrapFile {
     });
   }
 
-  #serialized(work: () => Promise<void>): Promise<void> {
+  #serialized<T>(work: () => Promise<T>): Promise<T> {
     const done = this.#idle.then(work);
     this.#idle = done.catch(() => {});
     return done;
@@ -156,20 +156,17 @@ async function read(folder: string, disk: DiskReads, hash: Hash): Promise<Conten
   }
 }
 
-function encode({ promises, claims, copy }: Contents, hash: Hash): Uint8Array {
+function encode({ agreement, claims, copy }: Contents, hash: Hash): Uint8Array {
   const fields = {
-    accepted: promises.accepted ?? null,
-    refused: promises.refused,
+    accepted: agreement.accepted ?? null,
+    refused: agreement.refused,
     // Empty fields are omitted, as in the files of older versions.
     claims: claims.length > 0 ? claims : undefined,
     copy,
   };
   const text = new TextEncoder().encode(JSON.stringify(fields));
   const line = new TextEncoder().encode(`${magic} ${crcOf(text, hash)}\n`);
-  const bytes = new Uint8Array(line.length + text.length);
-  bytes.set(line);
-  bytes.set(text, line.length);
-  return bytes;
+  return joinBytes([line, text]);
 }
 
 function decode(bytes: Uint8Array, path: string, hash: Hash): Contents {
@@ -192,7 +189,7 @@ function parse(text: string): Contents | undefined {
   const { accepted, refused, claims = [], copy } = fields;
   if (!isStrings(refused) || (accepted !== null && !isProposal(accepted))) return undefined;
   if (!isStrings(claims) || (copy !== undefined && !isCopyRecord(copy))) return undefined;
-  return { promises: { accepted: accepted ?? undefined, refused }, claims, copy };
+  return { agreement: { accepted: accepted ?? undefined, refused }, claims, copy };
 }
 
 function isProposal(value: unknown): value is Proposal {

@@ -12,8 +12,7 @@
  * @module
  */
 import { assert } from "../base/assert.ts";
-import type { NodeId, ReplicaId } from "../raft/types.ts";
-import { nodeOf } from "../raft/types.ts";
+import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
 /** A proposed cluster. */
 export interface Proposal {
@@ -134,7 +133,7 @@ export class Bootstrap {
         this.#onExists(input.clusterId);
         break;
       case "ineligible":
-        assert(this.#accepted === undefined, "a node that accepted a cluster may be a member of it");
+        assert(this.#accepted === undefined, "a node that has accepted a proposal must not become ineligible");
         this.#ineligible = input.why;
         break;
       case "saved":
@@ -169,9 +168,8 @@ export class Bootstrap {
   #onPropose({ proposal, from }: Extract<BootstrapMessage, { kind: "propose" }>): void {
     const { self } = this.#options;
     const { clusterId, replicas } = proposal;
-    const to = nodeOf(from);
     if (this.#accepted?.clusterId === clusterId) {
-      this.#send({ kind: "send", to, message: { kind: "accepted", from: self, clusterId } });
+      this.#send(from, { kind: "accepted", from: self, clusterId });
       this.#countAcceptance(from);
       return;
     }
@@ -179,12 +177,12 @@ export class Bootstrap {
     if (why !== undefined) {
       // Once `rejectedMax` is reached, further rejections need not be stored: the node rejects every proposal anyway.
       if (!this.#isExhausted && !this.#rejected.includes(clusterId)) this.#reject(clusterId);
-      this.#send({ kind: "send", to, message: { kind: "refused", from: self, clusterId, why } });
+      this.#send(from, { kind: "refused", from: self, clusterId, why });
       return;
     }
     this.#accept(proposal);
     if (replicas.includes(from)) this.#acceptedBy.add(from);
-    this.#send({ kind: "send", to, message: { kind: "accepted", from: self, clusterId } });
+    this.#send(from, { kind: "accepted", from: self, clusterId });
   }
 
   #rejectionOf({ clusterId, replicas }: Proposal): string | undefined {
@@ -265,7 +263,7 @@ export class Bootstrap {
     this.#proposeAgainAtMs = this.#nowMs + proposeAgainMs;
     for (const replica of accepted.replicas) {
       if (this.#acceptedBy.has(replica)) continue;
-      this.#send({ kind: "send", to: nodeOf(replica), message: { kind: "propose", from: self, proposal: accepted } });
+      this.#send(replica, { kind: "propose", from: self, proposal: accepted });
     }
   }
 
@@ -287,8 +285,8 @@ export class Bootstrap {
   }
 
   /** Sends a message as soon as all earlier saves are durable. */
-  #send(effect: BootstrapEffect): void {
-    if (this.#saving > 0) this.#heldBack.push(effect);
-    else this.#out.push(effect);
+  #send(to: ReplicaId, message: BootstrapMessage): void {
+    const effects = this.#saving > 0 ? this.#heldBack : this.#out;
+    effects.push({ kind: "send", to: nodeOf(to), message });
   }
 }

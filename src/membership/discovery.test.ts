@@ -4,7 +4,7 @@ import { pino } from "pino";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { Discovery } from "./discovery.ts";
 import { ThrottledLog } from "./throttled-log.ts";
-import type { Greeting } from "./types.ts";
+import type { Handshake } from "./types.ts";
 
 /** Nodes with their peer ports at `NAME:1`. */
 class World {
@@ -13,7 +13,7 @@ class World {
   /** Connections that fail, as `FROM>TO`, and how long that takes. */
   readonly cuts = new Map<string, number>();
   /** Handshakes that arrived, as `FROM>TO`. */
-  readonly greeted: string[] = [];
+  readonly received: string[] = [];
   #instances = 0;
 
   /** Starts a node's process, replacing any earlier one. */
@@ -24,31 +24,56 @@ class World {
     const state = { clusterId };
     const instance = String(this.#instances++);
     const unused = () => assert.fail("no test asks for it");
-    const own = (): Greeting => ({
-      ...{ node, disk: node, instance, version: "1", clusterId: state.clusterId, peerAddress: `${node}:1` },
-      ...{ apiUrl: "", region: "", role: "voter", nowMicros: clock.nowMicros(), bootstrapExpect: 0 },
-      acquaintances: knows.map((known) => ({ node: known, peerAddress: `${known}:1` })),
+    const own = (): Handshake => ({
+      node,
+      disk: node,
+      instance,
+      version: "1",
+      clusterId: state.clusterId,
+      peerAddress: `${node}:1`,
+      apiUrl: "",
+      region: "",
+      role: "voter",
+      nowMicros: clock.nowMicros(),
+      bootstrapExpect: 0,
+      knownPeers: knows.map((known) => ({ node: known, peerAddress: `${known}:1` })),
     });
     const isSearching = () => state.clusterId === "";
     const discovery = new Discovery({
-      ...{ clock, logger, own, isSearching, throttledLog: new ThrottledLog(logger, clock) },
-      ...{ seeds: seeds.map((seed) => `${seed}:1`), resolve: async (host) => [host] },
-      ...{ presentMs: 5_000, clusterPresentMs: 60_000, intervalMs: () => (isSearching() ? 1_000 : 30_000) },
-      ...{ liveAddressOf: () => undefined, isActive: () => !isSearching(), ownsNodeId: () => !isSearching() },
-      ...{ confirm: async () => false, isLost: () => false, foundLost: unused, foundOriginal: unused },
-      ...{ changed: () => {}, onRound: () => {} },
+      clock,
+      logger,
+      own,
+      isSearching,
+      throttledLog: new ThrottledLog(logger, clock),
+      seeds: seeds.map((seed) => `${seed}:1`),
+      resolve: async (host) => [host],
+      presentMs: 5_000,
+      clusterPresentMs: 60_000,
+      intervalMs: () => (isSearching() ? 1_000 : 30_000),
+      liveAddressOf: () => undefined,
+      isActive: () => !isSearching(),
+      ownsNodeId: () => !isSearching(),
+      confirm: async () => false,
+      isLost: () => false,
+      foundLost: unused,
+      foundOriginal: unused,
+      changed: () => {},
+      onRound: () => {},
       net: {
-        greet: async (address, greeting, callback) => {
+        handshake: async (address, handshake, callback) => {
           const [to = ""] = address.split(":");
           const failsAfterMs = this.cuts.get(`${node}>${to}`);
           if (failsAfterMs !== undefined) {
             await new Promise<void>((resolve) => clock.after(failsAfterMs, resolve));
             throw new Error("no connection");
           }
-          if (!callback) this.greeted.push(`${node}>${to}`);
-          return (await this.#discoveries.get(to)?.greeted(greeting, callback)) ?? assert.fail(`${to} runs`);
+          if (!callback) this.received.push(`${node}>${to}`);
+          return (await this.#discoveries.get(to)?.onHandshake(handshake, callback)) ?? assert.fail(`${to} runs`);
         },
-        ...{ propose: unused, join: unused, gossip: unused, close: unused },
+        propose: unused,
+        join: unused,
+        gossip: unused,
+        close: unused,
       },
     });
     this.#discoveries.set(node, discovery);
@@ -76,7 +101,7 @@ for (const [when, failsAfterMs] of [
 ] as const) {
   test(`a node that only a non-seed can't reach reports that, if it hears so ${when} it joins`, async () => {
     const world = new World();
-    const { clock, cuts, greeted } = world;
+    const { clock, cuts, received } = world;
     const clusterId = "x";
     await world.start("seed", { clusterId, knows: ["other"] });
     await world.start("other", { clusterId });
@@ -101,9 +126,9 @@ for (const [when, failsAfterMs] of [
     assert.deepEqual([...new Set(log)], [error, 'Node "other" at other:1 can reach this node at new:1 now']);
 
     // From now on, gossip is enough.
-    greeted.length = 0;
+    received.length = 0;
     await clock.pass(60_000);
-    assert.deepEqual(greeted, ["new>seed", "new>seed"]);
+    assert.deepEqual(received, ["new>seed", "new>seed"]);
   });
 }
 

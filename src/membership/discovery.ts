@@ -3,21 +3,24 @@
  * addresses and clock skew. `membership.ts` decides what to do with the results.
  * @module
  */
+
 import type { Logger } from "pino";
+import { setNewest } from "../base/bounded-map.ts";
+import { messageOf } from "../base/error-message.ts";
 import type { Clock } from "../host/clock.ts";
 import type { NodeId } from "../raft/types.ts";
 import { KnownPeers } from "./known-peers.ts";
 import { Prober } from "./prober.ts";
 import { type Reachability, ReachabilityChecks, type Rival, rivalIn } from "./reachability.ts";
-import { addressesOf, type Resolve, Seeds } from "./seeds.ts";
+import { addressesOf, type Resolve, seedResolver } from "./seeds.ts";
 import { ThrottledLog } from "./throttled-log.ts";
 import {
+  ApiPortError,
   type Callback,
-  ClientPortError,
   type DiskClaim,
-  type GreetAnswer,
-  type Greeting,
-  LateAnswerError,
+  type Handshake,
+  type HandshakeResponse,
+  LateResponseError,
   type MemberNet,
 } from "./types.ts";
 
@@ -33,7 +36,7 @@ export interface DiscoveryOptions {
   /** A cluster counts as present if one of its nodes was reached within this time. */
   readonly clusterPresentMs: number;
   /** Returns this node's current handshake. */
-  readonly own: () => Greeting;
+  readonly own: () => Handshake;
   /** The peer address of a member that is alive or suspected according to gossip. */
   readonly liveAddressOf: (node: NodeId) => string | undefined;
   /** Whether this node is active in its cluster. */
@@ -49,7 +52,7 @@ export interface DiscoveryOptions {
    */
   readonly confirm: (claim: DiskClaim) => Promise<boolean>;
   /** Whether an operator declared the disk of a node lost. */
-  readonly isLost: (greeting: Greeting) => boolean;
+  readonly isLost: (handshake: Handshake) => boolean;
   /** Called when `node` reports that this node's disk was declared lost. */
   readonly foundLost: (node: NodeId) => void;
   /** Called when the process at `address` owns this node id and has confirmed this process's claim. */
@@ -63,7 +66,7 @@ export interface DiscoveryOptions {
   readonly onRound: () => void;
 }
 
-/** A larger clock skew is logged. */
+/** Clock skew above this limit is logged. */
 const clockSkewMaxMicros = 1_000_000;
 const copiesMax = 256;
 /** The cluster status reports a copy for this long after its last handshake. */
@@ -111,13 +114,13 @@ export class Discovery {
     this.#options = options;
     this.#logSilenceFromMs = clock.monotonicMs() + startGraceMs;
     this.#skewLog = new ThrottledLog(logger, clock);
-    this.#reach = new ReachabilityChecks(clock, (greeting) =>
-      this.#handshake(greeting.peerAddress, { claim: claimOf(greeting) }),
+    this.#reach = new ReachabilityChecks(clock, (handshake) =>
+      this.#send(handshake.peerAddress, { claim: claimOf(handshake) }),
     );
-    const seeds = new Seeds(options.seeds, options.resolve, (seed, error) => {
+    const seeds = seedResolver(options.seeds, options.resolve, (seed, error) => {
       throttledLog.report(`seed ${seed}`, `Cannot resolve the seed ${seed}: ${messageOf(error)}`);
     });
-    this.#prober = new Prober({ seeds, clock, intervalMs, onRound, probe: (address) => this.#probe(address) });
+    this.#prober = new Prober({ seeds, clock, intervalMs, onRound, probe: (address) => this.probe(address) });
   }
 
   /** Whether the first probe of every seed has ended. */
@@ -136,14 +139,15 @@ export class Discovery {
   }
 
   /** Whether a slow peer may still report that another process has this node's id. */
-  get awaitsAnswer(): boolean {
+  get awaitsResponse(): boolean {
     return this.#late.size > 0;
   }
 
   /** Why a peer has recently rejected this node. Undefined if none has. */
   get rejection(): string | undefined {
-    const isNew = this.#rejected && this.#options.clock.monotonicMs() - this.#rejected.atMs <= this.#options.presentMs;
-    return isNew ? this.#rejected?.why : undefined;
+    const { clock, presentMs } = this.#options;
+    const rejected = this.#rejected;
+    return rejected && clock.monotonicMs() - rejected.atMs <= presentMs ? rejected.why : undefined;
   }
 
   start(): void {
@@ -166,7 +170,7 @@ export class Discovery {
   }
 
   /** The peers that were reached recently, ordered by node id. */
-  present(): Greeting[] {
+  present(): Handshake[] {
     return this.#peers.reached(this.#options.clock.monotonicMs(), this.#options.presentMs);
   }
 
@@ -174,12 +178,12 @@ export class Discovery {
    * The peers that belong to a cluster, by cluster id. A silent peer stays in this list longer than in `present()`: a
    * node that has found two clusters must not join one because the other is briefly silent.
    */
-  clusters(): Map<string, Greeting[]> {
+  clusters(): Map<string, Handshake[]> {
     const { clock, clusterPresentMs } = this.#options;
-    const clusters = new Map<string, Greeting[]>();
-    for (const greeting of this.#peers.reached(clock.monotonicMs(), clusterPresentMs)) {
-      if (greeting.clusterId === "") continue;
-      clusters.set(greeting.clusterId, [...(clusters.get(greeting.clusterId) ?? []), greeting]);
+    const clusters = new Map<string, Handshake[]>();
+    for (const handshake of this.#peers.reached(clock.monotonicMs(), clusterPresentMs)) {
+      if (handshake.clusterId === "") continue;
+      clusters.set(handshake.clusterId, [...(clusters.get(handshake.clusterId) ?? []), handshake]);
     }
     return clusters;
   }
@@ -197,34 +201,24 @@ export class Discovery {
 
   /** The peer address in the node's latest handshake. */
   addressOf(node: NodeId): string | undefined {
-    return this.#peers.get(node)?.greeting.peerAddress;
+    return this.#peers.get(node)?.peerAddress;
   }
 
   /** Answers a peer's handshake or callback. */
-  async greeted(greeting: Greeting, callback?: Callback): Promise<GreetAnswer> {
+  async onHandshake(handshake: Handshake, callback?: Callback): Promise<HandshakeResponse> {
     const { own, confirm, ownsNodeId, isLost } = this.#options;
-    const answer = { greeting: own(), unreachable: "", refused: "", original: "", isLost: false };
-    if (isLost(greeting)) return { ...answer, refused: "its disk was declared lost", isLost: true };
+    const response = { handshake: own(), unreachable: "", rejection: "", original: "", isLost: false };
+    if (isLost(handshake)) return { ...response, rejection: "its disk was declared lost", isLost: true };
     if (callback) {
       const { claim } = callback;
       const isOriginal = claim !== undefined && ownsNodeId() && (await confirm(claim));
-      return isOriginal ? { ...answer, original: own().peerAddress } : answer;
+      return isOriginal ? { ...response, original: own().peerAddress } : response;
     }
-    if (greeting.instance === own().instance) return answer;
-    const reach = this.#reach.check(greeting);
-    const rival = await this.#record(greeting, reach);
-    const refused = rival ? this.#reportDuplicate(greeting, rival) : "";
-    return {
-      ...answer,
-      unreachable: (await reach).why,
-      refused,
-      original: rival?.isOriginal ? rival.address : "",
-    };
-  }
-
-  /** Probes an address once, immediately. */
-  async probe(address: string): Promise<void> {
-    await this.#probe(address);
+    if (handshake.instance === own().instance) return response;
+    const reach = this.#reach.check(handshake);
+    const rival = await this.#record(handshake, reach);
+    const rejection = rival ? this.#reportDuplicate(handshake, rival) : "";
+    return { ...response, unreachable: (await reach).why, rejection, original: rival?.isOriginal ? rival.address : "" };
   }
 
   /** Logs contact with a node of another cluster. */
@@ -232,44 +226,45 @@ export class Discovery {
     const { throttledLog, own } = this.#options;
     throttledLog.report(
       address,
-      `Node "${node}" at ${address} belongs to cluster ${clusterId}, this node to ${own().clusterId}: they don't exchange data. ` +
+      `Node "${node}" at ${address} belongs to cluster ${clusterId}, but this node belongs to ${own().clusterId}, so they don't exchange data. ` +
         "Correct --seeds. To move a node to another cluster, start it with an empty data folder",
     );
   }
 
-  async #probe(address: string): Promise<boolean> {
+  /** Sends a handshake and handles the response. Resolves with false if no peer answers. Never rejects. */
+  async probe(address: string): Promise<boolean> {
     const { own, throttledLog, clock, changed, isActive, ownsNodeId, foundOriginal, foundLost } = this.#options;
     // Another node may be listening at this node's advertised address. So an address is skipped only after this process
     // itself has answered there.
     if (this.#ownAddresses.has(address)) return false;
     try {
-      const { greeting, unreachable, refused, original, isLost } = await this.#handshake(address);
+      const { handshake, unreachable, rejection, original, isLost } = await this.#send(address);
       this.#late.delete(address);
       this.#wrongPort = undefined;
-      if (greeting.instance === own().instance) return false;
+      if (handshake.instance === own().instance) return false;
       if (isLost) {
-        foundLost(greeting.node);
+        foundLost(handshake.node);
         return true;
       }
       if (original !== "" && !ownsNodeId()) {
         foundOriginal(original);
         return true;
       }
-      if (unreachable === "") this.#reachedFrom(greeting.node, address);
-      else this.#notReachedFrom(greeting.node, address, unreachable);
+      if (unreachable === "") this.#reachedFrom(handshake.node, address);
+      else this.#notReachedFrom(handshake.node, address, unreachable);
       const { node, clusterId } = own();
-      const isOther = greeting.node !== node;
-      if (refused !== "") {
-        if (!isActive()) this.#onRejected(`node "${greeting.node}" at ${address} rejected this one: ${refused}`);
-      } else if (!this.#isAccepted && isOther && clusterId !== "" && greeting.clusterId === clusterId) {
+      const isOther = handshake.node !== node;
+      if (rejection !== "") {
+        if (!isActive()) this.#onRejected(`node "${handshake.node}" at ${address} rejected this node: ${rejection}`);
+      } else if (!this.#isAccepted && isOther && clusterId !== "" && handshake.clusterId === clusterId) {
         this.#isAccepted = true;
         changed();
       }
       return true;
     } catch (error) {
-      if (error instanceof LateAnswerError) this.#late.add(address);
+      if (error instanceof LateResponseError) this.#late.add(address);
       else this.#late.delete(address);
-      if (error instanceof ClientPortError) {
+      if (error instanceof ApiPortError) {
         this.#wrongPort = error.message;
         throttledLog.report(address, capitalized(error.message), "error");
         return false;
@@ -308,57 +303,60 @@ export class Discovery {
   }
 
   /** Sends a handshake and records the peer that answers. @throws {Error} No peer answers. */
-  async #handshake(address: string, callback?: Callback): Promise<GreetAnswer> {
+  async #send(address: string, callback?: Callback): Promise<HandshakeResponse> {
     const { net, own, clock } = this.#options;
     const sentMicros = clock.nowMicros();
-    const answer = await net.greet(address, own(), callback);
-    const { greeting } = answer;
-    if (greeting.instance === own().instance) {
+    const response = await net.handshake(address, own(), callback);
+    const { handshake } = response;
+    if (handshake.instance === own().instance) {
       this.#ownAddresses.add(address);
-      return answer;
+      return response;
     }
-    this.#compareClocks(greeting, sentMicros, clock.nowMicros());
+    this.#compareClocks(handshake, sentMicros, clock.nowMicros());
     // A peer counts as reached only if it answers at its advertised address.
-    const rival = await this.#record(greeting, address === greeting.peerAddress ? "reached" : undefined);
-    const duplicate = rival ? this.#reportDuplicate(greeting, rival) : "";
+    const rival = await this.#record(handshake, address === handshake.peerAddress ? "reached" : undefined);
+    const duplicate = rival ? this.#reportDuplicate(handshake, rival) : "";
     // A duplicate node id counts as a rejection of this node only if the id is this node's own.
-    const refused = answer.refused || (greeting.node === own().node ? duplicate : "");
-    if (address !== greeting.peerAddress) this.hint(greeting.peerAddress);
-    return { ...answer, refused };
+    const rejection = response.rejection || (handshake.node === own().node ? duplicate : "");
+    if (address !== handshake.peerAddress) this.hint(handshake.peerAddress);
+    return { ...response, rejection };
   }
 
   /**
    * Records a peer's handshake. If another process already has the peer's node id, returns that process instead.
    * @param reach Whether the peer was reached at its advertised address, or a running check of that address.
    */
-  async #record(greeting: Greeting, reach: "reached" | Promise<Reachability> | undefined): Promise<Rival | undefined> {
+  async #record(
+    handshake: Handshake,
+    reach: "reached" | Promise<Reachability> | undefined,
+  ): Promise<Rival | undefined> {
     const { own, clock, throttledLog, changed, isActive, ownsNodeId, confirm } = this.#options;
-    const { node, peerAddress, clusterId } = greeting;
+    const { node, peerAddress, clusterId } = handshake;
     const self = own();
     const isReached = reach === "reached";
     if (node === self.node) {
       // Two restarting processes with one node id would reject each other. Active members know which came first, so
       // they decide.
       if (self.clusterId !== "" && !isActive()) return undefined;
-      const isOriginal = !isReached && ownsNodeId() && (await confirm(claimOf(greeting)));
+      const isOriginal = !isReached && ownsNodeId() && (await confirm(claimOf(handshake)));
       return { address: self.peerAddress, isOriginal };
     }
     if (clusterId !== "" && self.clusterId !== "" && clusterId !== self.clusterId) {
       this.logOtherCluster(node, peerAddress, clusterId);
       return undefined;
     }
-    const [atOwnAddress, known] = await Promise.all([reach, this.#rivalOf(greeting, isReached)]);
+    const [atOwnAddress, known] = await Promise.all([reach, this.#rivalOf(handshake, isReached)]);
     const rival = (typeof atOwnAddress === "object" ? atOwnAddress.rival : undefined) ?? known;
     if (rival) return rival;
-    if (this.#peers.record(greeting, clock.monotonicMs(), isReached)) {
-      if (differs(greeting.bootstrapExpect, self.bootstrapExpect)) {
-        const what = `Node "${node}" was started with --bootstrap-expect ${greeting.bootstrapExpect}, this one with ${self.bootstrapExpect}`;
+    if (this.#peers.record(handshake, clock.monotonicMs(), isReached)) {
+      if (differs(handshake.bootstrapExpect, self.bootstrapExpect)) {
+        const what = `Node "${node}" was started with --bootstrap-expect ${handshake.bootstrapExpect}, but this node was started with ${self.bootstrapExpect}`;
         throttledLog.report(`expect ${node}`, `${what}. Use the same number for all nodes`);
       }
       changed();
     }
     if (!isReached) this.hint(peerAddress);
-    for (const one of greeting.acquaintances) if (one.node !== self.node) this.hint(one.peerAddress);
+    for (const one of handshake.knownPeers) if (one.node !== self.node) this.hint(one.peerAddress);
     return undefined;
   }
 
@@ -368,35 +366,32 @@ export class Discovery {
   }
 
   /** Finds another live process with the peer's node id. Prefers the one that has the original data folder. */
-  async #rivalOf(greeting: Greeting, isReached: boolean): Promise<Rival | undefined> {
+  async #rivalOf(handshake: Handshake, isReached: boolean): Promise<Rival | undefined> {
     const { liveAddressOf, resolve } = this.#options;
-    const { node, peerAddress } = greeting;
-    const known = [this.#peers.rivalOf(greeting)?.greeting.peerAddress, liveAddressOf(node)];
+    const { node, peerAddress } = handshake;
+    const known = [this.#peers.rivalOf(handshake)?.peerAddress, liveAddressOf(node)];
     const others = known.flatMap((address) => (address === undefined || address === peerAddress ? [] : [address]));
     // A host name may resolve to several nodes, and the callback has reached only one of them.
     const own = isReached ? [] : await addressesOf(peerAddress, resolve);
     const rest = await Promise.all(others.map((address) => addressesOf(address, resolve)));
     const addresses = new Set([...(own.length > 1 ? own : []), ...rest.flat()]);
-    const rivals = await Promise.all([...addresses].map((address) => this.#rivalAt(address, greeting)));
+    const rivals = await Promise.all([...addresses].map((address) => this.#rivalAt(address, handshake)));
     return rivals.find((rival) => rival?.isOriginal) ?? rivals.find((rival) => rival !== undefined);
   }
 
-  async #rivalAt(address: string, greeting: Greeting): Promise<Rival | undefined> {
+  async #rivalAt(address: string, handshake: Handshake): Promise<Rival | undefined> {
     const { net, own } = this.#options;
-    const answer = await net.greet(address, own(), { claim: claimOf(greeting) }).catch(() => undefined);
-    return answer && rivalIn(answer, greeting, address);
+    const response = await net.handshake(address, own(), { claim: claimOf(handshake) }).catch(() => undefined);
+    return response && rivalIn(response, handshake, address);
   }
 
   /** Logs that two processes have one node id. Returns the reason for the rejection. */
-  #reportDuplicate({ node, peerAddress }: Greeting, { address, isOriginal }: Rival): string {
+  #reportDuplicate({ node, peerAddress }: Handshake, { address, isOriginal }: Rival): string {
     const { throttledLog, clock } = this.#options;
     if (isOriginal) {
       const what = `the node at ${peerAddress} was started on a copy of the data folder of node "${node}", which runs at ${address}`;
       throttledLog.report(`name ${node}`, `${capitalized(what)}. The copy stays out of the cluster`, "error");
-      this.#copies.delete(node);
-      this.#copies.set(node, { address: peerAddress, atMs: clock.monotonicMs() });
-      const [oldest] = this.#copies.keys();
-      if (this.#copies.size > copiesMax && oldest !== undefined) this.#copies.delete(oldest);
+      setNewest(this.#copies, node, { address: peerAddress, atMs: clock.monotonicMs() }, copiesMax);
       return what;
     }
     const what = `two processes run as node "${node}": one at ${address}, another at ${peerAddress}`;
@@ -406,22 +401,22 @@ export class Discovery {
   }
 
   /**
-   * The peer read its clock between `sentMicros` and `heardMicros`. Only the amount by which its reading falls outside
-   * that interval is certain to be skew.
+   * The peer read its clock between `sentMicros` and `receivedMicros`. Only the amount by which its reading falls
+   * outside that interval is certain to be skew.
    */
-  #compareClocks({ node, peerAddress, nowMicros }: Greeting, sentMicros: number, heardMicros: number): void {
-    const aheadMicros = Math.max(nowMicros - heardMicros, 0) - Math.max(sentMicros - nowMicros, 0);
+  #compareClocks({ node, peerAddress, nowMicros }: Handshake, sentMicros: number, receivedMicros: number): void {
+    const aheadMicros = Math.max(nowMicros - receivedMicros, 0) - Math.max(sentMicros - nowMicros, 0);
     if (Math.abs(aheadMicros) <= clockSkewMaxMicros) return;
     const seconds = (Math.abs(aheadMicros) / 1e6).toFixed(1);
     const how = aheadMicros > 0 ? "ahead of" : "behind";
     this.#skewLog.report(
       node,
-      `The clock of node "${node}" at ${peerAddress} is ${seconds} s ${how} this node's. Synchronize both with a time server`,
+      `The clock of node "${node}" at ${peerAddress} is ${seconds} s ${how} this node's clock. Synchronize both clocks with a time server`,
     );
   }
 }
 
-function claimOf({ disk, instance }: Greeting): DiskClaim {
+function claimOf({ disk, instance }: Handshake): DiskClaim {
   return { disk, instance };
 }
 
@@ -431,8 +426,4 @@ function capitalized(sentence: string): string {
 
 function differs(one: number, other: number): boolean {
   return one !== other && one > 0 && other > 0;
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

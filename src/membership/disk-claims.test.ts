@@ -26,7 +26,9 @@ class Machine {
     this.#starts += 1;
     const own = { disk: diskId, instance: `${this.#starts}` };
     const claims = new DiskClaims({
-      ...{ own, file: await BootstrapFile.open(folder, disk, systemHash), hasFolder: async () => hasFolder },
+      own,
+      file: await BootstrapFile.open(folder, disk, systemHash),
+      hasFolder: async () => hasFolder,
       failed: (error) => this.failures.push(error),
     });
     return { own, claims };
@@ -72,7 +74,7 @@ describe("a process that starts with the disk id of an active node", () => {
     const [first, second] = [await machine.start("/data"), await machine.start("/data")];
     assert.ok(await first.claims.confirm(second.own));
     // Other writes of the second one don't change the claim.
-    await (await BootstrapFile.open("/data", machine.disk, systemHash)).savePromises({
+    await (await BootstrapFile.open("/data", machine.disk, systemHash)).saveAgreement({
       accepted: undefined,
       refused: ["x"],
     });

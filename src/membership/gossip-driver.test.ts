@@ -13,7 +13,12 @@ test("reports when the suspicion of a member begins and ends", async () => {
   const suspects = () => [...(drivers.get("a")?.state.view.suspects ?? [])].join();
   for (const id of ["a", "b"]) {
     const driver = new GossipDriver({
-      ...{ id, peerAddress: id, cluster: "c", settings: presets.lan, clock, random: () => 0.5 },
+      id,
+      peerAddress: id,
+      cluster: "c",
+      settings: presets.lan,
+      clock,
+      random: () => 0.5,
       tags: { apiAddress: id, region: "", role: "voter", version: "0" },
       send: (to: string, message: Message) => {
         if (!isCut) setImmediate(() => drivers.get(to)?.receive(message));
@@ -21,7 +26,9 @@ test("reports when the suspicion of a member begins and ends", async () => {
       suspicionChanged: () => {
         if (id === "a") reported.push(suspects());
       },
-      ...{ changed() {}, conflict() {}, refused() {} },
+      changed() {},
+      conflict() {},
+      refused() {},
     });
     drivers.set(id, driver);
   }

@@ -31,7 +31,13 @@ export class GossipMembers {
   constructor(options: GossipMembersOptions) {
     const { self, clusterId, settings, clock, random, logger, send, changed, displaced } = options;
     this.driver = new GossipDriver({
-      ...{ id: self.id, peerAddress: self.peerAddress, cluster: clusterId, settings, clock, random, send },
+      id: self.id,
+      peerAddress: self.peerAddress,
+      cluster: clusterId,
+      settings,
+      clock,
+      random,
+      send,
       tags: { apiAddress: self.apiUrl, region: self.region, role: self.role, version: self.version },
       changed: ({ kind, member }) => {
         logger.info(
@@ -42,7 +48,7 @@ export class GossipMembers {
       },
       suspicionChanged: changed,
       conflict: ({ id, ownAddress, otherAddress, heldBy }) => {
-        const holder = heldBy === "self" ? "this one" : "the other one";
+        const holder = heldBy === "self" ? "this process" : "the other process";
         logger.error(
           { node: id, ownAddress, otherAddress },
           `Two processes run as node "${id}": this one at ${ownAddress}, and another at ${otherAddress}. Other nodes see only ` +

@@ -8,13 +8,13 @@
  * @module
  */
 import type { NodeId } from "../raft/types.ts";
-import type { Greeting } from "./types.ts";
+import type { Handshake } from "./types.ts";
 
 /** A peer and its latest handshake. */
-export interface KnownPeer {
-  readonly greeting: Greeting;
+interface KnownPeer {
+  readonly handshake: Handshake;
   /** When its latest handshake arrived. */
-  readonly heardMs: number;
+  readonly receivedMs: number;
   /** When it was last reached at its advertised address. */
   readonly reachedMs: number;
 }
@@ -25,51 +25,50 @@ export const knownPeersMax = 256;
 export class KnownPeers {
   readonly #peers = new Map<NodeId, KnownPeer>();
 
-  /** The known process that uses the same node id at another address, if any. */
-  rivalOf({ node, instance, peerAddress }: Greeting): KnownPeer | undefined {
-    const peer = this.#peers.get(node);
-    const isSame =
-      peer === undefined || peer.greeting.instance === instance || peer.greeting.peerAddress === peerAddress;
-    return isSame ? undefined : peer;
+  /** The handshake of the known process that uses the same node id at another address, if any. */
+  rivalOf({ node, instance, peerAddress }: Handshake): Handshake | undefined {
+    const known = this.get(node);
+    return known?.instance === instance || known?.peerAddress === peerAddress ? undefined : known;
   }
 
   /**
    * Records a peer's handshake.
    * @returns Whether the peer is new, has changed, or was reached for the first time.
    */
-  record(greeting: Greeting, nowMs: number, isReached: boolean): boolean {
-    const before = this.#peers.get(greeting.node);
-    const isSame = before !== undefined && identityOf(before.greeting) === identityOf(greeting);
+  record(handshake: Handshake, nowMs: number, isReached: boolean): boolean {
+    const before = this.#peers.get(handshake.node);
+    const isSame = before !== undefined && identityOf(before.handshake) === identityOf(handshake);
     const reachedMs = isReached ? nowMs : isSame ? before.reachedMs : Number.NEGATIVE_INFINITY;
-    this.#peers.set(greeting.node, { greeting, heardMs: nowMs, reachedMs });
+    this.#peers.set(handshake.node, { handshake, receivedMs: nowMs, reachedMs });
     if (this.#peers.size > knownPeersMax) this.#forgetOne();
     return !isSame || (isReached && before.reachedMs === Number.NEGATIVE_INFINITY);
   }
 
-  get(node: NodeId): KnownPeer | undefined {
-    return this.#peers.get(node);
+  /** A peer's latest handshake. */
+  get(node: NodeId): Handshake | undefined {
+    return this.#peers.get(node)?.handshake;
   }
 
   /** The handshakes of all peers, reached or not. */
-  all(): Greeting[] {
-    return [...this.#peers.values()].map(({ greeting }) => greeting);
+  all(): Handshake[] {
+    return [...this.#peers.values()].map(({ handshake }) => handshake);
   }
 
   /** The peers that were reached in the last `withinMs`, ordered by node id. */
-  reached(nowMs: number, withinMs: number): Greeting[] {
+  reached(nowMs: number, withinMs: number): Handshake[] {
     return [...this.#peers.values()]
       .filter(({ reachedMs }) => nowMs - reachedMs <= withinMs)
-      .map(({ greeting }) => greeting)
+      .map(({ handshake }) => handshake)
       .sort((a, b) => (a.node < b.node ? -1 : 1));
   }
 
   #forgetOne(): void {
     let oldest: [NodeId, KnownPeer] | undefined;
-    for (const entry of this.#peers) if (!oldest || entry[1].heardMs < oldest[1].heardMs) oldest = entry;
+    for (const entry of this.#peers) if (!oldest || entry[1].receivedMs < oldest[1].receivedMs) oldest = entry;
     if (oldest) this.#peers.delete(oldest[0]);
   }
 }
 
-function identityOf({ nowMicros: _, acquaintances: __, ...greeting }: Greeting): string {
-  return JSON.stringify(greeting);
+function identityOf({ nowMicros: _, knownPeers: __, ...handshake }: Handshake): string {
+  return JSON.stringify(handshake);
 }

@@ -25,7 +25,7 @@ export interface MembershipSettings {
 
 export interface MembershipOptions {
   readonly nodeId: NodeId;
-  /** As hexadecimal digits. */
+  /** The disk id, hexadecimal. */
   readonly diskId: string;
   /** The cluster that the data folder belongs to, if any. */
   readonly clusterId?: string;

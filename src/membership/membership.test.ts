@@ -8,7 +8,10 @@ describe("openMembership()", () => {
   /** Opens a membership that gets no further than its first access to the disk. */
   function open(host: string) {
     const given: Partial<MembershipOptions> = {
-      ...{ nodeId: "tailrace-0", peerAddress: `${host}:8500`, apiUrl: `https://${host}:8400`, version: "1.0.0" },
+      nodeId: "tailrace-0",
+      peerAddress: `${host}:8500`,
+      apiUrl: `https://${host}:8400`,
+      version: "1.0.0",
       options: { seeds: [], region: "eu-central-1a", role: "voter", votersWanted: 3 } as never,
       folder: "/data",
       disk: { open: () => Promise.reject(new Error("the disk was reached")) } as never,

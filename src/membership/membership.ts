@@ -12,14 +12,18 @@
  * @module
  */
 
+import { setNewest } from "../base/bounded-map.ts";
 import { newClusterId } from "../base/cluster-id.ts";
 import { foundersMax } from "../base/cluster-options.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
+import { messageOf } from "../base/error-message.ts";
 import { invalidField, TailraceError } from "../base/errors.ts";
+import { Listeners } from "../base/listeners.ts";
 import { type Member, type MemberList, mayBeUp } from "../base/member.ts";
 import { infoBytes } from "../gossip/message-size.ts";
 import type { Message } from "../gossip/types.ts";
-import { type NodeId, nodeOf, replicaId } from "../raft/types.ts";
+import { type NodeId, nodeOf, type ReplicaId, replicaId } from "../raft/types.ts";
+import { hexOf } from "../replica/core-batch.ts";
 import type { BootstrapMessage } from "./bootstrap.ts";
 import { BootstrapDriver } from "./bootstrap-driver.ts";
 import { BootstrapFile, type CopyRecord } from "./bootstrap-file.ts";
@@ -27,7 +31,7 @@ import { Discovery } from "./discovery.ts";
 import { DiskClaims } from "./disk-claims.ts";
 import { GossipMembers } from "./gossip-members.ts";
 import { defaultMembershipSettings, type MembershipOptions, type MembershipSettings } from "./membership-options.ts";
-import type { Callback, Found, GreetAnswer, Greeting, JoinAnswer, MemberService } from "./types.ts";
+import type { Callback, Found, Handshake, HandshakeResponse, JoinAnswer, MemberService } from "./types.ts";
 
 /**
  * Starts looking for other nodes. The peer port must already be open.
@@ -63,7 +67,7 @@ export class Membership implements MemberList, MemberService {
   /** The number of nodes that bootstrap the cluster. 0 if this node only joins. */
   readonly #expect: number;
   readonly #randomFraction: () => number;
-  readonly #listeners = new Set<() => void>();
+  readonly #listeners = new Listeners();
   /** Reply addresses of nodes that sent a bootstrap message before their first handshake. */
   readonly #replyAddresses = new Map<NodeId, string>();
   #clusterId: string;
@@ -92,9 +96,10 @@ export class Membership implements MemberList, MemberService {
     if (bootstrapExpect > foundersMax) throw new RangeError(`bootstrapExpect must be at most ${foundersMax}`);
     this.#options = options;
     this.#settings = { ...defaultMembershipSettings, ...options.settings };
+    const { probeIntervalMs, slowProbeIntervalMs } = this.#settings;
     this.#clusterId = clusterId ?? "";
     this.#expect = role === "voter" ? bootstrapExpect : 0;
-    this.#instance = [...random.bytes(8)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+    this.#instance = hexOf(random.bytes(8));
     this.#randomFraction = () => new DataView(random.bytes(4).buffer).getUint32(0) / 2 ** 32;
     this.found = new Promise((resolve) => {
       this.#resolveFound = resolve;
@@ -106,12 +111,14 @@ export class Membership implements MemberList, MemberService {
       this.#resolveStaysOut = resolve;
     });
     this.#claims = new DiskClaims({
-      ...{ own: { disk: diskId, instance: this.#instance }, file, hasFolder: options.hasFolder },
+      own: { disk: diskId, instance: this.#instance },
+      file,
+      hasFolder: options.hasFolder,
       failed: (error) => logger.warn({ err: error }, "Cannot record that another process started with this disk id"),
     });
-    const seedsWaitMs = seedsWaitIntervals * this.#settings.probeIntervalMs;
+    const seedsWaitMs = seedsWaitIntervals * probeIntervalMs;
     this.#seedsDeadlineMs = clock.monotonicMs() + seedsWaitMs;
-    this.#slowPeersDeadlineMs = clock.monotonicMs() + slowPeersWaitIntervals * this.#settings.probeIntervalMs;
+    this.#slowPeersDeadlineMs = clock.monotonicMs() + slowPeersWaitIntervals * probeIntervalMs;
     if (clusterId !== undefined) clock.after(seedsWaitMs, () => this.#advance());
     if (this.#expect > 0 && this.#expect % 2 === 0) {
       logger.warn(
@@ -120,10 +127,15 @@ export class Membership implements MemberList, MemberService {
       );
     }
     this.#discovery = new Discovery({
-      ...{ net, clock, logger, seeds, resolve: options.resolve, throttledLog: options.throttledLog },
-      presentMs: 5 * this.#settings.probeIntervalMs,
-      clusterPresentMs: 60 * this.#settings.probeIntervalMs,
-      own: () => this.#greeting(),
+      net,
+      clock,
+      logger,
+      seeds,
+      resolve: options.resolve,
+      throttledLog: options.throttledLog,
+      presentMs: 5 * probeIntervalMs,
+      clusterPresentMs: 60 * probeIntervalMs,
+      own: () => this.#handshake(),
       liveAddressOf: (node) => this.#gossip?.liveAddressOf(node),
       isActive: () => this.#gossip !== undefined,
       ownsNodeId: () => this.#ownsNodeId,
@@ -132,17 +144,21 @@ export class Membership implements MemberList, MemberService {
       foundLost: (node) => this.#endAsLost(node),
       foundOriginal: (address) => void this.#resolveDuplicate(address),
       isSearching: () => this.#clusterId === "",
-      intervalMs: () => (this.#isAlone ? this.#settings.probeIntervalMs : this.#settings.slowProbeIntervalMs),
+      intervalMs: () => ((this.#gossip?.size ?? 0) === 0 ? probeIntervalMs : slowProbeIntervalMs),
       changed: () => this.#onPeersChanged(),
       onRound: () => this.#advance(),
     });
     this.#bootstrap = new BootstrapDriver({
-      ...{ self: replicaId(nodeId, diskId, 0), expect: this.#expect, clusterId, file, clock, logger },
+      self: replicaId(nodeId, diskId, 0),
+      expect: this.#expect,
+      clusterId,
+      file,
+      clock,
+      logger,
       random: this.#randomFraction,
       newClusterId: () => newClusterId(clock.nowMicros(), random.bytes(16)),
       send: (to, message) => this.#propose(to, message),
-      exists: ({ clusterId: made, replicas }) =>
-        this.#enterCluster({ kind: "bootstrapped", clusterId: made, replicas }),
+      exists: (proposal) => this.#enterCluster({ kind: "bootstrapped", ...proposal }),
     });
     const { copy } = this.#claims;
     if (copy) this.#stayOut(copy);
@@ -173,13 +189,13 @@ export class Membership implements MemberList, MemberService {
     if (rejection !== undefined) return `Staying out of the cluster for now: ${rejection}`;
     const clusters = this.#discovery.clusters();
     if (clusters.size > 1)
-      return `Found ${clusters.size} clusters and joins none of them: ${[...clusters.keys()].join(", ")}. Set --seeds to nodes of one cluster`;
+      return `Found ${clusters.size} clusters, so this node joins none of them: ${[...clusters.keys()].join(", ")}. Set --seeds to nodes of one cluster`;
     const [cluster] = clusters.keys();
     if (cluster !== undefined) return `Joining cluster ${cluster}`;
     const { wrongPort } = this.#discovery;
     const hint = wrongPort === undefined ? "" : `. ${wrongPort}`;
     if (this.#expect === 0) return `Looking for a cluster at ${seeds.join(", ")}${hint}`;
-    const fresh = [this.#options.nodeId, ...this.#bootstrapPeers().map(({ node }) => node)];
+    const fresh = this.#bootstrapCandidates().map(nodeOf);
     return `Found ${fresh.length} of the ${this.#expect} nodes needed to bootstrap the cluster: ${fresh.sort().join(", ")}${hint}`;
   }
 
@@ -205,44 +221,34 @@ export class Membership implements MemberList, MemberService {
   }
 
   onChange(listener: () => void): () => void {
-    this.#listeners.add(listener);
-    return () => void this.#listeners.delete(listener);
+    return this.#listeners.add(listener);
   }
 
-  async greeted(greeting: Greeting, callback?: Callback): Promise<GreetAnswer> {
-    return await this.#discovery.greeted(greeting, callback);
+  onHandshake(handshake: Handshake, callback?: Callback): Promise<HandshakeResponse> {
+    return this.#discovery.onHandshake(handshake, callback);
   }
 
-  proposed(message: BootstrapMessage, address: string): void {
-    this.#replyAddresses.set(nodeOf(message.from), address);
-    const [oldest] = this.#replyAddresses.keys();
-    if (this.#replyAddresses.size > replyAddressesMax && oldest !== undefined) this.#replyAddresses.delete(oldest);
+  onBootstrap(message: BootstrapMessage, address: string): void {
+    setNewest(this.#replyAddresses, nodeOf(message.from), address, replyAddressesMax);
     this.#discovery.hint(address);
     this.#bootstrap.receive(message);
   }
 
-  joinAsked(clusterId: string, node: NodeId): JoinAnswer {
+  onJoin(clusterId: string, node: NodeId): JoinAnswer {
     if (clusterId !== this.#clusterId) {
-      throw invalidField(
-        "cluster_id",
-        `node "${this.#options.nodeId}" belongs to another cluster`,
-        "Repeat the handshake",
-      );
+      const why = `node "${this.#options.nodeId}" belongs to another cluster`;
+      throw invalidField("cluster_id", why, "Repeat the handshake");
     }
-    const answer = this.#options.firstBatch();
-    if (answer) {
-      this.#options.logger.info({ node }, `Node "${node}" joins the cluster`);
-      return answer;
+    const response = this.#options.firstBatch();
+    if (response) {
+      this.#options.logger.info({ node }, `Node "${node}" is joining the cluster`);
+      return response;
     }
-    const words = {
-      what: "Cannot join",
-      why: "this node has not created its catalogue _meta yet",
-      todo: "Try again in a moment",
-    };
-    throw new TailraceError("not_ready", words);
+    const why = "this node has not created its catalogue _meta yet";
+    throw new TailraceError("not_ready", { what: "Cannot join", why, todo: "Try again in a moment" });
   }
 
-  gossiped(message: Message): void {
+  onGossip(message: Message): void {
     const { cluster, id, address } = message.sender;
     if (this.#gossip && cluster !== this.#clusterId) this.#discovery.logOtherCluster(id, address, cluster);
     this.#gossip?.driver.receive(message);
@@ -320,15 +326,13 @@ export class Membership implements MemberList, MemberService {
     else logger.error({ original }, sentences(error));
   }
 
-  get #isAlone(): boolean {
-    return (this.#gossip?.size ?? 0) === 0;
-  }
-
-  /** The reachable peers that want to bootstrap a cluster of the same size. */
-  #bootstrapPeers(): Greeting[] {
-    return this.#discovery
+  /** The replicas of this node and of the reachable peers that want to bootstrap a cluster of the same size. */
+  #bootstrapCandidates(): ReplicaId[] {
+    const { nodeId, diskId } = this.#options;
+    const peers = this.#discovery
       .present()
       .filter((one) => one.clusterId === "" && one.role === "voter" && one.bootstrapExpect === this.#expect);
+    return [replicaId(nodeId, diskId, 0), ...peers.map(({ node, disk }) => replicaId(node, disk, 0))];
   }
 
   #self(): Omit<Member, "state" | "isSelf"> {
@@ -336,16 +340,20 @@ export class Membership implements MemberList, MemberService {
     return { id, peerAddress, apiUrl, region: options.region, role: options.role, version };
   }
 
-  #greeting(): Greeting {
+  #handshake(): Handshake {
     const { nodeId, diskId, clock } = this.#options;
     const { id: _, ...self } = this.#self();
     const known = this.#gossip?.others().filter(mayBeUp);
-    const acquaintances = known?.map(({ id, peerAddress }) => ({ node: id, peerAddress })) ?? this.#discovery.present();
+    const knownPeers = known?.map(({ id, peerAddress }) => ({ node: id, peerAddress })) ?? this.#discovery.present();
     return {
-      ...{ node: nodeId, disk: diskId, instance: this.#instance, clusterId: this.#clusterId, ...self },
+      node: nodeId,
+      disk: diskId,
+      instance: this.#instance,
+      clusterId: this.#clusterId,
+      ...self,
       nowMicros: clock.nowMicros(),
       bootstrapExpect: this.#clusterId === "" ? this.#expect : 0,
-      acquaintances: acquaintances.slice(0, namedPeersMax),
+      knownPeers: knownPeers.slice(0, namedPeersMax),
     };
   }
 
@@ -353,7 +361,7 @@ export class Membership implements MemberList, MemberService {
     if (this.#isStopped) return;
     this.#advance();
     this.#gossip?.seeds(this.#gossipSeeds());
-    if (!this.#gossip) this.#notify();
+    if (!this.#gossip) this.#listeners.call();
   }
 
   /** Takes the next step towards becoming active: bootstrapping, joining or rejoining. */
@@ -373,33 +381,20 @@ export class Membership implements MemberList, MemberService {
     // Wait until every seed has been probed: the first handshake may not reveal all nodes, and another node may still
     // reject this one.
     if (!this.#discovery.hasProbedSeeds) return;
-    if (this.#discovery.rejection !== undefined) {
-      this.#bootstrap.setCandidates([]);
-      return;
-    }
     const [first, second] = clusters;
-    if (first && second) {
-      this.#options.throttledLog.report("clusters", severalClustersMessage([first, second]), "error");
-      this.#bootstrap.setCandidates([]);
-      return;
-    }
-    if (first) {
-      this.#bootstrap.setCandidates([]);
-      const [clusterId, nodes] = first;
-      if (!accepted) void this.#join(clusterId, nodes);
-      return;
-    }
-    const { nodeId, diskId } = this.#options;
-    const others = this.#bootstrapPeers().map(({ node, disk }) => replicaId(node, disk, 0));
-    this.#bootstrap.setCandidates([replicaId(nodeId, diskId, 0), ...others]);
+    const isRejected = this.#discovery.rejection !== undefined;
+    this.#bootstrap.setCandidates(isRejected || first ? [] : this.#bootstrapCandidates());
+    if (isRejected || !first) return;
+    if (second) this.#options.throttledLog.report("clusters", severalClustersMessage([first, second]), "error");
+    else if (!accepted) void this.#join(...first);
   }
 
   /** Starts gossip on a restarted node as soon as no other process can be using its node id. */
   #rejoin(): void {
-    const { hasProbedSeeds, isAccepted, rejection, awaitsAnswer } = this.#discovery;
+    const { hasProbedSeeds, isAccepted, rejection, awaitsResponse } = this.#discovery;
     const nowMs = this.#options.clock.monotonicMs();
-    const isAlone = !awaitsAnswer && (hasProbedSeeds || nowMs >= this.#seedsDeadlineMs);
-    const isSure = isAccepted || isAlone || nowMs >= this.#slowPeersDeadlineMs;
+    const isProbingDone = !awaitsResponse && (hasProbedSeeds || nowMs >= this.#seedsDeadlineMs);
+    const isSure = isAccepted || isProbingDone || nowMs >= this.#slowPeersDeadlineMs;
     if (!this.#gossip && isSure && rejection === undefined) this.#startGossip(this.#clusterId);
   }
 
@@ -412,22 +407,22 @@ export class Membership implements MemberList, MemberService {
     this.#options.logger.info(waitsFor);
   }
 
-  async #join(clusterId: string, nodes: readonly Greeting[]): Promise<void> {
+  async #join(clusterId: string, nodes: readonly Handshake[]): Promise<void> {
     if (this.#isJoining) return;
     this.#isJoining = true;
     const { net, nodeId, throttledLog } = this.#options;
     for (const { node, peerAddress } of nodes) {
       try {
-        const answer = await net.join(peerAddress, clusterId, nodeId);
+        const response = await net.join(peerAddress, clusterId, nodeId);
         // During the request, this node may have accepted a bootstrap proposal or found a second cluster.
         const isSure =
           !this.#bootstrap.accepted && this.#discovery.clusters().size === 1 && this.#discovery.rejection === undefined;
         if (this.#isStopped || this.#clusterId !== "" || !isSure) break;
         this.#bootstrap.joined(clusterId);
-        this.#enterCluster({ kind: "joined", clusterId, ...answer });
+        this.#enterCluster({ kind: "joined", clusterId, ...response });
         break;
       } catch (error) {
-        const why = error instanceof Error ? error.message : String(error);
+        const why = messageOf(error);
         throttledLog.report(
           `join ${peerAddress}`,
           `Cannot join cluster ${clusterId} at node "${node}" (${peerAddress}) yet: ${why}`,
@@ -441,8 +436,8 @@ export class Membership implements MemberList, MemberService {
     const { logger } = this.#options;
     this.#clusterId = found.clusterId;
     this.#founders = found.kind === "bootstrapped" ? found.replicas.map(nodeOf) : [];
-    const what = found.kind === "bootstrapped" ? `bootstrapped by ${found.replicas.join(", ")}` : "joined";
-    logger.info({ clusterId: found.clusterId }, `This node belongs to cluster ${found.clusterId}, ${what}`);
+    const how = found.kind === "bootstrapped" ? `bootstrapped by ${found.replicas.join(", ")}` : "which it has joined";
+    logger.info({ clusterId: found.clusterId }, `This node belongs to cluster ${found.clusterId}, ${how}`);
     this.#startGossip(found.clusterId);
     this.#discovery.clusterFound();
     this.#resolveFound(found);
@@ -451,16 +446,14 @@ export class Membership implements MemberList, MemberService {
   #startGossip(clusterId: string): void {
     const { clock, logger, net } = this.#options;
     this.#gossip = new GossipMembers({
-      ...{
-        clusterId,
-        self: this.#self(),
-        settings: this.#settings.gossip,
-        clock,
-        logger,
-        random: this.#randomFraction,
-      },
+      clusterId,
+      self: this.#self(),
+      settings: this.#settings.gossip,
+      clock,
+      logger,
+      random: this.#randomFraction,
       send: (to, message) => net.gossip(to, message),
-      changed: () => this.#notify(),
+      changed: () => this.#listeners.call(),
       displaced: (address) => void this.#discovery.probe(address),
     });
     this.#gossip.seeds(this.#gossipSeeds());
@@ -480,10 +473,6 @@ export class Membership implements MemberList, MemberService {
     const address = this.#discovery.addressOf(to) ?? this.#replyAddresses.get(to);
     // If the address is still unknown, the message is dropped. Proposals are sent again.
     if (address !== undefined) this.#options.net.propose(address, message, this.#options.peerAddress);
-  }
-
-  #notify(): void {
-    for (const listener of this.#listeners) listener();
   }
 }
 
@@ -509,7 +498,7 @@ function checkLength({ nodeId, peerAddress, apiUrl, version, options, settings }
   throw new TailraceError("invalid_field", {
     what: "Cannot join a cluster",
     why: `the node's id, addresses and region (${names}) are together ${excessBytes} bytes too long for a gossip message`,
-    todo: "Shorten --advertise-peer or --advertise-api, for example to an IP address, or --region, or the --node-id of a new node",
+    todo: "Shorten --advertise-peer or --advertise-api, for example to an IP address. You can also shorten --region, or the --node-id of a new node",
   });
 }
 
@@ -522,8 +511,8 @@ function copyError({ folder, nodeId }: MembershipOptions, original: string): Dat
     `The data folder ${folder} is a copy, and the node "${nodeId}" at ${original} has the original: this node stays out of the cluster`,
     "To add a node, start it with an empty data folder and another --node-id. " +
       `To use the data of this folder, run "tailrace repair ${folder} --new-disk-id --node-id NEW", and start it with --node-id NEW: ` +
-      "a copy from a cluster of one node then starts its own cluster, any other joins this one as a new node. " +
-      `If the other data folder is the copy, stop that node and run "tailrace repair ${folder} --keep-disk-id --accept-loss": records that only the other node acknowledged are lost then`,
+      "a copy from a single-node cluster then starts its own cluster, and a copy from a larger cluster joins that cluster as a new node. " +
+      `If the other data folder is the copy, stop that node and run "tailrace repair ${folder} --keep-disk-id --accept-loss": this loses the records that only the other node acknowledged`,
   );
 }
 
@@ -531,11 +520,11 @@ function sentences({ message, todo }: DataFolderError): string {
   return `${message}. ${todo}`;
 }
 
-function memberOf({ node, peerAddress, apiUrl, region, role, version }: Greeting): Member {
+function memberOf({ node, peerAddress, apiUrl, region, role, version }: Handshake): Member {
   return { id: node, peerAddress, apiUrl, region, role, version, state: "alive", isSelf: false };
 }
 
-function severalClustersMessage(clusters: readonly (readonly [string, readonly Greeting[]])[]): string {
+function severalClustersMessage(clusters: readonly (readonly [string, readonly Handshake[]])[]): string {
   const each = clusters.map(
     ([id, nodes]) => `${id} (${nodes.map(({ node, peerAddress }) => `${node} at ${peerAddress}`).join(", ")})`,
   );

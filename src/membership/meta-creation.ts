@@ -31,19 +31,24 @@ export interface FolderCluster {
 
 /** The first batch of `_meta` in a new cluster. */
 export function firstBatchOf(clusterId: string, voters: readonly ReplicaId[]): FirstMetaBatch {
-  const part = {
-    ...{ name: metaName, settings: { version: 1, ...builtInSettings }, ...emptyState },
+  const snapshot = {
+    name: metaName,
+    settings: { version: 1, ...builtInSettings },
+    ...emptyState,
     catalogue: { clusterId: bytesOf(clusterId), streams: [], chosen: noneChosen },
   };
-  const { checkpoint, startOffset } = creationOf(part, 0, voters.map(replicaOf));
+  const { checkpoint, startOffset } = creationOf(snapshot, 0, voters.map(replicaOf));
   return { checkpoint, startOffset, appendTimeMicros: clusterTimeMicros(clusterId) };
 }
 
 /** Creates `_meta`, and resolves when it is durable. @throws {NoRoomError} Nothing was created. */
 export async function createMeta(folder: DataFolder, firstBatch: FirstMetaBatch): Promise<void> {
-  const { checkpoint, startOffset, appendTimeMicros } = firstBatch;
-  const creation = { name: metaName, startOffset, checkpoint };
-  await folder.create(newGroup({ group: metaGroup, creation, appendTimeMicros })).made;
+  await folder.create(newMetaLog(firstBatch)).made;
+}
+
+/** Describes a log of `_meta` that has only its first batch. */
+export function newMetaLog({ checkpoint, startOffset, appendTimeMicros }: FirstMetaBatch): ReturnType<typeof newGroup> {
+  return newGroup({ group: metaGroup, creation: { name: metaName, startOffset, checkpoint }, appendTimeMicros });
 }
 
 /**
@@ -55,12 +60,12 @@ export async function clusterOf(folder: DataFolder): Promise<FolderCluster | und
   const log = folder.log(metaGroup);
   if (log === undefined) {
     for (const group of folder.groups())
-      throw unreadable(`the folder has group ${group}, but not ${metaName}, group 0`);
+      throw unreadable(`the folder has a log for group ${group}, but none for ${metaName} (group 0)`);
     return undefined;
   }
   const { index } = log.base;
   const [base] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
-  if (base === undefined) throw unreadable(`${metaName} has no batch at its base, index ${index}`);
+  if (base === undefined) throw unreadable(`${metaName} has no batch at its first index, ${index}`);
   const { catalogue, voters } = decodeStoredCheckpoint(base);
   const clusterId = hexOf(present(catalogue, "a checkpoint of _meta has the catalogue").clusterId);
   const { baseOffset: startOffset, appendTimeMicros, payload } = base;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../test/support/manual-clock.ts";
 import { Prober } from "./prober.ts";
-import { Seeds } from "./seeds.ts";
+import { seedResolver } from "./seeds.ts";
 
 /** A prober of these seeds. The test decides when each probe ends. */
 class World {
@@ -16,13 +16,16 @@ class World {
 
   constructor(...names: string[]) {
     this.names = names;
-    const seeds = new Seeds(
+    const seeds = seedResolver(
       ["nodes:1"],
       async () => this.names,
       () => {},
     );
     this.prober = new Prober({
-      ...{ seeds, clock: this.clock, intervalMs: () => this.intervalMs, onRound: () => {} },
+      seeds,
+      clock: this.clock,
+      intervalMs: () => this.intervalMs,
+      onRound: () => {},
       probe: (address) => {
         assert.ok(!this.open.has(address), `${address} has one probe at a time`);
         this.probed.push(address);

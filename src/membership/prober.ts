@@ -4,10 +4,10 @@
  * @module
  */
 import type { Clock, Timer } from "../host/clock.ts";
-import type { Seeds } from "./seeds.ts";
 
 export interface ProberOptions {
-  readonly seeds: Seeds;
+  /** Resolves the seeds to their current addresses. Never rejects. */
+  readonly seeds: () => Promise<readonly string[]>;
   readonly clock: Clock;
   /** The current interval between rounds. */
   readonly intervalMs: () => number;
@@ -65,9 +65,9 @@ export class Prober {
     const { seeds, onRound, clock, intervalMs } = this.#options;
     const beginMs = clock.monotonicMs();
     onRound();
-    await seeds.refresh();
+    const addresses = await seeds();
     if (this.#isStopped) return;
-    const probes = [...new Set([...seeds.addresses, ...this.#hints.keys()])].map((address) => this.#probe(address));
+    const probes = [...new Set([...addresses, ...this.#hints.keys()])].map((address) => this.#probe(address));
     if (!this.#hasProbedSeeds) {
       void Promise.all(probes).then(() => {
         this.#hasProbedSeeds = true;

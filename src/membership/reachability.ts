@@ -2,8 +2,10 @@
  * Checks that a peer is reachable at its advertised address by calling it back. Results are cached.
  * @module
  */
+import { setNewest } from "../base/bounded-map.ts";
+import { messageOf } from "../base/error-message.ts";
 import type { Clock } from "../host/clock.ts";
-import type { GreetAnswer, Greeting } from "./types.ts";
+import type { Handshake, HandshakeResponse } from "./types.ts";
 
 /** A failed check is repeated after this time. */
 const tryAgainMs = 3_000;
@@ -12,7 +14,7 @@ const checksMax = 256;
 /** Another process that uses a peer's node id. */
 export interface Rival {
   readonly address: string;
-  /** The rival is active with the same disk id, and has confirmed the peer's claim. */
+  /** Whether the rival is active with the same disk id, and has confirmed the peer's claim. */
   readonly isOriginal: boolean;
 }
 
@@ -31,18 +33,18 @@ interface Check {
 
 export class ReachabilityChecks {
   readonly #clock: Clock;
-  readonly #callBack: (greeting: Greeting) => Promise<GreetAnswer>;
+  readonly #callBack: (handshake: Handshake) => Promise<HandshakeResponse>;
   readonly #checks = new Map<string, Check>();
 
   /** @param callBack Calls the node at its peer address, with a claim for its disk id. */
-  constructor(clock: Clock, callBack: (greeting: Greeting) => Promise<GreetAnswer>) {
+  constructor(clock: Clock, callBack: (handshake: Handshake) => Promise<HandshakeResponse>) {
     this.#clock = clock;
     this.#callBack = callBack;
   }
 
-  /** Never rejects. */
-  async check(greeting: Greeting): Promise<Reachability> {
-    const key = `${greeting.instance} ${greeting.peerAddress}`;
+  /** Checks the advertised address of a peer, or returns a recent result. Never rejects. */
+  async check(handshake: Handshake): Promise<Reachability> {
+    const key = `${handshake.instance} ${handshake.peerAddress}`;
     const nowMs = this.#clock.monotonicMs();
     const known = this.#checks.get(key);
     if (known) {
@@ -51,26 +53,23 @@ export class ReachabilityChecks {
       const isCurrent = reach.why === "" || (!reach.rival && nowMs - known.beginMs < tryAgainMs);
       if (isCurrent) return reach;
     }
-    const check = { reach: this.#try(greeting), beginMs: nowMs };
-    this.#checks.delete(key);
-    this.#checks.set(key, check);
-    const [oldest] = this.#checks.keys();
-    if (this.#checks.size > checksMax && oldest !== undefined) this.#checks.delete(oldest);
+    const check = { reach: this.#try(handshake), beginMs: nowMs };
+    setNewest(this.#checks, key, check, checksMax);
     return await check.reach;
   }
 
-  async #try(greeting: Greeting): Promise<Reachability> {
+  async #try(handshake: Handshake): Promise<Reachability> {
     try {
-      const answer = await this.#callBack(greeting);
-      const { node, instance } = answer.greeting;
-      if (instance === greeting.instance) return { why: "", rival: undefined };
-      const rival = rivalIn(answer, greeting, greeting.peerAddress);
-      const who = rival
-        ? `another process of the node "${node}" answers there`
-        : `the node "${node}" answers there, not "${greeting.node}"`;
-      return { why: who, rival };
+      const response = await this.#callBack(handshake);
+      const { node, instance } = response.handshake;
+      if (instance === handshake.instance) return { why: "", rival: undefined };
+      const rival = rivalIn(response, handshake, handshake.peerAddress);
+      const why = rival
+        ? `another process with the node id "${node}" answers at that address`
+        : `node "${node}" answers at that address instead of "${handshake.node}"`;
+      return { why, rival };
     } catch (error) {
-      return { why: error instanceof Error ? error.message : String(error), rival: undefined };
+      return { why: messageOf(error), rival: undefined };
     }
   }
 }
@@ -79,7 +78,7 @@ export class ReachabilityChecks {
  * Returns the process that answered if it is a rival of the peer `of`, that is, if it has the same node id but a
  * different instance.
  */
-export function rivalIn({ greeting, original }: GreetAnswer, of: Greeting, address: string): Rival | undefined {
-  const isRival = greeting.node === of.node && greeting.instance !== of.instance;
+export function rivalIn({ handshake, original }: HandshakeResponse, of: Handshake, address: string): Rival | undefined {
+  const isRival = handshake.node === of.node && handshake.instance !== of.instance;
   return isRival ? { address, isOriginal: original !== "" } : undefined;
 }

@@ -15,57 +15,34 @@ const addressesMax = 256;
 
 /** Resolves `HOST:PORT` to all its addresses, or returns it unchanged if that fails. Never rejects. */
 export async function addressesOf(address: string, resolve: Resolve): Promise<readonly string[]> {
-  const found = readHostPort(address);
-  const hosts = found && (await resolve(found.host).catch(() => []));
-  return hosts && hosts.length > 0 ? hosts.map((host) => writeHostPort({ ...found, host })) : [address];
+  const parsed = readHostPort(address);
+  const addresses = parsed ? await resolveAll(parsed, resolve).catch(() => []) : [];
+  return addresses.length > 0 ? addresses : [address];
 }
 
-export class Seeds {
-  readonly #seeds: readonly HostPort[];
-  readonly #resolve: Resolve;
-  readonly #notFound: (seed: string, error: unknown) => void;
-  #addresses: readonly string[] = [];
-  #resolving: Promise<void> | undefined;
-
-  /**
-   * @param notFound Called each time a name fails to resolve.
-   * @throws {RangeError} A seed is not `HOST:PORT`.
-   */
-  constructor(seeds: readonly string[], resolve: Resolve, notFound: (seed: string, error: unknown) => void) {
-    this.#seeds = seeds.map((seed) => {
-      const found = readHostPort(seed);
-      if (!found) throw new RangeError(`the seed "${seed}" is not HOST:PORT`);
-      return found;
-    });
-    this.#resolve = resolve;
-    this.#notFound = notFound;
-  }
-
-  /** The result of the last `refresh()`, as `HOST:PORT`. */
-  get addresses(): readonly string[] {
-    return this.#addresses;
-  }
-
-  /** Resolves the names again. Concurrent calls share one lookup. Never rejects. */
-  refresh(): Promise<void> {
-    this.#resolving ??= this.#refresh().finally(() => {
-      this.#resolving = undefined;
-    });
-    return this.#resolving;
-  }
-
-  async #refresh(): Promise<void> {
-    const found = await Promise.all(this.#seeds.map((seed) => this.#addressesOf(seed)));
-    this.#addresses = [...new Set(found.flat())].slice(0, addressesMax);
-  }
-
-  async #addressesOf(seed: HostPort): Promise<string[]> {
-    try {
-      const hosts = await this.#resolve(seed.host);
-      return hosts.map((host) => writeHostPort({ ...seed, host }));
-    } catch (error) {
-      this.#notFound(writeHostPort(seed), error);
+/**
+ * Returns a function that resolves the seeds to their current addresses, as `HOST:PORT`. That function never rejects.
+ * @param notFound Called each time a name fails to resolve.
+ * @throws {RangeError} A seed is not `HOST:PORT`.
+ */
+export function seedResolver(
+  seeds: readonly string[],
+  resolve: Resolve,
+  notFound: (seed: string, error: unknown) => void,
+): () => Promise<readonly string[]> {
+  const parsed = seeds.map((seed) => {
+    const found = readHostPort(seed);
+    if (!found) throw new RangeError(`the seed "${seed}" is not HOST:PORT`);
+    return found;
+  });
+  const resolveSeed = (seed: HostPort) =>
+    resolveAll(seed, resolve).catch((error: unknown) => {
+      notFound(writeHostPort(seed), error);
       return [];
-    }
-  }
+    });
+  return async () => [...new Set((await Promise.all(parsed.map(resolveSeed))).flat())].slice(0, addressesMax);
+}
+
+async function resolveAll(address: HostPort, resolve: Resolve): Promise<string[]> {
+  return (await resolve(address.host)).map((host) => writeHostPort({ ...address, host }));
 }

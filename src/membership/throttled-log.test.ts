@@ -12,14 +12,13 @@ function make(): { throttledLog: ThrottledLog; clock: ManualClock; lines: string
 }
 
 describe("problems with peers", () => {
-  test("are logged once a minute for each peer, and counted each time", () => {
+  test("are logged once a minute for each peer", () => {
     const { throttledLog, clock, lines } = make();
     for (let i = 0; i < 1_000; i++) {
       throttledLog.report("a", "a says nonsense");
       if (i % 2 === 0) throttledLog.report("b", "b says nonsense", "error");
     }
     assert.deepEqual(lines, ["a says nonsense", "b says nonsense"]);
-    assert.equal(throttledLog.count, 1_500);
     clock.take(59_999);
     throttledLog.report("a", "a says nonsense");
     assert.equal(lines.length, 2);
@@ -32,7 +31,7 @@ describe("problems with peers", () => {
     const { throttledLog, clock, lines } = make();
     for (let i = 0; i < 5_000; i++) throttledLog.report(`peer ${i}`, `peer ${i} says nonsense`);
     assert.equal(lines.length, 101);
-    assert.equal(lines[100], "More than 100 unexpected peers within a minute: the others are not logged");
+    assert.equal(lines[100], "More than 100 peers had problems within a minute. Only the first 100 are logged");
     clock.take(60_000);
     throttledLog.report("peer 4999", "peer 4999 says nonsense");
     assert.equal(lines[101], "peer 4999 says nonsense");

@@ -19,25 +19,15 @@ export class ThrottledLog {
   /** When each peer was last logged, oldest first. */
   readonly #loggedAtMs = new Map<string, number>();
   #overflowAtMs = Number.NEGATIVE_INFINITY;
-  #count = 0;
 
   constructor(logger: Logger, clock: Clock) {
     this.#logger = logger;
     this.#clock = clock;
   }
 
-  /** The number of reports since the start, logged or not. */
-  get count(): number {
-    return this.#count;
-  }
-
-  /** @param peer The key for throttling, usually a node id or an address. @param what The message. */
-  report(peer: string, what: string, level: "warn" | "error" = "warn"): void {
-    this.#count += 1;
-    this.#log(peer.slice(0, nameMaxLength), withoutTokenSecrets(what).slice(0, messageMaxLength), level);
-  }
-
-  #log(peer: string, what: string, level: "warn" | "error"): void {
+  /** @param key The key for throttling, usually a node id or an address. */
+  report(key: string, message: string, level: "warn" | "error" = "warn"): void {
+    const peer = key.slice(0, nameMaxLength);
     const nowMs = this.#clock.monotonicMs();
     const last = this.#loggedAtMs.get(peer);
     if (last !== undefined && nowMs - last < intervalMs) return;
@@ -48,14 +38,14 @@ export class ThrottledLog {
     }
     if (this.#loggedAtMs.size < peersMax) {
       this.#loggedAtMs.set(peer, nowMs);
-      this.#logger[level]({ peer }, what);
+      this.#logger[level]({ peer }, withoutTokenSecrets(message).slice(0, messageMaxLength));
       return;
     }
     if (nowMs - this.#overflowAtMs < intervalMs) return;
     this.#overflowAtMs = nowMs;
     this.#logger.warn(
       { peersMax },
-      `More than ${peersMax} unexpected peers within a minute: the others are not logged`,
+      `More than ${peersMax} peers had problems within a minute. Only the first ${peersMax} are logged`,
     );
   }
 }

@@ -12,12 +12,7 @@ import type { BootstrapMessage } from "./bootstrap.ts";
 export type Found =
   /** Bootstrapped. Each of `replicas` creates an identical `_meta` from these values. */
   | { readonly kind: "bootstrapped"; readonly clusterId: string; readonly replicas: readonly ReplicaId[] }
-  | {
-      readonly kind: "joined";
-      readonly clusterId: string;
-      readonly firstBatch: FirstMetaBatch;
-      readonly voters: readonly ReplicaId[];
-    };
+  | ({ readonly kind: "joined"; readonly clusterId: string } & JoinAnswer);
 
 /** Batch 0 of `_meta` (group 0). A joining node gets this batch from a member, and uses it to create its own log. */
 export interface FirstMetaBatch {
@@ -33,7 +28,7 @@ export interface JoinAnswer {
 }
 
 /** The handshake: a node introduces itself to a peer that may not know it yet. */
-export interface Greeting extends Pick<Member, "peerAddress" | "apiUrl" | "region" | "role" | "version"> {
+export interface Handshake extends Pick<Member, "peerAddress" | "apiUrl" | "region" | "role" | "version"> {
   readonly node: NodeId;
   /** The sender's disk id, hexadecimal. */
   readonly disk: string;
@@ -46,54 +41,48 @@ export interface Greeting extends Pick<Member, "peerAddress" | "apiUrl" | "regio
   /** The number of nodes that the sender wants to bootstrap a cluster with, including itself. 0 if it only joins. */
   readonly bootstrapExpect: number;
   /** The peers that the sender knows. */
-  readonly acquaintances: readonly Acquaintance[];
-}
-
-/** A peer named in a handshake. */
-export interface Acquaintance {
-  readonly node: NodeId;
-  readonly peerAddress: string;
+  readonly knownPeers: readonly { readonly node: NodeId; readonly peerAddress: string }[];
 }
 
 /** The response to a handshake. */
-export interface GreetAnswer {
-  readonly greeting: Greeting;
+export interface HandshakeResponse {
+  readonly handshake: Handshake;
   /** Why the caller can't be reached at its advertised peer address. Empty if it is reachable. */
   readonly unreachable: string;
   /** Why the caller is rejected. Empty if it is accepted. */
-  readonly refused: string;
+  readonly rejection: string;
   /**
    * Peer address of an active member that has the caller's disk id and has confirmed the caller's claim. In the
    * response to a callback, this refers to the claim that the callback carried. See `disk-claims.ts`. Empty if there is
    * no such member.
    */
   readonly original: string;
-  /** The caller's disk was declared lost. */
+  /** Whether the caller's disk was declared lost. */
   readonly isLost: boolean;
 }
 
 /** States that a process was started on a data folder with this disk id. */
 export interface DiskClaim {
-  /** As hexadecimal digits. */
+  /** The disk id, hexadecimal. */
   readonly disk: string;
   /** The instance of that process. */
   readonly instance: string;
 }
 
-/** Marks a handshake as a callback, which checks who answers at an address. The receiver doesn't call back in turn. */
+/** Marks a handshake as a callback, which checks which process has an address. The receiver doesn't call back. */
 export interface Callback {
   /** The claim of a process that contacted the sender under the receiver's node id, if any. */
   readonly claim: DiskClaim | undefined;
 }
 
 /** The node accepted the connection, but did not answer in time. */
-export class LateAnswerError extends Error {
-  override readonly name = "LateAnswerError";
+export class LateResponseError extends Error {
+  override readonly name = "LateResponseError";
 }
 
 /** The address is a node's API port, not its peer port. */
-export class ClientPortError extends Error {
-  override readonly name = "ClientPortError";
+export class ApiPortError extends Error {
+  override readonly name = "ApiPortError";
 
   /** @param peerAddress The node's peer address. Empty if the node has no peer port or doesn't report its address. */
   constructor(address: string, peerAddress: string) {
@@ -104,8 +93,8 @@ export class ClientPortError extends Error {
 
 /** Sends requests to the peer ports (`HOST:PORT`) of other nodes. Every call ends within a few seconds. */
 export interface MemberNet {
-  /** @throws {LateAnswerError | ClientPortError | Error} `Error` if no compatible node answers at the address. */
-  greet(address: string, greeting: Greeting, callback?: Callback): Promise<GreetAnswer>;
+  /** @throws {LateResponseError | ApiPortError | Error} `Error` if no compatible node answers at the address. */
+  handshake(address: string, own: Handshake, callback?: Callback): Promise<HandshakeResponse>;
   /** The message may be lost. @param ownAddress Where the receiver sends its response. */
   propose(address: string, message: BootstrapMessage, ownAddress: string): void;
   /** @throws {Error} The node can't serve the request now. */
@@ -118,9 +107,9 @@ export interface MemberNet {
 
 /** Handles the requests of other nodes. */
 export interface MemberService {
-  greeted(greeting: Greeting, callback?: Callback): Promise<GreetAnswer>;
-  proposed(message: BootstrapMessage, address: string): void;
+  onHandshake(handshake: Handshake, callback?: Callback): Promise<HandshakeResponse>;
+  onBootstrap(message: BootstrapMessage, address: string): void;
   /** @throws {TailraceError} This node is not a member of that cluster, or not yet. */
-  joinAsked(clusterId: string, node: NodeId): JoinAnswer;
-  gossiped(message: Message): void;
+  onJoin(clusterId: string, node: NodeId): JoinAnswer;
+  onGossip(message: Message): void;
 }

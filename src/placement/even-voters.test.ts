@@ -13,7 +13,7 @@ function warnings(...looks: readonly { atS: number; voters: string | undefined }
   return said.map((line) => line.split(". ")[0] ?? "");
 }
 
-const four = "The cluster has 4 voters, a, b, c, d: it survives no more failures than with 3";
+const four = "The cluster has 4 voters, a, b, c, d: it survives no more failures than a cluster with 3";
 const two = "The cluster has two voters, a, b: while one of them is down, nothing can be appended";
 
 describe("an even number of voters", () => {

@@ -55,7 +55,11 @@ export class GroupViews {
     const followers = this.#followers(g, role, led, nowMs);
     led.commit = g.log.commit;
     return {
-      ...{ group: g.group, self: g.self, voters: g.log.voters, ...wanted, leadingForMs: nowMs - led.sinceMs },
+      group: g.group,
+      self: g.self,
+      voters: g.log.voters,
+      ...wanted,
+      leadingForMs: nowMs - led.sinceMs,
       isChanging: role.change !== undefined || role.transfer !== undefined || !g.log.votersAreCommitted,
       followers,
     };
@@ -86,7 +90,7 @@ export class GroupViews {
       else if (!steadySinceMs.has(replica)) steadySinceMs.set(replica, nowMs);
       const steadyMs = nowMs - (steadySinceMs.get(replica) ?? nowMs);
       const isTried = nowMs < (triedAtMs.get(replica) ?? Number.NEGATIVE_INFINITY) + transferPauseMs;
-      views.push({ replica, isFollowing: true, caughtUp, steadyMs, mayLead: durable >= commit && !isTried });
+      views.push({ replica, caughtUp, steadyMs, mayLead: durable >= commit && !isTried });
     }
     for (const replica of steadySinceMs.keys()) if (!g.pendingFetches.has(replica)) steadySinceMs.delete(replica);
     return views;

@@ -9,7 +9,9 @@ const [a, b, c, d] = ["a/01/0", "b/02/0", "c/03/0", "d/04/0"];
 function groupOf(self: string, voters: readonly string[], commit = 3): Group {
   const log = {
     base: { index: 0, before: { term: 0, digest: new Uint8Array(32) } },
-    ...{ terms: [{ term: 0, index: 0 }], end: 3, commit },
+    terms: [{ term: 0, index: 0 }],
+    end: 3,
+    commit,
     digests: Array.from({ length: 4 - commit }, () => new Uint8Array(32)),
     voterSets: [
       { index: 0, voters: [a, b, c] },
@@ -39,19 +41,30 @@ describe("a stream has moved away from a node", () => {
     { name: "but not while it votes", voters: [a, b, c, d], placement: ["b", "c", "d"], away: false },
     {
       name: "but not before the removal of its vote is committed",
-      ...{ voters: [b, c, d], placement: ["b", "c", "d"], commit: 2, away: false },
+      voters: [b, c, d],
+      placement: ["b", "c", "d"],
+      commit: 2,
+      away: false,
     },
     {
       name: "but not while an earlier replica of the node votes",
-      ...{ self: "a/01/1", voters: [a, b, c, d], placement: ["b", "c", "d"], away: false },
+      self: "a/01/1",
+      voters: [a, b, c, d],
+      placement: ["b", "c", "d"],
+      away: false,
     },
     {
       name: "nor while a replica on an earlier disk votes",
-      ...{ self: "a/09/0", voters: [a, b, c, d], placement: ["b", "c", "d"], away: false },
+      self: "a/09/0",
+      voters: [a, b, c, d],
+      placement: ["b", "c", "d"],
+      away: false,
     },
     {
       name: "nor while its replica from when it was standalone votes",
-      ...{ voters: ["/01/0", b, c, d], placement: ["b", "c", "d"], away: false },
+      voters: ["/01/0", b, c, d],
+      placement: ["b", "c", "d"],
+      away: false,
     },
     {
       name: "but not before every node of the placement votes",
@@ -68,26 +81,22 @@ describe("a stream has moved away from a node", () => {
 
 describe("its replica may leave", () => {
   const source: Upstream = {
-    ...{
-      node: "b",
-      replica: b,
-      requiresLeader: false,
-      isLeaving: false,
-      id: 1,
-      isAccepted: true,
-      matched: 3,
-      reportedCommit: 3,
-      initialCommit: 3,
-      ownLogIsValid: false,
-    },
-    ...{
-      behindSinceMs: undefined,
-      restartAt: undefined,
-      fetchedAtMs: 0,
-      fetchedDurable: 3,
-      retryAtMs: 0,
-      waitsForInstall: false,
-    },
+    node: "b",
+    replica: b,
+    requiresLeader: false,
+    isLeaving: false,
+    id: 1,
+    isAccepted: true,
+    matched: 3,
+    reportedCommit: 3,
+    initialCommit: 3,
+    ownLogIsValid: false,
+    behindSinceMs: undefined,
+    restartAt: undefined,
+    fetchedAtMs: 0,
+    fetchedDurable: 3,
+    retryAtMs: 0,
+    waitsForInstall: false,
   };
   const following = (changed: Partial<Upstream> = {}): Group => {
     const g = groupOf(a, [b, c, d]);

@@ -54,6 +54,7 @@ function isOfNode(voter: ReplicaId, self: ReplicaId): boolean {
   return nodeOf(voter) === nodeOf(self) || diskIdOf(voter) === diskIdOf(self);
 }
 
-function diskIdOf(replica: ReplicaId): string | undefined {
+/** The disk id in a replica's name, without the node. */
+export function diskIdOf(replica: ReplicaId): string | undefined {
   return replica.split("/").at(-2);
 }

@@ -24,14 +24,12 @@
 import { rankHash } from "../raft/rank-hash.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
-/** A replica that fetches from this leader. */
+/** A replica that has an open fetch at this leader. */
 export interface FollowerView {
   readonly replica: ReplicaId;
-  /** The replica has an open fetch at this leader. */
-  readonly isFollowing: boolean;
   /** The replica is close enough to the end of the log to become a voter. */
   readonly caughtUp: boolean;
-  /** How long the replica has been both following and caught up. 0 if it is not both now. */
+  /** How long the replica has been following and caught up. 0 if it is not caught up now. */
   readonly steadyMs: number;
   /**
    * The replica keeps up with the commits, and no transfer to it was attempted recently. This matters because appends
@@ -83,8 +81,8 @@ export function nextStep(view: GroupView): Step | undefined {
 /** Adds a replica that the placement names and that is not a voter yet. */
 function nextAdded(view: GroupView): Step | undefined {
   const { voters, placement, followers, alive } = view;
-  const isCandidate = ({ replica, isFollowing, caughtUp }: FollowerView) =>
-    isFollowing && caughtUp && !voters.includes(replica) && alive(nodeOf(replica));
+  const isCandidate = ({ replica, caughtUp }: FollowerView) =>
+    caughtUp && !voters.includes(replica) && alive(nodeOf(replica));
   for (const node of placement) {
     if (voters.some((voter) => nodeOf(voter) === node && isUp(view, voter))) continue;
     const found = followers.find((follower) => nodeOf(follower.replica) === node && isCandidate(follower));
@@ -123,8 +121,8 @@ function mayRemove(view: GroupView, voter: ReplicaId): boolean {
 /** Transfers leadership, if another replica should lead. */
 function nextLeader(view: GroupView): Step | undefined {
   const { self, voters, placement, followers, alive, leadingForMs } = view;
-  const isReady = ({ replica, isFollowing, caughtUp, mayLead }: FollowerView) =>
-    isFollowing && caughtUp && mayLead && voters.includes(replica) && alive(nodeOf(replica));
+  const isReady = ({ replica, caughtUp, mayLead }: FollowerView) =>
+    caughtUp && mayLead && voters.includes(replica) && alive(nodeOf(replica));
   if (!placement.includes(nodeOf(self))) {
     for (const node of placement) {
       const successor = followers.find((follower) => nodeOf(follower.replica) === node && isReady(follower));
@@ -149,5 +147,5 @@ function preferredOf({ group, self, voters, placement, alive }: GroupView): Node
 }
 
 function isUp({ self, followers }: GroupView, replica: ReplicaId): boolean {
-  return replica === self || followers.some((follower) => follower.replica === replica && follower.isFollowing);
+  return replica === self || followers.some((follower) => follower.replica === replica);
 }

@@ -26,7 +26,9 @@ describe("place()", () => {
     { name: "no more replicas than voters", voters: three, factor: 5, nodes: ["a", "b", "c"] },
     {
       name: "the node that leads the fewest comes first, then those that hold the fewest",
-      ...{ voters: ["a", "b", "c", "d"], factor: 2, nodes: ["d", "b"] },
+      voters: ["a", "b", "c", "d"],
+      factor: 2,
+      nodes: ["d", "b"],
       load: new Map([
         ["a", holds(9, 2)],
         ["b", holds(4, 3)],
@@ -36,17 +38,24 @@ describe("place()", () => {
     },
     {
       name: "a region without a replica beats a node with less load",
-      ...{ voters: ["a", "b", "c", "d"], factor: 2, regions, nodes: ["a", "d"] },
+      voters: ["a", "b", "c", "d"],
+      factor: 2,
+      regions,
+      nodes: ["a", "d"],
       load: new Map([["d", holds(9, 9)]]),
     },
     { name: "regions are reused once each has a replica", voters: ["a", "b", "d"], regions, nodes: ["a", "d", "b"] },
     {
       name: "a dead node comes last, if there are no others",
-      ...{ voters: three, alive: (node) => node !== "a", nodes: ["b", "c", "a"] },
+      voters: three,
+      alive: (node) => node !== "a",
+      nodes: ["b", "c", "a"],
     },
     {
       name: "a dead node is skipped if there are others",
-      ...{ voters: ["a", "b", "c", "d"], alive: (node) => node !== "b", nodes: ["a", "c", "d"] },
+      voters: ["a", "b", "c", "d"],
+      alive: (node) => node !== "b",
+      nodes: ["a", "c", "d"],
     },
     { name: "no nodes without voters", voters: [], nodes: [] },
   ];

@@ -32,6 +32,18 @@ export function place(request: PlaceRequest): readonly NodeId[] {
   return nodes;
 }
 
+/** Counts the replicas and the preferred leaders that these placements give to each node. */
+export function loadsOf(placements: Iterable<{ readonly nodes: readonly NodeId[] }>): ReadonlyMap<NodeId, Load> {
+  const loads = new Map<NodeId, Load>();
+  for (const { nodes } of placements) {
+    for (const [at, node] of nodes.entries()) {
+      const { replicas, leaders } = loads.get(node) ?? { replicas: 0, leaders: 0 };
+      loads.set(node, { replicas: replicas + 1, leaders: leaders + (at === 0 ? 1 : 0) });
+    }
+  }
+  return loads;
+}
+
 /**
  * The best node for one more replica of a group that is placed on `nodes`. Undefined if every voter already has a
  * replica.

@@ -147,7 +147,8 @@ describe("rebalance()", () => {
       for (let change = 0; change < 4; change++) {
         const voters = all.filter(() => random.chance(0.7));
         const cluster = {
-          ...{ voters, alive: (node: string) => !dead.has(node) },
+          voters,
+          alive: (node: string) => !dead.has(node),
           ...(random.chance(0.5) ? { regions } : {}),
         };
         const most = random.between(1, 20);

@@ -19,7 +19,12 @@ import type { Placement } from "../wire/catalogue.ts";
 import { Reconciler } from "./reconciler.ts";
 
 const silent: PeerNet = {
-  ...{ open() {}, closeSession() {}, end() {}, toLeader() {}, toFollower() {}, call() {} },
+  open() {},
+  closeSession() {},
+  end() {},
+  toLeader() {},
+  toFollower() {},
+  call() {},
   range: async () => ({ batches: new Uint8Array(0), baseIndex: 0 }),
 };
 
@@ -36,14 +41,16 @@ describe("Reconciler", () => {
       const clock = new ManualClock();
       const told: unknown[] = [];
       const driver = new RaftDriver({
-        ...{
-          node: "1",
-          disk: "11".repeat(16),
-          incarnation: 1,
-          folder: await openFolder(temporaryFolder()),
-          net: silent,
-        },
-        ...{ clock, hash: systemHash, random: () => 0.5, settings: lanSettings, broken: (what) => told.push(what) },
+        node: "1",
+        disk: "11".repeat(16),
+        incarnation: 1,
+        folder: await openFolder(temporaryFolder()),
+        net: silent,
+        clock,
+        hash: systemHash,
+        random: () => 0.5,
+        settings: lanSettings,
+        broken: (what) => told.push(what),
       });
       let rounds = 0;
       const reconcile = () => {
@@ -51,14 +58,26 @@ describe("Reconciler", () => {
         return Promise.reject(error);
       };
       const reconciler = new Reconciler({
-        ...{ driver, clock, logger: pino({ enabled: false }), isObserver: false, hasSeeds: true, votersWanted: 3 },
+        driver,
+        clock,
+        logger: pino({ enabled: false }),
+        isObserver: false,
+        hasSeeds: true,
+        votersWanted: 3,
         streams: {
-          ...{ stored: () => [], reconcile, place: never, forceSoleVoter: never, leave: never, delete: never },
+          stored: () => [],
+          reconcile,
+          place: never,
+          forceSoleVoter: never,
+          leave: never,
+          delete: never,
           caughtUp: never,
           chosenVoters: { added: [], removed: [], lostDisks: [] },
         },
         membership: { members: () => [], onChange: () => () => {} },
-        ...{ settingsOf: never, canLead: never, replaced: () => {} },
+        settingsOf: never,
+        canLead: never,
+        replaced: () => {},
       });
       await clock.pass(600);
       assert.deepEqual(told, broken);
@@ -82,22 +101,26 @@ describe("a replica of a stream that was moved away", () => {
     const creation = { name: "s", startOffset: 0, checkpoint: new Uint8Array(0) };
     const stream = { id: group, nodes: ["2", "3"], creation, createdMicros: 0, isDeleting: false };
     const reconciler = new Reconciler({
-      ...{
-        driver: node.driver,
-        clock,
-        logger: pino({ enabled: false }),
-        isObserver: false,
-        hasSeeds: true,
-        votersWanted: 3,
-      },
+      driver: node.driver,
+      clock,
+      logger: pino({ enabled: false }),
+      isObserver: false,
+      hasSeeds: true,
+      votersWanted: 3,
       streams: {
-        ...{ stored: () => [stream], place: never, forceSoleVoter: never, delete: never, reconcile: async () => {} },
+        stored: () => [stream],
+        place: never,
+        forceSoleVoter: never,
+        delete: never,
+        reconcile: async () => {},
         caughtUp: never,
         leave: async (id) => void left.push(id),
         chosenVoters: { added: [], removed: [], lostDisks: [] },
       },
       membership: { members: () => [], onChange: () => () => {} },
-      ...{ settingsOf: never, canLead: never, replaced: () => {} },
+      settingsOf: never,
+      canLead: never,
+      replaced: () => {},
     });
     // Half a second more, and it would look for the leader elsewhere.
     await clock.pass(5_700);
@@ -157,22 +180,26 @@ test("a replica continues alone only after the catalogue has caught up: the deci
     group: (id: number) => (id === 7 ? { changing: 0 } : undefined),
   };
   const reconciler = new Reconciler({
-    ...{
-      driver: driver as never,
-      clock,
-      logger: pino({ enabled: false }),
-      isObserver: false,
-      hasSeeds: true,
-      votersWanted: 3,
-    },
+    driver: driver as never,
+    clock,
+    logger: pino({ enabled: false }),
+    isObserver: false,
+    hasSeeds: true,
+    votersWanted: 3,
     streams: {
-      ...{ stored: () => [stream], place: never, leave: never, delete: never, reconcile: async () => {} },
+      stored: () => [stream],
+      place: never,
+      leave: never,
+      delete: never,
+      reconcile: async () => {},
       forceSoleVoter: async (id) => void alone.push(id),
       caughtUp: async () => {},
       chosenVoters: { added: [], removed: [], lostDisks: [] },
     },
     membership: { members: () => [], onChange: () => () => {} },
-    ...{ settingsOf: never, canLead: never, replaced: () => {} },
+    settingsOf: never,
+    canLead: never,
+    replaced: () => {},
   });
   await clock.pass(1_100);
   assert.deepEqual(alone, []);
@@ -200,21 +227,26 @@ describe("a replica of the catalogue without a leader", () => {
     const member = { role: "voter", region: "", state: "alive" };
     const members = ["d", "e", "f", self].map((id) => ({ ...member, id })) as never;
     const reconciler = new Reconciler({
-      ...{
-        driver: driver as never,
-        clock,
-        logger: pino({ enabled: false }),
-        isObserver: false,
-        hasSeeds: true,
-        votersWanted: 3,
-      },
+      driver: driver as never,
+      clock,
+      logger: pino({ enabled: false }),
+      isObserver: false,
+      hasSeeds: true,
+      votersWanted: 3,
       streams: {
-        ...{ stored: () => [], place: never, leave: never, delete: never, reconcile: async () => {} },
-        ...{ forceSoleVoter: never, caughtUp: never },
+        stored: () => [],
+        place: never,
+        leave: never,
+        delete: never,
+        reconcile: async () => {},
+        forceSoleVoter: never,
+        caughtUp: never,
         chosenVoters: { added: [], removed: [], lostDisks: [] },
       },
       membership: { members: () => members, onChange: () => () => {} },
-      ...{ settingsOf: never, canLead: never, replaced: () => {} },
+      settingsOf: never,
+      canLead: never,
+      replaced: () => {},
     });
     await clock.pass(6_000);
     reconciler.stop();
@@ -256,12 +288,19 @@ describe("a stream whose only copy is on c, which was removed", () => {
       hasSeeds: true,
       votersWanted: 3,
       streams: {
-        ...{ stored: () => [stream], place: never, leave: never, delete: never, reconcile: async () => {} },
-        ...{ forceSoleVoter: never, caughtUp: never },
+        stored: () => [stream],
+        place: never,
+        leave: never,
+        delete: never,
+        reconcile: async () => {},
+        forceSoleVoter: never,
+        caughtUp: never,
         chosenVoters: { added: [], removed: ["c", "gone"], lostDisks: [] },
       },
       membership: { members: () => members, onChange: () => () => {} },
-      ...{ settingsOf: never, canLead: never, replaced: () => {} },
+      settingsOf: never,
+      canLead: never,
+      replaced: () => {},
     });
     await clock.pass(3_000);
     reconciler.stop();
@@ -300,21 +339,26 @@ describe("leadership goes to the preferred leader", () => {
     const stream = { id: 7, nodes: ["a", "b", "c"], creation, createdMicros: 0, isDeleting: false };
     const members = ["a", "b", "c"].map((id) => ({ id, role: "voter", region: "", state: "alive" })) as never;
     const reconciler = new Reconciler({
-      ...{
-        driver: driver as never,
-        clock,
-        logger: pino({ enabled: false }),
-        isObserver: false,
-        hasSeeds: true,
-        votersWanted: 3,
-      },
+      driver: driver as never,
+      clock,
+      logger: pino({ enabled: false }),
+      isObserver: false,
+      hasSeeds: true,
+      votersWanted: 3,
       streams: {
-        ...{ stored: () => [stream], place: never, leave: never, delete: never, reconcile: async () => {} },
-        ...{ forceSoleVoter: never, caughtUp: never },
+        stored: () => [stream],
+        place: never,
+        leave: never,
+        delete: never,
+        reconcile: async () => {},
+        forceSoleVoter: never,
+        caughtUp: never,
         chosenVoters: { added: [], removed: [], lostDisks: [] },
       },
       membership: { members: () => members, onChange: () => () => {} },
-      ...{ settingsOf: never, canLead: async () => canLead, replaced: () => {} },
+      settingsOf: never,
+      canLead: async () => canLead,
+      replaced: () => {},
     });
     await clock.pass(14_000);
     reconciler.stop();
@@ -349,26 +393,26 @@ test("a stream of a former standalone node gets its other replicas, though anoth
   const placed: Placement[] = [];
   const members = Object.keys(disks).map((id) => ({ id, state: "alive", role: "voter", region: "" }));
   const reconciler = new Reconciler({
-    ...{
-      driver: driver as never,
-      clock,
-      logger: pino({ enabled: false }),
-      isObserver: false,
-      hasSeeds: true,
-      votersWanted: 3,
-    },
+    driver: driver as never,
+    clock,
+    logger: pino({ enabled: false }),
+    isObserver: false,
+    hasSeeds: true,
+    votersWanted: 3,
     streams: {
-      ...{
-        stored: () => [{ id: 7, nodes: [], creation, createdMicros: 0, isDeleting: false }],
-        leave: never,
-        delete: never,
-      },
-      ...{ forceSoleVoter: never, caughtUp: async () => {}, reconcile: async () => {} },
+      stored: () => [{ id: 7, nodes: [], creation, createdMicros: 0, isDeleting: false }],
+      leave: never,
+      delete: never,
+      forceSoleVoter: never,
+      caughtUp: async () => {},
+      reconcile: async () => {},
       place: async (placements) => void placed.push(...placements),
       chosenVoters: { added: [], removed: [], lostDisks: [] },
     },
     membership: { members: () => members as never, onChange: () => () => {} },
-    ...{ settingsOf: async () => settings, canLead: never, replaced: () => {} },
+    settingsOf: async () => settings,
+    canLead: never,
+    replaced: () => {},
   });
   await clock.pass(1_100);
   reconciler.stop();
@@ -397,16 +441,18 @@ test("deletions that can't finish leave room for other steps, and each is tried"
   const tried = new Set<number | undefined>();
   const members = [{ id: "a", role: "voter", region: "", state: "alive" }] as never;
   const reconciler = new Reconciler({
-    ...{
-      driver: driver as never,
-      clock,
-      logger: pino({ enabled: false }),
-      isObserver: false,
-      hasSeeds: true,
-      votersWanted: 1,
-    },
+    driver: driver as never,
+    clock,
+    logger: pino({ enabled: false }),
+    isObserver: false,
+    hasSeeds: true,
+    votersWanted: 1,
     streams: {
-      ...{ stored: () => streams, place: never, leave: never, reconcile: async () => {}, forceSoleVoter: never },
+      stored: () => streams,
+      place: never,
+      leave: never,
+      reconcile: async () => {},
+      forceSoleVoter: never,
       delete: (_name, id) => {
         tried.add(id);
         return new Promise((_, reject) => void clock.after(5_000, () => reject(new NotLeaderError(id ?? 0, null))));
@@ -415,7 +461,9 @@ test("deletions that can't finish leave room for other steps, and each is tried"
       chosenVoters: { added: [], removed: [], lostDisks: [] },
     },
     membership: { members: () => members, onChange: () => () => {} },
-    ...{ settingsOf: never, canLead: never, replaced: () => {} },
+    settingsOf: never,
+    canLead: never,
+    replaced: () => {},
   });
   await clock.pass(600);
   assert.deepEqual([tried.size, changed.length > 0], [16, true]);
@@ -446,14 +494,26 @@ test("a node without seeds names the others once, as soon as its cluster has oth
     return { id, role: "voter", region: "", state: "alive", isSelf: id === "a", peerAddress: `${id}:8401` };
   });
   const reconciler = new Reconciler({
-    ...{ driver: driver as never, clock, logger, isObserver: false, hasSeeds: false, votersWanted: 3 },
+    driver: driver as never,
+    clock,
+    logger,
+    isObserver: false,
+    hasSeeds: false,
+    votersWanted: 3,
     streams: {
-      ...{ stored: () => [], place: never, leave: never, delete: never, reconcile: async () => {} },
-      ...{ forceSoleVoter: never, caughtUp: never },
+      stored: () => [],
+      place: never,
+      leave: never,
+      delete: never,
+      reconcile: async () => {},
+      forceSoleVoter: never,
+      caughtUp: never,
       chosenVoters: { added: [], removed: [], lostDisks: [] },
     },
     membership: { members: () => members as never, onChange: () => () => {} },
-    ...{ settingsOf: never, canLead: never, replaced: () => {} },
+    settingsOf: never,
+    canLead: never,
+    replaced: () => {},
   });
   await clock.pass(1_100);
   assert.deepEqual(lines, []);

@@ -1,7 +1,7 @@
 /**
  * Brings this node's groups in line with the catalogue. In each round it:
  * - changes the voters and leaders of the groups that it leads, one step for each group (`next-step.ts`);
- * - tells replicas without a leader where to look (`leader-hints.ts`);
+ * - tells replicas without a leader which node to ask (`leader-hints.ts`);
  * - deletes the logs of streams that have moved away (`moved-away.ts`);
  * - on the leader of `_meta`, updates placements (`rebalance.ts`) and completes deletions.
  * A step that can't be taken now is retried in a later round.
@@ -26,10 +26,10 @@ import type { LocalStreams } from "../stream/streams.ts";
 import type { StoredStream } from "../wire/catalogue.ts";
 import { replicaCount } from "./candidates.ts";
 import { EvenVotersWarning } from "./even-voters.ts";
-import { GroupViews } from "./group-views.ts";
+import { GroupViews, type Wanted } from "./group-views.ts";
 import { LeaderHints } from "./leader-hints.ts";
 import { metaPlacement } from "./meta-placement.ts";
-import { hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "./moved-away.ts";
+import { diskIdOf, hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "./moved-away.ts";
 import { nextStep, type Step } from "./next-step.ts";
 import { evenLeaders, type PlacedGroup, rebalance } from "./rebalance.ts";
 import { ReplicationFactors } from "./replication-factors.ts";
@@ -68,11 +68,11 @@ const intervalMs = 500;
  * The pause after a round is at least this many times its duration, so thousands of groups cost at most 2 % of a core.
  */
 const pauseFactor = 50;
-/** Most concurrent steps. Each costs a batch and a round trip. */
+/** Maximum number of concurrent steps. Each costs a batch and a round trip. */
 const stepsMax = 64;
-/** Most concurrent deletions. Each may take seconds, and fail, while nodes of the stream are down. */
+/** Maximum number of concurrent deletions. While a stream's nodes are down, a deletion may take seconds and fail. */
 const deletionsMax = 16;
-/** Most placements in one batch of `_meta`. */
+/** Maximum number of placements in one batch of `_meta`. */
 const placementsMax = 500;
 /**
  * Leaders are balanced for this long after a voter comes up. After that, leadership is not moved, because an operator
@@ -104,7 +104,7 @@ export class Reconciler {
   #timer: Timer | undefined;
   #isPlacing = false;
   #hasWarnedOfSeeds = false;
-  /** The catalogue has all changes from before this node started. */
+  /** Whether the catalogue has all changes from before this node started. */
   #hasCaughtUp = false;
   #isStopped = false;
 
@@ -196,10 +196,7 @@ export class Reconciler {
   }
 
   /** Reconciles one local group. */
-  #reconcile(
-    g: Group,
-    wanted: { placement: readonly NodeId[]; deleting: boolean; alive: (node: NodeId) => boolean },
-  ): void {
+  #reconcile(g: Group, wanted: Wanted): void {
     const { clock, driver } = this.#options;
     const found = driver.group(g.group);
     if (!found || this.#busy.has(g.group)) return;
@@ -265,10 +262,8 @@ export class Reconciler {
     const meta = this.#options.driver.core.group(metaGroup);
     for (const node of placement) {
       const isHere = [...g.log.voters, ...g.pendingFetches.keys()].some((replica) => nodeOf(replica) === node);
-      const disk = meta?.log.voters
-        .findLast((voter) => nodeOf(voter) === node)
-        ?.split("/")
-        .at(-2);
+      const metaVoter = meta?.log.voters.findLast((voter) => nodeOf(voter) === node);
+      const disk = metaVoter && diskIdOf(metaVoter);
       if (!isHere && disk !== undefined && g.log.votersAreCommitted) {
         return { kind: "add", replica: replicaId(node, disk, 0) };
       }
@@ -277,7 +272,7 @@ export class Reconciler {
   }
 
   async #takeStep(found: ReplicaGroup, step: Step): Promise<void> {
-    const { logger } = this.#options;
+    const { logger, clock, canLead, replaced } = this.#options;
     const voters = found.state?.log.voters ?? [];
     const what = { streamId: found.group, step: step.kind, replica: "replica" in step ? step.replica : step.to };
     // A node has two voters only while its new replica is replacing the old one.
@@ -289,11 +284,11 @@ export class Reconciler {
         break;
       case "remove":
         await found.change(voters.filter((voter) => voter !== step.replica));
-        if (isReplacement) this.#options.replaced();
+        if (isReplacement) replaced();
         break;
       case "transfer":
-        this.#views.transferring(found.group, step.to, this.#options.clock.monotonicMs());
-        if (!(await this.#options.canLead(nodeOf(step.to)))) return;
+        this.#views.transferring(found.group, step.to, clock.monotonicMs());
+        if (!(await canLead(nodeOf(step.to)))) return;
         await found.transfer(step.to);
         break;
     }
@@ -302,7 +297,7 @@ export class Reconciler {
 
   /** The duties of the leader of `_meta`: completing deletions and updating placements. */
   #leadMeta(meta: Group, alive: (node: NodeId) => boolean): void {
-    const { streams, clock } = this.#options;
+    const { streams, clock, membership } = this.#options;
     this.#completeDeletions();
     this.#factors.poll(streams.stored());
     if (this.#isPlacing || !meta.log.votersAreCommitted) return;
@@ -313,7 +308,8 @@ export class Reconciler {
       groups.push({ id: stored.id, factor: this.#factors.factorOf(stored.id) ?? nodes.length, nodes });
     }
     const voters = [...new Set(meta.log.voters.map(nodeOf))];
-    const cluster = { voters, regions: this.#regions(), alive };
+    const regions = new Map(membership.members().map(({ id, region }) => [id, region]));
+    const cluster = { voters, regions, alive };
     const moved = rebalance(groups, cluster, placementsMax);
     const isBalancing = clock.monotonicMs() < this.#voterCameUpAtMs + balanceForMs;
     const placements = moved.length === 0 && isBalancing ? evenLeaders(groups, cluster, placementsMax) : moved;
@@ -354,8 +350,12 @@ export class Reconciler {
     const { driver, streams, votersWanted: wanted } = this.#options;
     const { added, removed } = streams.chosenVoters;
     return metaPlacement({
-      ...{ self: driver.options.node, voters: meta.log.voters.map(nodeOf), members, wanted },
-      ...{ added: new Set(added), removed: new Set(removed) },
+      self: driver.options.node,
+      voters: meta.log.voters.map(nodeOf),
+      members,
+      wanted,
+      added: new Set(added),
+      removed: new Set(removed),
     });
   }
 
@@ -371,11 +371,7 @@ export class Reconciler {
     // The log is on another node. Find that node among the voters of `_meta` by its disk id.
     const disks = firstVotersOf(creation).map(({ diskId }) => hexOf(diskId));
     const members = core.group(metaGroup)?.log.voters ?? [];
-    return [...new Set(members.filter((member) => disks.includes(member.split("/").at(-2) ?? "")).map(nodeOf))];
-  }
-
-  #regions(): ReadonlyMap<NodeId, string> {
-    return new Map(this.#options.membership.members().map(({ id, region }) => [id, region]));
+    return [...new Set(members.filter((member) => disks.includes(diskIdOf(member) ?? "")).map(nodeOf))];
   }
 
   #hint(g: Group, placement: readonly NodeId[]): void {
@@ -398,7 +394,7 @@ export class Reconciler {
       .finally(() => underWay.delete(group));
   }
 
-  /** The next round retries the work. A bug stops the node. */
+  /** Handles a failed step. The next round retries it, unless the error is a bug, which stops the node. */
   #failed(what: string, error: unknown): void {
     const { logger, driver } = this.#options;
     if (this.#isStopped) return;
@@ -412,20 +408,9 @@ export class Reconciler {
 /** The log line for a step. @param isReplacement The node has another voter, because it was wiped or lost its log. */
 function stepMessage(group: number, step: Step, isReplacement: boolean): string {
   const of = group === metaGroup ? "the cluster" : `the stream with id ${group}`;
-  switch (step.kind) {
-    case "add": {
-      const node = nodeOf(step.replica);
-      return isReplacement
-        ? `${node} came back without its data: its new replica is now a voter of ${of}`
-        : `${node} is now a voter of ${of}`;
-    }
-    case "remove": {
-      const node = nodeOf(step.replica);
-      return isReplacement
-        ? `The old replica of ${node} is no longer a voter of ${of}`
-        : `${node} is no longer a voter of ${of}`;
-    }
-    case "transfer":
-      return `${nodeOf(step.to)} now leads ${of}`;
-  }
+  if (step.kind === "transfer") return `${nodeOf(step.to)} now leads ${of}`;
+  const node = nodeOf(step.replica);
+  if (step.kind === "remove")
+    return `${isReplacement ? `The old replica of ${node}` : node} is no longer a voter of ${of}`;
+  return `${isReplacement ? `${node} came back without its data: its new replica` : node} is now a voter of ${of}`;
 }

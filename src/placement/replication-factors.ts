@@ -66,7 +66,7 @@ export class ReplicationFactors {
     this.#askedAtMs.set(id, nowMs);
     try {
       const settings = await this.#options.ask(stream);
-      // Ignores the answer to an outdated request: the catalogue may have had another leader since.
+      // Ignore the response to an outdated request: another node may have led the catalogue in the meantime.
       const isOlder = settings.version < (this.#known.get(id)?.version ?? 0);
       if (this.#askedAtMs.get(id) === nowMs && !isOlder) this.#known.set(id, settings);
     } catch {

@@ -1,12 +1,12 @@
 /**
- * Lists a node's copies of streams. Each node knows only its own copies, so recovery from lost copies asks all nodes.
+ * Lists a node's copies of streams. Each node knows only its own copies, so a stream recovery must ask all nodes.
  * @module
  */
 import { createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
 import type { NodeId, ReplicaId } from "../../raft/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { notInCluster } from "./peer-call.ts";
+import { inCluster } from "./peer-call.ts";
 
 /** The state of one replica's log. */
 export interface StreamCopy {
@@ -42,11 +42,14 @@ export function copiesService(
 ): Pick<ServiceImpl<typeof PeerService>, "listCopies"> {
   return {
     listCopies: ({ clusterId, nodeIds }) => {
-      const found = own(clusterId, nodeIds);
-      if (!found) throw notInCluster();
+      const found = inCluster(own(clusterId, nodeIds));
       const copies = found.copies.map(({ voters, group, term, endIndex, endOffset, ...copy }) => ({
-        ...{ ...copy, voters: [...voters], group: fromPosition(group), term: fromPosition(term) },
-        ...{ endIndex: fromPosition(endIndex), endOffset: fromPosition(endOffset) },
+        ...copy,
+        voters: [...voters],
+        group: fromPosition(group),
+        term: fromPosition(term),
+        endIndex: fromPosition(endIndex),
+        endOffset: fromPosition(endOffset),
       }));
       return { disk: found.disk, copies };
     },
@@ -71,8 +74,13 @@ export async function askCopies(
     return {
       disk,
       copies: copies.map(({ group, replica, voters, term, endIndex, endOffset, isLed }) => ({
-        ...{ group: toPosition(group, "group"), replica, voters, term: toPosition(term, "term"), isLed },
-        ...{ endIndex: toPosition(endIndex, "end_index"), endOffset: toPosition(endOffset, "end_offset") },
+        group: toPosition(group, "group"),
+        replica,
+        voters,
+        term: toPosition(term, "term"),
+        isLed,
+        endIndex: toPosition(endIndex, "end_index"),
+        endOffset: toPosition(endOffset, "end_offset"),
       })),
     };
   } catch {

@@ -18,8 +18,8 @@ import {
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { followerMessage, helloMessage, readLeaderMessage } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
-import type { PeerConnection } from "./peer-network.ts";
-import { isProtocolError } from "./protocol-errors.ts";
+import { isProtocolError } from "./peer-call.ts";
+import type { PeerConnection } from "./peer-transport.ts";
 import { SessionCall, type SessionReader } from "./session-call.ts";
 
 export interface FollowerSessionOptions {

@@ -5,7 +5,6 @@ import { after, before, describe, test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { errorToJsonBytes } from "@connectrpc/connect/protocol-connect";
 import { assertRejectsWith } from "../../../test/support/rejection.ts";
-import { wasNotProcessed } from "../../base/http2-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Http2Client } from "../../http/http2-client.ts";
 import { ErrorDetailSchema, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -33,7 +32,10 @@ describe("a forwarded request", () => {
     const address = server.address();
     assert.ok(typeof address === "object" && address);
     forward = new Forward({
-      ...{ clusterId: "test", node: "here", clock: systemClock, answerMaxMs: 10_000, wasNotProcessed },
+      clusterId: "test",
+      node: "here",
+      clock: systemClock,
+      answerMaxMs: 10_000,
       addressOf: () => `http://127.0.0.1:${address.port}`,
       apiUrlOf: () => "",
       connect: (url) => new Http2Client(url, { clock: systemClock }),

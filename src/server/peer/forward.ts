@@ -4,6 +4,7 @@
  * @module
  */
 
+import { setNewest } from "../../base/bounded-map.ts";
 import type { NodeAddress } from "../../base/errors.ts";
 import type { Span } from "../../base/trace.ts";
 import type { Clock } from "../../host/clock.ts";
@@ -28,7 +29,7 @@ import {
 import { grpcTimeoutHeader } from "../rpc/timeouts.ts";
 import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
 import { forwardedError } from "./forwarded-errors.ts";
-import type { PeerConnection } from "./peer-network.ts";
+import type { PeerConnection } from "./peer-transport.ts";
 import { unaryBytes } from "./unary-call.ts";
 
 export interface ForwardOptions {
@@ -37,18 +38,12 @@ export interface ForwardOptions {
   readonly node: string;
   /** URL of a node's peer port. Undefined if it isn't known. */
   readonly addressOf: (node: string) => string | undefined;
-  /** A node's URL for clients. Empty if it isn't known. */
+  /** URL of a node's API port. Empty if it isn't known. */
   readonly apiUrlOf: (node: string) => string;
-  /**
-   * Returns a connection to a node at an address. The connection opens with the first request, and reopens after it is
-   * lost.
-   */
   readonly connect: (address: string, node: string) => PeerConnection;
   readonly clock: Clock;
   /** Timeout for each response to pipelined appends. */
   readonly answerMaxMs: number;
-  /** Whether a connection error means that no part of the request was sent. */
-  readonly wasNotProcessed: (error: unknown) => boolean;
 }
 
 /** Limit for cached connections, because nodes come and go. The least recently used connection is closed first. */
@@ -89,7 +84,7 @@ export class Forward implements Peers {
     message: Uint8Array,
     { client, timeoutMs, signal }: PeerCallOptions,
   ): Promise<Uint8Array> {
-    const { clock, wasNotProcessed } = this.#options;
+    const { clock } = this.#options;
     const connection = this.#connectionTo(node);
     // A request whose deadline has passed fails like one to an unreachable node.
     if (connection === undefined || timeoutMs <= 0) throw new UnreachableError(`node ${node} has no known address`);
@@ -107,12 +102,12 @@ export class Forward implements Peers {
       return response;
     } catch (error) {
       span?.end(error);
-      throw forwardedError(error, wasNotProcessed);
+      throw forwardedError(error);
     }
   }
 
   openAppendStream(node: string, stream: StreamRef, client: ForwardedClient): PeerAppendStream {
-    const { clock, answerMaxMs, wasNotProcessed } = this.#options;
+    const { clock, answerMaxMs } = this.#options;
     const connection = this.#connectionTo(node);
     const { remainingMs = Number.POSITIVE_INFINITY } = client;
     if (connection === undefined || remainingMs <= 0) return unopenedStream;
@@ -122,10 +117,9 @@ export class Forward implements Peers {
       span,
       connection,
       headers: Object.entries({ ...this.#headersFor(client, span), ...deadline }),
-      stream: refOf(stream),
+      stream: { stream: stream.name, streamId: fromPosition(stream.id) },
       clock,
       answerMaxMs,
-      explain: (error) => forwardedError(error, wasNotProcessed),
     });
   }
 
@@ -147,15 +141,8 @@ export class Forward implements Peers {
     const address = this.#options.addressOf(node);
     if (address === undefined || this.#isClosed) return undefined;
     const key = `${node} ${address}`;
-    const known = this.#connections.get(key);
-    const connection = known ?? this.#options.connect(address, node);
-    if (known !== undefined) this.#connections.delete(key);
-    this.#connections.set(key, connection);
-    const [oldest] = this.#connections;
-    if (this.#connections.size > connectionsMax && oldest) {
-      this.#connections.delete(oldest[0]);
-      oldest[1].close();
-    }
+    const connection = this.#connections.get(key) ?? this.#options.connect(address, node);
+    setNewest(this.#connections, key, connection, connectionsMax)?.close();
     return connection;
   }
 }
@@ -167,7 +154,3 @@ const unopenedStream: PeerAppendStream = {
   end() {},
   abandon() {},
 };
-
-function refOf({ name, id }: StreamRef): { readonly stream: string; readonly streamId: bigint } {
-  return { stream: name, streamId: fromPosition(id) };
-}

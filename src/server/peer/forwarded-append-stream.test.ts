@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { Code, type ConnectError } from "@connectrpc/connect";
-import { wasNotProcessed } from "../../base/http2-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { ResponseReader } from "../../http/http2-client.ts";
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -11,7 +10,6 @@ import { withDetail } from "../api/errors.ts";
 import { setGrpcStatus } from "../rpc/grpc-status.ts";
 import { enveloped } from "../rpc/hot-unary.ts";
 import { ForwardedAppendStream } from "./forwarded-append-stream.ts";
-import { forwardedError } from "./forwarded-errors.ts";
 
 /** An invalid position: valid ones are below 2^53. */
 const tooLarge = 2n ** 60n;
@@ -46,8 +44,10 @@ class OtherNode {
           };
         },
       },
-      ...{ headers: [], stream: { stream: "s", streamId: 7n }, clock: systemClock, answerMaxMs: 10_000 },
-      explain: (error) => forwardedError(error, wasNotProcessed),
+      headers: [],
+      stream: { stream: "s", streamId: 7n },
+      clock: systemClock,
+      answerMaxMs: 10_000,
     });
   }
 

@@ -22,7 +22,8 @@ import { appendAnswer, conditions } from "../forward/append-messages.ts";
 import { NoResponseError, type PeerAppendStream, pathOf, UnreachableError } from "../forward/peers.ts";
 import { EnvelopedMessages } from "../rpc/enveloped-messages.ts";
 import { enveloped } from "../rpc/hot-unary.ts";
-import type { PeerConnection } from "./peer-network.ts";
+import { forwardedError } from "./forwarded-errors.ts";
+import { headersOf, type PeerConnection } from "./peer-transport.ts";
 
 export interface ForwardedAppendStreamOptions {
   readonly connection: Pick<PeerConnection, "request">;
@@ -32,9 +33,7 @@ export interface ForwardedAppendStreamOptions {
   readonly clock: Clock;
   /** Timeout for each response. */
   readonly answerMaxMs: number;
-  /** Converts an error of the call into the error for the client. */
-  readonly explain: (error: unknown) => unknown;
-  /** Ends with the call. */
+  /** The span of the call. It ends when the call does. */
   readonly span?: Span | undefined;
 }
 
@@ -58,7 +57,7 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
   #timer: Timer | undefined;
   /** State of the request body. It is `waiting` until the connection is open. */
   #body: "waiting" | "open" | "ended" = "waiting";
-  #hasRoom = false;
+  #isWritable = false;
   #isFirst = true;
   #isOpen = true;
   /** Why the call ended. */
@@ -108,7 +107,7 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
 
   onWritable(): void {
     if (this.#body === "waiting") this.#body = "open";
-    this.#hasRoom = true;
+    this.#isWritable = true;
     this.#send();
   }
 
@@ -134,10 +133,10 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
   }
 
   #send(): void {
-    while (this.#hasRoom) {
+    while (this.#isWritable) {
       const next = this.#unsent.shift();
       if (next === undefined) break;
-      this.#hasRoom = this.#call.write(next);
+      this.#isWritable = this.#call.write(next);
     }
     if (this.#isOpen || this.#body !== "open" || this.#unsent.length > 0) return;
     this.#body = "ended";
@@ -157,16 +156,7 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
       throw this.#ending;
     } catch (error) {
       this.#call.cancel();
-      this.#fail(error instanceof NoResponseError ? error : this.#explained(error));
-    }
-  }
-
-  /** If the other node's error can't be decoded, the outcome of the append is unknown. */
-  #explained(error: unknown): unknown {
-    try {
-      return this.#options.explain(error);
-    } catch (failure) {
-      return new NoResponseError(String(failure));
+      this.#fail(error instanceof NoResponseError ? error : clientErrorOf(error));
     }
   }
 
@@ -193,6 +183,15 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
   }
 }
 
+/** Converts the error of a call. If the other node's error can't be decoded, the outcome of the append is unknown. */
+function clientErrorOf(error: unknown): unknown {
+  try {
+    return forwardedError(error);
+  } catch (failure) {
+    return new NoResponseError(String(failure));
+  }
+}
+
 /** Whether the error guarantees that neither this append nor any later one is stored. */
 function hadNoEffect(error: unknown): boolean {
   if (error instanceof UnreachableError) return true;
@@ -200,5 +199,5 @@ function hadNoEffect(error: unknown): boolean {
 }
 
 function errorIn(fields: ResponseFields): ConnectError | undefined {
-  return findTrailerError(new Headers(fields.map(({ name, value }) => [name, value])));
+  return findTrailerError(headersOf(fields));
 }

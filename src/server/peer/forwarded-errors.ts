@@ -3,8 +3,10 @@
  * response, the type of the error says whether the request may have been sent.
  * @module
  */
+
 import { Code, ConnectError } from "@connectrpc/connect";
 import { type ErrorFacts, type Reason, TailraceError } from "../../base/errors.ts";
+import { wasNotProcessed } from "../../base/http2-errors.ts";
 import type { VersionedSettings } from "../../base/stream-settings.ts";
 import { builtInSettings } from "../../stream/settings.ts";
 import { type ErrorDetail, Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
@@ -13,11 +15,8 @@ import { detailOf, reasonOf } from "../api/errors.ts";
 import { NoResponseError, UnreachableError } from "../forward/peers.ts";
 import { givenSettings } from "../handlers/settings-message.ts";
 
-/**
- * Converts the error of a call to another node.
- * @param wasNotProcessed Whether a transport error means that no part of the request was sent.
- */
-export function forwardedError(error: unknown, wasNotProcessed: (error: unknown) => boolean): unknown {
+/** Converts the error of a call to another node. */
+export function forwardedError(error: unknown): unknown {
   const failure = ConnectError.from(error);
   const detail = detailOf(failure);
   if (detail === undefined) {

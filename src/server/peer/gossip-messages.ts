@@ -2,11 +2,11 @@
  * Converts gossip messages to and from their wire format. The gossip state machine validates their content.
  * @module
  */
+
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { invalidField } from "../../base/errors.ts";
 import type { Claim, Entry, MemberInfo, Message, Rumor } from "../../gossip/types.ts";
 import {
-  type Accusation,
   type EntrySchema,
   type GossipRequest,
   GossipRequestSchema,
@@ -18,6 +18,7 @@ import {
   type Rumor as WireRumor,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
+import { missingField, unknownKind } from "./message-checks.ts";
 
 type Kind = NonNullable<MessageInitShape<typeof GossipRequestSchema>["kind"]>;
 
@@ -78,7 +79,7 @@ export function readGossip({ cluster, sender, address, kind }: GossipRequest): M
     case "syncRest":
       return { ...from, kind: "syncRest", entries: kind.value.entries.map(readEntry) };
     case undefined:
-      throw invalidField("kind", "this version does not know it", "Upgrade this node");
+      throw unknownKind();
   }
 }
 
@@ -154,7 +155,7 @@ function readRumor({ kind }: WireRumor): Rumor {
       return { kind: "alive", info: readInfo(kind.value.info), incarnation: number(kind.value.incarnation) };
     case "suspect":
     case "dead":
-      return { kind: kind.case, ...readAccusation(kind.value) };
+      return { kind: kind.case, ...readClaim(kind.value.claim), by: kind.value.by };
     case "left":
       return { kind: "left", ...readClaim(kind.value) };
     case undefined:
@@ -162,10 +163,7 @@ function readRumor({ kind }: WireRumor): Rumor {
   }
 }
 
-function readAccusation({ claim, by }: Accusation): Claim & { by: string } {
-  return { ...readClaim(claim), by };
-}
-
+const states = ["alive", "suspect", "dead", "left"] as const;
 const standings = {
   alive: Standing.ALIVE,
   suspect: Standing.SUSPECT,
@@ -182,22 +180,13 @@ function readEntry({ info, incarnation, is, ageMs }: WireEntry): Entry {
 }
 
 function readStanding(standing: Standing): Entry["is"] {
-  switch (standing) {
-    case Standing.ALIVE:
-      return "alive";
-    case Standing.SUSPECT:
-      return "suspect";
-    case Standing.DEAD:
-      return "dead";
-    case Standing.LEFT:
-      return "left";
-    default:
-      throw invalidField("entries", "one of them has a state that this version does not know", "Upgrade this node");
-  }
+  const state = states.find((name) => standings[name] === standing);
+  if (state !== undefined) return state;
+  throw invalidField("entries", "one of them has a state that this version does not know", "Upgrade this node");
 }
 
 function readInfo(info: WireInfo | undefined): MemberInfo {
-  if (!info) throw invalidField("info", "it is missing", "Send a complete message");
+  if (!info) throw missingField("info");
   const { id, instance, peerAddress, apiAddress, region, role, version } = info;
   return { id, instance, peerAddress, apiAddress, region, role, version };
 }
@@ -207,7 +196,7 @@ function claimMessage({ id, instance, incarnation }: Claim): { id: string; insta
 }
 
 function readClaim(claim: WireClaim | undefined): Claim {
-  if (!claim) throw invalidField("sender", "it is missing", "Send a complete message");
+  if (!claim) throw missingField("sender");
   return { id: claim.id, instance: claim.instance, incarnation: number(claim.incarnation) };
 }
 

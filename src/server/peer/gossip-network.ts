@@ -6,7 +6,7 @@ import { createClient, type ServiceImpl } from "@connectrpc/connect";
 import type { Message } from "../../gossip/types.ts";
 import { GossipService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { gossipRequest, readGossip } from "./gossip-messages.ts";
-import { checkSender, peerCallKey, readCall } from "./peer-call.ts";
+import { checkSender, decodeRequest, peerCallKey } from "./peer-call.ts";
 import type { Transports } from "./transports.ts";
 
 /** A message that takes longer counts as lost. */
@@ -15,7 +15,7 @@ const sendTimeoutMs = 2_000;
 export function gossipService(receive: (message: Message) => void): ServiceImpl<typeof GossipService> {
   return {
     gossip: (request, context) => {
-      const message = readCall(context, () => readGossip(request));
+      const message = decodeRequest(context, () => readGossip(request));
       checkSender(context.values.get(peerCallKey), message.sender.id);
       receive(message);
       return {};

@@ -5,7 +5,7 @@
 import { Code, ConnectError, createClient, type ServiceImpl, type Transport } from "@connectrpc/connect";
 import { type CatalogueNeed, catalogueNeeds } from "../../wire/catalogue.ts";
 import { fromExposures, toExposures } from "../../wire/exposure.ts";
-import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { type HealthResponse, PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromNotices, toNotices } from "../../wire/notice.ts";
 import type { ServerHealth } from "../api/cluster-view.ts";
 
@@ -26,39 +26,36 @@ export function healthService(own: () => NodeHealth | undefined): Pick<ServiceIm
       const current = own();
       if (!current) throw new ConnectError("This node has not opened its data folder yet", Code.Unavailable);
       const { node: nodeId, health } = current;
-      const { peerSerialNumber = "", takesClientCertificates = false } = health;
-      const why = health.kind === "serving" ? "" : health.why;
-      const exposures = fromExposures(health.exposures ?? []);
-      const notices = fromNotices(health.notices ?? []);
-      const reads = [...catalogueNeeds];
-      const { kind } = health;
-      const rejectsAppends = kind === "degraded" && health.rejectsAppends === true;
-      const security = { exposures, notices, peerSerialNumber, takesClientCertificates };
-      return { nodeId, kind, why, reads, rejectsAppends, ...security };
+      return {
+        nodeId,
+        kind: health.kind,
+        why: health.kind === "serving" ? "" : health.why,
+        reads: [...catalogueNeeds],
+        rejectsAppends: health.kind === "degraded" && health.rejectsAppends === true,
+        exposures: fromExposures(health.exposures ?? []),
+        notices: fromNotices(health.notices ?? []),
+        peerSerialNumber: health.peerSerialNumber ?? "",
+        takesClientCertificates: health.takesClientCertificates ?? false,
+      };
     },
   };
 }
 
 /** Asks a node for its health. Undefined if it doesn't respond, or reports a state that this version doesn't know. */
 export async function askHealth(transport: Transport, node: string): Promise<ServerHealth | undefined> {
-  try {
-    const answer = await createClient(PeerService, transport).health({}, { timeoutMs });
-    const { nodeId, kind } = answer;
-    if (nodeId !== node) return undefined;
-    const why = answer.why.slice(0, whyMaxLength);
-    const security = {
-      exposures: toExposures(answer.exposures),
-      notices: toNotices(answer.notices),
-      ...(answer.peerSerialNumber === "" ? {} : { peerSerialNumber: answer.peerSerialNumber }),
-      takesClientCertificates: answer.takesClientCertificates,
-    };
-    if (kind === "serving") return { kind, ...security };
-    if (kind === "degraded")
-      return { kind, why, ...(answer.rejectsAppends ? { rejectsAppends: true } : {}), ...security };
-    return kind === "starting" || kind === "stopping" ? { kind, why, ...security } : undefined;
-  } catch {
-    return undefined;
-  }
+  const response = await requestHealth(transport, node);
+  if (!response) return undefined;
+  const { kind, peerSerialNumber, rejectsAppends } = response;
+  const why = response.why.slice(0, whyMaxLength);
+  const security = {
+    exposures: toExposures(response.exposures),
+    notices: toNotices(response.notices),
+    ...(peerSerialNumber === "" ? {} : { peerSerialNumber }),
+    takesClientCertificates: response.takesClientCertificates,
+  };
+  if (kind === "serving") return { kind, ...security };
+  if (kind === "degraded") return { kind, why, ...(rejectsAppends ? { rejectsAppends } : {}), ...security };
+  return kind === "starting" || kind === "stopping" ? { kind, why, ...security } : undefined;
 }
 
 /** Asks a node whether it supports a feature of `_meta`. Undefined if it doesn't respond. */
@@ -67,10 +64,12 @@ export async function askWhetherReads(
   node: string,
   need: CatalogueNeed,
 ): Promise<boolean | undefined> {
-  try {
-    const { nodeId, reads } = await createClient(PeerService, transport).health({}, { timeoutMs });
-    return nodeId === node ? reads.includes(need) : undefined;
-  } catch {
-    return undefined;
-  }
+  return (await requestHealth(transport, node))?.reads.includes(need);
+}
+
+/** Undefined if the node doesn't respond, or if another node has its address now. */
+async function requestHealth(transport: Transport, node: string): Promise<HealthResponse | undefined> {
+  const client = createClient(PeerService, transport);
+  const response = await client.health({}, { timeoutMs }).catch(() => undefined);
+  return response?.nodeId === node ? response : undefined;
 }

@@ -6,12 +6,12 @@ import { type Client, Code, ConnectError, createClient, type ServiceImpl } from 
 import type { Message } from "../../gossip/types.ts";
 import type { BootstrapMessage } from "../../membership/bootstrap.ts";
 import {
+  ApiPortError,
   type Callback,
-  ClientPortError,
-  type GreetAnswer,
-  type Greeting,
+  type Handshake,
+  type HandshakeResponse,
   type JoinAnswer,
-  LateAnswerError,
+  LateResponseError,
   type MemberNet,
   type MemberService,
 } from "../../membership/types.ts";
@@ -21,25 +21,25 @@ import { ClusterService } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { ErrorDetailSchema } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { sendGossip } from "./gossip-network.ts";
 import {
-  greetAnswerMessage,
-  greetMessage,
-  joinAnswerMessage,
+  handshakeRequest,
+  handshakeResponse,
+  joinResponse,
   proposeMessage,
   readCallback,
-  readGreetAnswer,
-  readGreeting,
-  readJoinAnswer,
+  readHandshake,
+  readHandshakeResponse,
+  readJoinResponse,
   readPropose,
-} from "./greet-messages.ts";
-import { asPeerError, checkSender, peerCallKey, readCall } from "./peer-call.ts";
-import { nodeOfReplica } from "./replica-name.ts";
+} from "./member-messages.ts";
+import { nodeOfReplica } from "./message-checks.ts";
+import { asPeerError, checkSender, decodeRequest, peerCallKey } from "./peer-call.ts";
 import type { Transports } from "./transports.ts";
 
 /**
- * Before a node responds to a handshake, it calls the sender back to check who answers at the sender's address. So a
+ * Before a node responds to a handshake, it calls the sender back to check which process has the sender's address. So a
  * handshake needs at least twice the time of a callback.
  */
-const greetTimeoutMs = 5_000;
+const handshakeTimeoutMs = 5_000;
 const callbackTimeoutMs = 2_000;
 const proposeTimeoutMs = 2_000;
 const joinTimeoutMs = 5_000;
@@ -52,18 +52,18 @@ export class MemberNetwork implements MemberNet {
     this.#transports = transports;
   }
 
-  async greet(address: string, greeting: Greeting, callback?: Callback): Promise<GreetAnswer> {
-    const timeoutMs = callback ? callbackTimeoutMs : greetTimeoutMs;
+  async handshake(address: string, handshake: Handshake, callback?: Callback): Promise<HandshakeResponse> {
+    const timeoutMs = callback ? callbackTimeoutMs : handshakeTimeoutMs;
     try {
-      const message = await this.#client(address).greet(greetMessage(greeting, callback), { timeoutMs });
-      const answer = readGreetAnswer(message);
-      this.#transports.checkAnswered(address, answer.greeting.node);
-      return answer;
+      const message = await this.#client(address).greet(handshakeRequest(handshake, callback), { timeoutMs });
+      const response = readHandshakeResponse(message);
+      this.#transports.checkAnswered(address, response.handshake.node);
+      return response;
     } catch (error) {
       if (!(error instanceof ConnectError)) throw error;
       // A failure to connect would have timed out earlier, so the node is connected but slow.
       if (error.code === Code.DeadlineExceeded) {
-        throw new LateAnswerError(`the node at ${address} gave no answer within ${timeoutMs} ms`, { cause: error });
+        throw new LateResponseError(`the node at ${address} did not respond within ${timeoutMs} ms`, { cause: error });
       }
       if (error.code === Code.Unimplemented) await this.#checkPort(address);
       throw error;
@@ -80,7 +80,7 @@ export class MemberNetwork implements MemberNet {
   }
 
   async join(address: string, clusterId: string, nodeId: NodeId): Promise<JoinAnswer> {
-    return readJoinAnswer(await this.#client(address).join({ clusterId, nodeId }, { timeoutMs: joinTimeoutMs }));
+    return readJoinResponse(await this.#client(address).join({ clusterId, nodeId }, { timeoutMs: joinTimeoutMs }));
   }
 
   gossip(address: string, message: Message): void {
@@ -92,17 +92,17 @@ export class MemberNetwork implements MemberNet {
     this.#transports.close();
   }
 
-  /** @throws {ClientPortError} if the address is a node's API port. */
+  /** @throws {ApiPortError} if the address is a node's API port. */
   async #checkPort(address: string): Promise<void> {
     const cluster = createClient(ClusterService, this.#transports.to(address));
     try {
       const { servers } = await cluster.getServers({ namesMax: 1 }, { timeoutMs: callbackTimeoutMs });
-      throw new ClientPortError(address, servers.find(({ isSelf }) => isSelf)?.peerAddress ?? "");
+      throw new ApiPortError(address, servers.find(({ isSelf }) => isSelf)?.peerAddress ?? "");
     } catch (error) {
-      if (error instanceof ClientPortError) throw error;
+      if (error instanceof ApiPortError) throw error;
       // A node that is not ready yet rejects the call, with an error detail that identifies it as tailrace.
       const isNode = error instanceof ConnectError && error.findDetails(ErrorDetailSchema).length > 0;
-      if (isNode) throw new ClientPortError(address, "");
+      if (isNode) throw new ApiPortError(address, "");
     }
   }
 
@@ -117,23 +117,23 @@ export function memberService(
 ): Pick<ServiceImpl<typeof PeerService>, "greet" | "propose" | "join"> {
   return {
     greet: async (request, context) => {
-      const { greeting, callback } = readCall(context, () => ({
-        greeting: readGreeting(request.greeting),
+      const { handshake, callback } = decodeRequest(context, () => ({
+        handshake: readHandshake(request.greeting),
         callback: readCallback(request),
       }));
-      checkSender(context.values.get(peerCallKey), greeting.node);
-      return greetAnswerMessage(await members().greeted(greeting, callback));
+      checkSender(context.values.get(peerCallKey), handshake.node);
+      return handshakeResponse(await members().onHandshake(handshake, callback));
     },
     propose: (request, context) => {
-      const message = readCall(context, () => readPropose(request));
+      const message = decodeRequest(context, () => readPropose(request));
       checkSender(context.values.get(peerCallKey), nodeOfReplica(message.from));
-      members().proposed(message, request.peerAddress);
+      members().onBootstrap(message, request.peerAddress);
       return {};
     },
     join: ({ clusterId, nodeId }, context) => {
       checkSender(context.values.get(peerCallKey), nodeId);
       try {
-        return joinAnswerMessage(members().joinAsked(clusterId, nodeId));
+        return joinResponse(members().onJoin(clusterId, nodeId));
       } catch (error) {
         throw asPeerError(error);
       }

@@ -32,12 +32,28 @@ const batch: Batch = { index: 9, term: 5, digest, kind: BatchKind.records, bytes
 
 const followerMessages: readonly FollowerMessage[] = [
   {
-    ...{ kind: "fetch", ...about, id: 1, replica: `n/${disk}/0`, next: 2 ** 52, before, durable: 0, credit: 9 },
-    ...{ committedOnly: true, leaving: false },
+    kind: "fetch",
+    ...about,
+    id: 1,
+    replica: `n/${disk}/0`,
+    next: 2 ** 52,
+    before,
+    durable: 0,
+    credit: 9,
+    committedOnly: true,
+    leaving: false,
   },
   {
-    ...{ kind: "fetch", ...about, id: 2, replica: `n/${disk}/1`, next: 3, before, durable: 3, credit: 9 },
-    ...{ committedOnly: false, leaving: true },
+    kind: "fetch",
+    ...about,
+    id: 2,
+    replica: `n/${disk}/1`,
+    next: 3,
+    before,
+    durable: 3,
+    credit: 9,
+    committedOnly: false,
+    leaving: true,
   },
   { kind: "ack", ...about, durable: 7, credit: 1 << 20 },
   { kind: "unfetch", ...about },
@@ -145,11 +161,11 @@ describe("messages between nodes survive a round trip", () => {
 
 describe("an invalid message of a peer is rejected", () => {
   test("an unknown kind", () => {
-    assert.throws(() => readFollowerMessage(create(FollowerMessageSchema, {})), /this version does not know it/);
-    assert.throws(() => readCall(create(CallSchema, ends)), /this version does not know it/);
+    assert.throws(() => readFollowerMessage(create(FollowerMessageSchema, {})), /does not know the kind of message/);
+    assert.throws(() => readCall(create(CallSchema, ends)), /does not know the kind of message/);
     assert.throws(
       () => readGossip(create(GossipRequestSchema, { sender: claimOf() })),
-      /this version does not know it/,
+      /does not know the kind of message/,
     );
   });
 
@@ -179,7 +195,7 @@ describe("an invalid message of a peer is rejected", () => {
   test("a fetch without the digest of the previous batch", () => {
     const value = { replica: `n/${disk}/0`, before: { term: 1n, digest: new Uint8Array(31) } };
     const message = create(FollowerMessageSchema, { kind: { case: "fetch", value } });
-    assert.throws(() => readFollowerMessage(message), /no digest of 32 bytes/);
+    assert.throws(() => readFollowerMessage(message), /digest is missing or not 32 bytes long/);
   });
 
   test("a malformed batch is marked as bad, and the batches before it are kept", () => {

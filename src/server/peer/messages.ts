@@ -4,7 +4,6 @@
  */
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
-import { present } from "../../base/assert.ts";
 import { invalidField } from "../../base/errors.ts";
 import type { FollowerTraces } from "../../base/trace.ts";
 import type { Hello } from "../../raft/inputs.ts";
@@ -21,7 +20,7 @@ import {
   type LeaderMessage as WireLeaderMessage,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { checkReplica } from "./replica-name.ts";
+import { checkReplica, unknownKind } from "./message-checks.ts";
 
 /** The handshake that starts a session. */
 export function helloMessage(clusterId: string, { from, disk, incarnation, number }: Hello): HelloMessage {
@@ -43,13 +42,14 @@ export function followerMessage(message: FollowerMessage): MessageInitShape<type
     case "fetch": {
       const { replica, committedOnly, leaving } = message;
       const value = {
-        ...{
-          id: fromPosition(message.id),
-          replica,
-          next: fromPosition(message.next),
-          before: beforeMessage(message.before),
-        },
-        ...{ durable: fromPosition(message.durable), credit: fromPosition(message.credit), committedOnly, leaving },
+        id: fromPosition(message.id),
+        replica,
+        next: fromPosition(message.next),
+        before: beforeMessage(message.before),
+        durable: fromPosition(message.durable),
+        credit: fromPosition(message.credit),
+        committedOnly,
+        leaving,
       };
       return { group, term, kind: { case: "fetch", value } };
     }
@@ -160,9 +160,9 @@ export function readLeaderMessage(
     case "batches": {
       const batches = kind.value.batches.map((bytes) => batchOf(bytes, group));
       const firstBad = batches.indexOf(undefined);
-      const whole = batches
-        .slice(0, firstBad < 0 ? batches.length : firstBad)
-        .map((batch) => present(batch, "a whole batch"));
+      const whole = batches.filter(
+        (batch, at): batch is Batch => batch !== undefined && (firstBad < 0 || at < firstBad),
+      );
       const bad = firstBad < 0 ? {} : { bad: (whole.at(-1)?.index ?? -2) + 1 };
       return {
         kind: "batches",
@@ -260,10 +260,6 @@ function beforeMessage({ term, digest }: PreviousBatch): { term: bigint; digest:
 
 function readBefore(before: BeforeMessage | undefined): PreviousBatch {
   if (before?.digest.length !== 32)
-    throw invalidField("before", "it has no digest of 32 bytes", "Send a complete message");
+    throw invalidField("before", "its digest is missing or not 32 bytes long", "Send a complete message");
   return { term: toPosition(before.term, "before.term"), digest: before.digest };
-}
-
-function unknownKind(): Error {
-  return invalidField("kind", "this version does not know it", "Upgrade this node");
 }

@@ -3,11 +3,14 @@
  * knows the sender's address.
  * @module
  */
+import type { MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError, createContextKey, type HandlerContext } from "@connectrpc/connect";
 import { TailraceError } from "../../base/errors.ts";
 import { speaksFor } from "../../certs/identity.ts";
 import type { NodeId } from "../../raft/types.ts";
-import { codes } from "../api/errors.ts";
+import { NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
+import { type ErrorDetailSchema, Fate, Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
+import { codes, withDetail } from "../api/errors.ts";
 
 export interface PeerCall {
   /** Whether the message was parsed. Once it is, the RPC handler is responsible for reporting any problem with it. */
@@ -35,7 +38,7 @@ export function checkSender({ node, denied }: PeerCall, sender: NodeId): void {
 }
 
 /** Decodes a message, and reports it to the port if it is invalid. @throws {ConnectError} if it is invalid. */
-export function readCall<T>(context: HandlerContext, read: () => T): T {
+export function decodeRequest<T>(context: HandlerContext, read: () => T): T {
   try {
     return read();
   } catch (error) {
@@ -44,11 +47,50 @@ export function readCall<T>(context: HandlerContext, read: () => T): T {
   }
 }
 
-export function notInCluster(): ConnectError {
-  return new ConnectError("This node does not belong to that cluster, or has not joined it yet", Code.Unavailable);
+/** Returns a part of the node that serves only its own cluster. @throws {ConnectError} if `part` is undefined. */
+export function inCluster<T>(part: T | undefined): T {
+  if (part !== undefined) return part;
+  throw new ConnectError("This node does not belong to that cluster, or has not joined it yet", Code.Unavailable);
 }
 
 /** Converts a rejection into an error for the calling node. */
 export function asPeerError(error: unknown): unknown {
   return error instanceof TailraceError ? new ConnectError(error.message, codes[error.code]) : error;
+}
+
+/** Runs work that only a leader can do. @throws {ConnectError} if it was rejected, or another node leads. */
+export async function asLeader<T>(work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (error) {
+    if (error instanceof RejectedError) throw leaderOnlyError(error.message, { reason: Reason.NOT_READY });
+    if (!(error instanceof NotLeaderError)) throw error;
+    const { leaderNode } = error;
+    const leader = leaderNode === undefined ? {} : { leader: { nodeId: leaderNode } };
+    throw leaderOnlyError(error.message, { reason: Reason.NOT_LEADER, ...leader });
+  }
+}
+
+export function leaderOnlyError(why: string, detail: MessageInitShape<typeof ErrorDetailSchema>): ConnectError {
+  const todo = "Send the request to the leader";
+  return withDetail(Code.Unavailable, `Only the leader of the stream can do this: ${why}`, {
+    todo,
+    fate: Fate.NOTHING_WRITTEN,
+    ...detail,
+  });
+}
+
+const protocolErrorCodes: ReadonlySet<Code> = new Set([
+  Code.InvalidArgument,
+  Code.FailedPrecondition,
+  Code.Unimplemented,
+  Code.OutOfRange,
+  Code.DataLoss,
+  Code.PermissionDenied,
+  Code.Unauthenticated,
+]);
+
+/** Whether a session failed because the peer belongs to another cluster or has an incompatible version. */
+export function isProtocolError(error: unknown): boolean {
+  return error instanceof TailraceError || (error instanceof ConnectError && protocolErrorCodes.has(error.code));
 }

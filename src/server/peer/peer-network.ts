@@ -1,15 +1,13 @@
 /**
  * The network between nodes, over Connect: sessions that this node opened as a follower (`follower-session.ts`),
- * sessions that other nodes opened (`peer-service.ts`), and calls.
+ * sessions that other nodes opened (`peer-service.ts`), and messages outside sessions (`call-queue.ts`).
  * @module
  */
 
 import { type Client, createClient } from "@connectrpc/connect";
-import type { ReplicationTraces } from "../../base/trace.ts";
 import type { Hash } from "../../host/hash.ts";
-import type { Http2Client } from "../../http/http2-client.ts";
 import type { Hello } from "../../raft/inputs.ts";
-import type { Call, FollowerMessage, LeaderMessage, NodeId, ReplicaId } from "../../raft/types.ts";
+import type { Call, FollowerMessage, LeaderMessage, NodeId } from "../../raft/types.ts";
 import type { PeerNet, StoredRange } from "../../replica/peer-net.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
@@ -17,32 +15,17 @@ import { fromPosition, toPosition } from "../../wire/position.ts";
 import { CallQueue } from "./call-queue.ts";
 import { FollowerSession } from "./follower-session.ts";
 import { callMessage } from "./messages.ts";
-import { PeerSessions } from "./peer-service.ts";
-import { peerTransport } from "./peer-transport.ts";
+import { type PeerServiceOptions, PeerSessions } from "./peer-service.ts";
+import { type PeerConnection, peerTransport } from "./peer-transport.ts";
 
-/** A connection to another node. */
-export type PeerConnection = Pick<Http2Client, "authority" | "request" | "close">;
-
-export interface PeerNetworkOptions {
-  readonly clusterId: string;
+export interface PeerNetworkOptions extends PeerServiceOptions {
   readonly node: NodeId;
   readonly hash: Hash;
-  /** Address of a node's peer port. Undefined if it isn't known. */
-  readonly addressOf: (node: NodeId) => string | undefined;
-  /**
-   * Returns a connection to a node at an address. The connection opens on the first request, and reopens if it is lost.
-   */
-  readonly connect: (address: string, node: NodeId) => PeerConnection;
   /** Whether an error means that nothing listens at the address. */
   readonly isRefused: (error: unknown) => boolean;
-  /** Reports an invalid message from a peer. */
-  readonly onProtocolError: (node: NodeId, error: unknown) => void;
-  /** Closes a log permanently. @throws {NotLeaderError} if this node doesn't lead it. */
-  readonly endLog: (group: number) => Promise<void>;
-  /** Whether an operator declared a replica's disk lost. */
-  readonly isLost: (replica: ReplicaId) => boolean;
-  /** Undefined if tracing is off. */
-  readonly traces?: ReplicationTraces | undefined;
+  /** URL of a node's peer port. Undefined if it isn't known. */
+  readonly addressOf: (node: NodeId) => string | undefined;
+  readonly connect: (address: string, node: NodeId) => PeerConnection;
 }
 
 /** Another node at its last known address. */

@@ -6,8 +6,7 @@
  * @module
  */
 
-import type { Interceptor } from "@connectrpc/connect";
-import { Code, ConnectError, createConnectRouter, createContextValues } from "@connectrpc/connect";
+import { Code, ConnectError, createConnectRouter, createContextValues, type Interceptor } from "@connectrpc/connect";
 import type { UniversalHandler } from "@connectrpc/connect/protocol";
 import type { Logger } from "pino";
 import type { Clock } from "../../host/clock.ts";
@@ -23,17 +22,16 @@ import { headersOf } from "../api/web-request.ts";
 import type { Caller } from "../auth/caller.ts";
 import { BodyMemory } from "../rpc/body-memory.ts";
 import { RequestBody } from "../rpc/request-body.ts";
-import { auditService, type SystemStreams } from "./audit.ts";
 import { copiesService, type NodeCopies } from "./copies.ts";
 import { gossipService } from "./gossip-network.ts";
 import { healthService, type NodeHealth } from "./health.ts";
 import { latestCallersService } from "./latest-callers.ts";
+import { type SystemStreams, systemStreamsService, type TokenChanges, tokenChangesService } from "./leader-rpcs.ts";
 import { memberService } from "./member-network.ts";
 import { type PeerCall, peerCallKey } from "./peer-call.ts";
 import { type IsBlocked, nodeIdOf, whyNoPeer } from "./peer-certificate.ts";
 import type { PeerSessions } from "./peer-service.ts";
-import { messageMaxBytes, type SessionHandler, serveSession, sessionPath } from "./session-stream.ts";
-import { type TokenChanges, tokenChangesService } from "./token-changes.ts";
+import { messageMaxBytes, serveSession, sessionPath } from "./session-stream.ts";
 
 export interface PeerPortOptions {
   /** `undefined` until the node's data folder is open. */
@@ -48,13 +46,13 @@ export interface PeerPortOptions {
    */
   readonly copies: (clusterId: string, nodes: readonly string[]) => NodeCopies | undefined;
   /** The system streams. If absent, other nodes can't create them or append audit entries. */
-  readonly audit?: (clusterId: string) => SystemStreams | undefined;
+  readonly systemStreams?: (clusterId: string) => SystemStreams | undefined;
   /**
    * Changes access tokens in the given cluster. Undefined until this node serves requests, or if it belongs to another
    * cluster.
    */
   readonly tokens?: (clusterId: string) => TokenChanges | undefined;
-  /** The callers with these subjects that most recently presented a token to this node. */
+  /** For each of these subjects, the caller with the latest-expiring token that this node has seen. */
   readonly latestCallers?: (subjects: readonly string[]) => readonly Caller[];
   /** Serves client requests that other nodes forward. If absent, they are rejected. */
   readonly serveForwarded?: (exchange: Exchange) => void;
@@ -132,7 +130,11 @@ export function createPeerPort(options: PeerPortOptions): PeerPort {
     if (node !== undefined) rejected.set(node, { serialNumber, atMs: clock.monotonicMs() });
   });
   const port: Port = new Port({
-    ...{ clock, answerStallMaxMs, settings: portSettings, listener, tls: options.tls },
+    clock,
+    answerStallMaxMs,
+    settings: portSettings,
+    listener,
+    tls: options.tls,
     // Nodes of version 0.1.0 may lose a call that they make while their connection is closing, and on Deno they may
     // crash.
     keepsHttp2: true,
@@ -170,8 +172,7 @@ function createListener(
 ): (exchange: Exchange) => void {
   const own = new Map(handlers(options).map((handler) => [handler.requestPath, serveByConnect(handler)]));
   own.set(sessionPath, (exchange, { body, signal, call }) => {
-    const handler: SessionHandler = (requests) => openSessions(options.sessions).serve(requests, signal, call);
-    return serveSession(exchange, body, handler);
+    return serveSession(exchange, body, (requests) => openSessions(options).serve(requests, signal, call));
   });
   const { serveForwarded, tls, isBlocked = () => false } = options;
   return (exchange) => {
@@ -199,8 +200,8 @@ function createListener(
 
 function rejectUntrusted(exchange: Exchange, why: string, { throttledLog, denied }: PeerPortOptions): void {
   const remote = remoteOf(exchange);
-  throttledLog.report(remote, `Rejected a request of ${remote} to the peer port: ${why}`);
-  const message = `This is the peer port, for nodes with a certificate of the cluster: ${why}`;
+  throttledLog.report(remote, `Rejected a request from ${remote} to the peer port: ${why}`);
+  const message = `This is the peer port, which accepts only nodes of the cluster. The caller was rejected because ${why}`;
   denied?.(exchange, new ConnectError(message, Code.Unauthenticated));
   void exchange.respond(Response.json({ code: "unauthenticated", message }, { status: 401 }));
 }
@@ -221,8 +222,8 @@ const markRead: Interceptor = (next) => async (request) => {
 };
 
 function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
-  const { members, sessions, health, copies, logger } = options;
-  const { audit = () => undefined, tokens = () => undefined, latestCallers = () => [] } = options;
+  const { members, health, copies, logger } = options;
+  const { systemStreams = () => undefined, tokens = () => undefined, latestCallers = () => [] } = options;
   const router = createConnectRouter({
     acceptCompression: [],
     readMaxBytes: messageMaxBytes,
@@ -230,17 +231,13 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
     grpc: false,
     grpcWeb: false,
   });
-  const required = <T>(found: T | undefined, what: string): T => {
-    if (found === undefined) throw new ConnectError(`This node ${what}`, Code.Unavailable);
-    return found;
-  };
-  const ready = () => openSessions(sessions).service;
-  const member = () => required(members(), "has not opened its data folder yet");
+  const ready = () => openSessions(options).service;
+  const member = () => opened(members(), "This node has not opened its data folder yet");
   router.service(PeerService, {
     ...memberService(member),
     ...healthService(health),
     ...copiesService(copies),
-    ...auditService(audit),
+    ...systemStreamsService(systemStreams),
     ...tokenChangesService(tokens, errorMapper(logger, messageMaxBytes)),
     ...latestCallersService(latestCallers),
     call: (request, context) => ready().call(request, context),
@@ -250,16 +247,19 @@ function handlers(options: PeerPortOptions): readonly UniversalHandler[] {
   });
   router.service(
     GossipService,
-    gossipService((message) => member().gossiped(message)),
+    gossipService((message) => member().onGossip(message)),
   );
   return router.handlers;
 }
 
-/** @throws {ConnectError} The node belongs to no cluster yet. */
-function openSessions(sessions: PeerPortOptions["sessions"]): PeerSessions {
-  const open = sessions();
-  if (open === undefined) throw new ConnectError("This node belongs to no cluster yet", Code.Unavailable);
-  return open;
+function openSessions({ sessions }: PeerPortOptions): PeerSessions {
+  return opened(sessions(), "This node belongs to no cluster yet");
+}
+
+/** Returns a part of the node that exists only after a step of its startup. @throws {ConnectError} Until then. */
+function opened<T>(part: T | undefined, message: string): T {
+  if (part === undefined) throw new ConnectError(message, Code.Unavailable);
+  return part;
 }
 
 /** No limit is needed: the maximum message size and HTTP/2 flow control bound what a peer can send. */
@@ -283,7 +283,7 @@ async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions
     onProtocolError: (why) =>
       throttledLog.report(remote, `${remote} sent a request to the peer port that this version can't read: ${why}`),
     denied(failure) {
-      throttledLog.report(remote, `Rejected a request of ${remote} to the peer port: ${failure.rawMessage}`);
+      throttledLog.report(remote, `Rejected a request from ${remote} to the peer port: ${failure.rawMessage}`);
       options.denied?.(exchange, failure);
     },
   };
@@ -312,8 +312,12 @@ async function serve(exchange: Exchange, answer: Serve, options: PeerPortOptions
 function serveByConnect(handler: UniversalHandler): Serve {
   return async (exchange, { body, signal, call }) => {
     const response = await handler({
-      ...{ httpVersion: exchange.httpVersion, method: exchange.method, url: `http://localhost${exchange.url}` },
-      ...{ header: headersOf(exchange), body, signal },
+      httpVersion: exchange.httpVersion,
+      method: exchange.method,
+      url: `http://localhost${exchange.url}`,
+      header: headersOf(exchange),
+      body,
+      signal,
       contextValues: createContextValues().set(peerCallKey, call),
     });
     // A truncated message can't be parsed either, but a disconnect doesn't show that the sender is faulty.

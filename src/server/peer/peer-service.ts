@@ -1,6 +1,6 @@
 /**
  * Serves other nodes on the peer port: sessions that followers open, messages that need no session (`Call`), and
- * requests for ranges of batches.
+ * requests for a range of batches, for a read index, or to close a log.
  * @module
  */
 
@@ -8,7 +8,7 @@ import { create } from "@bufbuild/protobuf";
 import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
 import type { FollowerTraces, ReplicationTraces } from "../../base/trace.ts";
 import type { Hello } from "../../raft/inputs.ts";
-import type { LeaderMessage, NodeId, ReplicaId } from "../../raft/types.ts";
+import type { Batch, LeaderMessage, NodeId, ReplicaId } from "../../raft/types.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import {
   type PeerService,
@@ -16,16 +16,16 @@ import {
   type SessionResponse,
   SessionResponseSchema,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { asLeader, readIndex } from "./confirm.ts";
+import { nodeOfReplica } from "./message-checks.ts";
 import { leaderMessage, readCall, readFollowerMessage, readHello } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
-import { checkSender, type PeerCall, peerCallKey } from "./peer-call.ts";
-import { isProtocolError } from "./protocol-errors.ts";
-import { nodeOfReplica } from "./replica-name.ts";
+import { asLeader, checkSender, isProtocolError, leaderOnlyError, type PeerCall, peerCallKey } from "./peer-call.ts";
 
 export interface PeerServiceOptions {
   readonly clusterId: string;
+  /** Reports an invalid message from a peer. */
   readonly onProtocolError: (node: NodeId, error: unknown) => void;
   /** Closes a log permanently. @throws {NotLeaderError} if this node doesn't lead it. */
   readonly endLog: (group: number) => Promise<void>;
@@ -82,7 +82,10 @@ export class PeerSessions {
       },
       confirm: async ({ clusterId, group }) => {
         this.#checkCluster(clusterId, "");
-        return { index: fromPosition(await readIndex(this.#driver().group(toPosition(group, "group")))) };
+        const replica = this.#driver().group(toPosition(group, "group"));
+        if (!replica) throw leaderOnlyError("this node does not have the stream", { reason: Reason.NOT_READY });
+        // The read index: the log below it has everything that was acknowledged before this call.
+        return { index: fromPosition(await asLeader(() => replica.linearize())) };
       },
       close: async ({ clusterId, group }) => {
         this.#checkCluster(clusterId, "");
@@ -98,11 +101,7 @@ export class PeerSessions {
     if (!session) return;
     for (const message of messages) {
       if (message.kind !== "batches") session.outbox.add([message]);
-      else
-        session.outbox.addLarge(
-          message,
-          message.batches.reduce((sum, { bytes }) => sum + bytes.length, 0),
-        );
+      else session.outbox.addLarge(message, bytesOf(message.batches));
     }
   }
 
@@ -174,7 +173,7 @@ export class PeerSessions {
   #checkReplica(replica: ReplicaId): void {
     if (!this.#options.isLost(replica)) return;
     throw new ConnectError(
-      `The disk of ${replica} was declared lost: it cannot rejoin the cluster`,
+      `The disk of ${replica} was declared lost, so the replica cannot rejoin the cluster`,
       Code.FailedPrecondition,
     );
   }
@@ -188,4 +187,8 @@ export class PeerSessions {
     this.#options.onProtocolError(node, error);
     throw error;
   }
+}
+
+function bytesOf(batches: readonly Batch[]): number {
+  return batches.reduce((sum, { bytes }) => sum + bytes.length, 0);
 }

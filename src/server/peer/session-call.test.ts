@@ -22,10 +22,17 @@ describe("a session between two nodes", () => {
     void serveSession(exchange, body, handler).finally(() => exchange.over());
   };
   const port = new Port({
-    ...{ clock: systemClock, answerStallMaxMs: 1_000, onRejected: () => {}, listener: (exchange) => answer(exchange) },
+    clock: systemClock,
+    answerStallMaxMs: 1_000,
+    onRejected: () => {},
+    listener: (exchange) => answer(exchange),
     settings: {
-      ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes: 65_535 },
-      ...{ idleTimeoutMs: 10_000, pingIntervalMs: 10_000 },
+      connectionsMax: 10,
+      callsPerConnectionMax: 100,
+      headersMaxBytes: 10_000,
+      windowBytes: 65_535,
+      idleTimeoutMs: 10_000,
+      pingIntervalMs: 10_000,
     },
   });
   let client: Http2Client;

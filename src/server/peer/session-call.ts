@@ -15,7 +15,7 @@ import {
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { Envelopes } from "../rpc/envelopes.ts";
 import { enveloped } from "../rpc/hot-unary.ts";
-import type { PeerConnection } from "./peer-network.ts";
+import type { PeerConnection } from "./peer-transport.ts";
 import { messageMaxBytes, sessionPath } from "./session-stream.ts";
 
 const headers: readonly (readonly [name: string, value: string])[] = [
@@ -39,7 +39,7 @@ export class SessionCall implements ResponseReader {
   readonly #envelopes = new Envelopes(messageMaxBytes, endStreamFlag);
   /** Resumes sending when the flow-control window opens. Undefined unless `send` is waiting. */
   #resume: (() => void) | undefined;
-  #hasRoom = false;
+  #isWritable = false;
   #isOver = false;
 
   constructor(connection: PeerConnection, reader: SessionReader) {
@@ -50,9 +50,9 @@ export class SessionCall implements ResponseReader {
   /** Sends messages as fast as the other node reads them, until there are no more or the session is over. */
   async send(messages: AsyncIterable<SessionRequest>): Promise<void> {
     for await (const message of messages) {
-      if (!this.#hasRoom) await this.#room();
+      if (!this.#isWritable) await this.#writable();
       if (this.#isOver) return;
-      this.#hasRoom = this.#request.write(enveloped(toBinary(SessionRequestSchema, message)));
+      this.#isWritable = this.#request.write(enveloped(toBinary(SessionRequestSchema, message)));
     }
   }
 
@@ -79,11 +79,11 @@ export class SessionCall implements ResponseReader {
   }
 
   onEnd(): void {
-    this.#end(new ConnectError("The other node has ended the session without a reason", Code.Unavailable));
+    this.#end(new ConnectError("The other node ended the session without an end-of-stream message", Code.Unavailable));
   }
 
   onWritable(): void {
-    this.#hasRoom = true;
+    this.#isWritable = true;
     this.#resume?.();
   }
 
@@ -91,7 +91,7 @@ export class SessionCall implements ResponseReader {
     this.#end(error);
   }
 
-  #room(): Promise<void> {
+  #writable(): Promise<void> {
     return new Promise((resolve) => {
       this.#resume = () => {
         this.#resume = undefined;

@@ -38,8 +38,8 @@ export async function serveSession(
   let failure: { readonly error?: ConnectError } = {};
   try {
     for await (const response of handler(requestsIn(body))) {
-      const room = exchange.write(enveloped(toBinary(SessionResponseSchema, response)));
-      if (room !== undefined) await room;
+      const drained = exchange.write(enveloped(toBinary(SessionResponseSchema, response)));
+      if (drained !== undefined) await drained;
       if (exchange.isClosed) return;
     }
   } catch (reason) {

@@ -11,16 +11,26 @@ import { TestAuthority } from "../../../test/support/certificates.ts";
 import { temporaryFolder } from "../../../test/support/data-folder.ts";
 import { systemClock } from "../../host/clock.ts";
 import { Http2Client } from "../../http/http2-client.ts";
-import type { Greeting } from "../../membership/types.ts";
+import type { Handshake } from "../../membership/types.ts";
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
-import { greetAnswerMessage } from "./greet-messages.ts";
+import { handshakeResponse } from "./member-messages.ts";
 import { MemberNetwork } from "./member-network.ts";
 import { checkPeerServer } from "./peer-certificate.ts";
 import { Transports } from "./transports.ts";
 
-const greeting: Greeting = {
-  ...{ node: "a", disk: "01", instance: "x", version: "test", clusterId: "", peerAddress: "127.0.0.1:1", apiUrl: "" },
-  ...{ region: "", role: "voter", nowMicros: 0, bootstrapExpect: 0, acquaintances: [] },
+const handshake: Handshake = {
+  node: "a",
+  disk: "01",
+  instance: "x",
+  version: "test",
+  clusterId: "",
+  peerAddress: "127.0.0.1:1",
+  apiUrl: "",
+  region: "",
+  role: "voter",
+  nowMicros: 0,
+  bootstrapExpect: 0,
+  knownPeers: [],
 };
 
 describe("a node may respond only under the node id in its certificate", () => {
@@ -38,14 +48,12 @@ describe("a node may respond only under the node id in its certificate", () => {
         router.service(PeerService, {
           health: () => ({ nodeId: claimed, kind: "serving" }),
           greet: () =>
-            greetAnswerMessage({
-              ...{
-                greeting: { ...greeting, node: claimed },
-                unreachable: "",
-                refused: "",
-                original: "",
-                isLost: false,
-              },
+            handshakeResponse({
+              handshake: { ...handshake, node: claimed },
+              unreachable: "",
+              rejection: "",
+              original: "",
+              isLost: false,
             }),
         }),
     });
@@ -65,18 +73,18 @@ describe("a node may respond only under the node id in its certificate", () => {
   });
 
   const health = () => createClient(PeerService, transports.to(address, claimed)).health({});
-  const greet = () => new MemberNetwork(transports).greet(address, greeting);
+  const probe = () => new MemberNetwork(transports).handshake(address, handshake);
 
   test("so its own responses are accepted", { timeout: 30_000 }, async () => {
     claimed = "c";
     assert.equal((await health()).kind, "serving");
-    assert.equal((await greet()).greeting.node, "c");
+    assert.equal((await probe()).handshake.node, "c");
   });
 
   test("so responses in the name of another node are rejected", { timeout: 30_000 }, async () => {
     claimed = "b";
     const why = /the certificate of node c is not valid for node b/;
     await assert.rejects(health(), why);
-    await assert.rejects(greet(), why);
+    await assert.rejects(probe(), why);
   });
 });

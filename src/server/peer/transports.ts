@@ -1,21 +1,22 @@
 /**
- * Transports to the peer ports of other nodes, by URL. Each has one connection, which opens on the first request and
+ * Transports to the peer ports of other nodes, by address. Each has one connection, which opens on the first request and
  * reopens if it is lost. Nodes change their addresses, so the least recently used transports are closed.
  * @module
  */
+
 import { Code, ConnectError, type Transport } from "@connectrpc/connect";
+import { setNewest } from "../../base/bounded-map.ts";
 import { speaksFor } from "../../certs/identity.ts";
 import type { NodeId } from "../../raft/types.ts";
-import type { PeerConnection } from "./peer-network.ts";
-import { peerTransport } from "./peer-transport.ts";
+import { type PeerConnection, peerTransport } from "./peer-transport.ts";
 
 const transportsMax = 256;
 /** Limit for a response. The largest is a range of batches. */
-const answerMaxBytes = 17 << 20;
+const responseMaxBytes = 17 << 20;
 
 interface Open {
   readonly transport: Transport;
-  readonly connection: { close(): void };
+  readonly connection: PeerConnection;
   /**
    * The node that the server's certificate names, or `anyNode`. Undefined without TLS, and before the first request.
    */
@@ -42,9 +43,9 @@ export class Transports {
     if (node === undefined) return transport;
     return {
       unary: async (...call) => {
-        const answer = await transport.unary(...call);
+        const response = await transport.unary(...call);
         this.checkAnswered(address, node);
-        return answer;
+        return response;
       },
       stream: (...call) => transport.stream(...call),
     };
@@ -55,7 +56,7 @@ export class Transports {
     const { certified } = this.#at(address);
     if (certified === undefined || speaksFor(certified, node)) return;
     const why = `the certificate of node ${certified} is not valid for node ${node}`;
-    throw new ConnectError(`Cannot accept the response of ${address}: ${why}`, Code.PermissionDenied);
+    throw new ConnectError(`Cannot accept the response from ${address}: ${why}`, Code.PermissionDenied);
   }
 
   close(): void {
@@ -64,23 +65,16 @@ export class Transports {
   }
 
   #at(address: string): Open {
-    const url = `http://${address}`;
-    const known = this.#open.get(url);
-    if (known) {
-      this.#open.delete(url);
-      this.#open.set(url, known);
-      return known;
-    }
-    const connection = this.#connect(url, (certified) => {
+    const open = this.#open.get(address) ?? this.#connectTo(address);
+    setNewest(this.#open, address, open, transportsMax)?.connection.close();
+    return open;
+  }
+
+  #connectTo(address: string): Open {
+    const connection = this.#connect(`http://${address}`, (certified) => {
       open.certified = certified;
     });
-    const open: Open = { transport: peerTransport(connection, answerMaxBytes), connection, certified: undefined };
-    this.#open.set(url, open);
-    const [oldest] = this.#open;
-    if (this.#open.size > transportsMax && oldest) {
-      this.#open.delete(oldest[0]);
-      oldest[1].connection.close();
-    }
+    const open: Open = { transport: peerTransport(connection, responseMaxBytes), connection, certified: undefined };
     return open;
   }
 }

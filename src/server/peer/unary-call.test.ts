@@ -46,7 +46,10 @@ describe("a unary call to another node", () => {
       "/tailrace.v1.LogService/Append",
       toBinary(AppendRequestSchema, request),
       {
-        ...{ timeoutMs: 10_000, signal: new AbortController().signal, clock: systemClock, answerMaxBytes },
+        timeoutMs: 10_000,
+        signal: new AbortController().signal,
+        clock: systemClock,
+        answerMaxBytes,
         headers: { "tailrace-forwarded": "n1" },
         ...more,
       },

@@ -9,7 +9,7 @@ import { joinBytes } from "../../base/bytes.ts";
 import { NotReachedError } from "../../base/http2-errors.ts";
 import type { Clock } from "../../host/clock.ts";
 import type { ClientRequest, ResponseReader } from "../../http/http2-client.ts";
-import type { PeerConnection } from "./peer-network.ts";
+import type { PeerConnection } from "./peer-transport.ts";
 
 export interface UnaryCallOptions {
   readonly timeoutMs: number;
@@ -71,7 +71,7 @@ function answerOf(
     const giveUp = (error: ConnectError) => {
       settle();
       request.cancel();
-      reject(request.isWaiting ? new NotReachedError(`${error.rawMessage}: it was never sent`, false) : error);
+      reject(request.isWaiting ? new NotReachedError(`${error.rawMessage}: the request was never sent`, false) : error);
     };
     const onAbort = () => giveUp(canceled());
     const request = ask({
@@ -82,14 +82,14 @@ function answerOf(
       onData(bytes) {
         length += bytes.length;
         request.consumed(bytes.length);
-        if (length > answerMaxBytes) giveUp(new ConnectError("the answer is too large", Code.ResourceExhausted));
+        if (length > answerMaxBytes) giveUp(new ConnectError("the response is too large", Code.ResourceExhausted));
         else chunks.push(bytes);
       },
       onEnd() {
         settle();
         // Older versions use the server of node:http2. On Bun, it ends an aborted response as if it were complete.
         if (!hasLength) {
-          reject(new Error(`the answer ended after ${length} of an unknown number of bytes`));
+          reject(new Error(`the response has no content-length, so it may be incomplete (${length} bytes arrived)`));
           return;
         }
         const [first = nothing] = chunks;
@@ -102,7 +102,7 @@ function answerOf(
       },
     });
     const timer = clock.after(timeoutMs, () => {
-      giveUp(new ConnectError(`no answer within ${timeoutMs} ms`, Code.DeadlineExceeded));
+      giveUp(new ConnectError(`no response within ${timeoutMs} ms`, Code.DeadlineExceeded));
     });
     signal.addEventListener("abort", onAbort);
   });

@@ -8,21 +8,21 @@ import { invalidField, TailraceError } from "../../base/errors.ts";
 import { readHostPort } from "../../base/host-port.ts";
 import { isNodeId } from "../../base/node-id.ts";
 import type { BootstrapMessage } from "../../membership/bootstrap.ts";
-import type { Callback, GreetAnswer, Greeting, JoinAnswer } from "../../membership/types.ts";
+import type { Callback, Handshake, HandshakeResponse, JoinAnswer } from "../../membership/types.ts";
 import type {
+  Greeting,
   GreetingSchema,
   GreetRequest,
   GreetRequestSchema,
   GreetResponse,
   GreetResponseSchema,
-  JoinResponse,
   JoinResponseSchema,
   ProposeRequest,
   ProposeRequestSchema,
-  Greeting as WireGreeting,
+  JoinResponse as WireJoinResponse,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { checkReplica } from "./replica-name.ts";
+import { checkReplica, missingField, unknownKind } from "./message-checks.ts";
 
 /** Version of the peer protocol. */
 const peerProtocol = 1;
@@ -32,32 +32,24 @@ const textMaxBytes = 255;
 /** Longer reasons are truncated. */
 const whyMaxLength = 1000;
 
-export function greetingMessage(greeting: Greeting): MessageInitShape<typeof GreetingSchema> {
-  const { node, disk, instance, version, clusterId, peerAddress, apiUrl, region, role, acquaintances } = greeting;
+export function handshakeMessage(handshake: Handshake): MessageInitShape<typeof GreetingSchema> {
+  const { node, disk, apiUrl, nowMicros, knownPeers, ...sameNames } = handshake;
   return {
-    ...{ protocol: peerProtocol, nodeId: node, diskId: disk, instance, version, clusterId, peerAddress, region, role },
+    ...sameNames,
+    protocol: peerProtocol,
+    nodeId: node,
+    diskId: disk,
     apiAddress: apiUrl,
-    clockMicros: fromPosition(greeting.nowMicros),
-    bootstrapExpect: greeting.bootstrapExpect,
-    acquaintances: acquaintances.map((one) => ({ nodeId: one.node, peerAddress: one.peerAddress })),
+    clockMicros: fromPosition(nowMicros),
+    acquaintances: knownPeers.map((one) => ({ nodeId: one.node, peerAddress: one.peerAddress })),
   };
 }
 
-/** @throws {TailraceError} if the greeting is invalid or has another protocol version. */
-export function readGreeting(greeting: WireGreeting | undefined): Greeting {
-  if (!greeting) throw invalidField("greeting", "it is missing", "Send a complete message");
-  const {
-    protocol,
-    nodeId: node,
-    diskId: disk,
-    instance,
-    version,
-    clusterId,
-    peerAddress,
-    apiAddress,
-    region,
-  } = greeting;
-  if (protocol !== peerProtocol) throw otherProtocol(greeting);
+/** @throws {TailraceError} if the handshake is invalid or has another protocol version. */
+export function readHandshake(greeting: Greeting | undefined): Handshake {
+  if (!greeting) throw missingField("greeting");
+  if (greeting.protocol !== peerProtocol) throw otherProtocol(greeting);
+  const { nodeId: node, diskId: disk, instance, version, clusterId, peerAddress, apiAddress, region } = greeting;
   for (const text of [disk, instance, version, clusterId, apiAddress, region]) {
     if (!isShort(text)) throw invalidField("greeting", "one of its fields is too long", "Shorten it");
   }
@@ -66,18 +58,28 @@ export function readGreeting(greeting: WireGreeting | undefined): Greeting {
   if (!readHostPort(peerAddress))
     throw invalidField("greeting.peer_address", "it is not HOST:PORT", "Send an address and a port");
   return {
-    ...{ node, disk, instance, version, clusterId, peerAddress, apiUrl: apiAddress, region },
+    node,
+    disk,
+    instance,
+    version,
+    clusterId,
+    peerAddress,
+    apiUrl: apiAddress,
+    region,
     role: greeting.role === "observer" ? "observer" : "voter",
     nowMicros: toPosition(greeting.clockMicros, "greeting.clock_micros"),
     bootstrapExpect: greeting.bootstrapExpect,
-    acquaintances: greeting.acquaintances
+    knownPeers: greeting.acquaintances
       .filter((one) => isNodeId(one.nodeId) && readHostPort(one.peerAddress) !== undefined)
       .map((one) => ({ node: one.nodeId, peerAddress: one.peerAddress })),
   };
 }
 
-export function greetMessage(greeting: Greeting, callback?: Callback): MessageInitShape<typeof GreetRequestSchema> {
-  const message = { greeting: greetingMessage(greeting), isCallback: callback !== undefined };
+export function handshakeRequest(
+  handshake: Handshake,
+  callback?: Callback,
+): MessageInitShape<typeof GreetRequestSchema> {
+  const message = { greeting: handshakeMessage(handshake), isCallback: callback !== undefined };
   const claim = callback?.claim;
   return claim ? { ...message, claim: { diskId: claim.disk, instance: claim.instance } } : message;
 }
@@ -93,16 +95,26 @@ export function readCallback({ isCallback, claim }: GreetRequest): Callback | un
   return { claim: { disk, instance } };
 }
 
-export function greetAnswerMessage(answer: GreetAnswer): MessageInitShape<typeof GreetResponseSchema> {
-  return { ...answer, greeting: greetingMessage(answer.greeting) };
+export function handshakeResponse({
+  handshake,
+  rejection,
+  ...sameNames
+}: HandshakeResponse): MessageInitShape<typeof GreetResponseSchema> {
+  return { ...sameNames, greeting: handshakeMessage(handshake), refused: rejection };
 }
 
-/** @throws {TailraceError} As `readGreeting`. */
-export function readGreetAnswer({ greeting, unreachable, refused, original, isLost }: GreetResponse): GreetAnswer {
+/** @throws {TailraceError} As `readHandshake`. */
+export function readHandshakeResponse({
+  greeting,
+  unreachable,
+  refused,
+  original,
+  isLost,
+}: GreetResponse): HandshakeResponse {
   return {
-    greeting: readGreeting(greeting),
+    handshake: readHandshake(greeting),
     unreachable: unreachable.slice(0, whyMaxLength),
-    refused: refused.slice(0, whyMaxLength),
+    rejection: refused.slice(0, whyMaxLength),
     original: readHostPort(original) && isShort(original) ? original : "",
     isLost,
   };
@@ -151,11 +163,11 @@ export function readPropose({ from, kind }: ProposeRequest): BootstrapMessage {
       checkClusterId(kind.value.clusterId);
       return { kind: "refused", from, clusterId: kind.value.clusterId, why: kind.value.why.slice(0, textMaxBytes) };
     case undefined:
-      throw invalidField("kind", "this version does not know it", "Upgrade this node");
+      throw unknownKind();
   }
 }
 
-export function joinAnswerMessage({ firstBatch, voters }: JoinAnswer): MessageInitShape<typeof JoinResponseSchema> {
+export function joinResponse({ firstBatch, voters }: JoinAnswer): MessageInitShape<typeof JoinResponseSchema> {
   return {
     checkpoint: firstBatch.checkpoint,
     startOffset: fromPosition(firstBatch.startOffset),
@@ -165,7 +177,7 @@ export function joinAnswerMessage({ firstBatch, voters }: JoinAnswer): MessageIn
 }
 
 /** @throws {TailraceError} if the message is invalid. */
-export function readJoinAnswer({ checkpoint, startOffset, appendTimeMicros, voters }: JoinResponse): JoinAnswer {
+export function readJoinResponse({ checkpoint, startOffset, appendTimeMicros, voters }: WireJoinResponse): JoinAnswer {
   for (const voter of voters) checkReplica(voter, "voters");
   return {
     firstBatch: {
@@ -186,8 +198,8 @@ function checkClusterId(clusterId: string): void {
     throw invalidField("cluster_id", "it is not 32 hexadecimal digits", "Send a valid cluster id");
 }
 
-function otherProtocol({ protocol, version, nodeId }: WireGreeting): TailraceError {
+function otherProtocol({ protocol, version, nodeId }: Greeting): TailraceError {
   const what = `The node ${JSON.stringify(nodeId.slice(0, 63))} of version ${JSON.stringify(version.slice(0, 63))} can't connect to this node`;
-  const why = `it uses version ${protocol} of the peer protocol, this node version ${peerProtocol}`;
+  const why = `it uses version ${protocol} of the peer protocol, but this node uses version ${peerProtocol}`;
   return new TailraceError("not_built", { what, why, todo: "Run the same version on both nodes" });
 }

@@ -1,6 +1,5 @@
 /**
- * Validates replica names in messages. The journal stores a vote as the replica's disk and generation, in a fixed
- * number of bytes. So names of any other form must be rejected here.
+ * Checks and errors that the decoders of peer messages share.
  * @module
  */
 import { invalidField } from "../../base/errors.ts";
@@ -9,7 +8,11 @@ import type { NodeId, ReplicaId } from "../../raft/types.ts";
 
 const generationMax = 2 ** 32 - 1;
 
-/** @throws {TailraceError} if the name is not `NODE/DISK/GENERATION`. */
+/**
+ * The journal stores a vote as the replica's disk and generation, in a fixed number of bytes, so a replica name of any
+ * other form must be rejected.
+ * @throws {TailraceError} if the name is not `NODE/DISK/GENERATION`.
+ */
 export function checkReplica(replica: ReplicaId, field: string): void {
   const [node = "", disk = "", generation = "", ...rest] = replica.split("/");
   const isGeneration = /^(0|[1-9]\d{0,9})$/.test(generation) && Number(generation) <= generationMax;
@@ -20,4 +23,12 @@ export function checkReplica(replica: ReplicaId, field: string): void {
 /** The node that a valid replica id names. */
 export function nodeOfReplica(replica: ReplicaId): NodeId {
   return replica.slice(0, replica.indexOf("/"));
+}
+
+export function missingField(field: string): Error {
+  return invalidField(field, "it is missing", "Send a complete message");
+}
+
+export function unknownKind(): Error {
+  return invalidField("kind", "this version of tailrace does not know the kind of message", "Upgrade this node");
 }

@@ -10,7 +10,7 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import type { BootstrapMessage } from "../../membership/bootstrap.ts";
-import type { GreetAnswer, Greeting, JoinAnswer } from "../../membership/types.ts";
+import type { Handshake, HandshakeResponse, JoinAnswer } from "../../membership/types.ts";
 import {
   AcquaintanceSchema,
   GreetingSchema,
@@ -19,15 +19,15 @@ import {
   ProposeRequestSchema,
 } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import {
-  greetAnswerMessage,
-  greetingMessage,
-  joinAnswerMessage,
+  handshakeMessage,
+  handshakeResponse,
+  joinResponse,
   proposeMessage,
-  readGreetAnswer,
-  readGreeting,
-  readJoinAnswer,
+  readHandshake,
+  readHandshakeResponse,
+  readJoinResponse,
   readPropose,
-} from "./greet-messages.ts";
+} from "./member-messages.ts";
 
 function sent<D extends DescMessage>(schema: D, message: MessageInitShape<D>): MessageShape<D> {
   return fromBinary(schema, toBinary(schema, create(schema, message)));
@@ -35,19 +35,33 @@ function sent<D extends DescMessage>(schema: D, message: MessageInitShape<D>): M
 
 const clusterId = "0190f3a2b7c47abc8def0123456789ab";
 const replica = `a/${"0f".repeat(16)}/0`;
-const greeting: Greeting = {
-  ...{ node: "node-1", disk: "0f".repeat(16), instance: "1234", version: "1.2.3", clusterId, region: "fra" },
-  ...{ peerAddress: "[fd77::1]:8500", apiUrl: "http://10.0.0.1:8400", role: "observer", nowMicros: 2 ** 50 },
+const handshake: Handshake = {
+  node: "node-1",
+  disk: "0f".repeat(16),
+  instance: "1234",
+  version: "1.2.3",
+  clusterId,
+  region: "fra",
+  peerAddress: "[fd77::1]:8500",
+  apiUrl: "http://10.0.0.1:8400",
+  role: "observer",
+  nowMicros: 2 ** 50,
   bootstrapExpect: 3,
-  acquaintances: [{ node: "b", peerAddress: "b.internal:1" }],
+  knownPeers: [{ node: "b", peerAddress: "b.internal:1" }],
 };
 
 describe("a round trip preserves", () => {
-  test("a greeting and its response", () => {
-    assert.deepEqual(readGreeting(sent(GreetingSchema, greetingMessage(greeting))), greeting);
-    const fresh: Greeting = { ...greeting, role: "voter", clusterId: "", acquaintances: [], bootstrapExpect: 0 };
-    const answer: GreetAnswer = { greeting: fresh, unreachable: "no", refused: "two", original: "b:1", isLost: true };
-    assert.deepEqual(readGreetAnswer(sent(GreetResponseSchema, greetAnswerMessage(answer))), answer);
+  test("a handshake and its response", () => {
+    assert.deepEqual(readHandshake(sent(GreetingSchema, handshakeMessage(handshake))), handshake);
+    const fresh: Handshake = { ...handshake, role: "voter", clusterId: "", knownPeers: [], bootstrapExpect: 0 };
+    const answer: HandshakeResponse = {
+      handshake: fresh,
+      unreachable: "no",
+      rejection: "two",
+      original: "b:1",
+      isLost: true,
+    };
+    assert.deepEqual(readHandshakeResponse(sent(GreetResponseSchema, handshakeResponse(answer))), answer);
   });
 
   const messages: readonly BootstrapMessage[] = [
@@ -65,7 +79,7 @@ describe("a round trip preserves", () => {
   test("the response to a join", () => {
     const firstBatch = { checkpoint: new Uint8Array([1, 2]), startOffset: 0, appendTimeMicros: 2 ** 51 };
     const answer: JoinAnswer = { firstBatch, voters: [replica] };
-    assert.deepEqual(readJoinAnswer(sent(JoinResponseSchema, joinAnswerMessage(answer))), answer);
+    assert.deepEqual(readJoinResponse(sent(JoinResponseSchema, joinResponse(answer))), answer);
   });
 });
 
@@ -75,7 +89,7 @@ describe("invalid messages are rejected:", () => {
     {
       name: "another protocol",
       greeting: { protocol: 2 },
-      why: /it uses version 2 of the peer protocol, this node version 1$/,
+      why: /it uses version 2 of the peer protocol, but this node uses version 1$/,
     },
     { name: "an invalid node id", greeting: { nodeId: "a/b" }, why: /^Invalid greeting\.node_id: / },
     { name: "a name that is too long", greeting: { nodeId: "a".repeat(64) }, why: /^Invalid greeting\.node_id: / },
@@ -87,9 +101,9 @@ describe("invalid messages are rejected:", () => {
     },
   ];
   for (const { name, greeting: changes, why } of greetings) {
-    test(`${name}, as a greeting`, () => {
-      const message = changes && create(GreetingSchema, { ...greetingMessage(greeting), ...changes });
-      assert.throws(() => readGreeting(message), { message: why });
+    test(`${name}, as a handshake`, () => {
+      const message = changes && create(GreetingSchema, { ...handshakeMessage(handshake), ...changes });
+      assert.throws(() => readHandshake(message), { message: why });
     });
   }
 
@@ -97,10 +111,10 @@ describe("invalid messages are rejected:", () => {
     const why = "w".repeat(5_000);
     const answer = sent(
       GreetResponseSchema,
-      greetAnswerMessage({ greeting, unreachable: why, refused: why, original: why, isLost: false }),
+      handshakeResponse({ handshake, unreachable: why, rejection: why, original: why, isLost: false }),
     );
-    const { unreachable, refused, original } = readGreetAnswer(answer);
-    assert.deepEqual([unreachable, refused, original], [why.slice(0, 1_000), why.slice(0, 1_000), ""]);
+    const { unreachable, rejection, original } = readHandshakeResponse(answer);
+    assert.deepEqual([unreachable, rejection, original], [why.slice(0, 1_000), why.slice(0, 1_000), ""]);
   });
 
   test("invalid known peers are dropped", () => {
@@ -109,12 +123,12 @@ describe("invalid messages are rejected:", () => {
       { nodeId: "b", peerAddress: "b" },
       { nodeId: "c", peerAddress: "c:1" },
     ];
-    const { acquaintances: _, ...rest } = greetingMessage(greeting);
+    const { acquaintances: _, ...rest } = handshakeMessage(handshake);
     const message = create(GreetingSchema, {
       ...rest,
       acquaintances: acquaintances.map((one) => create(AcquaintanceSchema, one)),
     });
-    assert.deepEqual(readGreeting(message).acquaintances, [{ node: "c", peerAddress: "c:1" }]);
+    assert.deepEqual(readHandshake(message).knownPeers, [{ node: "c", peerAddress: "c:1" }]);
   });
 
   const proposal = { clusterId, replicas: [replica] };

@@ -1,0 +1,63 @@
+/**
+ * The checks before a cluster stores its first access policy or its first access token.
+ * @module
+ */
+import type { Exposure } from "../base/exposure.ts";
+import { mayBeUp } from "../base/member.ts";
+import type { NodeId } from "../raft/types.ts";
+import type { CatalogueNeed } from "../wire/catalogue.ts";
+import { type AdminContext, listed, rejected } from "./admin-context.ts";
+
+/** Maximum number of nodes listed in an error. */
+const namesMax = 10;
+
+/**
+ * Checks that all nodes can read a new kind of change in the catalogue. A node that can't would stop, or lose the
+ * change. A node that doesn't respond fails the check, unless an operator removed it and it holds no streams.
+ * @throws {TailraceError} `cluster_refused`, naming the nodes that fail.
+ */
+export async function checkReaders(context: AdminContext, what: string, need: CatalogueNeed): Promise<void> {
+  const versions = new Map(context.members().map(({ id, version }) => [id, version]));
+  const nodes = catalogueReaders(context).filter((node) => node !== context.self);
+  const answers = await Promise.all(nodes.map((node) => context.dependencies.askWhetherReads(node, need)));
+  const unable = nodes.flatMap((node, at) => {
+    if (answers[at] === undefined) return [`${node} (doesn't answer)`];
+    return answers[at] ? [] : [`${node} (version ${versions.get(node) ?? "unknown"})`];
+  });
+  if (unable.length === 0) return;
+  const why = `all nodes must be able to read it, and these nodes can't: ${listed(unable, namesMax)}`;
+  throw rejected(what, why, "Upgrade or start them. If a node is permanently gone, run tailrace cluster remove NODE");
+}
+
+/** All nodes that follow the catalogue, or will when they start again. */
+function catalogueReaders(context: AdminContext): readonly NodeId[] {
+  const { streams } = context;
+  const holders = [...streams.stored()].flatMap(({ nodes }) => nodes);
+  const needed = new Set([...context.voters(), ...holders]);
+  const removed = new Set(streams.chosenVoters.removed);
+  const isGone = (node: NodeId) => removed.has(node) && !needed.has(node) && !context.isUp(node);
+  const members = context.members().map(({ id }) => id);
+  return [...new Set([...members, ...needed])].filter((node) => !isGone(node)).sort();
+}
+
+/**
+ * Checks that no running node has a peer port without certificates. Anyone who reaches such a port can forward a
+ * request in any caller's name, so an access policy would protect nothing. The `--insecure-*` flags waive the check.
+ * @throws {TailraceError} `cluster_refused`, naming the nodes and the flags to change.
+ */
+export async function checkPeerPorts(context: AdminContext, what: string): Promise<void> {
+  const up = context.members().filter((member) => member.id === context.self || mayBeUp(member));
+  const nodes = await Promise.all(up.map(async ({ id }) => ({ id, health: await context.healthOf(id) })));
+  const having = (exposure: Exposure) =>
+    nodes.filter(({ health }) => health?.exposures?.includes(exposure)).map(({ id }) => id);
+  const plain = having("peers_without_certificates");
+  const optional = having("peer_certificates_optional");
+  if (plain.length + optional.length === 0) return;
+  const changes = [
+    ...(plain.length === 0 ? [] : [`${listed(plain, namesMax)} with --peer-cert, --peer-key and --peer-ca`]),
+    ...(optional.length === 0 ? [] : [`${listed(optional, namesMax)} without --tls-mode optional`]),
+  ];
+  const why = `anyone who reaches the peer port of ${listed([...plain, ...optional], namesMax)} can impersonate any caller`;
+  const todo = `Start ${changes.join(", and ")}. If open peer ports are intended, add --insecure-no-tls and --insecure-no-authentication`;
+  throw rejected(what, why, todo);
+}

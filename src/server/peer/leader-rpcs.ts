@@ -1,0 +1,66 @@
+/**
+ * The RPCs with which other nodes ask a leader for changes that the public API doesn't offer:
+ * - creating system streams, and appending to `_audit`;
+ * - storing and revoking access tokens. The node that the client called generates the secret, and sends only its hash.
+ * @module
+ */
+import { Code, ConnectError, type ServiceImpl } from "@connectrpc/connect";
+import { TailraceError } from "../../base/errors.ts";
+import { auditName } from "../../stream/audit-settings.ts";
+import type { LocalStreams } from "../../stream/streams.ts";
+import type { Client } from "../../stream/types.ts";
+import { decodeMetaChange } from "../../wire/catalogue.ts";
+import type { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
+import { toPosition } from "../../wire/position.ts";
+import type { ClusterChanges } from "../api/cluster-view.ts";
+import { type ErrorMapper, rejectionOf } from "../api/errors.ts";
+import { asLeader, inCluster } from "./peer-call.ts";
+
+export type SystemStreams = Pick<LocalStreams, "audit" | "cursors" | "get">;
+export type TokenChanges = Pick<ClusterChanges, "createToken" | "revokeToken">;
+
+/** @param own Returns undefined unless this node belongs to the given cluster. */
+export function systemStreamsService(
+  own: (clusterId: string) => SystemStreams | undefined,
+): Pick<ServiceImpl<typeof PeerService>, "createAudit" | "createCursors" | "appendAudit"> {
+  const serve = async (clusterId: string, work: (streams: SystemStreams) => Promise<unknown>) => {
+    try {
+      await asLeader(() => work(inCluster(own(clusterId))));
+      return {};
+    } catch (error) {
+      throw error instanceof TailraceError ? rejectionOf(error) : error;
+    }
+  };
+  return {
+    createAudit: ({ clusterId }) => serve(clusterId, (streams) => streams.audit()),
+    createCursors: ({ clusterId }) => serve(clusterId, (streams) => streams.cursors()),
+    appendAudit: ({ clusterId, records, producerId: id, sequence }) => {
+      const producer = { id, epoch: 0, sequence: toPosition(sequence, "sequence") };
+      return serve(clusterId, (streams) => streams.get(auditName).append(records, { producer, bySystem: true }));
+    },
+  };
+}
+
+/** The node that the client called has already authorized the request. */
+const forwarded: Client = { address: "", routing: "forwarded" };
+
+/** @param own Returns undefined until this node serves requests, or if it belongs to another cluster. */
+export function tokenChangesService(
+  own: (clusterId: string) => TokenChanges | undefined,
+  mapError: ErrorMapper,
+): Pick<ServiceImpl<typeof PeerService>, "changeTokens"> {
+  return {
+    changeTokens: async ({ clusterId, change: payload }) => {
+      const cluster = inCluster(own(clusterId));
+      try {
+        const change = decodeMetaChange(payload);
+        if (change?.kind === "tokenCreated") await cluster.createToken(change.token, forwarded);
+        else if (change?.kind === "tokenRevoked") await cluster.revokeToken(change.id, forwarded);
+        else throw new ConnectError("The change neither creates nor revokes an access token", Code.InvalidArgument);
+        return {};
+      } catch (error) {
+        throw mapError(error, { callId: "", rpc: "PeerService/ChangeTokens" });
+      }
+    },
+  };
+}

@@ -4,7 +4,7 @@
  */
 import type { TlsOptions } from "./tls-options.ts";
 
-/** Maximum number of voters at bootstrap. A replica has room to store this many voter names of maximum length. */
+/** Maximum number of voters at bootstrap. A replica's stored state can hold this many maximum-length names. */
 export const foundersMax = 12;
 
 export interface ClusterOptions {

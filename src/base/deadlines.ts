@@ -25,8 +25,7 @@ export class Deadlines {
 
   /** Sets or replaces the deadline of a key. Infinity removes it. */
   set(key: number, atMs: number): void {
-    const before = this.#at.get(key);
-    if (before === atMs) return;
+    if (this.#at.get(key) === atMs) return;
     if (atMs === Number.POSITIVE_INFINITY) {
       this.#at.delete(key);
       return;

@@ -14,7 +14,8 @@ export const freeSpaceReserve = "free_space_reserve";
 /** Code of a `DiskError` when the program that locks a data folder is not installed. */
 export const noFlock = "no_flock";
 
-const freeSpace = "Free space on the volume of the node's data folder, then try again. Reads and deletions still work";
+const freeUpSpace =
+  "Free up space on the volume of the node's data folder, then try again. Reads and deletions still work";
 
 /**
  * @param code The `code` of a `NoRoomError` or `DiskError`: the system's error code, or the name of a tailrace limit.
@@ -22,15 +23,15 @@ const freeSpace = "Free space on the volume of the node's data folder, then try 
 export function diskAdvice(code: string | undefined): DiskAdvice {
   switch (code) {
     case freeSpaceReserve:
-      return { why: "the node's disk has less free space than the limit free_space_reserve", todo: freeSpace };
+      return { why: "the node's disk has less free space than the limit free_space_reserve", todo: freeUpSpace };
     case "ENOSPC":
-      return { why: "the node's disk is full (ENOSPC)", todo: freeSpace };
+      return { why: "the node's disk is full (ENOSPC)", todo: freeUpSpace };
     case noInodes:
       return {
         why: "the node's disk has no free inodes for new files (ENOSPC)",
         todo:
           "Delete files or streams on the volume of the node's data folder, or use a file system with more inodes: " +
-          "df -i shows them",
+          "df -i shows how many are free",
       };
     case "EDQUOT":
       return {
@@ -39,7 +40,7 @@ export function diskAdvice(code: string | undefined): DiskAdvice {
       };
     case "EFBIG":
       return {
-        why: "the node may not write such large files (EFBIG)",
+        why: "a file has reached the size limit of the node's process (EFBIG)",
         todo: "Raise the node's limit on file sizes: ulimit -f, or LimitFSIZE in systemd",
       };
     case "EMFILE":
@@ -50,7 +51,7 @@ export function diskAdvice(code: string | undefined): DiskAdvice {
     case "ENFILE":
       return {
         why: "the node's machine has too many files open (ENFILE)",
-        todo: "Raise fs.file-max on that machine, or stop the programs that have them open",
+        todo: "Raise fs.file-max on that machine, or stop the programs that hold many files open",
       };
     case "EROFS":
       return {
@@ -60,12 +61,12 @@ export function diskAdvice(code: string | undefined): DiskAdvice {
     case "EACCES":
     case "EPERM":
       return {
-        why: `the user that runs the node may not write there (${code})`,
+        why: `the user that runs the node lacks write permission (${code})`,
         todo: "Give the user that runs the node read and write access to the data folder, or choose another folder",
       };
     case noFlock:
       return {
-        why: "the node's machine lacks the program flock",
+        why: "the node's machine doesn't have the flock program",
         todo: "Install the package util-linux or busybox, and check that flock is in the PATH of this process",
       };
     case "EIO":
@@ -74,7 +75,7 @@ export function diskAdvice(code: string | undefined): DiskAdvice {
         todo: "See dmesg, and replace the disk if it fails again. No write after the error was acknowledged",
       };
     case undefined:
-      return { why: "the node's disk is full", todo: freeSpace };
+      return { why: "the node's disk is full", todo: freeUpSpace };
     default:
       return { why: `the disk operation failed (${code})`, todo: "Check the disk of the node's data folder" };
   }

@@ -3,6 +3,7 @@
  * node that runs out of space rejects the append and keeps running, whereas any other failure stops the node.
  * @module
  */
+import { HintedError } from "./hinted-error.ts";
 
 /** A write ran out of a resource before it was acknowledged. Its partial data can be truncated. */
 export class NoRoomError extends Error {
@@ -32,15 +33,7 @@ export class DiskError extends Error {
   }
 }
 
-/**
- * The data folder is unusable: locked, not writable, corrupt or of another version. `todo` is the hint for the
- * operator.
- */
-export class DataFolderError extends Error {
+/** The data folder is unusable: locked, not writable, corrupt or of another version. */
+export class DataFolderError extends HintedError {
   override readonly name = "DataFolderError";
-  readonly todo: string;
-  constructor(message: string, todo: string) {
-    super(message);
-    this.todo = todo;
-  }
 }

@@ -144,7 +144,7 @@ export function invalidField(field: string, why: string, todo: string): Tailrace
   return new TailraceError("invalid_field", { what: `Invalid ${field}`, why, todo }, { field });
 }
 
-/** A limit was exceeded. Every such rejection must name the limit and its value. */
+/** A limit was exceeded. Every such error must name the limit and its value. */
 export function limitExceeded(what: string, limit: LimitFacts, todo: string, facts: ErrorFacts = {}): TailraceError {
   const { name, value, actual } = limit;
   const why =

@@ -2,6 +2,7 @@
  * Classifies failures of HTTP/2 requests, above all by whether the request may have had an effect.
  * @module
  */
+import { errorCodeOf } from "./thrown.ts";
 
 /** No HTTP/2 connection could be established, so no byte of the request was sent. */
 export class NotReachedError extends Error {
@@ -43,7 +44,7 @@ export function wasNotTaken(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   if (error instanceof NotTakenError) return true;
   // The remaining cases are errors of the runtimes' own clients.
-  const code = "code" in error ? error.code : undefined;
+  const code = errorCodeOf(error);
   const isRefused = code === "ERR_HTTP2_STREAM_ERROR" && error.message.includes("NGHTTP2_REFUSED_STREAM");
   // Bun uses this code for a refused stream. All runtimes use it for a request made after GOAWAY.
   return isRefused || code === "ERR_HTTP2_GOAWAY_SESSION" || wasNotTaken(error.cause);
@@ -51,7 +52,7 @@ export function wasNotTaken(error: unknown): boolean {
 
 /** Describes a failure to connect, in a sentence that starts with the authority, such as "http://HOST:PORT". */
 export function notConnected(authority: string, failure: unknown): { message: string; isRefused: boolean } {
-  return { message: `${authority} ${whyNotConnected(failure)}`, isRefused: codeOf(failure) === refusedCode };
+  return { message: `${authority} ${whyNotConnected(failure)}`, isRefused: errorCodeOf(failure) === refusedCode };
 }
 
 /** Why a TLS handshake failed. The first five concern the server's certificate, the next three the client's. */
@@ -73,7 +74,7 @@ export type TlsProblem =
 /** The TLS problem behind a connection error, if there is one. */
 export function tlsProblem(error: unknown): TlsProblem | undefined {
   if (!(error instanceof Error)) return undefined;
-  return problemOf(codeOf(error)) ?? tlsProblem(error.cause);
+  return problemOf(errorCodeOf(error)) ?? tlsProblem(error.cause);
 }
 
 /** Whether retrying is futile, even after certificates are renewed. */
@@ -95,10 +96,10 @@ export class ClosedAfterTlsError extends Error {
 
 const refusedCode = "ECONNREFUSED";
 const noHttp2 =
-  "does not speak HTTP/2. If it has TLS, use https://. If it is a proxy, let it forward HTTP/2 (in nginx with grpc_pass)";
+  "does not speak HTTP/2. If it uses TLS, use https://. If it is a proxy, make it forward HTTP/2 (grpc_pass in nginx)";
 
 function whyNotConnected(failure: unknown): string {
-  const code = codeOf(failure);
+  const code = errorCodeOf(failure);
   const problem = problemOf(code);
   if (problem === "server requires it" || problem === "closed") return problemWords[problem];
   if (problem !== undefined) return `${problemWords[problem]} (${code})`;
@@ -117,7 +118,7 @@ const problemWords: Record<TlsProblem, string> = {
   "not for servers": "has a certificate that is not for servers",
   "other host": "has a certificate for other host names and addresses",
   "client has none": "serves only clients with a certificate",
-  "client expired": "rejects the client's certificate, since it has expired",
+  "client expired": "rejects the client's certificate because it has expired",
   "client rejected": "rejects the client's certificate",
   closed: "ended the connection after the TLS handshake",
   "no agreement": "ended the TLS handshake",
@@ -148,8 +149,4 @@ const problemCodes: readonly (readonly [RegExp, TlsProblem])[] = [
 
 function problemOf(code: string): TlsProblem | undefined {
   return problemCodes.find(([pattern]) => pattern.test(code))?.[1];
-}
-
-function codeOf(failure: unknown): string {
-  return failure instanceof Error && "code" in failure ? String(failure.code) : "";
 }

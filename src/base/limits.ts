@@ -2,13 +2,11 @@
  * All limits of a node that a client can hit, under the names that errors use.
  * @module
  */
+import { settingName } from "./stream-settings.ts";
 
 /** Limits of one node. Each name ends in its unit: bytes, milliseconds, or none for a count. */
 export interface Limits {
-  /**
-   * Size of a batch's payload. The default leaves room for the other fields of a response: see the server's
-   * `answer-size.ts`.
-   */
+  /** Size of a batch's payload. By default, a response with such a batch fits into a gRPC message of 4 MiB. */
   readonly batchMaxBytes: number;
   /** Encoded size of a record: key, value, headers and time. */
   readonly recordMaxBytes: number;
@@ -101,5 +99,5 @@ export const optionalLimits: readonly (keyof Limits)[] = [
 
 /** The name of a limit as users see it: `batchMaxBytes` is `batch_max_bytes`. */
 export function limitName(limit: keyof Limits): string {
-  return limit.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+  return settingName(limit);
 }

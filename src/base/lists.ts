@@ -17,7 +17,7 @@ export function pushed<T>(list: readonly T[], item: T): readonly T[] {
   return list;
 }
 
-/** The list, or the shared one if it is empty. */
+/** Returns `list`, or the shared empty list if `list` is empty. */
 export function orNone<T>(list: readonly T[]): readonly T[] {
   return list.length === 0 ? none : list;
 }

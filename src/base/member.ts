@@ -1,5 +1,5 @@
 /**
- * A member of the cluster. Membership reports members; placement, the cluster status and the metrics read them.
+ * Cluster members, as `src/membership/` reports them to placement, the cluster status and the metrics.
  * @module
  */
 

@@ -1,10 +1,11 @@
+import { errorCodeOf } from "./thrown.ts";
+
 /** The last log line of a node that has run out of memory. */
 export const outOfMemoryMessage =
-  "The node stops: it is out of memory. Give it more, or lower the limits append_queue_max_bytes and answers_max_bytes";
+  "The node stops: it is out of memory. Give it more memory, or lower the limits append_queue_max_bytes and answers_max_bytes";
 
 /** Whether an allocation failed. JavaScriptCore and V8 indicate that only in the message. */
 export function isOutOfMemory(error: unknown): boolean {
-  if (!(error instanceof Error)) return false;
-  if ("code" in error && (error.code === "ENOMEM" || error.code === "ERR_MEMORY_ALLOCATION_FAILED")) return true;
+  if (["ENOMEM", "ERR_MEMORY_ALLOCATION_FAILED"].includes(errorCodeOf(error))) return true;
   return error instanceof RangeError && /^Out of memory|allocation failed/.test(error.message);
 }

@@ -32,11 +32,11 @@ export class RecentValues<Value> {
 
   set(key: string, value: Value): void {
     this.#earlier.delete(key);
-    if (!this.#latest.has(key) && this.#latest.size >= this.#fullSize) this.#forget();
+    if (!this.#latest.has(key) && this.#latest.size >= this.#fullSize) this.#evict();
     this.#latest.set(key, value);
   }
 
-  #forget(): void {
+  #evict(): void {
     const kept = [...this.#earlier].filter(([, value]) => this.#isInUse(value));
     this.#earlier = this.#latest;
     this.#latest = new Map(kept);

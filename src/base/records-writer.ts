@@ -4,17 +4,19 @@
  * @module
  */
 import { assert } from "./assert.ts";
-import { recordsTag } from "./records.ts";
+import { joinBytes } from "./bytes.ts";
+import {
+  headerNameTag,
+  headersTag,
+  headerValueTag,
+  keyTag,
+  nanosTag,
+  recordsTag,
+  secondsTag,
+  timeTag,
+  valueTag,
+} from "./records.ts";
 import { varintBytes, writeVarint } from "./varint.ts";
-
-const keyTag = 0x0a;
-const headersTag = 0x12;
-const valueTag = 0x1a;
-const timeTag = 0x22;
-const secondsTag = 0x08;
-const nanosTag = 0x10;
-const headerNameTag = 0x0a;
-const headerValueTag = 0x12;
 
 /** Up to this size, a loop copies faster than `set`, which needs a new view. */
 const loopCopyMaxBytes = 80;
@@ -53,7 +55,7 @@ export class RecordsWriter {
 
   /**
    * Adds a record for each complete line from `source[start]` on, without its newline, until the payload has reached
-   * one of the limits. May stop earlier, before a line that would reach the limit of bytes. Returns where it stopped.
+   * one of the limits. May stop earlier, before a line that would reach the byte limit. Returns where it stopped.
    */
   addLines(source: Uint8Array, start: number, limits: { readonly bytes: number; readonly records: number }): number {
     const text = source.subarray(start, start + Math.max(0, limits.bytes - this.#at));
@@ -134,8 +136,8 @@ export class RecordsWriter {
     return into;
   }
 
-  #reserve(room: number): void {
-    const needed = this.#at + room;
+  #reserve(moreBytes: number): void {
+    const needed = this.#at + moreBytes;
     if (needed <= this.#bytes.length) return;
     const grown = new Uint8Array(Math.max(needed, 2 * this.#bytes.length));
     grown.set(this.#bytes.subarray(0, this.#at));
@@ -150,28 +152,20 @@ function valueFieldBytes(valueLength: number): number {
 
 /** The bytes of one header as a field of a record. */
 export function encodeHeader(name: string, value: Uint8Array): Uint8Array {
-  const nameBytes = new TextEncoder().encode(name);
-  const nameField = 1 + varintBytes(nameBytes.length) + nameBytes.length;
-  const length = nameField + valueFieldBytes(value.length);
-  const field = new Uint8Array(1 + varintBytes(length) + length);
-  field[0] = headersTag;
-  let at = writeVarint(length, field, 1);
-  field[at++] = headerNameTag;
-  at = writeVarint(nameBytes.length, field, at);
-  field.set(nameBytes, at);
-  at += nameBytes.length;
-  if (value.length === 0) return field;
-  field[at++] = headerValueTag;
-  at = writeVarint(value.length, field, at);
-  field.set(value, at);
-  return field;
+  const fields = [bytesField(headerNameTag, new TextEncoder().encode(name))];
+  if (value.length > 0) fields.push(bytesField(headerValueTag, value));
+  return bytesField(headersTag, joinBytes(fields));
 }
 
 /** The bytes of a key as a field of a record. */
 export function encodeKey(key: Uint8Array): Uint8Array {
-  const field = new Uint8Array(1 + varintBytes(key.length) + key.length);
-  field[0] = keyTag;
-  field.set(key, writeVarint(key.length, field, 1));
+  return bytesField(keyTag, key);
+}
+
+function bytesField(tag: number, content: Uint8Array): Uint8Array {
+  const field = new Uint8Array(1 + varintBytes(content.length) + content.length);
+  field[0] = tag;
+  field.set(content, writeVarint(content.length, field, 1));
   return field;
 }
 

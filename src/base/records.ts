@@ -17,6 +17,16 @@ import { varint32, varintEnd, varintSigned64 } from "./varint.ts";
 /** The tag of field 1, length-delimited: `records` in Records, AppendRequest, AppendStreamRequest and Batch alike. */
 export const recordsTag = 0x0a;
 
+/** Tags of the fields of a record, of a header, and of a time. */
+export const keyTag = 0x0a;
+export const headersTag = 0x12;
+export const valueTag = 0x1a;
+export const timeTag = 0x22;
+export const headerNameTag = 0x0a;
+export const headerValueTag = 0x12;
+export const secondsTag = 0x08;
+export const nanosTag = 0x10;
+
 const headerNameMaxBytes = 255;
 /** The range of protobuf's Timestamp: 0001-01-01T00:00:00Z to 9999-12-31T23:59:59Z. */
 export const timeMinSeconds = -62135596800;
@@ -35,15 +45,15 @@ export function checkRecords(payload: Uint8Array, limits: Limits, field: string)
   let count = 0;
   let at = 0;
   while (at < end) {
-    if (payload[at] !== recordsTag) throw malformed(field, count, at, "is not the beginning of a record");
+    if (payload[at] !== recordsTag) throw malformed(field, count, at, "the tag is invalid");
     const start = skipLength(payload, at + 1, end);
     const recordEnd = start < 0 ? -1 : start + lengthBefore(payload, at + 1, start);
-    if (recordEnd < 0 || recordEnd > end) throw malformed(field, count, at, "begins a record that is cut off");
+    if (recordEnd < 0 || recordEnd > end) throw malformed(field, count, at, "the record is truncated");
     if (count === limits.batchMaxRecords) throw overLimit("batchMaxRecords", limits, field);
     if (recordEnd - start > limits.recordMaxBytes) throw overLimit("recordMaxBytes", limits, field, recordEnd - start);
     const fault = recordFault(payload, start, recordEnd, limits.recordMaxHeaders);
     if (fault === tooManyHeaders) throw overLimit("recordMaxHeaders", limits, field);
-    if (fault !== undefined) throw malformed(field, count, at, `begins a record whose ${fault}`);
+    if (fault !== undefined) throw malformed(field, count, at, fault);
     at = recordEnd;
     count++;
   }
@@ -143,16 +153,9 @@ export function recordHeader(
   return found;
 }
 
-const keyTag = 0x0a;
-const headersTag = 0x12;
-const valueTag = 0x1a;
-const timeTag = 0x22;
-const headerNameTag = 0x0a;
-const headerValueTag = 0x12;
+const tooManyHeaders = "too many headers";
 
-const tooManyHeaders = "headers are too many";
-
-/** Describes the fault of the record in `bytes[start, end)`, if any. Completes "a record whose ...". */
+/** Describes the fault of the record in `bytes[start, end)`, if any. */
 function recordFault(bytes: Uint8Array, start: number, end: number, headersMax: number): string | undefined {
   let headers = 0;
   let at = start;
@@ -160,20 +163,20 @@ function recordFault(bytes: Uint8Array, start: number, end: number, headersMax: 
     const tag = bytes[at] ?? 0;
     if (tag !== valueTag && tag !== keyTag && tag !== headersTag && tag !== timeTag) {
       at = skipOther(bytes, at, end, 4);
-      if (at < 0) return "fields are malformed";
+      if (at < 0) return "a field is malformed";
       continue;
     }
     const from = skipLength(bytes, at + 1, end);
-    if (from < 0) return "fields are malformed";
+    if (from < 0) return "a field is malformed";
     const to = from + lengthBefore(bytes, at + 1, from);
-    if (to > end) return "fields are cut off";
+    if (to > end) return "a field is truncated";
     if (tag === headersTag) {
       if (++headers > headersMax) return tooManyHeaders;
       const fault = headerFault(bytes, from, to);
       if (fault !== undefined) return `header ${headers - 1} ${fault}`;
     } else if (tag === timeTag) {
       const fault = timeFault(bytes, from, to);
-      if (fault !== undefined) return `time ${fault}`;
+      if (fault !== undefined) return `the time ${fault}`;
     }
     at = to;
   }
@@ -194,7 +197,7 @@ function headerFault(bytes: Uint8Array, start: number, end: number): string | un
     const from = skipLength(bytes, at + 1, end);
     if (from < 0) return "is malformed";
     const to = from + lengthBefore(bytes, at + 1, from);
-    if (to > end) return "is cut off";
+    if (to > end) return "is truncated";
     if (tag === headerNameTag) {
       if (to === from) return "has an empty name";
       if (to - from > headerNameMaxBytes) return `has a name of more than ${headerNameMaxBytes} bytes`;
@@ -206,12 +209,12 @@ function headerFault(bytes: Uint8Array, start: number, end: number): string | un
   return isNamed ? undefined : "has no name";
 }
 
-/** Describes the fault of the Timestamp in `bytes[start, end)`, if any. Completes "time ...". */
+/** Describes the fault of the Timestamp in `bytes[start, end)`, if any. Completes "the time ...". */
 function timeFault(bytes: Uint8Array, start: number, end: number): string | undefined {
   let at = start;
   while (at < end) {
     const tag = bytes[at] ?? 0;
-    if (tag !== 0x08 && tag !== 0x10) {
+    if (tag !== secondsTag && tag !== nanosTag) {
       at = skipOther(bytes, at, end, 2);
       if (at < 0) return "is malformed";
       continue;
@@ -219,9 +222,9 @@ function timeFault(bytes: Uint8Array, start: number, end: number): string | unde
     const to = varintEnd(bytes, at + 1, end);
     if (to < 0) return "is malformed";
     const value = varintSigned64(bytes, at + 1, to);
-    const isSeconds = tag === 0x08;
+    const isSeconds = tag === secondsTag;
     if (isSeconds && (value < timeMinSeconds || value > timeMaxSeconds)) return "is not in the years 1 to 9999";
-    if (!isSeconds && (value < 0 || value > 999_999_999)) return "has nanos that are not from 0 to 999,999,999";
+    if (!isSeconds && (value < 0 || value > 999_999_999)) return "has nanos outside the range 0 to 999,999,999";
     at = to;
   }
   return undefined;
@@ -318,12 +321,14 @@ function isEqual(bytes: Uint8Array, start: number, end: number, other: Uint8Arra
 
 function malformed(field: string, record: number, at: number, why: string): TailraceError {
   const path = field.endsWith("records") ? `${field}[${record}]` : field;
-  const todo = "Send a serialized tailrace.v1.Records, as your protobuf library writes it";
-  return invalidField(path, `byte ${at}, record ${record}: it ${why}`, todo);
+  const todo = "Send a serialized tailrace.v1.Records, as encoded by a protobuf library";
+  return invalidField(path, `in record ${record}, which starts at byte ${at}, ${why}`, todo);
 }
 
 function overLimit(limit: keyof Limits, limits: Limits, field: string, actual?: number): TailraceError {
   const facts = { name: limitName(limit), value: limits[limit], ...(actual === undefined ? {} : { actual }) };
-  const todo = limit.startsWith("batch") ? "Send it in several batches" : "Send it in several records";
+  const todo = limit.startsWith("batch")
+    ? "Split the records into smaller batches"
+    : "Split the record into smaller ones";
   return limitExceeded(`Cannot accept ${field}`, facts, todo, { field, fate: "nothing_written" });
 }

@@ -3,23 +3,32 @@ import { withoutTokenSecrets } from "./token-secrets.ts";
 
 export const streamNameMaxBytes = 255;
 
+export const streamNameHint =
+  `Use a name of 1 to ${streamNameMaxBytes} characters (a-z A-Z 0-9 . _ / -). ` +
+  'Slashes separate path segments, which must not be empty, "." or ".."';
+
 /**
- * Checks the name of a stream: 1 to 255 of `[a-zA-Z0-9._/-]`, without an empty, `.` or `..` segment. It accepts system
- * names, which start with `_`: the caller decides whether they are allowed.
+ * Checks the name of a stream: see `streamNameHint` for the rules. System names, which start with `_`, are accepted:
+ * the caller decides whether they are allowed.
  * @throws {TailraceError} `invalid_field`, naming `field`.
  */
 export function checkStreamName(name: string, field: string): void {
-  const todo = "Use 1 to 255 of a-z A-Z 0-9 . _ / -, with no empty, . or .. part between slashes";
-  if (name.length === 0) throw invalidField(field, "the stream's name is empty", todo);
+  const fault = nameFault(name);
+  if (fault !== undefined) throw invalidField(field, fault, streamNameHint);
+}
+
+function nameFault(name: string): string | undefined {
+  if (name.length === 0) return "the stream's name is empty";
   const invalid = /[^a-zA-Z0-9._/-]/u.exec(name);
-  if (invalid) throw invalidField(field, `the stream's name contains ${JSON.stringify(invalid[0])}`, todo);
+  if (invalid) return `the stream's name contains ${JSON.stringify(invalid[0])}`;
   if (name.length > streamNameMaxBytes) {
-    throw invalidField(field, `the stream's name is ${name.length} bytes long, more than ${streamNameMaxBytes}`, todo);
+    return `the stream's name is ${name.length} bytes long, but the maximum is ${streamNameMaxBytes}`;
   }
   for (const segment of name.split("/")) {
-    if (segment === "") throw invalidField(field, `"${name}" has an empty part`, todo);
-    if (segment === "." || segment === "..") throw invalidField(field, `"${name}" has the part "${segment}"`, todo);
+    if (segment === "") return `"${name}" has an empty path segment`;
+    if (segment === "." || segment === "..") return `"${name}" has the path segment "${segment}"`;
   }
+  return undefined;
 }
 
 /**
@@ -29,7 +38,7 @@ export function checkStreamName(name: string, field: string): void {
 export function checkNoSecret(name: string, field: string): void {
   if (withoutTokenSecrets(name) === name) return;
   const todo =
-    "Give the name of a stream. Commands take the token from TAILRACE_TOKEN, requests from the header authorization";
+    "Pass a stream name here. Put the token in TAILRACE_TOKEN for commands, or in the authorization header for requests";
   throw invalidField(field, `"${name}" is a token, not the name of a stream`, todo);
 }
 

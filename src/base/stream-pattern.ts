@@ -4,7 +4,7 @@
  * @module
  */
 import { invalidField } from "./errors.ts";
-import { checkNoSecret, checkStreamName, isSystemName, streamNameMaxBytes } from "./stream-name.ts";
+import { checkNoSecret, checkStreamName, isSystemName, streamNameHint, streamNameMaxBytes } from "./stream-name.ts";
 
 /** A valid prefix of a name: complete segments, then a possibly incomplete one. */
 const validPrefix = /^(?:(?!\.{1,2}\/)[a-zA-Z0-9._-]+\/)*[a-zA-Z0-9._-]*$/;
@@ -19,18 +19,11 @@ export function checkStreamPattern(pattern: string, field: string): void {
   }
   const shown = JSON.stringify(pattern.slice(0, streamNameMaxBytes + 1));
   if (starAt < pattern.length - 1) {
-    throw invalidField(
-      field,
-      `${shown} has a * before its end`,
-      "Use the exact name of a stream, or a prefix followed by one *, such as orders/*",
-    );
+    const todo = "Use the exact name of a stream, or a prefix followed by one *, such as orders/*";
+    throw invalidField(field, `${shown} has a * before its end`, todo);
   }
   if (starAt > streamNameMaxBytes || !validPrefix.test(pattern.slice(0, -1))) {
-    throw invalidField(
-      field,
-      `no stream can have a name like ${shown}`,
-      `Names are 1 to ${streamNameMaxBytes} of a-z A-Z 0-9 . _ / -, with no empty, . or .. part between slashes`,
-    );
+    throw invalidField(field, `no stream can have a name like ${shown}`, streamNameHint);
   }
 }
 

@@ -2,6 +2,7 @@
  * Decodes text files. An editor may add a byte-order mark, and PowerShell writes UTF-16.
  * @module
  */
+import { viewOf } from "./bytes.ts";
 
 /** Decodes UTF-8, or UTF-16 if the byte-order mark says so. */
 export function decodeText(bytes: Uint8Array): string {
@@ -19,7 +20,7 @@ export function wideEncoding(head: Uint8Array): "UTF-16" | "UTF-32" | undefined 
 
 /** Also checks that the characters are valid, because binary data may start with the bytes of a byte-order mark. */
 function isUtf32Text(head: Uint8Array): boolean {
-  const view = new DataView(head.buffer, head.byteOffset, head.length);
+  const view = viewOf(head);
   if (head.length < 8) return false;
   const isLittleEndian = view.getUint32(0, true) === 0xfeff;
   if (!isLittleEndian && view.getUint32(0) !== 0xfeff) return false;

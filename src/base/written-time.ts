@@ -22,7 +22,7 @@ export function parseWrittenTime(text: string): WrittenTime | undefined {
   const [, date, minutes = "00:00", seconds = "00", fraction = "0", sign, zoneHours = "0", zoneMinutes = "0"] = match;
   const written = `${date}T${minutes}:${seconds}`;
   const utcMs = Date.parse(`${written}Z`);
-  if (Number.isNaN(utcMs) || !isSame(written, new Date(utcMs).toISOString())) return { fault: "does not exist" };
+  if (Number.isNaN(utcMs) || !new Date(utcMs).toISOString().startsWith(written)) return { fault: "does not exist" };
   const fractionMicros = Math.ceil(Number(`0.${fraction}`) * 1e6);
   const hasZone = sign !== undefined || /z$/i.test(text);
   if (hasZone) {
@@ -35,8 +35,4 @@ export function parseWrittenTime(text: string): WrittenTime | undefined {
   const shownMs = localMs - new Date(localMs).getTimezoneOffset() * 60_000;
   if (Math.abs(shownMs - utcMs) >= 60_000) return { fault: "does not exist in the time zone of this machine" };
   return { micros: localMs * 1000 + fractionMicros, hasZone };
-}
-
-function isSame(written: string, iso: string): boolean {
-  return iso.slice(0, written.length) === written;
 }

@@ -7,7 +7,7 @@ export interface CostlyFileSystem {
   readonly cost: string;
 }
 
-const network = "each sync goes over the network, and the lock of the data folder may not hold";
+const network = "each sync goes over the network, and locking the data folder may be unreliable";
 const copyOnWrite = "it is copy-on-write, which makes syncs of the journal slower";
 
 /** Keyed by the file system's magic number on Linux (statfs(2)). */
@@ -17,7 +17,7 @@ const costly = new Map<number, CostlyFileSystem>([
   [0xfe534d42, { name: "SMB", cost: network }],
   [0x517b, { name: "SMB", cost: network }],
   [0x00c36400, { name: "Ceph", cost: network }],
-  [0x01021997, { name: "9P", cost: "each sync goes to another system" }],
+  [0x01021997, { name: "9P", cost: "each sync is passed to the host or a remote server" }],
   [0x65735546, { name: "FUSE", cost: "a program in user space implements syncs, and may not make them durable" }],
   [0x9123683e, { name: "Btrfs", cost: copyOnWrite }],
   [0x2fc12fc1, { name: "ZFS", cost: copyOnWrite }],

@@ -14,36 +14,35 @@ import { DiskError } from "../base/disk-errors.ts";
 import type { FolderLock } from "./disk.ts";
 import { openDescriptor } from "./node-file.ts";
 import { isPidLocked, takePidLock } from "./pid-lock.ts";
-import { codeOf, diskFailure } from "./system-errors.ts";
+import { codeOf, diskFailure, failWith } from "./system-errors.ts";
 
 const lockFileName = "lock";
 
 const heldHere = new Set<string>();
+const noLock: FolderLock = { release: async () => {} };
+
+/** `-x`: exclusive; `-s`: shared. */
+type FlockMode = "-x" | "-s";
 
 /** See `Disk.lock`. */
 export async function lockFolder(path: string): Promise<FolderLock | undefined> {
-  const folder = await fs.promises.realpath(path).catch((error) => {
-    throw diskFailure("Cannot lock the folder", path, error);
-  });
+  const folder = await fs.promises.realpath(path).catch(failWith("Cannot lock the folder", path));
   if (heldHere.has(folder)) return undefined;
   heldHere.add(folder);
+  let lock: FolderLock | undefined;
   try {
     const take = process.platform === "linux" ? takeFlock : takePidLock;
-    const lock = await take(`${folder}/${lockFileName}`);
-    if (lock === undefined) {
-      heldHere.delete(folder);
-      return undefined;
-    }
-    return {
-      async release() {
-        await lock.release();
-        heldHere.delete(folder);
-      },
-    };
-  } catch (error) {
-    heldHere.delete(folder);
-    throw error;
+    lock = await take(`${folder}/${lockFileName}`);
+  } finally {
+    if (lock === undefined) heldHere.delete(folder);
   }
+  if (lock === undefined) return undefined;
+  return {
+    async release() {
+      await lock.release();
+      heldHere.delete(folder);
+    },
+  };
 }
 
 /**
@@ -52,25 +51,15 @@ export async function lockFolder(path: string): Promise<FolderLock | undefined> 
  * exists.
  */
 export async function lockFolderToRead(path: string): Promise<FolderLock | undefined> {
-  const folder = await fs.promises.realpath(path).catch((error) => {
-    throw diskFailure("Cannot lock the folder", path, error);
-  });
+  const folder = await fs.promises.realpath(path).catch(failWith("Cannot lock the folder", path));
   if (heldHere.has(folder)) return undefined;
   const lockPath = `${folder}/${lockFileName}`;
-  if (process.platform !== "linux") return (await isPidLocked(lockPath)) ? undefined : { release: async () => {} };
+  if (process.platform !== "linux") return (await isPidLocked(lockPath)) ? undefined : noLock;
   const fd = await openDescriptor(lockPath, fs.constants.O_RDONLY).catch((error) => {
     if (codeOf(error) === "ENOENT") return undefined;
     throw diskFailure("Cannot open the lock", lockPath, error);
   });
-  if (fd === undefined) return { release: async () => {} };
-  try {
-    if (await tryFlock(lockPath, fd, "-s")) return { release: async () => fs.closeSync(fd) };
-  } catch (error) {
-    fs.closeSync(fd);
-    throw error;
-  }
-  fs.closeSync(fd);
-  return undefined;
+  return fd === undefined ? noLock : await flockOrClose(lockPath, fd, "-s");
 }
 
 /** Takes an advisory lock on one file. Returns undefined if another process holds it. */
@@ -79,24 +68,27 @@ export function lockFile(path: string): Promise<FolderLock | undefined> {
 }
 
 async function takeFlock(path: string): Promise<FolderLock | undefined> {
-  const fd = await openDescriptor(path, fs.constants.O_RDWR | fs.constants.O_CREAT).catch((error) => {
-    throw diskFailure("Cannot open the lock", path, error);
-  });
+  const fd = await openDescriptor(path, fs.constants.O_RDWR | fs.constants.O_CREAT).catch(
+    failWith("Cannot open the lock", path),
+  );
+  return await flockOrClose(path, fd, "-x");
+}
+
+/** Takes over `fd`: closes it at once if the lock can't be taken, and otherwise when the lock is released. */
+async function flockOrClose(path: string, fd: number, mode: FlockMode): Promise<FolderLock | undefined> {
+  let isLocked = false;
   try {
-    if (await tryFlock(path, fd, "-x")) return { release: async () => fs.closeSync(fd) };
-  } catch (error) {
-    fs.closeSync(fd);
-    throw error;
+    isLocked = await tryFlock(path, fd, mode);
+  } finally {
+    if (!isLocked) fs.closeSync(fd);
   }
-  fs.closeSync(fd);
-  return undefined;
+  return isLocked ? { release: async () => fs.closeSync(fd) } : undefined;
 }
 
 /** Exit status of `flock -n` when the lock is held. */
 const flockHeld = 1;
 
-/** @param mode `-x`: exclusive; `-s`: shared. */
-function tryFlock(path: string, fd: number, mode: "-x" | "-s"): Promise<boolean> {
+function tryFlock(path: string, fd: number, mode: FlockMode): Promise<boolean> {
   return new Promise((resolve, reject) => {
     const child = spawn("flock", ["-n", mode, "3"], { stdio: ["ignore", "ignore", "ignore", fd] });
     child.once("error", (error) => {

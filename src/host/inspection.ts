@@ -35,9 +35,8 @@ let isProfiling = false;
 async function exclusively<T>(profile: () => Promise<T>): Promise<T> {
   if (isProfiling) {
     const todo = "Try again when the other profile has ended";
-    throw limitExceeded("Cannot take a second profile", { name: "profiles_max", value: 1 }, todo, {
-      retryAfterMs: 1000,
-    });
+    const limit = { name: "profiles_max", value: 1 };
+    throw limitExceeded("Cannot take a second profile", limit, todo, { retryAfterMs: 1000 });
   }
   isProfiling = true;
   try {

@@ -87,8 +87,8 @@ export class LineOutput {
 
   #writeLast(): void {
     const endMs = performance.now() + lastWaitMaxMs;
-    const clock = new Int32Array(new SharedArrayBuffer(4));
-    while (!this.#writeSome() && performance.now() < endMs) Atomics.wait(clock, 0, 0, retryMs);
+    const neverNotified = new Int32Array(new SharedArrayBuffer(4));
+    while (!this.#writeSome() && performance.now() < endMs) Atomics.wait(neverNotified, 0, 0, retryMs);
   }
 }
 

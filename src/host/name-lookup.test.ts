@@ -30,21 +30,35 @@ describe("a host name is resolved", () => {
     { name: "in /etc/hosts with its interface", host: "link", found: ["fe80::1%eth0"] },
     { name: "if it is another name for the machine itself", host: "a.localhost", found: ["127.0.0.1", "::1"] },
     {
-      ...{ name: "as it is, if it has dots", host: "a.example", names: { "a.example": ["10.0.0.2"] } },
-      ...{ found: ["10.0.0.2"], asked: ["a.example"] },
+      name: "as it is, if it has dots",
+      host: "a.example",
+      names: { "a.example": ["10.0.0.2"] },
+      found: ["10.0.0.2"],
+      asked: ["a.example"],
     },
     {
-      ...{ name: "in a search domain", host: "node-0", resolvConf: search, names: { "node-0.internal": ["fd00::1"] } },
-      ...{ found: ["fd00::1"], asked: ["node-0.ns.svc.cluster.local", "node-0.internal"] },
+      name: "in a search domain",
+      host: "node-0",
+      resolvConf: search,
+      names: { "node-0.internal": ["fd00::1"] },
+      found: ["fd00::1"],
+      asked: ["node-0.ns.svc.cluster.local", "node-0.internal"],
     },
     {
-      ...{ name: "in search domains first, if it has few dots", host: "a.b", resolvConf: search },
-      ...{ names: { "a.b": ["10.0.0.3"] }, found: ["10.0.0.3"] },
+      name: "in search domains first, if it has few dots",
+      host: "a.b",
+      resolvConf: search,
+      names: { "a.b": ["10.0.0.3"] },
+      found: ["10.0.0.3"],
       asked: ["a.b.ns.svc.cluster.local", "a.b.internal", "a.b"],
     },
     {
-      ...{ name: "without search domains, if it ends with a dot", host: "a.", resolvConf: search },
-      ...{ names: { a: ["10.0.0.4"] }, found: ["10.0.0.4"], asked: ["a"] },
+      name: "without search domains, if it ends with a dot",
+      host: "a.",
+      resolvConf: search,
+      names: { a: ["10.0.0.4"] },
+      found: ["10.0.0.4"],
+      asked: ["a"],
     },
     {
       name: "by the runtime, as the last resort",
@@ -56,8 +70,12 @@ describe("a host name is resolved", () => {
   const missing: readonly Case[] = [
     { name: "not, if no source has it", host: "broken", found: "ENOTFOUND", asked: ["broken"] },
     {
-      ...{ name: "not, if no name server answers; the next names are not tried", host: "node-0", resolvConf: search },
-      ...{ names: { "node-0.ns.svc.cluster.local": [] }, found: "EAI_AGAIN", asked: ["node-0.ns.svc.cluster.local"] },
+      name: "not, if no name server answers; the next names are not tried",
+      host: "node-0",
+      resolvConf: search,
+      names: { "node-0.ns.svc.cluster.local": [] },
+      found: "EAI_AGAIN",
+      asked: ["node-0.ns.svc.cluster.local"],
     },
   ];
   for (const { name, host, resolvConf = "", names = {}, runtime = [], found, asked } of [...cases, ...missing]) {

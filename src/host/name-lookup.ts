@@ -7,9 +7,11 @@
  *   passed to the runtime's lookup, one at a time.
  * @module
  */
+
 import * as dns from "node:dns/promises";
 import * as fs from "node:fs/promises";
 import * as net from "node:net";
+import { errorCodeOf } from "../base/thrown.ts";
 
 /** Where names are looked up. */
 export interface NameSources {
@@ -125,7 +127,7 @@ async function query(name: string): Promise<readonly string[]> {
 
 /** Whether a name server answered that there is no such name, or no address of that family. */
 function isNoName(error: unknown): boolean {
-  return error instanceof Error && "code" in error && (error.code === "ENOTFOUND" || error.code === "ENODATA");
+  return ["ENOTFOUND", "ENODATA"].includes(errorCodeOf(error));
 }
 
 let isRuntimeBusy = false;

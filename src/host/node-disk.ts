@@ -3,29 +3,27 @@ import { dirname } from "node:path";
 import type { Disk, DiskFile, DiskSpace, FolderOptions } from "./disk.ts";
 import { lockFolder } from "./folder-lock.ts";
 import { NodeFile, openDescriptor, type SyncListener } from "./node-file.ts";
-import { codeOf, diskFailure, syncFailure } from "./system-errors.ts";
+import { codeOf, diskFailure, failWith, syncFailure } from "./system-errors.ts";
+
+const { O_CREAT, O_DIRECTORY, O_RDONLY, O_RDWR } = fs.constants;
 
 /** The machine's file system through `node:fs`, which makes the same system calls on Bun, Deno and Node. */
 export function nodeDisk(synced?: SyncListener): Disk {
-  const open: Disk["open"] = (path, options) => openFile(path, options, synced);
+  const open: Disk["open"] = (path, { create }) => openFile(path, O_RDWR | (create ? O_CREAT : 0), synced);
   return { open, list, makeFolder, rename, remove, syncFolder, space, lock: lockFolder };
 }
 
-async function openFile(
-  path: string,
-  options: { readonly create: boolean },
-  synced: SyncListener | undefined,
-): Promise<DiskFile | undefined> {
-  const flags = fs.constants.O_RDWR | (options.create ? fs.constants.O_CREAT : 0);
+/** Returns undefined if the file is missing, unless `flags` has `O_CREAT`. */
+export async function openFile(path: string, flags: number, synced?: SyncListener): Promise<DiskFile | undefined> {
   try {
     return new NodeFile(path, await openDescriptor(path, flags), synced);
   } catch (error) {
-    if (!options.create && codeOf(error) === "ENOENT") return undefined;
+    if ((flags & O_CREAT) === 0 && codeOf(error) === "ENOENT") return undefined;
     throw diskFailure("Cannot open", path, error);
   }
 }
 
-async function list(path: string): Promise<string[] | undefined> {
+export async function list(path: string): Promise<string[] | undefined> {
   try {
     return await fs.promises.readdir(path);
   } catch (error) {
@@ -35,11 +33,7 @@ async function list(path: string): Promise<string[] | undefined> {
 }
 
 async function makeFolder(path: string, { isPrivate }: FolderOptions = { isPrivate: false }): Promise<void> {
-  try {
-    await makeFolders(path, isPrivate ? 0o700 : 0o777);
-  } catch (error) {
-    throw diskFailure("Cannot create the folder", path, error);
-  }
+  await makeFolders(path, isPrivate ? 0o700 : 0o777).catch(failWith("Cannot create the folder", path));
 }
 
 /** Replaces `mkdir` with the `recursive` option, because on Node that misreports a read-only volume as ENOENT. */
@@ -63,25 +57,15 @@ async function makeOneFolder(path: string, mode: number): Promise<void> {
 }
 
 async function rename(from: string, to: string): Promise<void> {
-  try {
-    await fs.promises.rename(from, to);
-  } catch (error) {
-    throw diskFailure("Cannot rename", `${from} to ${to}`, error);
-  }
+  await fs.promises.rename(from, to).catch(failWith("Cannot rename", `${from} to ${to}`));
 }
 
 async function remove(path: string): Promise<void> {
-  try {
-    await fs.promises.rm(path, { recursive: true, force: true });
-  } catch (error) {
-    throw diskFailure("Cannot remove", path, error);
-  }
+  await fs.promises.rm(path, { recursive: true, force: true }).catch(failWith("Cannot remove", path));
 }
 
 async function syncFolder(path: string): Promise<void> {
-  const fd = await openDescriptor(path, fs.constants.O_RDONLY | fs.constants.O_DIRECTORY).catch((error) => {
-    throw diskFailure("Cannot open the folder", path, error);
-  });
+  const fd = await openDescriptor(path, O_RDONLY | O_DIRECTORY).catch(failWith("Cannot open the folder", path));
   try {
     await new Promise<void>((resolve, reject) => {
       fs.fsync(fd, (error) => (error ? reject(syncFailure(path, error)) : resolve()));
@@ -92,11 +76,7 @@ async function syncFolder(path: string): Promise<void> {
 }
 
 async function space(path: string): Promise<DiskSpace> {
-  try {
-    const { bavail, blocks, bsize, files, ffree } = await fs.promises.statfs(path);
-    const space = { freeBytes: bavail * bsize, totalBytes: blocks * bsize };
-    return files === 0 ? space : { ...space, freeInodes: ffree };
-  } catch (error) {
-    throw diskFailure("Cannot read the free space of", path, error);
-  }
+  const stats = await fs.promises.statfs(path).catch(failWith("Cannot read the free space of", path));
+  const space = { freeBytes: stats.bavail * stats.bsize, totalBytes: stats.blocks * stats.bsize };
+  return stats.files === 0 ? space : { ...space, freeInodes: stats.ffree };
 }

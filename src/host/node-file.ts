@@ -2,7 +2,7 @@ import * as fs from "node:fs";
 import { assert } from "../base/assert.ts";
 import { NoRoomError } from "../base/disk-errors.ts";
 import type { DiskFile } from "./disk.ts";
-import { diskFailure, syncFailure } from "./system-errors.ts";
+import { diskFailure, failWith, syncFailure } from "./system-errors.ts";
 
 /**
  * Writes up to this size run on the calling thread. Copying them to the page cache is faster than handing them to
@@ -46,21 +46,17 @@ export class NodeFile implements DiskFile {
   }
 
   async size(): Promise<number> {
-    const stats = await this.#call<fs.Stats>((done) => fs.fstat(this.#fd, done)).catch((error) => {
-      throw diskFailure("Cannot read the size of", this.#path, error);
-    });
-    return stats.size;
+    const fail = failWith("Cannot read the size of", this.#path);
+    const { size } = await this.#call<fs.Stats>((done) => fs.fstat(this.#fd, done)).catch(fail);
+    return size;
   }
 
   async read(into: Uint8Array, at: number): Promise<number> {
     let filled = 0;
     while (filled < into.length) {
-      const [from, length] = [filled, into.length - filled];
       const count = await this.#call<number>((done) =>
-        fs.read(this.#fd, into, from, length, at + from, (error, bytes) => done(error, bytes)),
-      ).catch((error) => {
-        throw diskFailure("Cannot read", this.#path, error);
-      });
+        fs.read(this.#fd, into, filled, into.length - filled, at + filled, done),
+      ).catch(failWith("Cannot read", this.#path));
       if (count === 0) break;
       filled += count;
     }
@@ -109,9 +105,7 @@ export class NodeFile implements DiskFile {
   }
 
   async truncate(size: number): Promise<void> {
-    await this.#call<void>((done) => fs.ftruncate(this.#fd, size, done)).catch((error) => {
-      throw diskFailure("Cannot truncate", this.#path, error);
-    });
+    await this.#call<void>((done) => fs.ftruncate(this.#fd, size, done)).catch(failWith("Cannot truncate", this.#path));
   }
 
   async close(): Promise<void> {
@@ -139,11 +133,8 @@ export class NodeFile implements DiskFile {
   }
 
   #writeInPool(parts: readonly Uint8Array[], at: number): Promise<number> {
-    return this.#call<number>((done) => fs.writev(this.#fd, parts, at, (error, written) => done(error, written))).catch(
-      (error) => {
-        throw diskFailure("Cannot write to", this.#path, error);
-      },
-    );
+    const written = this.#call<number>((done) => fs.writev(this.#fd, parts, at, done));
+    return written.catch(failWith("Cannot write to", this.#path));
   }
 
   /** Runs one call in the thread pool, and counts it as in flight. */
@@ -169,6 +160,6 @@ function after(parts: readonly Uint8Array[], count: number): readonly Uint8Array
     left -= part.length;
     return false;
   });
-  assert(index >= 0, "nothing remains");
+  assert(index >= 0, "some bytes remain to be written");
   return parts.slice(index).map((part, at) => (at === 0 ? part.subarray(left) : part));
 }

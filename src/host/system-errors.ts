@@ -3,13 +3,15 @@
  * Rarer failures have no `code` either, only a number in the message.
  * @module
  */
+
 import * as fs from "node:fs";
 import { constants } from "node:os";
 import { dirname } from "node:path";
 import { noInodes } from "../base/disk-advice.ts";
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
+import { errorMessageOf } from "../base/thrown.ts";
 
-const noRoom = new Set(["ENOSPC", "EDQUOT", "EFBIG", "EMFILE", "ENFILE"]);
+const exhaustionCodes = new Set(["ENOSPC", "EDQUOT", "EFBIG", "EMFILE", "ENFILE"]);
 
 /** The system's error code, such as `ENOENT`. */
 export function codeOf(error: unknown): string | undefined {
@@ -22,10 +24,18 @@ export function codeOf(error: unknown): string | undefined {
 /** The error for any failed call except a sync. @param what The start of the message, such as "Cannot open". */
 export function diskFailure(what: string, path: string, error: unknown): NoRoomError | DiskError {
   const code = codeOf(error);
-  if (code === "ENOSPC" && hasNoInodes(path))
+  if (code === "ENOSPC" && hasNoInodes(path)) {
     return new NoRoomError(`${what} ${path}: no free inodes (ENOSPC)`, noInodes);
-  if (code !== undefined && noRoom.has(code)) return new NoRoomError(sentence(what, path, error), code);
+  }
+  if (code !== undefined && exhaustionCodes.has(code)) return new NoRoomError(sentence(what, path, error), code);
   return new DiskError(sentence(what, path, error), code);
+}
+
+/** A `catch` handler that throws the `diskFailure`. */
+export function failWith(what: string, path: string): (error: unknown) => never {
+  return (error) => {
+    throw diskFailure(what, path, error);
+  };
 }
 
 /**
@@ -52,8 +62,9 @@ function hasNoInodes(path: string): boolean {
 
 function sentence(what: string, path: string, error: unknown): string {
   const code = codeOf(error);
-  const message = error instanceof Error ? error.message : String(error);
   // "ENOSPC: no space left on device, write '/x'" on Bun and Node, "No space left on device (os error 28)" on Deno.
-  const why = message.replace(/^[A-Z0-9]+: /, "").replace(/, [a-z]+( '.*)?$| \(os error \d+\)$/s, "");
+  const why = errorMessageOf(error)
+    .replace(/^[A-Z0-9]+: /, "")
+    .replace(/, [a-z]+( '.*)?$| \(os error \d+\)$/s, "");
   return code === undefined ? `${what} ${path}: ${why}` : `${what} ${path}: ${why} (${code})`;
 }

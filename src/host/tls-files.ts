@@ -5,11 +5,14 @@
  *   stays in use.
  * @module
  */
+
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import { open, readFile, stat } from "node:fs/promises";
 import { createSecureContext } from "node:tls";
 import { extensionItems } from "../base/der.ts";
+import { HintedError } from "../base/hinted-error.ts";
 import { decodeText } from "../base/text-file.ts";
+import { errorMessageOf } from "../base/thrown.ts";
 import type { TlsPaths } from "../base/tls-options.ts";
 import type { Clock, Timer } from "./clock.ts";
 
@@ -38,13 +41,8 @@ export interface ExposedKeys {
 }
 
 /** A file can't be used. The message names it. */
-export class TlsFileError extends Error {
+export class TlsFileError extends HintedError {
   override readonly name = "TlsFileError";
-  readonly todo: string;
-  constructor(message: string, todo: string) {
-    super(message);
-    this.todo = todo;
-  }
 }
 
 /** Why a certificate in PEM can't be used, and what to do. Undefined if it can. */
@@ -170,11 +168,11 @@ export class TlsFiles {
       { path: cert, old: [this.validity], next: [validityOf(keys.cert)] },
       { path: ca, old: this.authorities, next: authoritiesOf(keys) },
     ];
-    const lost = files.find(({ old, next }) => old.some(isValid) && !next.some(isValid));
-    if (lost === undefined) return;
+    const unusable = files.find(({ old, next }) => old.some(isValid) && !next.some(isValid));
+    if (unusable === undefined) return;
     throw new TlsFileError(
-      `The certificate in ${lost.path} has expired, or is not valid yet`,
-      `Compare the times that "tailrace certs show ${lost.path}" prints with the clock of this machine`,
+      `The certificate in ${unusable.path} has expired, or is not valid yet`,
+      `Compare the times that "tailrace certs show ${unusable.path}" prints with the clock of this machine`,
     );
   }
 }
@@ -227,7 +225,7 @@ function checkUsable(keys: TlsKeys, { cert }: TlsPaths): void {
     createSecureContext(keys);
   } catch (error) {
     throw new TlsFileError(
-      `The certificate in ${cert} can't be used: ${reasonOf(error)}`,
+      `The certificate in ${cert} can't be used: ${errorMessageOf(error)}`,
       hasOnlyAuthorities(keys.cert)
         ? authorityHint
         : 'Create one with a standard key size, for example with "tailrace certs issue"',
@@ -296,8 +294,8 @@ async function readText(path: string): Promise<string> {
     text = decodeText(await readFile(path));
   } catch (error) {
     throw new TlsFileError(
-      `Cannot read ${path}: ${reasonOf(error)}`,
-      "Check the path, and that the user of this process may read it",
+      `Cannot read ${path}: ${errorMessageOf(error)}`,
+      "Check the path, and that this process has permission to read the file",
     );
   }
   if (text.trim() === "") throw new TlsFileError(`${path} is empty`, "Copy the file again");
@@ -338,16 +336,15 @@ function privateKeyIn(text: string, path: string): string {
     createPrivateKey(block);
     return `${block}\n`;
   } catch {
-    const isEncrypted = block.includes("ENCRYPTED");
+    if (block.includes("ENCRYPTED")) {
+      throw new TlsFileError(
+        `The key in ${path} is encrypted`,
+        'Remove the passphrase with "openssl pkey", and make the file readable only by the user that runs this process',
+      );
+    }
     throw new TlsFileError(
-      isEncrypted ? `The key in ${path} is encrypted` : `${path} has no private key in PEM format`,
-      isEncrypted
-        ? 'Remove the passphrase with "openssl pkey", and let only the user of this process read the file'
-        : "Use the file with the private key of the certificate",
+      `${path} has no private key in PEM format`,
+      "Use the file with the private key of the certificate",
     );
   }
-}
-
-function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

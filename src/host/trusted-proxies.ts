@@ -5,7 +5,7 @@
 import * as net from "node:net";
 import { RecentValues } from "../base/recent-values.ts";
 
-export const trustedProxiesHint = "Give IP addresses and CIDR ranges, such as 10.0.0.5,192.168.0.0/16,fd00::/8";
+export const trustedProxiesHint = "Use IP addresses or CIDR ranges, such as 10.0.0.5,192.168.0.0/16,fd00::/8";
 
 /** Size of the cache of decisions. A check takes up to 6 µs on Node and Deno. */
 const decisionsMax = 10_000;

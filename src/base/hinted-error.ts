@@ -1,0 +1,9 @@
+/** An error for the operator, with a hint that says how to fix the problem. */
+export class HintedError extends Error {
+  readonly todo: string;
+
+  constructor(message: string, todo: string) {
+    super(message);
+    this.todo = todo;
+  }
+}

@@ -4,9 +4,11 @@
  * request for a limited time. Subclasses do the actual I/O.
  * @module
  */
+
 import type { ClientUse } from "../base/client-use.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TrustedProxies } from "../host/trusted-proxies.ts";
+import { ErrorCode } from "./http2/errors.ts";
 
 /** Names are in lower case, and include the pseudo-headers of HTTP/2. */
 export type RequestHeaders = Readonly<Record<string, string | string[] | undefined>>;
@@ -33,6 +35,17 @@ export interface BodyReader {
  * may repeat its request at another node, so use that reason only for requests without side effects.
  */
 export type ResetReason = "answered" | "canceled" | "internal error" | "unavailable";
+
+/** The HTTP/2 error code for each reason. */
+export const resetCodes: Readonly<Record<ResetReason, number>> = {
+  answered: ErrorCode.noError,
+  canceled: ErrorCode.cancel,
+  "internal error": ErrorCode.internalError,
+  unavailable: ErrorCode.refusedStream,
+};
+
+/** Delivery to a paced reader pauses when it holds this many unprocessed bytes. */
+export const aheadMaxBytes = 256 << 10;
 
 /** A certificate that the client presented in the TLS handshake. */
 export interface ClientCertificate {
@@ -77,9 +90,9 @@ const pieceMaxBytes = 64 << 10;
  * A 401 response must name an authentication scheme (RFC 9110, section 15.5.2). No scheme exists for client
  * certificates.
  */
-export const challenge = 'Bearer realm="tailrace"';
+const challenge = 'Bearer realm="tailrace"';
 
-const nobody: BodyReader = { data() {}, end() {} };
+const discarding: BodyReader = { data() {}, end() {} };
 
 export abstract class Exchange {
   abstract readonly httpVersion: string;
@@ -89,7 +102,7 @@ export abstract class Exchange {
   abstract readonly headers: RequestHeaders;
   /** Address of the other end of the connection. Empty if the runtime doesn't know it. */
   abstract readonly remoteAddress: string;
-  /** Whether a written chunk may be reused once there is room for the next one, or once the exchange is closed. */
+  /** Whether a written chunk may be reused once the next one can be written, or once the exchange is closed. */
   readonly copiesChunks: boolean = false;
   /** Undefined if the client presented none, or was not asked for one. */
   readonly certificate: ClientCertificate | undefined;
@@ -114,6 +127,8 @@ export abstract class Exchange {
   readonly #isStopping: () => boolean;
   /** Disconnects a client that blocks the response by not reading. */
   #stall: Timer | undefined;
+  /** Writes that wait until the client has read more. */
+  #writers: (() => void)[] | undefined;
   #isHeadSent = false;
   #isClosed = false;
   #onClose: ((isComplete: boolean) => void)[] = [];
@@ -145,8 +160,6 @@ export abstract class Exchange {
   /** Returns false if the client must read before more can be sent. */
   protected abstract sendPiece(piece: Uint8Array): boolean;
   protected abstract sendEnd(last: Uint8Array | undefined, trailers: ResponseHeaders | undefined): void;
-  /** Calls `listener` when there is room for more, until the returned function is called. */
-  protected abstract onRoom(listener: () => void): () => void;
   protected abstract reset(why: ResetReason): void;
   /** Sends the headers now, because the body may take a while. */
   protected flushHead(): void {}
@@ -192,12 +205,12 @@ export abstract class Exchange {
   }
 
   /**
-   * Writes a chunk. If there is no room for more, returns a promise that resolves when there is room, or when the
-   * client is gone.
+   * Writes a chunk. Under backpressure, returns a promise that resolves when more can be written, or when the client is
+   * gone.
    */
   write(chunk: Uint8Array): Promise<void> | undefined {
     if (chunk.length > pieceMaxBytes) return this.#writePieces(chunk);
-    return this.#writePiece(chunk) ? undefined : this.#room();
+    return this.#writePiece(chunk) ? undefined : this.#writable();
   }
 
   /** Ends the response without waiting for the rest of the request. */
@@ -216,8 +229,8 @@ export abstract class Exchange {
   /** Writes the rest of the response, and ends it. */
   async finish(chunks: readonly Uint8Array[], trailers?: ResponseHeaders): Promise<void> {
     for (const chunk of chunks.slice(0, -1)) {
-      const room = this.write(chunk);
-      if (room !== undefined) await room;
+      const writable = this.write(chunk);
+      if (writable !== undefined) await writable;
     }
     this.end(chunks.at(-1), trailers);
   }
@@ -267,8 +280,8 @@ export abstract class Exchange {
   ): Promise<boolean> {
     this.startStream(status, headers);
     for await (const chunk of body) {
-      const room = this.write(chunk);
-      if (room !== undefined) await room;
+      const writable = this.write(chunk);
+      if (writable !== undefined) await writable;
       if (this.#isClosed) return false;
     }
     this.end(undefined, trailers && Object.fromEntries(trailers));
@@ -286,7 +299,7 @@ export abstract class Exchange {
     if (this.#stall !== undefined && !this.#isClosed) this.#limitStall();
   }
 
-  /** Resets the exchange, answered or not. */
+  /** Resets the exchange, whether or not a response was sent. */
   destroy(): void {
     this.reset("internal error");
   }
@@ -299,11 +312,22 @@ export abstract class Exchange {
     const listeners = this.#onClose;
     this.#onClose = [];
     for (const listener of listeners) listener(isComplete);
+    this.drained();
+  }
+
+  /** Subclasses call it when more can be sent, after `sendPiece` returned false. */
+  protected drained(): void {
+    const writers = this.#writers;
+    if (writers === undefined) return;
+    this.#writers = undefined;
+    this.#stall?.cancel();
+    this.#stall = undefined;
+    for (const resume of writers) resume();
   }
 
   async #writePieces(chunk: Uint8Array): Promise<void> {
     for (let at = 0; at < chunk.length; at += pieceMaxBytes) {
-      if (!this.#writePiece(chunk.subarray(at, at + pieceMaxBytes))) await this.#room();
+      if (!this.#writePiece(chunk.subarray(at, at + pieceMaxBytes))) await this.#writable();
     }
   }
 
@@ -311,16 +335,12 @@ export abstract class Exchange {
     return this.#isClosed || this.method === "HEAD" || this.sendPiece(piece);
   }
 
-  /** Resolves when there is room for more, or the client is gone. */
-  #room(): Promise<void> {
+  /** Resolves when more can be written, or the exchange is closed. */
+  #writable(): Promise<void> {
     return new Promise((resolve) => {
       this.#limitStall(this.mayPause);
-      const stop = this.onRoom(() => {
-        this.#stall?.cancel();
-        this.#stall = undefined;
-        stop();
-        resolve();
-      });
+      this.#writers ??= [];
+      this.#writers.push(resolve);
     });
   }
 
@@ -362,7 +382,7 @@ export abstract class Exchange {
     let timer = this.#clock.after(lingerIdleMs, () => sweep());
     const finish = () => {
       timer.cancel();
-      this.read(nobody);
+      this.read(discarding);
       done();
     };
     const sweep = () => {

@@ -4,10 +4,15 @@
  * @module
  */
 import { plainBytes } from "../base/bytes.ts";
-import { type BodyReader, Exchange, type ExchangeOptions, type ResetReason, type ResponseHeaders } from "./exchange.ts";
+import {
+  aheadMaxBytes,
+  type BodyReader,
+  Exchange,
+  type ExchangeOptions,
+  type ResetReason,
+  type ResponseHeaders,
+} from "./exchange.ts";
 
-/** Delivery to a paced reader pauses when it holds this many unprocessed bytes. */
-const aheadMaxBytes = 256 << 10;
 /** Maximum number of response bytes that are queued until the server sends them. */
 const queuedMaxBytes = 64 << 10;
 
@@ -31,8 +36,7 @@ export class FetchExchange extends Exchange {
   #head: ResponseInit = {};
   /** Defined once the response is streamed. */
   #body: ReadableStreamDefaultController<Uint8Array> | undefined;
-  #isAnswerOver = false;
-  readonly #roomListeners = new Set<() => void>();
+  #isResponseOver = false;
   #reader: BodyReader | undefined;
   #isReceived: boolean;
   /** Bytes that a paced reader has received but not processed. */
@@ -83,14 +87,14 @@ export class FetchExchange extends Exchange {
 
   protected sendPiece(piece: Uint8Array): boolean {
     this.#openBody();
-    if (this.#isAnswerOver) return true;
+    if (this.#isResponseOver) return true;
     this.#body?.enqueue(piece);
     return (this.#body?.desiredSize ?? 0) > 0;
   }
 
   protected sendEnd(last: Uint8Array | undefined): void {
-    if (this.#isAnswerOver) return;
-    this.#isAnswerOver = true;
+    if (this.#isResponseOver) return;
+    this.#isResponseOver = true;
     if (this.#body === undefined) {
       this.#respond(new Response(last?.length ? (last as Uint8Array<ArrayBuffer>) : null, this.#head));
     } else {
@@ -100,15 +104,10 @@ export class FetchExchange extends Exchange {
     this.closed(true);
   }
 
-  protected onRoom(listener: () => void): () => void {
-    this.#roomListeners.add(listener);
-    return () => this.#roomListeners.delete(listener);
-  }
-
   protected reset(why: ResetReason): void {
-    if (this.#isAnswerOver) return;
+    if (this.#isResponseOver) return;
     // End the body with an error. If it ended normally, the truncated response would look complete.
-    this.#body?.error(new Error(`tailrace cut off an answer: ${why}`));
+    this.#body?.error(new Error(`tailrace aborted the response: ${why}`));
     this.#abandon(why === "internal error" ? 500 : 503);
   }
 
@@ -139,13 +138,13 @@ export class FetchExchange extends Exchange {
   }
 
   #openBody(): void {
-    if (this.#body !== undefined || this.#isAnswerOver) return;
+    if (this.#body !== undefined || this.#isResponseOver) return;
     const stream = new ReadableStream<Uint8Array>(
       {
         start: (controller) => {
           this.#body = controller;
         },
-        pull: () => this.#notifyRoom(),
+        pull: () => this.drained(),
         cancel: () => this.#abandon(),
       },
       { highWaterMark: queuedMaxBytes, size: (piece) => piece.length },
@@ -155,15 +154,10 @@ export class FetchExchange extends Exchange {
 
   /** Stops sending. The server still needs a `Response`, if it has none yet. */
   #abandon(status = 503): void {
-    if (this.#isAnswerOver) return;
-    this.#isAnswerOver = true;
+    if (this.#isResponseOver) return;
+    this.#isResponseOver = true;
     this.#respond(new Response(null, { status }));
     this.closed(false);
-    this.#notifyRoom();
     if (!this.#isReceived) this.#reader?.gone?.();
-  }
-
-  #notifyRoom(): void {
-    for (const listener of [...this.#roomListeners]) listener();
   }
 }

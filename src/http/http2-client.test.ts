@@ -90,10 +90,17 @@ const nobody: ResponseReader = { onResponse() {}, onData() {}, onEnd() {}, onWri
 const servers = {
   "our server": async (tls?: PortOptions["tls"]) => {
     const port = new Port({
-      ...{ clock: systemClock, answerStallMaxMs: 1000, onRejected: () => {}, tls },
+      clock: systemClock,
+      answerStallMaxMs: 1000,
+      onRejected: () => {},
+      tls,
       settings: {
-        ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes: 1 << 20 },
-        ...{ idleTimeoutMs: 10_000, pingIntervalMs: 10_000 },
+        connectionsMax: 10,
+        callsPerConnectionMax: 100,
+        headersMaxBytes: 10_000,
+        windowBytes: 1 << 20,
+        idleTimeoutMs: 10_000,
+        pingIntervalMs: 10_000,
       },
       listener: (exchange) => {
         const chunks: Uint8Array[] = [];
@@ -223,7 +230,7 @@ describe("a server that can't be reached", () => {
   test("accepts no requests", async () => {
     const goAway = frame(7, 0, 0, new Uint8Array(8));
     const { says } = await failure(await listenRaw((socket) => void socket.write(Buffer.concat([settings(), goAway]))));
-    assert.equal(says, "takes no requests now");
+    assert.equal(says, "is not accepting requests");
   });
 });
 
@@ -280,7 +287,7 @@ describe("a connection that ends", () => {
         isServed = true;
       });
     });
-    await assert.rejects(ask(clientOf(url, { pingIntervalMs: 20 })), /ended before the answer came/);
+    await assert.rejects(ask(clientOf(url, { pingIntervalMs: 20 })), /closed before the response was complete/);
     assert.ok(isServed);
   });
 
@@ -309,7 +316,7 @@ describe("a connection that ends", () => {
     const last = begin();
     assert.equal(await ask(client), "200 ");
     for (const connection of connections) connection.close(1);
-    await assert.rejects(last.status, /ended before the answer came/);
+    await assert.rejects(last.status, /closed before the response was complete/);
     await until(() => connections.size === 0);
   });
 
@@ -342,10 +349,16 @@ describe("a server at its limit of calls for a connection", () => {
       exchange.over();
     };
     const port = new Port({
-      ...{ clock: systemClock, answerStallMaxMs: 1000, onRejected: () => refused++ },
+      clock: systemClock,
+      answerStallMaxMs: 1000,
+      onRejected: () => refused++,
       settings: {
-        ...{ connectionsMax, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes: 1 << 20 },
-        ...{ idleTimeoutMs: 10_000, pingIntervalMs: 10_000 },
+        connectionsMax,
+        callsPerConnectionMax: 100,
+        headersMaxBytes: 10_000,
+        windowBytes: 1 << 20,
+        idleTimeoutMs: 10_000,
+        pingIntervalMs: 10_000,
       },
       listener: (exchange) => (exchange.url === "/held" ? void held.push(exchange) : respond(exchange)),
     });
@@ -365,7 +378,7 @@ describe("a server at its limit of calls for a connection", () => {
     await long;
   });
 
-  test("gets the waiting requests when it has room, if it rejects another connection", async () => {
+  test("gets the waiting requests when it has capacity, if it rejects another connection", async () => {
     const { client, held, hold, refused, release } = await start(1);
     const long = hold(100);
     await until(() => held.length === 100);

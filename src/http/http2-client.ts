@@ -6,10 +6,11 @@
  * - A connection whose pings go unanswered is destroyed, and all its calls fail.
  * @module
  */
+
 import * as dns from "node:dns";
 import * as net from "node:net";
 import * as tls from "node:tls";
-import { assert } from "../base/assert.ts";
+import { assert, present } from "../base/assert.ts";
 import {
   ClosedAfterTlsError,
   NotReachedError,
@@ -17,6 +18,7 @@ import {
   notConnected,
   TlsRequiredError,
 } from "../base/http2-errors.ts";
+import { errorCodeOf } from "../base/thrown.ts";
 import type { Clock, Timer } from "../host/clock.ts";
 import type { TlsKeys } from "../host/tls-files.ts";
 import {
@@ -27,7 +29,7 @@ import {
 } from "./http2/client-connection.ts";
 import { ConnectionError, ErrorCode } from "./http2/errors.ts";
 import type { HeaderFields } from "./http2/hpack.ts";
-import type { ResponseHead } from "./http2/response-head.ts";
+import type { ResponseHead } from "./http2/message-head.ts";
 import { Http2Socket } from "./http2-socket.ts";
 
 /** Options of a client. Times are in milliseconds, and defaults are in parentheses. */
@@ -103,15 +105,8 @@ export interface ClientRequest {
 }
 
 /** A call ended without a response, but the server may have processed it. */
-export class CallEndedError extends Error {
+class CallEndedError extends Error {
   override readonly name = "CallEndedError";
-  /** An `ErrorCode`, or undefined if the connection ended. */
-  readonly errorCode: number | undefined;
-
-  constructor(message: string, errorCode: number | undefined, options?: ErrorOptions) {
-    super(message, options);
-    this.errorCode = errorCode;
-  }
 }
 
 type Options = Required<Omit<Http2ClientOptions, "tls">> & { readonly tls?: ClientTls | undefined };
@@ -121,7 +116,7 @@ const waitingRequestsMax = 10_000;
 /** Maximum number of connections. A tailrace node accepts 1,000 concurrent calls per connection. */
 const connectionsMax = 100;
 /** Backoff after an additional connection failed to open. */
-const connectAgainMs = 1_000;
+const reconnectDelayMs = 1_000;
 
 const limits: Partial<ClientOptions> = { concurrentStreamsMax: 10_000, streamWindowBytes: 8 << 20 };
 
@@ -142,16 +137,16 @@ export class Http2Client {
   readonly #options: Options;
   readonly #host: string;
   readonly #scheme: string;
-  /** The server has shown that it doesn't use TLS yet. */
+  /** The server turned out not to use TLS, and this client may fall back to plain connections. */
   #isPlain = false;
   /** All connections, including those that are draining. */
   readonly #sockets = new Set<ClientSocket>();
   /** The connection that has not carried a request yet. */
   #opening: ClientSocket | undefined;
-  /** The last connection that had room for a request. */
+  /** The last connection that could carry a request. */
   #current: ClientSocket | undefined;
   /** No additional connection is opened before this time. */
-  #connectAgainMs = 0;
+  #reconnectAtMs = 0;
   readonly #waiting = new Set<Call>();
 
   /** @param authority `http://HOST:PORT` or `https://HOST:PORT`. */
@@ -189,7 +184,7 @@ export class Http2Client {
       ...headers,
     ];
     const call = new Call(fields, reader, body);
-    const socket = this.#waiting.size === 0 ? this.#withRoom() : undefined;
+    const socket = this.#waiting.size === 0 ? this.#availableSocket() : undefined;
     if (socket === undefined) this.#wait(call);
     else call.send(socket);
     return call;
@@ -203,7 +198,7 @@ export class Http2Client {
 
   #wait(call: Call): void {
     if (this.#waiting.size >= waitingRequestsMax) {
-      const message = `${waitingRequestsMax} requests wait for ${this.authority} already (waitingRequestsMax)`;
+      const message = `${waitingRequestsMax} requests are already waiting for ${this.authority} (waitingRequestsMax)`;
       queueMicrotask(() => call.fail(new NotReachedError(message, false)));
       return;
     }
@@ -212,10 +207,10 @@ export class Http2Client {
     this.#connect();
   }
 
-  /** Sends waiting requests while there is room. */
+  /** Sends as many waiting requests as the connections can carry. */
   #sendWaiting(): void {
     for (const call of this.#waiting) {
-      const socket = this.#withRoom();
+      const socket = this.#availableSocket();
       if (socket === undefined) {
         this.#connect();
         return;
@@ -226,10 +221,10 @@ export class Http2Client {
   }
 
   /** A connection that can carry another request now. */
-  #withRoom(): ClientSocket | undefined {
-    if (this.#current?.canRequest) return this.#current;
+  #availableSocket(): ClientSocket | undefined {
+    if (this.#current?.connection.canRequest) return this.#current;
     for (const socket of this.#sockets) {
-      if (!socket.canRequest) continue;
+      if (!socket.connection.canRequest) continue;
       if (socket === this.#opening) this.#opening = undefined;
       this.#current = socket;
       return socket;
@@ -242,13 +237,13 @@ export class Http2Client {
     if (this.#opening !== undefined) return;
     const count = this.#openCount;
     if (count >= connectionsMax) return;
-    if (count > 0 && this.#options.clock.monotonicMs() < this.#connectAgainMs) return;
+    if (count > 0 && this.#options.clock.monotonicMs() < this.#reconnectAtMs) return;
     const tls = this.#scheme === "https" && !this.#isPlain ? this.#options.tls : undefined;
     const socket = new ClientSocket(
       this.authority,
       { ...this.#options, tls },
       {
-        onRoom: () => this.#sendWaiting(),
+        onCapacity: () => this.#sendWaiting(),
         onClose: (error) => this.#onClose(socket, error),
       },
     );
@@ -259,7 +254,7 @@ export class Http2Client {
   /** Connections that are not draining. */
   get #openCount(): number {
     let count = 0;
-    for (const socket of this.#sockets) if (!socket.isDraining) count++;
+    for (const socket of this.#sockets) if (!socket.connection.isDraining) count++;
     return count;
   }
 
@@ -271,7 +266,7 @@ export class Http2Client {
       const canBePlain = this.#options.tls?.isRequired === false && !this.#isPlain;
       this.#isPlain = canBePlain && socket.isWithoutTls;
       if (error !== undefined && !this.#isPlain) {
-        this.#connectAgainMs = this.#options.clock.monotonicMs() + connectAgainMs;
+        this.#reconnectAtMs = this.#options.clock.monotonicMs() + reconnectDelayMs;
         if (this.#openCount === 0) this.#failWaiting(error);
       }
     }
@@ -309,7 +304,7 @@ class Call implements ClientRequest, ResponseEvents {
     this.#socket = socket;
     socket.isUsed = true;
     this.#streamId = socket.connection.request(this.#fields, this, this.#body);
-    socket.flushSoon();
+    socket.http2?.flushSoon();
     if (this.#body === undefined) queueMicrotask(() => this.onWritable());
   }
 
@@ -322,24 +317,24 @@ class Call implements ClientRequest, ResponseEvents {
   write(chunk: Uint8Array): boolean {
     const socket = this.#socket;
     if (socket === undefined || this.#isOver) return true;
-    const hasRoom = socket.connection.write(this.#streamId, chunk);
-    socket.flushSoon();
-    return hasRoom;
+    const isWritable = socket.connection.write(this.#streamId, chunk);
+    socket.http2?.flushSoon();
+    return isWritable;
   }
 
   end(): void {
     if (this.#isOver) return;
     this.#socket?.connection.end(this.#streamId);
-    this.#socket?.flushSoon();
+    this.#socket?.http2?.flushSoon();
   }
 
   flush(): void {
-    this.#socket?.flushNow();
+    this.#socket?.http2?.flushNow();
   }
 
   consumed(bytes: number): void {
     this.#socket?.connection.consumed(this.#streamId, bytes);
-    this.#socket?.flushSoon();
+    this.#socket?.http2?.flushSoon();
   }
 
   cancel(): void {
@@ -347,7 +342,7 @@ class Call implements ClientRequest, ResponseEvents {
     this.#isOver = true;
     this.waitsIn?.delete(this);
     this.#socket?.connection.reset(this.#streamId, ErrorCode.cancel);
-    this.#socket?.flushSoon();
+    this.#socket?.http2?.flushSoon();
   }
 
   onResponse({ status, fields }: ResponseHead): void {
@@ -370,7 +365,7 @@ class Call implements ClientRequest, ResponseEvents {
 
   onClose(errorCode: number | undefined): void {
     if (errorCode === undefined || this.#isOver) return;
-    this.fail(this.#socket?.errorOf(errorCode) ?? new CallEndedError("the call ended", errorCode));
+    this.fail(present(this.#socket, "only a call that was sent is closed").errorOf(errorCode));
   }
 }
 
@@ -378,8 +373,8 @@ class Call implements ClientRequest, ResponseEvents {
 const silentPingsMax = 2;
 
 interface SocketOwner {
-  /** There may be room for requests. */
-  onRoom(): void;
+  /** The connection may be able to carry more requests. */
+  onCapacity(): void;
   /** @param error Why no request could be made. */
   onClose(error: NotReachedError | undefined): void;
 }
@@ -387,12 +382,13 @@ interface SocketOwner {
 /** One connection. */
 class ClientSocket implements ClientEvents {
   readonly connection: ClientConnection;
+  /** Undefined until the socket is connected. */
+  http2: Http2Socket | undefined;
   /** A request was made. */
   isUsed = false;
   readonly #authority: string;
   readonly #options: Options;
   readonly #socket: net.Socket;
-  #http2: Http2Socket | undefined;
   #isReady = false;
   /** At first the timer for the connect timeout, later the timer for the next ping. */
   #timer: Timer;
@@ -421,9 +417,10 @@ class ClientSocket implements ClientEvents {
       this.#isHandshaking = false;
       if (tls?.connections !== undefined) this.#register(tls.connections);
       socket.setNoDelay(true);
-      this.#http2 = new Http2Socket(socket, this.connection, {
-        ...{ togetherMax: Number.POSITIVE_INFINITY, silentPingsMax },
-        onReceived: () => owner.onRoom(),
+      this.http2 = new Http2Socket(socket, this.connection, {
+        coalescedMax: Number.POSITIVE_INFINITY,
+        silentPingsMax,
+        onReceived: () => owner.onCapacity(),
         onSilence: () => {
           this.#failure ??= new Error(`no answer to pings for ${(silentPingsMax * options.pingIntervalMs) / 1000} s`);
           socket.destroy();
@@ -439,25 +436,9 @@ class ClientSocket implements ClientEvents {
     });
   }
 
-  get canRequest(): boolean {
-    return this.connection.canRequest;
-  }
-
-  get isDraining(): boolean {
-    return this.connection.isDraining;
-  }
-
   /** Whether the server's reply to the TLS handshake was not TLS. */
   get isWithoutTls(): boolean {
     return this.#isHandshaking && isNoTls(this.#failure);
-  }
-
-  flushSoon(): void {
-    this.#http2?.flushSoon();
-  }
-
-  flushNow(): void {
-    this.#http2?.flushNow();
   }
 
   destroy(): void {
@@ -466,18 +447,17 @@ class ClientSocket implements ClientEvents {
 
   /** Why a call ended early. */
   errorOf(errorCode: number): Error {
-    if (errorCode === ErrorCode.refusedStream) return new NotTakenError(`${this.#authority} did not take the request`);
-    if (!this.connection.isOver) {
-      return new CallEndedError(
-        `the call to ${this.#authority} ended with error code ${errorCode} of HTTP/2`,
-        errorCode,
-      );
+    if (errorCode === ErrorCode.refusedStream) {
+      return new NotTakenError(`${this.#authority} rejected the request without processing it`);
+    }
+    if (!this.connection.isClosed) {
+      return new CallEndedError(`the call to ${this.#authority} was reset with HTTP/2 error code ${errorCode}`);
     }
     const { goAwayMessage } = this.connection;
     const cause = this.#failure;
     const why = goAwayMessage || cause?.message;
-    const message = `the connection to ${this.#authority} ended before the answer came`;
-    return new CallEndedError(why ? `${message}: ${why}` : message, undefined, { cause });
+    const message = `the connection to ${this.#authority} closed before the response was complete`;
+    return new CallEndedError(why ? `${message}: ${why}` : message, { cause });
   }
 
   onSettings(): void {
@@ -489,7 +469,7 @@ class ClientSocket implements ClientEvents {
 
   onClose(error: ConnectionError | undefined): void {
     this.#failure ??= error;
-    this.#http2?.end();
+    this.http2?.end();
   }
 
   #register(connections: Set<SecuredConnection>): void {
@@ -509,7 +489,7 @@ class ClientSocket implements ClientEvents {
 
   #pingLater(): void {
     this.#timer = this.#options.clock.after(this.#options.pingIntervalMs, () => {
-      this.#http2?.ping();
+      this.http2?.ping();
       this.#pingLater();
     });
   }
@@ -521,48 +501,48 @@ class ClientSocket implements ClientEvents {
     // In TLS 1.3 a server rejects the client's certificate after the handshake, and its alert may be lost.
     const hasTls = this.#options.tls !== undefined && !this.#isHandshaking;
     if (hasTls && !this.#isReady && isClosedByPeer(failure)) failure = new ClosedAfterTlsError();
-    if (this.#isReady && !isTlsMissing)
-      return new NotReachedError(`${this.#authority} takes no requests now`, false, failure);
+    if (this.#isReady && !isTlsMissing) {
+      return new NotReachedError(`${this.#authority} is not accepting requests`, false, failure);
+    }
     // A `ConnectionError` means that the server doesn't speak HTTP/2.
-    const { message, isRefused } = notConnected(
-      this.#authority,
-      failure instanceof ConnectionError ? undefined : failure,
-    );
+    const socketFailure = failure instanceof ConnectionError ? undefined : failure;
+    const { message, isRefused } = notConnected(this.#authority, socketFailure);
     return new NotReachedError(message, isRefused, failure);
   }
 }
 
 function connect(authority: string, { lookup }: Options): net.Socket {
-  return net.connect({ ...placeOf(authority, 80), lookup });
+  return net.connect({ ...endpointOf(authority, 80), lookup });
 }
 
 function connectTls(authority: string, { lookup }: Options, { files, checkServer }: ClientTls): net.Socket {
   const { cert, key, ca } = files.keys;
-  const place = placeOf(authority, 443);
+  const endpoint = endpointOf(authority, 443);
   return tls.connect({
-    ...place,
+    ...endpoint,
     // A proxy chooses its certificate by this name.
-    ...(net.isIP(place.host) === 0 ? { servername: place.host } : {}),
-    ...{ lookup, cert, key, ALPNProtocols: ["h2"], minVersion: "TLSv1.2", checkServerIdentity: checkServer },
+    ...(net.isIP(endpoint.host) === 0 ? { servername: endpoint.host } : {}),
+    lookup,
+    cert,
+    key,
+    ALPNProtocols: ["h2"],
+    minVersion: "TLSv1.2",
+    checkServerIdentity: checkServer,
     ...(ca === undefined ? {} : { ca }),
   });
 }
 
-function placeOf(authority: string, defaultPort: number): { host: string; port: number } {
+function endpointOf(authority: string, defaultPort: number): { host: string; port: number } {
   const { hostname, port } = new URL(authority);
   return { host: hostname.replace(/^\[(.*)\]$/, "$1"), port: Number(port || defaultPort) };
 }
 
 function isClosedByPeer(failure: Error | undefined): boolean {
-  return failure === undefined || codeOf(failure) === "ECONNRESET" || codeOf(failure) === "EPIPE";
+  return failure === undefined || errorCodeOf(failure) === "ECONNRESET" || errorCodeOf(failure) === "EPIPE";
 }
 
 /** Whether a failed handshake shows that the server doesn't use TLS, as opposed to rejecting a certificate. */
 function isNoTls(failure: Error | undefined): boolean {
-  const code = codeOf(failure);
+  const code = errorCodeOf(failure);
   return code === "EPROTO" || code.includes("WRONG_VERSION") || code === "ERR_SSL_PACKET_LENGTH_TOO_LONG";
-}
-
-function codeOf(failure: Error | undefined): string {
-  return failure !== undefined && "code" in failure ? String(failure.code) : "";
 }

@@ -4,18 +4,18 @@
  */
 import { joinBytes } from "../base/bytes.ts";
 import type { Clock } from "../host/clock.ts";
-import { type BodyReader, Exchange, type ExchangeOptions, type ResetReason, type ResponseHeaders } from "./exchange.ts";
-import { ErrorCode } from "./http2/errors.ts";
+import {
+  type BodyReader,
+  Exchange,
+  type ExchangeOptions,
+  type ResetReason,
+  type ResponseHeaders,
+  resetCodes,
+} from "./exchange.ts";
 import { type HeaderBlock, responseHeaders, responseTrailers } from "./http2/hpack.ts";
-import type { RequestHead } from "./http2/request-head.ts";
+import type { RequestHead } from "./http2/message-head.ts";
 import type { CallEvents, ServerConnection } from "./http2/server-connection.ts";
 
-const codes = {
-  answered: ErrorCode.noError,
-  canceled: ErrorCode.cancel,
-  "internal error": ErrorCode.internalError,
-  unavailable: ErrorCode.refusedStream,
-} as const;
 const nothing = new Uint8Array(0);
 /** Caches the encoded form of header objects that many responses share. */
 const encoded = new WeakMap<ResponseHeaders, HeaderBlock>();
@@ -50,8 +50,7 @@ export class Http2Exchange extends Exchange implements CallEvents {
   #isEndRead = false;
   /** Status and headers, until it is known whether they are sent before the body or with it. */
   #head: HeaderBlock | undefined;
-  #hasRoom = true;
-  #roomListener: (() => void) | undefined;
+  #isWritable = true;
 
   constructor(streamId: number, request: RequestHead, isReceived: boolean, options: Http2ExchangeOptions) {
     super(options);
@@ -120,8 +119,8 @@ export class Http2Exchange extends Exchange implements CallEvents {
   }
 
   onWritable(): void {
-    this.#hasRoom = true;
-    this.#roomListener?.();
+    this.#isWritable = true;
+    this.drained();
   }
 
   onAnswered(): void {
@@ -130,7 +129,6 @@ export class Http2Exchange extends Exchange implements CallEvents {
 
   onClose(errorCode: number | undefined): void {
     this.closed(errorCode === undefined);
-    this.#roomListener?.();
     if (!this.#isReceived) this.#reader?.gone?.();
     if (!this.#isServed) this.over();
   }
@@ -153,28 +151,21 @@ export class Http2Exchange extends Exchange implements CallEvents {
 
   protected sendPiece(piece: Uint8Array): boolean {
     this.flushHead();
-    this.#hasRoom = this.#connection.write(this.#streamId, piece);
-    // The flush may drain the queued output synchronously, and so set `#hasRoom` again.
+    this.#isWritable = this.#connection.write(this.#streamId, piece);
+    // The flush may drain the queued output synchronously, and so set `#isWritable` again.
     this.#flush();
-    return this.#hasRoom;
+    return this.#isWritable;
   }
 
   protected sendEnd(last: Uint8Array | undefined, trailers: ResponseHeaders | undefined): void {
     const head = this.#head;
-    const tail = trailers && blockOf(trailers);
+    const trailerBlock = trailers && blockOf(trailers);
     if (head === undefined) {
       if (last !== undefined) this.#connection.write(this.#streamId, last);
-      this.#connection.end(this.#streamId, tail);
-    } else this.#connection.respond(this.#streamId, head, last ?? nothing, tail);
+      this.#connection.end(this.#streamId, trailerBlock);
+    } else this.#connection.respond(this.#streamId, head, last ?? nothing, trailerBlock);
     this.#head = undefined;
     this.#flush();
-  }
-
-  protected onRoom(listener: () => void): () => void {
-    this.#roomListener = listener;
-    return () => {
-      this.#roomListener = undefined;
-    };
   }
 
   protected reset(why: ResetReason): void {
@@ -183,13 +174,11 @@ export class Http2Exchange extends Exchange implements CallEvents {
       this.whenClosed(() => this.reset(why));
       return;
     }
-    this.#connection.reset(this.#streamId, codes[why]);
+    this.#connection.reset(this.#streamId, resetCodes[why]);
     this.#flush();
   }
 
-  /**
-   * Delivers received data to the reader, and frees its share of the flow-control window unless the reader is paced.
-   */
+  /** Delivers received data to the reader. Unless the reader is paced, returns the bytes to the receive window. */
   #deliver(): void {
     if (this.#reader === undefined) return;
     for (let chunk = this.#unread.shift(); chunk !== undefined; chunk = this.#unread.shift()) {

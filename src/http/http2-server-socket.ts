@@ -5,14 +5,14 @@
 import type * as net from "node:net";
 import type { Exchange, ExchangeOptions } from "./exchange.ts";
 import type { ConnectionError } from "./http2/errors.ts";
+import type { RequestHead } from "./http2/message-head.ts";
 import type { Http2Options } from "./http2/options.ts";
-import type { RequestHead } from "./http2/request-head.ts";
 import { ServerConnection, type ServerEvents } from "./http2/server-connection.ts";
 import { Http2Exchange, type Http2ExchangeOptions } from "./http2-exchange.ts";
 import { Http2Socket } from "./http2-socket.ts";
 
 /** Maximum number of responses, or parts of responses, in one write. */
-const togetherMax = 64;
+const coalescedMax = 64;
 /** Maximum number of unanswered pings. A ping may be queued behind megabytes that a slow client has yet to read. */
 const silentPingsMax = 3;
 /** Delay before pinging a client that has half-closed the connection. */
@@ -30,12 +30,12 @@ export class Http2ServerSocket implements ServerEvents {
   readonly #socket: Http2Socket;
   readonly #options: Http2ServerSocketOptions;
   readonly #connection: ServerConnection;
-  readonly #ofExchanges: Http2ExchangeOptions;
+  readonly #exchangeOptions: Http2ExchangeOptions;
   /**
    * New requests, which are served only after all received data has been processed. Short requests are complete by
    * then, so they need no timers.
    */
-  #begun: Http2Exchange[] = [];
+  #newExchanges: Http2Exchange[] = [];
   #hadCall = false;
   /** Whether a call began since the last `wasUsed`. */
   #isUsed = false;
@@ -45,13 +45,14 @@ export class Http2ServerSocket implements ServerEvents {
     this.#options = options;
     this.#connection = new ServerConnection(this, options.limits);
     this.#socket = new Http2Socket(socket, this.#connection, {
-      ...{ togetherMax, silentPingsMax },
+      coalescedMax,
+      silentPingsMax,
       onReceived: () => this.#serve(),
-      onSilence: () => this.#giveUp(`no sign of life after ${silentPingsMax} pings (silentPingsMax)`),
+      onSilence: () => this.#abort(`no response to ${silentPingsMax} pings (silentPingsMax)`),
     });
     socket.allowHalfOpen = true;
     socket.on("end", () => this.#onInputEnd());
-    this.#ofExchanges = {
+    this.#exchangeOptions = {
       clock: options.clock,
       answerStallMaxMs: options.answerStallMaxMs,
       certificate: options.certificate,
@@ -86,7 +87,7 @@ export class Http2ServerSocket implements ServerEvents {
 
   /** Drains an idle connection. If the client ignores that, the next call of this method ends the connection. */
   closeIdle(why: string): void {
-    if (this.#connection.isDraining) this.#giveUp(why);
+    if (this.#connection.isDraining) this.#abort(why);
     else this.#connection.drain(why);
     this.#socket.flushSoon();
   }
@@ -110,8 +111,8 @@ export class Http2ServerSocket implements ServerEvents {
   }
 
   onRequest(streamId: number, request: RequestHead, isEnd: boolean): Http2Exchange {
-    const exchange = new Http2Exchange(streamId, request, isEnd, this.#ofExchanges);
-    this.#begun.push(exchange);
+    const exchange = new Http2Exchange(streamId, request, isEnd, this.#exchangeOptions);
+    this.#newExchanges.push(exchange);
     this.#isUsed = true;
     return exchange;
   }
@@ -121,8 +122,8 @@ export class Http2ServerSocket implements ServerEvents {
     this.#socket.end();
   }
 
-  /** Ends the connection with all its calls, and tells the client why, if it still reads. */
-  #giveUp(why: string): void {
+  /** Ends the connection with all its calls, and sends the reason to the client. */
+  #abort(why: string): void {
     this.#connection.goAway(why);
     this.#socket.flushSoon();
   }
@@ -139,9 +140,9 @@ export class Http2ServerSocket implements ServerEvents {
   }
 
   #serve(): void {
-    const begun = this.#begun;
+    const begun = this.#newExchanges;
     if (begun.length === 0) return;
-    this.#begun = [];
+    this.#newExchanges = [];
     if (this.#options.isStopping?.()) this.leave(false);
     for (const exchange of begun) exchange.serve(this.#options.listener);
   }

@@ -8,13 +8,11 @@ import { recycle } from "../base/buffer-pool.ts";
 import { plainBytes } from "../base/bytes.ts";
 import type { Http2Connection } from "./http2/connection.ts";
 
-type Connection = Pick<Http2Connection, "receive" | "hasAnswers" | "take" | "ping" | "disconnected">;
+type Connection = Pick<Http2Connection, "receive" | "hasReplies" | "take" | "ping" | "disconnected">;
 
 export interface Http2SocketOptions {
-  /**
-   * After this many calls of `flushSoon`, output is written at once, so that the other side can begin to process it.
-   */
-  readonly togetherMax: number;
+  /** After this many calls of `flushSoon`, output is written at once, so that the other side can start on it. */
+  readonly coalescedMax: number;
   /** Maximum number of consecutive pings during which the other side neither sends nor reads anything. */
   readonly silentPingsMax: number;
   /** Called after received data was processed. */
@@ -35,7 +33,7 @@ export class Http2Socket {
   #isBusy = false;
   /** Calls of `flushSoon` since the last write. */
   #unwritten = 0;
-  #hasRoom = true;
+  #isWritable = true;
   #isOver = false;
   /** Pings since the last sign of life. */
   #silentPings = 0;
@@ -49,7 +47,7 @@ export class Http2Socket {
       if (!this.#isOver) this.#silentPings = 0;
       // Several chunks may arrive in one turn. Write pending replies first, so that they don't accumulate and exceed
       // `controlFramesMax`.
-      if (connection.hasAnswers) this.#flush();
+      if (connection.hasReplies) this.#flush();
       this.#isBusy = true;
       connection.receive(plainBytes(bytes));
       this.#isBusy = false;
@@ -60,7 +58,7 @@ export class Http2Socket {
       // The other side is reading, which counts as a sign of life: a slow reader sees the ping only after all earlier
       // output.
       this.#silentPings = 0;
-      this.#hasRoom = true;
+      this.#isWritable = true;
       this.#flush();
     });
     socket.on("close", () => connection.disconnected());
@@ -85,7 +83,7 @@ export class Http2Socket {
 
   /** Writes the output of the connection at the end of this turn. Call it whenever there may be output. */
   flushSoon(): void {
-    if (++this.#unwritten >= this.#options.togetherMax && !this.#isBusy) this.#flush();
+    if (++this.#unwritten >= this.#options.coalescedMax && !this.#isBusy) this.#flush();
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
     setImmediate(() => {
@@ -102,12 +100,12 @@ export class Http2Socket {
   #flush(): void {
     this.#unwritten = 0;
     this.#isBusy = true;
-    while (this.#hasRoom && !this.#socket.destroyed) {
+    while (this.#isWritable && !this.#socket.destroyed) {
       const parts = this.#connection.take();
       if (parts.length === 0) break;
-      for (const part of parts) this.#hasRoom = this.#socket.write(part, (error) => error || recycle(part));
+      for (const part of parts) this.#isWritable = this.#socket.write(part, (error) => error || recycle(part));
     }
     this.#isBusy = false;
-    if (this.#isOver && this.#hasRoom) this.#socket.end();
+    if (this.#isOver && this.#isWritable) this.#socket.end();
   }
 }

@@ -5,14 +5,18 @@
 import type * as http from "node:http";
 import type * as http2 from "node:http2";
 import { plainBytes } from "../base/bytes.ts";
-import { type BodyReader, Exchange, type ExchangeOptions, type ResetReason, type ResponseHeaders } from "./exchange.ts";
+import {
+  aheadMaxBytes,
+  type BodyReader,
+  Exchange,
+  type ExchangeOptions,
+  type ResetReason,
+  type ResponseHeaders,
+  resetCodes,
+} from "./exchange.ts";
 
 export type Incoming = http.IncomingMessage | http2.Http2ServerRequest;
 export type Outgoing = http.ServerResponse | http2.Http2ServerResponse;
-
-/** Maximum number of unprocessed bytes that are delivered to a paced reader. */
-const aheadMaxBytes = 256 << 10;
-const http2Codes = { answered: 0, "internal error": 2, unavailable: 7, canceled: 8 } as const;
 
 export interface NodeExchangeOptions extends ExchangeOptions {
   /** Path and query, if they differ from those received: the app is mounted below a prefix. */
@@ -52,11 +56,11 @@ export class NodeExchange extends Exchange {
     outgoing.on("close", onClose);
     // node:http2 emits no "close" on the response to a HEAD request.
     if (isHttp2Response(outgoing)) outgoing.stream?.on("close", onClose);
-    // Over HTTP/2, "finish" comes before the response has left, and "close" follows at once. Over HTTP/1.1, "close" may
-    // take a while.
+    // Over HTTP/2, "finish" comes before the response has been sent, and "close" follows at once. Over HTTP/1.1,
+    // "close" may take a while.
     if (!this.isHttp2) outgoing.on("finish", onClose);
     // On Node, the response to a pipelined request has no socket before its turn comes, and emits nothing if the client
-    // leaves.
+    // disconnects.
     if (!this.isHttp2 && outgoing.socket === null) {
       const { socket } = incoming;
       // A client may send any number of requests at once.
@@ -130,7 +134,9 @@ export class NodeExchange extends Exchange {
   protected sendPiece(piece: Uint8Array): boolean {
     const outgoing = this.#outgoing;
     // The two kinds of `write` have different signatures, so their union can't be called.
-    return isHttp2Response(outgoing) ? outgoing.write(piece) : outgoing.write(piece);
+    const isWritable = isHttp2Response(outgoing) ? outgoing.write(piece) : outgoing.write(piece);
+    if (!isWritable) outgoing.once("drain", () => this.drained());
+    return isWritable;
   }
 
   protected sendEnd(last: Uint8Array | undefined, trailers: ResponseHeaders | undefined): void {
@@ -140,19 +146,9 @@ export class NodeExchange extends Exchange {
     else outgoing.end(last);
   }
 
-  protected onRoom(listener: () => void): () => void {
-    const outgoing = this.#outgoing;
-    outgoing.on("drain", listener);
-    outgoing.on("close", listener);
-    return () => {
-      outgoing.off("drain", listener);
-      outgoing.off("close", listener);
-    };
-  }
-
   protected reset(why: ResetReason): void {
     const outgoing = this.#outgoing;
-    if (isHttp2Response(outgoing)) outgoing.stream?.close(http2Codes[why]);
+    if (isHttp2Response(outgoing)) outgoing.stream?.close(resetCodes[why]);
     else this.#incoming.socket.destroy();
   }
 }

@@ -66,10 +66,17 @@ async function withClient(
 ): Promise<void> {
   const port = new Port({
     ...options,
-    ...{ clock, answerStallMaxMs, onRejected: () => {}, listener },
+    clock,
+    answerStallMaxMs,
+    onRejected: () => {},
+    listener,
     settings: {
-      ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
-      ...{ idleTimeoutMs, pingIntervalMs },
+      connectionsMax: 10,
+      callsPerConnectionMax: 100,
+      headersMaxBytes: 10_000,
+      windowBytes,
+      idleTimeoutMs,
+      pingIntervalMs,
     },
   });
   const { url } = await port.listen("127.0.0.1", 0);
@@ -361,7 +368,7 @@ describe("an HTTP/2 client", () => {
         assert.equal(client.goAway, undefined);
         await clock.pass(pingIntervalMs);
         await until(() => client.isClosed);
-        assert.equal(client.goAway, "no sign of life after 3 pings (silentPingsMax)");
+        assert.equal(client.goAway, "no response to 3 pings (silentPingsMax)");
       },
       clock,
     );
@@ -385,7 +392,7 @@ describe("an HTTP/2 client", () => {
         assert.equal(client.goAway, undefined);
         await clock.pass(10_000);
         await until(() => client.isClosed);
-        assert.equal(client.goAway, "no call within 75 s (idleTimeoutMs)");
+        assert.equal(client.goAway, "the connection was idle for 75 s (idleTimeoutMs)");
       },
       clock,
     );
@@ -404,7 +411,10 @@ describe("an HTTP/2 client", () => {
         await until(() => unused.isClosed);
         client.send(headers(3, fields, endStream));
         await until(() => client.ended.has(3));
-        assert.deepEqual([client.goAway, unused.goAway], [undefined, "no call within 75 s (idleTimeoutMs)"]);
+        assert.deepEqual(
+          [client.goAway, unused.goAway],
+          [undefined, "the connection was idle for 75 s (idleTimeoutMs)"],
+        );
       },
       clock,
       { keepsHttp2: true },
@@ -423,7 +433,7 @@ describe("an HTTP/2 client", () => {
           await clock.pass(10_000);
         }
         await until(() => client.isClosed);
-        assert.equal(client.goAway, "no call within 75 s (idleTimeoutMs)");
+        assert.equal(client.goAway, "the connection was idle for 75 s (idleTimeoutMs)");
       },
       clock,
     );
@@ -502,7 +512,7 @@ test("an HTTP/1.1 client that is too slow with its headers gets a response, but 
       await until(() => clients.filter(({ answer }) => answer.startsWith("HTTP/1.1 204")).length === 2);
       await clock.pass(idleTimeoutMs + 5_000);
       await until(() => clients.every(({ isClosed }) => isClosed));
-      const message = "The headers of the request are not complete: no call within 75 s (idleTimeoutMs)";
+      const message = "The request headers did not arrive within 75 s (idleTimeoutMs)";
       const why = JSON.stringify({ code: "deadline_exceeded", message });
       const [slow, idle] = clients.map(({ answer }) => answer.split("\r\n"));
       assert.deepEqual([slow?.[0], slow?.at(-1)], ["HTTP/1.1 408 Request Timeout", why]);
@@ -534,15 +544,17 @@ test("a client that expects 100 Continue gets it when its body is read", async (
 test("a port that closes answers open calls over HTTP/1.1 first", async () => {
   const begun: Exchange[] = [];
   const port = new Port({
-    ...{
-      clock: systemClock,
-      answerStallMaxMs: 1000,
-      onRejected: () => {},
-      listener: (exchange) => begun.push(exchange),
-    },
+    clock: systemClock,
+    answerStallMaxMs: 1000,
+    onRejected: () => {},
+    listener: (exchange) => begun.push(exchange),
     settings: {
-      ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
-      ...{ idleTimeoutMs: 10_000, pingIntervalMs: 10_000 },
+      connectionsMax: 10,
+      callsPerConnectionMax: 100,
+      headersMaxBytes: 10_000,
+      windowBytes,
+      idleTimeoutMs: 10_000,
+      pingIntervalMs: 10_000,
     },
   });
   const { url, port: number } = await port.listen("127.0.0.1", 0);
@@ -559,10 +571,18 @@ test("a stopping port notifies clients with their next response, or after 2 s", 
   const clock = new ManualClock();
   let isStopping = false;
   const port = new Port({
-    ...{ clock, answerStallMaxMs, onRejected: () => {}, listener: readAll, isStopping: () => isStopping },
+    clock,
+    answerStallMaxMs,
+    onRejected: () => {},
+    listener: readAll,
+    isStopping: () => isStopping,
     settings: {
-      ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
-      ...{ idleTimeoutMs, pingIntervalMs },
+      connectionsMax: 10,
+      callsPerConnectionMax: 100,
+      headersMaxBytes: 10_000,
+      windowBytes,
+      idleTimeoutMs,
+      pingIntervalMs,
     },
   });
   const { url, port: number } = await port.listen("127.0.0.1", 0);
@@ -608,10 +628,17 @@ test("connect-node loses no call when it is told to reconnect", { timeout: 60_00
 test("a closing port gives HTTP/2 clients time to read their responses", async () => {
   const clock = new ManualClock();
   const port = new Port({
-    ...{ clock, answerStallMaxMs, onRejected: () => {}, listener: () => {} },
+    clock,
+    answerStallMaxMs,
+    onRejected: () => {},
+    listener: () => {},
     settings: {
-      ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
-      ...{ idleTimeoutMs, pingIntervalMs },
+      connectionsMax: 10,
+      callsPerConnectionMax: 100,
+      headersMaxBytes: 10_000,
+      windowBytes,
+      idleTimeoutMs,
+      pingIntervalMs,
     },
   });
   const { url } = await port.listen("127.0.0.1", 0);
@@ -640,11 +667,18 @@ test("unfinished handshakes count as connections, and the port serves again when
   const files = await TlsFiles.open(await authority.server(), { clock: systemClock, onUnusable: () => {} });
   let rejected = 0;
   const port = new Port({
-    ...{ clock: systemClock, answerStallMaxMs: 1000, listener: readAll, tls: { files, isRequired: true } },
+    clock: systemClock,
+    answerStallMaxMs: 1000,
+    listener: readAll,
+    tls: { files, isRequired: true },
     onRejected: () => rejected++,
     settings: {
-      ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
-      ...{ idleTimeoutMs: 10_000, pingIntervalMs: 10_000 },
+      connectionsMax: 10,
+      callsPerConnectionMax: 100,
+      headersMaxBytes: 10_000,
+      windowBytes,
+      idleTimeoutMs: 10_000,
+      pingIntervalMs: 10_000,
     },
   });
   const { port: number, url } = await port.listen("127.0.0.1", 0);
@@ -676,10 +710,18 @@ test("a client that tries to resume its TLS session presents its renewed certifi
     readAll(exchange);
   };
   const port = new Port({
-    ...{ clock: systemClock, answerStallMaxMs, onRejected: () => {}, listener, tls: { files, isRequired: true } },
+    clock: systemClock,
+    answerStallMaxMs,
+    onRejected: () => {},
+    listener,
+    tls: { files, isRequired: true },
     settings: {
-      ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
-      ...{ idleTimeoutMs, pingIntervalMs },
+      connectionsMax: 10,
+      callsPerConnectionMax: 100,
+      headersMaxBytes: 10_000,
+      windowBytes,
+      idleTimeoutMs,
+      pingIntervalMs,
     },
   });
   const { port: number } = await port.listen("127.0.0.1", 0);
@@ -713,11 +755,19 @@ describe("a client whose certificate expires soon", () => {
     const files = await TlsFiles.open(server, { clock: systemClock, onUnusable: () => {} });
     const clock = new ManualClock(Date.now() * 1_000);
     const port = new Port({
-      ...{ clock, answerStallMaxMs, onRejected: () => {}, listener: readAll, tls: { files, isRequired: true } },
+      clock,
+      answerStallMaxMs,
+      onRejected: () => {},
+      listener: readAll,
+      tls: { files, isRequired: true },
       closesBeforeExpiry: true,
       settings: {
-        ...{ connectionsMax: 10, callsPerConnectionMax: 100, headersMaxBytes: 10_000, windowBytes },
-        ...{ idleTimeoutMs, pingIntervalMs: idleTimeoutMs },
+        connectionsMax: 10,
+        callsPerConnectionMax: 100,
+        headersMaxBytes: 10_000,
+        windowBytes,
+        idleTimeoutMs,
+        pingIntervalMs: idleTimeoutMs,
       },
     });
     const { url } = await port.listen("127.0.0.1", 0);

@@ -9,7 +9,6 @@ import * as tls from "node:tls";
 import type { TlsFiles } from "../host/tls-files.ts";
 import { namesIn } from "./certificate-names.ts";
 import type { ClientCertificate } from "./exchange.ts";
-import { rejectHttp1, rejectionBody } from "./rejections.ts";
 
 export interface TlsFrontOptions {
   /** If the files include a CA, clients are asked for a certificate. Clients without a certificate are still served. */
@@ -19,7 +18,7 @@ export interface TlsFrontOptions {
 }
 
 /** A connection after its handshake. */
-export interface SecuredConnection {
+export interface AcceptedTls {
   readonly socket: tls.TLSSocket;
   /** The accepted connection. */
   readonly accepted: net.Socket;
@@ -65,7 +64,7 @@ export class TlsFront {
   /** @param onSecured Called after each successful handshake. */
   constructor(
     { files, isRequired }: TlsFrontOptions,
-    onSecured: (connection: SecuredConnection) => void,
+    onSecured: (connection: AcceptedTls) => void,
     onFailure: OnTlsFailure,
   ) {
     this.isRequired = isRequired;
@@ -117,28 +116,6 @@ function failureOf(error: NodeJS.ErrnoException): TlsFailure {
   // Bun can't read the TLS 1.3 alerts of some clients, such as curl, and reports a bad packet length instead.
   const isAlert = /ALERT_(UNKNOWN_CA|(BAD|UNSUPPORTED)_CERTIFICATE|CERTIFICATE_)|BAD_PACKET_LENGTH/.test(code);
   return isAlert ? "certificate_rejected" : "handshake_failed";
-}
-
-/** Answers a client that doesn't use TLS on a port that requires it, in the protocol that it speaks. */
-export function rejectPlain(socket: net.Socket, isHttp2: boolean): void {
-  const why = "This port requires TLS. Use https:// instead of http://";
-  if (!isHttp2) {
-    rejectHttp1(socket, "400 Bad Request", rejectionBody("invalid_argument", why));
-    return;
-  }
-  socket.end(goAway(why));
-  // Unread data would reset the connection, and the client would lose the response.
-  socket.resume();
-}
-
-/** Empty SETTINGS, then GOAWAY with the error INADEQUATE_SECURITY (RFC 9113, sections 6.5, 6.8 and 7). */
-function goAway(why: string): Uint8Array {
-  const settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
-  const lastStreamAndError = [0, 0, 0, 0, 0, 0, 0, 0xc];
-  return Buffer.concat([
-    Buffer.from([...settings, 0, 0, lastStreamAndError.length + why.length, 7, 0, 0, 0, 0, 0, ...lastStreamAndError]),
-    Buffer.from(why),
-  ]);
 }
 
 function contextOf({ keys: { cert, key, ca } }: TlsFrontOptions["files"]): tls.SecureContextOptions {

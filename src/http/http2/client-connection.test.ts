@@ -46,7 +46,7 @@ describe("a request", () => {
     assert.deepEqual(server.events(), ["1 response 200", "1 end", "1 over"]);
   });
 
-  test("may follow in parts, as the server has room", () => {
+  test("may follow in parts, as the server's window allows", () => {
     const server = Http2Server.ready();
     server.send(settings([4, 3]));
     server.events();
@@ -236,7 +236,7 @@ describe("an error of the server ends the connection", () => {
     {
       name: "pings whose answers it does not read",
       frames: Array(10_002).fill(frame(FrameType.ping, 0, 0, new Uint8Array(8))),
-      says: "enhanceYourCalm: the server does not read: more answers than controlFramesMax (10000) wait",
+      says: "enhanceYourCalm: the server is not reading: unsent replies exceed controlFramesMax (10000)",
     },
     {
       name: "headers that never end",
@@ -344,7 +344,7 @@ describe("whatever a server sends", () => {
       fc.property(anyBytes, fc.array(fc.nat({ max: 30 })), (bytes, lengths) => {
         const server = new Http2Server();
         server.send(...cutBytes(join(bytes, new Uint8Array(frameMinMaxBytes)), lengths));
-        assert.equal(server.connection.isOver, true);
+        assert.equal(server.connection.isClosed, true);
       }),
     );
   });

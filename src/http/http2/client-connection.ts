@@ -7,13 +7,12 @@
 import { assert } from "../../base/assert.ts";
 import { type ConnectionEvents, Http2Connection, preface } from "./connection.ts";
 import { ErrorCode, StreamError } from "./errors.ts";
-import { areTrailers } from "./field-role.ts";
 import { max31Bits } from "./frames.ts";
 import type { HeaderReader } from "./header-reader.ts";
 import type { HeaderField } from "./header-table.ts";
 import { type HeaderFields, RequestEncoder } from "./hpack.ts";
+import { areTrailers, type ResponseHead, responseHead } from "./message-head.ts";
 import { defaultHttp2Options, type Http2Options } from "./options.ts";
-import { type ResponseHead, responseHead } from "./response-head.ts";
 import { type PeerSettings, writeSettings } from "./settings.ts";
 import { Stream, type StreamEvents } from "./stream.ts";
 
@@ -36,11 +35,10 @@ export interface ClientOptions extends Http2Options {
 
 const defaultOptions: ClientOptions = { ...defaultHttp2Options, streamIdMax: max31Bits };
 
-/** The state of a stream whose response hasn't begun. */
-const awaited = { hasHead: false, isReceived: false };
-const noBody = new Uint8Array(0);
-
 export class ClientConnection extends Http2Connection<ResponseEvents> {
+  /** The debug data and the error code of the server's GOAWAY, if there was one. */
+  goAwayMessage = "";
+  goAwayCode: number = ErrorCode.noError;
   protected readonly events: ClientEvents;
   protected readonly peer = "server";
   /** A server can't open streams. */
@@ -51,26 +49,13 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
   /** Maximum number of open calls that the server accepts; undefined until its settings have arrived. */
   #concurrentStreamsMax: number | undefined;
   #isDraining = false;
-  /** The debug data of the server's GOAWAY. */
-  #goAwayMessage = "";
-  #goAwayCode: number = ErrorCode.noError;
 
   constructor(events: ClientEvents, options: Partial<ClientOptions> = {}) {
-    const { streamIdMax, ...ofBothSides } = { ...defaultOptions, ...options };
-    super(ofBothSides, noBody);
+    const { streamIdMax, ...shared } = { ...defaultOptions, ...options };
+    super(shared, new Uint8Array(0));
     this.events = events;
     this.#streamIdMax = streamIdMax;
     writeSettings(this.writer, this.options, "client");
-  }
-
-  /** The server's settings have arrived, so it speaks HTTP/2. */
-  get isReady(): boolean {
-    return this.#concurrentStreamsMax !== undefined;
-  }
-
-  /** Nothing more can be received or sent. */
-  get isOver(): boolean {
-    return this.isClosed;
   }
 
   /** No more requests can be made on this connection. It ends with the last call. */
@@ -81,16 +66,6 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
   /** Whether the server accepts another request now. */
   get canRequest(): boolean {
     return this.streams.size < (this.#concurrentStreamsMax ?? 0) && !this.isDraining;
-  }
-
-  /** The message with which the server ended the connection; empty if there was none. */
-  get goAwayMessage(): string {
-    return this.#goAwayMessage;
-  }
-
-  /** The error code of the server's GOAWAY. */
-  get goAwayCode(): number {
-    return this.#goAwayCode;
   }
 
   override take(): Uint8Array[] {
@@ -106,14 +81,14 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
    * @returns The stream's id.
    */
   request(fields: HeaderFields, events: ResponseEvents, body?: Uint8Array): number {
-    assert(this.canRequest, "the server takes no request now");
+    assert(this.canRequest, "the connection can carry another request");
     // The server must read all headers in the order in which they are encoded. Headers aren't subject to flow control,
     // so they are never held back.
     const headers = this.#encoder.encode(fields);
     const streamId = this.lastStreamId === 0 ? 1 : this.lastStreamId + 2;
     this.lastStreamId = streamId;
     if (streamId + 2 > this.#streamIdMax) this.#isDraining = true;
-    const stream = new Stream<ResponseEvents>(streamId, this.sendWindow, this.options.streamWindowBytes, awaited);
+    const stream = new Stream<ResponseEvents>(streamId, this.sendWindow, this.options.streamWindowBytes);
     stream.events = events;
     stream.hasBegun = true;
     this.streams.set(streamId, stream);
@@ -131,7 +106,7 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
   /** Ends a request. */
   end(streamId: number): void {
     const stream = this.streams.get(streamId);
-    if (stream === undefined || !stream.canSend) return;
+    if (!stream?.canSend) return;
     stream.isOutputOver = true;
     this.sender.send(stream);
   }
@@ -144,9 +119,9 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
 
   protected onHeaders({ streamId, isEnd, fields }: HeaderReader): void {
     this.checkNotIdle("HEADERS", streamId);
-    const stream = this.streams.get(streamId);
+    const stream = this.liveStream(streamId);
     // Frames for a closed call were sent before the server learned that the call had ended.
-    if (stream === undefined || stream.isClosed) return;
+    if (stream === undefined) return;
     if (stream.isReceived) throw new StreamError(streamId, ErrorCode.streamClosed);
     if (fields === undefined) throw new StreamError(streamId, ErrorCode.enhanceYourCalm);
     if (!stream.hasHead) this.#onResponse(stream, fields, isEnd);
@@ -177,8 +152,8 @@ export class ClientConnection extends Http2Connection<ResponseEvents> {
 
   protected onGoAway(lastStreamId: number, errorCode: number, message: string): void {
     this.#isDraining = true;
-    if (message !== "") this.#goAwayMessage = message;
-    if (errorCode !== ErrorCode.noError) this.#goAwayCode = errorCode;
+    if (message !== "") this.goAwayMessage = message;
+    if (errorCode !== ErrorCode.noError) this.goAwayCode = errorCode;
     for (const stream of this.streams.values()) {
       if (stream.id > lastStreamId) this.closeStream(stream, ErrorCode.refusedStream);
     }

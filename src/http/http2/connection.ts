@@ -4,12 +4,12 @@
  *
  * The owner passes received bytes to `receive`. The owner also calls `take` and writes the result, until `take` returns
  * nothing. It does so at the end of each event loop turn in which it received or sent something, and whenever its
- * socket has room again.
+ * socket is writable again.
  * @module
  */
 import { assert } from "../../base/assert.ts";
 import { readUint32 } from "../../base/big-endian.ts";
-import { ConnectionError, ErrorCode, frameSizeError, protocolError, StreamError } from "./errors.ts";
+import { ConnectionError, ErrorCode, flowControlError, frameSizeError, protocolError, StreamError } from "./errors.ts";
 import { FrameWriter } from "./frame-writer.ts";
 import { Flag, FrameReader, FrameType, frameMinMaxBytes, max31Bits } from "./frames.ts";
 import { checkDependency, HeaderReader, trimPadding } from "./header-reader.ts";
@@ -43,7 +43,8 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   protected readonly options: Http2Options;
   protected readonly writer = new FrameWriter();
   protected readonly sender: Sender<Events>;
-  protected isClosed = false;
+  /** Nothing more can be received or sent. */
+  isClosed = false;
   /** Open calls. */
   protected readonly streams = new Map<number, Stream<Events>>();
   /** The highest stream id that the client has opened. */
@@ -58,7 +59,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   #receiveWindow: number;
   #consumedBytes = 0;
   /** Control frames queued in reply to the other side since the last `take`. Flow control doesn't limit them. */
-  protected answerCount = 0;
+  protected replyCount = 0;
   /** Streams whose writer was told to wait. */
   readonly #writers = new Set<Stream<Events>>();
 
@@ -88,7 +89,6 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   protected abstract onSent(stream: Stream<Events>): void;
   /** The other side has ended a stream, but this side hasn't ended it yet. */
   protected abstract onReceived(stream: Stream<Events>): void;
-  /** A stream was closed. */
   protected abstract onStreamClosed(stream: Stream<Events>): void;
   /** Whether data for a closed stream is valid, because it was sent before the other side learned of the closure. */
   protected abstract isLate(streamId: number): boolean;
@@ -99,19 +99,19 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   }
 
   /** Whether replies to received frames were queued since the last `take`. */
-  get hasAnswers(): boolean {
-    return this.answerCount > 0;
+  get hasReplies(): boolean {
+    return this.replyCount > 0;
   }
 
   /**
-   * Processes received bytes. They must not change afterwards: `onData` passes on views of them. If `hasAnswers`, write
+   * Processes received bytes. They must not change afterwards: `onData` passes on views of them. If `hasReplies`, write
    * the output first: those replies count toward `controlFramesMax` even if the other side is reading.
    */
   receive(bytes: Uint8Array): void {
     if (this.isClosed) return;
     const { controlFramesMax } = this.options;
-    if (this.answerCount > controlFramesMax) {
-      const message = `the ${this.peer} does not read: more answers than controlFramesMax (${controlFramesMax}) wait`;
+    if (this.replyCount > controlFramesMax) {
+      const message = `the ${this.peer} is not reading: unsent replies exceed controlFramesMax (${controlFramesMax})`;
       this.fail(new ConnectionError(ErrorCode.enhanceYourCalm, message));
       return;
     }
@@ -120,10 +120,10 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     this.#notifyWriters();
   }
 
-  /** Returns the bytes to write now. Call it only if the socket has room, and until it returns nothing. */
+  /** Returns the bytes to write now. Call it only if the socket is writable, and until it returns nothing. */
   take(): Uint8Array[] {
     const taken = this.writer.take();
-    this.answerCount = 0;
+    this.replyCount = 0;
     if (!this.isClosed) {
       this.sender.sendWaiting();
       this.#notifyWriters();
@@ -133,13 +133,13 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
 
   /**
    * Sends a part of the body. Like the methods below, it does nothing if the call is over.
-   * @param chunk Must not change afterwards: it stays queued until the other side has room.
+   * @param chunk Must not change afterwards: it stays queued until flow control lets it be sent.
    * @returns Whether more can be sent immediately. If not, wait for `onWritable`.
    */
   write(streamId: number, chunk: Uint8Array): boolean {
     const stream = this.streams.get(streamId);
-    if (stream === undefined || !stream.canSend) return true;
-    assert(stream.hasBegun, "a body comes before its headers");
+    if (!stream?.canSend) return true;
+    assert(stream.hasBegun, "the headers are sent before the body");
     if (chunk.length > 0) {
       stream.chunks.push(chunk);
       // If earlier chunks are still queued, this chunk is sent after them.
@@ -152,8 +152,8 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
 
   /** Ends a call early. */
   reset(streamId: number, errorCode: number): void {
-    const stream = this.streams.get(streamId);
-    if (stream !== undefined && !stream.isClosed) this.resetStream(stream, errorCode);
+    const stream = this.liveStream(streamId);
+    if (stream !== undefined) this.resetStream(stream, errorCode);
   }
 
   /**
@@ -247,12 +247,10 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     this.checkNotIdle("DATA", streamId);
     const frameBytes = frame.end - frame.start;
     this.#receiveWindow -= frameBytes;
-    if (this.#receiveWindow < 0) {
-      throw new ConnectionError(ErrorCode.flowControlError, "DATA exceeds the window of the connection");
-    }
+    if (this.#receiveWindow < 0) throw flowControlError("DATA exceeds the window of the connection");
     trimPadding(frame);
-    const stream = this.streams.get(streamId);
-    if (stream === undefined || stream.isClosed || stream.isReceived) {
+    const stream = this.liveStream(streamId);
+    if (stream === undefined || stream.isReceived) {
       this.#extendWindow(frameBytes);
       if (this.isLate(streamId)) return;
       throw new StreamError(streamId, ErrorCode.streamClosed);
@@ -292,8 +290,8 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
   #onResetStream({ streamId, bytes, start, end }: FrameReader): void {
     this.checkNotIdle("RST_STREAM", streamId);
     if (end - start !== 4) throw frameSizeError("RST_STREAM");
-    const stream = this.streams.get(streamId);
-    if (stream === undefined || stream.isClosed) return;
+    const stream = this.liveStream(streamId);
+    if (stream === undefined) return;
     stream.isReceived = true;
     this.closeStream(stream, readUint32(bytes, start));
   }
@@ -310,7 +308,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     // The other side enlarges its receive window only when it reads this acknowledgement. So the acknowledgement must
     // precede any data that needs the larger window.
     this.writer.begin(FrameType.settings, Flag.acknowledge, 0, 0);
-    this.answerCount++;
+    this.replyCount++;
     if (settings.windowBytes !== undefined) this.#resizeWindows(settings.windowBytes);
     this.onSettings(settings);
   }
@@ -322,12 +320,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     for (const stream of this.streams.values()) {
       if (stream.isClosed) continue;
       stream.sendWindow += moreBytes;
-      if (stream.sendWindow > max31Bits) {
-        throw new ConnectionError(
-          ErrorCode.flowControlError,
-          `settings make the window of stream ${stream.id} too large`,
-        );
-      }
+      if (stream.sendWindow > max31Bits) throw flowControlError(`SETTINGS overflows the window of stream ${stream.id}`);
       if (stream.hasOutput) this.sender.send(stream);
     }
   }
@@ -338,7 +331,7 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     const data = bytes.subarray(start, end);
     if ((flags & Flag.acknowledge) === 0) {
       this.writer.ping(Flag.acknowledge, data);
-      this.answerCount++;
+      this.replyCount++;
     } else this.onPong(data);
   }
 
@@ -353,20 +346,23 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
     if (end - start !== 4) throw frameSizeError("WINDOW_UPDATE");
     const moreBytes = readUint32(bytes, start) & max31Bits;
     if (streamId === 0) {
-      if (moreBytes === 0) throw protocolError("WINDOW_UPDATE by 0");
+      if (moreBytes === 0) throw protocolError("WINDOW_UPDATE has an increment of 0");
       if (this.sender.extendWindow(moreBytes)) return;
-      throw new ConnectionError(
-        ErrorCode.flowControlError,
-        "WINDOW_UPDATE makes the window of the connection too large",
-      );
+      throw flowControlError("WINDOW_UPDATE overflows the window of the connection");
     }
     this.checkNotIdle("WINDOW_UPDATE", streamId);
-    const stream = this.streams.get(streamId);
-    if (stream === undefined || stream.isClosed) return;
+    const stream = this.liveStream(streamId);
+    if (stream === undefined) return;
     if (moreBytes === 0) throw new StreamError(streamId, ErrorCode.protocolError);
     stream.sendWindow += moreBytes;
     if (stream.sendWindow > max31Bits) throw new StreamError(streamId, ErrorCode.flowControlError);
     if (stream.hasOutput) this.sender.send(stream);
+  }
+
+  /** Undefined if the stream is unknown or closed. */
+  protected liveStream(streamId: number): Stream<Events> | undefined {
+    const stream = this.streams.get(streamId);
+    return stream?.isClosed ? undefined : stream;
   }
 
   protected checkNotIdle(frame: string, streamId: number): void {
@@ -376,9 +372,9 @@ export abstract class Http2Connection<Events extends StreamEvents = StreamEvents
 
   /** Handles a stream error. The stream may be closed, or may never have been opened. */
   #onStreamError({ streamId, code }: StreamError): void {
-    this.answerCount++;
-    const stream = this.streams.get(streamId);
-    if (stream === undefined || stream.isClosed) this.writeReset(streamId, code);
+    this.replyCount++;
+    const stream = this.liveStream(streamId);
+    if (stream === undefined) this.writeReset(streamId, code);
     else this.resetStream(stream, code);
   }
 

@@ -49,11 +49,18 @@ export function protocolError(message: string): ConnectionError {
 }
 
 export function frameSizeError(frame: string): ConnectionError {
-  return new ConnectionError(ErrorCode.frameSizeError, `${frame} has a wrong length`);
+  return new ConnectionError(ErrorCode.frameSizeError, `${frame} has an invalid length`);
 }
 
-/** The JSON body for status 431. HTTP/1.1 has the same limit. */
+export function flowControlError(message: string): ConnectionError {
+  return new ConnectionError(ErrorCode.flowControlError, message);
+}
+
+export function compressionError(message: string): ConnectionError {
+  return new ConnectionError(ErrorCode.compressionError, message);
+}
+
+/** The message for status 431. HTTP/1.1 has the same limit. */
 export function headersTooLarge(maxBytes: number): string {
-  const message = `Path and headers exceed ${maxBytes} bytes (headersMaxBytes)`;
-  return JSON.stringify({ code: "resource_exhausted", message });
+  return `Path and headers exceed ${maxBytes} bytes (headersMaxBytes)`;
 }

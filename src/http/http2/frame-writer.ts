@@ -76,7 +76,7 @@ export class FrameWriter {
     this.#start = this.#end;
     this.#lastBytes = this.bytes;
     this.bytes = 0;
-    if (this.block.length > keptMaxBytes) this.#begin(noBytes);
+    if (this.block.length > keptMaxBytes) this.#useBlock(noBytes);
     return taken;
   }
 
@@ -92,13 +92,14 @@ export class FrameWriter {
     const isBulk = bytes > copiedMaxBytes || expectedBytes >= keptMaxBytes;
     // A bulk block is not kept between writes, so `take` returns only one part of it, and the socket can recycle the
     // block after sending that part.
-    if (isBulk) this.#begin(borrowBytes(Math.max(neededBytes, bulkBytes)));
-    else this.#begin(new Uint8Array(Math.max(neededBytes, blockMinBytes, Math.min(4 * expectedBytes, keptMaxBytes))));
+    if (isBulk) this.#useBlock(borrowBytes(Math.max(neededBytes, bulkBytes)));
+    else
+      this.#useBlock(new Uint8Array(Math.max(neededBytes, blockMinBytes, Math.min(4 * expectedBytes, keptMaxBytes))));
     this.block.set(written);
     this.#end = written.length;
   }
 
-  #begin(block: Uint8Array): void {
+  #useBlock(block: Uint8Array): void {
     this.block = block;
     this.#start = 0;
     this.#end = 0;

@@ -59,7 +59,7 @@ export class FrameReader {
 
   /** Adds received bytes, which must not change afterwards. Call it only after `next` has returned false. */
   push(bytes: Uint8Array): void {
-    assert(this.#at === this.#input.length, "frames are left to read");
+    assert(this.#at === this.#input.length, "all frames of the previous input were read");
     this.#input = bytes;
     this.#at = 0;
   }
@@ -71,9 +71,9 @@ export class FrameReader {
   next(): boolean {
     const input = this.#input;
     const start = this.#at + frameHeaderBytes;
-    if (this.#headerFilled > 0 || start > input.length) return this.#gather();
+    if (this.#headerFilled > 0 || start > input.length) return this.#assemble();
     const payloadBytes = this.#readHeader(input, this.#at);
-    if (start + payloadBytes > input.length) return this.#gather();
+    if (start + payloadBytes > input.length) return this.#assemble();
     this.bytes = input;
     this.start = start;
     this.end = start + payloadBytes;
@@ -81,7 +81,7 @@ export class FrameReader {
     return true;
   }
 
-  #gather(): boolean {
+  #assemble(): boolean {
     const input = this.#input;
     while (this.#headerFilled < frameHeaderBytes) {
       if (this.#at === input.length) return this.#needMore();
@@ -96,7 +96,7 @@ export class FrameReader {
     this.#payloadFilled += count;
     this.#at += count;
     if (this.#payloadFilled < payload.length) return this.#needMore();
-    // The fields of the header are those that `#readHeader` set: no other frame came in between.
+    // The type, flags and stream id from `#readHeader` are still valid: no other frame came in between.
     this.bytes = payload;
     this.start = 0;
     this.end = payload.length;

@@ -6,7 +6,7 @@ import { readUint32 } from "../../base/big-endian.ts";
 import { ConnectionError, ErrorCode, frameSizeError, protocolError } from "./errors.ts";
 import { Flag, type FrameReader, FrameType, frameHeaderBytes, max31Bits } from "./frames.ts";
 import type { HeaderField } from "./header-table.ts";
-import { HeaderDecoder } from "./hpack.ts";
+import { HeaderDecoder, tableDefaultBytes } from "./hpack.ts";
 import type { Http2Options } from "./options.ts";
 
 const noBytes: Uint8Array = new Uint8Array(0);
@@ -21,37 +21,37 @@ export class HeaderReader {
   readonly #headersMaxBytes: number;
   readonly #decoder: HeaderDecoder;
   /** Whether a CONTINUATION frame must follow. If so, `#block` holds the fragments received so far. */
-  #isCut = false;
+  #isIncomplete = false;
   #block = noBytes;
   #blockBytes = 0;
   #blockFrames = 0;
 
-  constructor({ headersMaxBytes, headerTableMaxBytes }: Http2Options) {
+  constructor({ headersMaxBytes }: Http2Options) {
     this.#headersMaxBytes = headersMaxBytes;
-    this.#decoder = new HeaderDecoder({ headersMaxBytes, tableMaxBytes: headerTableMaxBytes });
+    this.#decoder = new HeaderDecoder({ headersMaxBytes, tableMaxBytes: tableDefaultBytes });
   }
 
   /** No other frame may come between the parts of a header block. */
   checkOrder({ type, streamId }: FrameReader): void {
     const isContinuation = type === FrameType.continuation;
-    if (this.#isCut && !(isContinuation && streamId === this.streamId)) {
+    if (this.#isIncomplete && !(isContinuation && streamId === this.streamId)) {
       throw protocolError(`another frame interrupts the headers of stream ${this.streamId}`);
     }
-    if (isContinuation && !this.#isCut) throw protocolError("CONTINUATION does not follow HEADERS");
+    if (isContinuation && !this.#isIncomplete) throw protocolError("CONTINUATION does not follow HEADERS");
   }
 
   /** Takes a HEADERS or CONTINUATION frame; returns whether the headers are complete. */
   read(frame: FrameReader): boolean {
     if (frame.type === FrameType.headers) this.#begin(frame);
     const isComplete = (frame.flags & Flag.endHeaders) !== 0;
-    if (isComplete && !this.#isCut) {
+    if (isComplete && !this.#isIncomplete) {
       this.fields = this.#decoder.decode(frame.bytes, frame.start, frame.end);
       return true;
     }
-    this.#gather(frame);
+    this.#addFragment(frame);
     if (!isComplete) return false;
     this.fields = this.#decoder.decode(this.#block, 0, this.#blockBytes);
-    this.#isCut = false;
+    this.#isIncomplete = false;
     this.#block = noBytes;
     this.#blockBytes = 0;
     this.#blockFrames = 0;
@@ -70,8 +70,8 @@ export class HeaderReader {
     frame.start += 5;
   }
 
-  #gather({ bytes, start, end }: FrameReader): void {
-    this.#isCut = true;
+  #addFragment({ bytes, start, end }: FrameReader): void {
+    this.#isIncomplete = true;
     this.#blockFrames++;
     const at = this.#blockBytes;
     this.#blockBytes += end - start;

@@ -15,7 +15,7 @@ export class HeaderField {
    * Size of the field as it was sent. It counts toward the table size and toward the size limit of a request's headers.
    */
   readonly bytes: number;
-  /** The meaning of the field; see `field-role.ts`. */
+  /** The meaning of the field; see `message-head.ts`. */
   role = 0;
 
   constructor(name: string, value: string) {
@@ -96,7 +96,7 @@ www-authenticate
     return new HeaderField(name, value);
   });
 
-/** The dynamic table: the newest fields that the client has added, as many as fit. */
+/** The dynamic table: the newest fields that the other side has added, as many as fit. */
 export class HeaderTable {
   /** From the oldest to the newest. */
   readonly #fields: HeaderField[] = [];
@@ -120,7 +120,7 @@ export class HeaderTable {
 
   /** A field larger than the table empties it, as the RFC requires. */
   add(field: HeaderField): void {
-    this.#makeRoom(field.bytes);
+    this.#evictFor(field.bytes);
     if (field.bytes > this.#maxBytes) return;
     this.#fields.push(field);
     this.#bytes += field.bytes;
@@ -128,10 +128,10 @@ export class HeaderTable {
 
   resize(maxBytes: number): void {
     this.#maxBytes = maxBytes;
-    this.#makeRoom(0);
+    this.#evictFor(0);
   }
 
-  #makeRoom(bytes: number): void {
+  #evictFor(bytes: number): void {
     while (this.#bytes + bytes > this.#maxBytes) {
       const oldest = this.#fields.shift();
       if (oldest === undefined) return;

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "../../../test/support/properties.ts";
 import { ConnectionError, ErrorCode } from "./errors.ts";
-import { roleOf } from "./field-role.ts";
 import { HeaderDecoder, responseHeaders, responseTrailers } from "./hpack.ts";
+import { roleOf } from "./message-head.ts";
 
 interface Example {
   readonly hex: string;

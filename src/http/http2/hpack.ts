@@ -7,7 +7,7 @@
  * @module
  */
 import { assert } from "../../base/assert.ts";
-import { ConnectionError, ErrorCode } from "./errors.ts";
+import { compressionError } from "./errors.ts";
 import { HeaderField, HeaderTable, staticFields } from "./header-table.ts";
 import { decodedMaxBytes, decodeHuffman } from "./huffman.ts";
 
@@ -79,7 +79,7 @@ export class HeaderDecoder {
   #resizeTable(bytes: number): void {
     const { tableMaxBytes } = this.#options;
     if (bytes > tableMaxBytes) {
-      throw compressionError(`the table gets ${bytes} bytes, more than SETTINGS_HEADER_TABLE_SIZE (${tableMaxBytes})`);
+      throw compressionError(`a table size of ${bytes} exceeds SETTINGS_HEADER_TABLE_SIZE (${tableMaxBytes})`);
     }
     this.#table.resize(bytes);
   }
@@ -123,7 +123,7 @@ export class HeaderDecoder {
     const length = this.#integer(0x7f);
     const start = this.#at;
     this.#at += length;
-    if (this.#at > this.#end) throw compressionError("a header is cut off");
+    if (this.#at > this.#end) throw compressionError("a header is truncated");
     if (!isHuffman) return textOf(this.#from, start, this.#at);
     const maxBytes = decodedMaxBytes(length);
     const into = maxBytes <= scratch.length ? scratch : new Uint8Array(maxBytes);
@@ -132,21 +132,17 @@ export class HeaderDecoder {
 
   /** Reads an integer (section 5.1) that begins in the bits `mask` of the next byte. */
   #integer(mask: number): number {
-    if (this.#at >= this.#end) throw compressionError("a header is cut off");
+    if (this.#at >= this.#end) throw compressionError("a header is truncated");
     let value = (this.#from[this.#at++] ?? 0) & mask;
     if (value < mask) return value;
     for (let scale = 1; scale < 2 ** 28; scale *= 128) {
-      if (this.#at >= this.#end) throw compressionError("a header is cut off");
+      if (this.#at >= this.#end) throw compressionError("a header is truncated");
       const byte = this.#from[this.#at++] ?? 0;
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) return value;
     }
     throw compressionError("a number has more than 28 bits");
   }
-}
-
-function compressionError(message: string): ConnectionError {
-  return new ConnectionError(ErrorCode.compressionError, message);
 }
 
 const scratch = new Uint8Array(4096);
@@ -179,12 +175,7 @@ export type HeaderBlock = Uint8Array;
 
 /** Encodes the headers of a response. */
 export function responseHeaders(status: number, fields: HeaderFields): HeaderBlock {
-  return encode([[":status", String(status)], ...fields]);
-}
-
-/** Encodes the trailers of a response. */
-export function responseTrailers(fields: HeaderFields): HeaderBlock {
-  return encode(fields);
+  return responseTrailers([[":status", String(status)], ...fields]);
 }
 
 /** The index of a name in a table, and the indexes of its values. */
@@ -200,7 +191,8 @@ staticFields.forEach(({ name, value }, i) => {
   if (value !== "") known.values.set(value, i + 1);
 });
 
-function encode(fields: HeaderFields): HeaderBlock {
+/** Encodes fields without the dynamic table: trailers, or a part of the headers. */
+export function responseTrailers(fields: HeaderFields): HeaderBlock {
   const bytes: number[] = [];
   for (const [name, value] of fields) {
     const known = staticNames.get(name);
@@ -270,10 +262,9 @@ export class RequestEncoder {
     }
     putLiteral(into, 0x40, 0x3f, nameIndex, name, value);
     this.#leftBytes -= fieldBytes;
-    if (known === undefined)
-      this.#names.set(name, { index: this.#fieldCount, values: new Map([[value, this.#fieldCount]]) });
-    else known.values.set(value, this.#fieldCount);
-    this.#fieldCount++;
+    const entry = known ?? { index: this.#fieldCount, values: new Map() };
+    this.#names.set(name, entry);
+    entry.values.set(value, this.#fieldCount++);
   }
 
   /** The newest field has the lowest index. */

@@ -3,7 +3,7 @@
  * shorter codes come first, and codes of one length are in the order of the bytes that they stand for.
  * @module
  */
-import { ConnectionError, ErrorCode } from "./errors.ts";
+import { compressionError } from "./errors.ts";
 
 /** The bytes for each code length in bits. The last code, 30 ones, is EOS, which is never sent. */
 // biome-ignore format: a line for each length
@@ -68,7 +68,7 @@ export function decodedMaxBytes(encodedBytes: number): number {
 }
 
 /**
- * Decodes `from[start, end)`. There must be room for `decodedMaxBytes` at the beginning of `into`.
+ * Decodes `from[start, end)`. `into` must hold at least `decodedMaxBytes` bytes.
  * @returns How many bytes were written.
  * @throws {ConnectionError} if the bytes contain EOS, or their padding is not 0 to 7 one bits.
  */
@@ -92,10 +92,7 @@ export function decodeHuffman(from: Uint8Array, start: number, end: number, into
     let bits = shortMaxBits + 1;
     while (bits < longMaxBits && window >= (codesEnd[bits] ?? 0)) bits++;
     if (window >= (codesEnd[bits] ?? 0) || bit + bits > endBit) {
-      throw new ConnectionError(
-        ErrorCode.compressionError,
-        "a header has a Huffman code that is cut off or not allowed",
-      );
+      throw compressionError("a header has a truncated or invalid Huffman code");
     }
     into[written++] = byCode[Math.floor(window / 2 ** (32 - bits)) + (codesFrom[bits] ?? 0)] ?? 0;
     bit += bits;

@@ -1,43 +1,50 @@
 /**
- * A request's header fields, checked as RFC 9113 requires (sections 8.2 and 8.3).
+ * Checks the header fields of requests and responses as RFC 9113 requires (sections 8.2 and 8.3), except that
+ * whitespace around values is accepted.
  * @module
  */
-import { Role, roleOf } from "./field-role.ts";
 import type { HeaderField } from "./header-table.ts";
+
+/** The meaning of a field. It is stored in the `HeaderField`, so most fields are checked once for each connection. */
+const Role = {
+  unchecked: 0,
+  malformed: 1,
+  regular: 2,
+  contentLength: 3,
+  method: 4,
+  scheme: 5,
+  authority: 6,
+  path: 7,
+  status: 8,
+} as const;
 
 /** The head of a request. */
 export class RequestHead {
   readonly method: string;
   /** The path, including the query string. Empty only for CONNECT. */
   readonly path: string;
-  readonly scheme: string;
   readonly authority: string | undefined;
   /** The value of `content-length`, if present. */
   readonly contentLength: number | undefined;
   readonly #fields: readonly HeaderField[];
-  readonly #pseudoCount: number;
 
   constructor(
     fields: readonly HeaderField[],
-    pseudoCount: number,
     method: string,
     path: string,
-    scheme: string,
     authority: string | undefined,
     contentLength: number | undefined,
   ) {
     this.#fields = fields;
-    this.#pseudoCount = pseudoCount;
     this.method = method;
     this.path = path;
-    this.scheme = scheme;
     this.authority = authority;
     this.contentLength = contentLength;
   }
 
   /** The fields in order, without pseudo-headers. */
   get fields(): readonly HeaderField[] {
-    return this.#fields.slice(this.#pseudoCount);
+    return this.#fields.filter(({ name }) => !name.startsWith(":"));
   }
 
   /** The value of a field, by its name in lower case. Several values are joined. */
@@ -58,13 +65,11 @@ export function requestHead(fields: readonly HeaderField[]): RequestHead | undef
   let authority: string | undefined;
   let path: string | undefined;
   let contentLength: string | undefined;
-  let pseudoCount = 0;
   let isPseudoAllowed = true;
   for (const field of fields) {
     const role = roleOf(field);
     if (role < Role.method) isPseudoAllowed = false;
-    else if (isPseudoAllowed) pseudoCount++;
-    else return undefined;
+    else if (!isPseudoAllowed) return undefined;
     switch (role) {
       case Role.regular:
         break;
@@ -93,9 +98,91 @@ export function requestHead(fields: readonly HeaderField[]): RequestHead | undef
     }
   }
   if (method === undefined) return undefined;
-  const isConnect = method === "CONNECT";
-  if (isConnect ? authority === undefined : scheme === undefined || path === undefined) return undefined;
-  if (isConnect && (scheme !== undefined || path !== undefined)) return undefined;
+  if (method === "CONNECT") {
+    if (authority === undefined || scheme !== undefined || path !== undefined) return undefined;
+  } else if (scheme === undefined || path === undefined) return undefined;
   const length = contentLength === undefined ? undefined : Number(contentLength);
-  return new RequestHead(fields, pseudoCount, method, path ?? "", scheme ?? "", authority, length);
+  return new RequestHead(fields, method, path ?? "", authority, length);
+}
+
+/** The head of a response. */
+export interface ResponseHead {
+  readonly status: number;
+  /** The value of `content-length`, if present. */
+  readonly contentLength: number | undefined;
+  /** All fields except `:status`. */
+  readonly fields: readonly HeaderField[];
+}
+
+/** Returns undefined if the response is malformed. */
+export function responseHead([first, ...fields]: readonly HeaderField[]): ResponseHead | undefined {
+  if (first === undefined || roleOf(first) !== Role.status) return undefined;
+  let contentLength: string | undefined;
+  for (const field of fields) {
+    const role = roleOf(field);
+    if (role === Role.regular) continue;
+    if (role !== Role.contentLength) return undefined;
+    if (contentLength !== undefined && contentLength !== field.value) return undefined;
+    contentLength = field.value;
+  }
+  const length = contentLength === undefined ? undefined : Number(contentLength);
+  return { status: Number(first.value), contentLength: length, fields };
+}
+
+/** Whether these fields are valid as trailers. */
+export function areTrailers(fields: readonly HeaderField[]): boolean {
+  return fields.every((field) => roleOf(field) === Role.regular);
+}
+
+/** The meaning of a field. Determined only once for each field in a table. */
+export function roleOf(field: HeaderField): number {
+  if (field.role === Role.unchecked) {
+    if (!field.name.startsWith(":")) field.value = withoutBlanks(field.value);
+    field.role = findRole(field.name, field.value);
+  }
+  return field.role;
+}
+
+/**
+ * Trims spaces and tabs around a value, as HTTP/1.1 does. RFC 9113 forbids them, but curl sends values unchanged, such
+ * as `authorization: Bearer ` followed by an empty variable. A stream error wouldn't tell the curl user what is wrong.
+ */
+function withoutBlanks(value: string): string {
+  let start = 0;
+  let end = value.length;
+  while (start < end && isBlank(value[start])) start++;
+  while (start < end && isBlank(value[end - 1])) end--;
+  return value.slice(start, end);
+}
+
+function isBlank(character: string | undefined): boolean {
+  return character === " " || character === "\t";
+}
+
+function findRole(name: string, value: string): number {
+  switch (name) {
+    case ":method":
+      return /^[!#$%&'*+\-.^_`|~\w]+$/.test(value) ? Role.method : Role.malformed;
+    case ":scheme":
+      return /^[a-z][a-z\d+\-.]*$/i.test(value) ? Role.scheme : Role.malformed;
+    case ":authority":
+      return /^[!-?A-~]*$/.test(value) ? Role.authority : Role.malformed;
+    case ":path":
+      return /^(?:\/[!-~\x80-\xff]*|\*)$/.test(value) ? Role.path : Role.malformed;
+    case ":status":
+      return /^[1-9]\d\d$/.test(value) ? Role.status : Role.malformed;
+    case "content-length":
+      return /^\d{1,15}$/.test(value) ? Role.contentLength : Role.malformed;
+    case "te":
+      return value === "trailers" ? Role.regular : Role.malformed;
+    // These headers are specific to HTTP/1.1 connections.
+    case "connection":
+    case "proxy-connection":
+    case "keep-alive":
+    case "transfer-encoding":
+    case "upgrade":
+      return Role.malformed;
+    default:
+      return /^[!#$%&'*+\-.^_`|~\da-z]+$/.test(name) && !/[\0\r\n]/.test(value) ? Role.regular : Role.malformed;
+  }
 }

@@ -1,4 +1,4 @@
-/** Limits of one HTTP/2 connection. An error that comes from a limit names it. */
+/** Limits of one HTTP/2 connection. When a limit is exceeded, the error names it. */
 export interface Http2Options {
   /**
    * Maximum number of concurrent calls (250). A server rejects further calls with REFUSED_STREAM, and clients may retry
@@ -11,8 +11,6 @@ export interface Http2Options {
    * answered with status 431.
    */
   readonly headersMaxBytes: number;
-  /** Largest header table that the other side may use (4096, which is also the minimum). */
-  readonly headerTableMaxBytes: number;
   /** Initial receive window of each call (1 MiB; at least 65,535). */
   readonly streamWindowBytes: number;
   /**
@@ -34,7 +32,6 @@ export interface Http2Options {
 export const defaultHttp2Options: Http2Options = {
   concurrentStreamsMax: 250,
   headersMaxBytes: 65_536,
-  headerTableMaxBytes: 4096,
   streamWindowBytes: 1 << 20,
   streamWindowMaxBytes: 8 << 20,
   connectionWindowBytes: 8 << 20,

@@ -1,6 +1,6 @@
 /**
- * The sending half of a connection: turns the output of calls into frames, as far as the windows and the output buffer
- * have room.
+ * The sending half of a connection: turns the output of calls into frames, as far as the flow-control windows and the
+ * output limit allow.
  * @module
  */
 import { joinBytes } from "../../base/bytes.ts";
@@ -25,7 +25,7 @@ export class Sender<Events extends StreamEvents> {
   #blockStart: HeaderBlock;
   /** Send window of the connection. */
   #window = windowDefaultBytes;
-  /** Streams that have something to send and wait for the connection's window, or for room in the output. */
+  /** Streams that have something to send and wait for the connection's window, or for the output to drain. */
   readonly #waiting = new Set<Stream<Events>>();
 
   /**
@@ -48,7 +48,7 @@ export class Sender<Events extends StreamEvents> {
     return this.#writer.bytes >= this.#outputMaxBytes;
   }
 
-  /** Sends the output of `stream`, or keeps it until there is room. */
+  /** Sends the output of `stream`, or queues the stream if the output is full. */
   send(stream: Stream<Events>, maxBytes = Number.POSITIVE_INFINITY): void {
     // An event of another stream may have closed this stream.
     if (stream.isClosed) return;
@@ -83,7 +83,7 @@ export class Sender<Events extends StreamEvents> {
     return true;
   }
 
-  /** Returns whether the response is complete. */
+  /** Returns whether the stream's output is complete. */
   #sendParts(stream: Stream<Events>, maxBytes: number): boolean {
     const { chunks, trailers, isOutputOver } = stream;
     const isEndInData = isOutputOver && trailers === undefined;
@@ -113,7 +113,7 @@ export class Sender<Events extends StreamEvents> {
     return true;
   }
 
-  /** Writes as much as there is room for, and returns the number of bytes. */
+  /** Writes as much as the windows and the output limit allow, and returns the number of bytes. */
   #writeData(stream: Stream<Events>, chunk: Uint8Array, maxBytes: number, isEnd: boolean): number {
     const endBytes = Math.min(chunk.length, maxBytes, stream.sendWindow, this.#window);
     let sentBytes = 0;

@@ -149,8 +149,8 @@ describe("a call", () => {
     const client = Http2Client.ready();
     client.send(headers(1), headers(3));
     client.connection.start(1, ok);
-    assert.throws(() => client.connection.respond(1, ok, bytesOf("")), /begins twice/);
-    assert.throws(() => client.connection.end(3, trailers), /ends before its headers/);
+    assert.throws(() => client.connection.respond(1, ok, bytesOf("")), /begins only once/);
+    assert.throws(() => client.connection.end(3, trailers), /has headers before it ends/);
   });
 
   test("whose headers are too large is answered with 431, which names the limit", () => {
@@ -256,7 +256,7 @@ describe("flow control", () => {
     assert.deepEqual(read(100_000), ["1 window +100000"]);
   });
 
-  test("data that its owner claims leaves room for other calls, but not in its own call", () => {
+  test("data that its owner claims frees the window of the connection, but not that of its own call", () => {
     const windows = { streamWindowBytes: 70_000, streamWindowMaxBytes: 70_000, connectionWindowBytes: 70_000 };
     const client = Http2Client.ready(windows);
     const kib16 = frame(FrameType.data, 0, 1, new Uint8Array(16_000));
@@ -304,7 +304,7 @@ describe("a call that is cancelled", () => {
     assert.deepEqual(client.frames(), []);
   });
 
-  test("gets nothing of a response that waits for room", () => {
+  test("gets nothing of a response that waits for the window", () => {
     const client = Http2Client.ready({ outputMaxBytes: 50 });
     client.send(headers(1, post, end), headers(3, post, end));
     client.connection.respond(1, ok, bytesOf("x".repeat(60)));
@@ -347,7 +347,7 @@ describe("control replies count as queued until they are taken", () => {
         assert.ok(client.frames().length > 0);
       }
       for (let streamId = 21; streamId < 29; streamId += 2) client.send(join(...next(streamId)));
-      assert.match(client.events().at(-1) ?? "", /^over: .* controlFramesMax \(2\) wait/);
+      assert.match(client.events().at(-1) ?? "", /^over: .* controlFramesMax \(2\)$/);
     });
 });
 
@@ -355,7 +355,10 @@ test("a client that sends requests and reads no responses costs little memory, a
   const client = Http2Client.ready({}, (connection, streamId) => connection.respond(streamId, ok, new Uint8Array(0)));
   let streamId = 1;
   for (; streamId < 200_000; streamId += 2) client.send(headers(streamId, post, end));
-  assert.match(client.events().at(-1) ?? "", /^over: the client does not read: more answers than controlFramesMax/);
+  assert.match(
+    client.events().at(-1) ?? "",
+    /^over: the client is not reading: unsent replies exceed controlFramesMax/,
+  );
   const bytes = client.connection.take().reduce((sum, { length }) => sum + length, 0);
   assert.ok(bytes < 500_000, `${bytes} bytes were kept`);
 });
@@ -613,7 +616,7 @@ const connectionErrors: readonly { name: string; frames: readonly Uint8Array[]; 
   {
     name: "pings whose answers are not read",
     frames: Array(10_002).fill(frame(FrameType.ping, 0, 0, new Uint8Array(8))),
-    says: "enhanceYourCalm: the client does not read: more answers than controlFramesMax (10000) wait",
+    says: "enhanceYourCalm: the client is not reading: unsent replies exceed controlFramesMax (10000)",
   },
 ];
 

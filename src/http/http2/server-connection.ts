@@ -8,13 +8,12 @@ import { assert } from "../../base/assert.ts";
 import { sameBytes } from "../../base/bytes.ts";
 import { type ConnectionEvents, Http2Connection, preface } from "./connection.ts";
 import { ConnectionError, ErrorCode, headersTooLarge, protocolError, StreamError } from "./errors.ts";
-import { areTrailers } from "./field-role.ts";
 import { max31Bits } from "./frames.ts";
 import type { HeaderReader } from "./header-reader.ts";
 import type { HeaderField } from "./header-table.ts";
 import { type HeaderBlock, responseHeaders } from "./hpack.ts";
+import { areTrailers, type RequestHead, requestHead } from "./message-head.ts";
 import { defaultHttp2Options, type Http2Options } from "./options.ts";
-import { type RequestHead, requestHead } from "./request-head.ts";
 import { writeSettings } from "./settings.ts";
 import { Stream, type StreamEvents } from "./stream.ts";
 
@@ -54,7 +53,7 @@ const continueHeaders = responseHeaders(100, []);
 const tableUpdate = Uint8Array.of(0x20);
 
 /** The data of the ping that follows the first GOAWAY. */
-const drainMark = encoder.encode("  drain ");
+const drainPing = encoder.encode("  drain ");
 
 /**
  * Number of remembered streams that were reset while the client could still send. Frames for older reset streams are
@@ -81,8 +80,8 @@ export class ServerConnection extends Http2Connection<CallEvents> {
   #hasCaughtUp = false;
   #lastRequest: RequestHead | undefined;
   /** The client has sent GOAWAY. */
-  #isLeft = false;
-  /** Why the connection ends, for the client. */
+  #hasClientLeft = false;
+  /** The reason to give the client in the last GOAWAY. */
   #goAwayMessage = "";
   /** The highest stream that is served, as announced in a GOAWAY. */
   #acceptedMax = max31Bits;
@@ -112,13 +111,13 @@ export class ServerConnection extends Http2Connection<CallEvents> {
       super.receive(bytes);
       return;
     }
-    const count = Math.min(preface.length - this.#prefaceBytes, bytes.length);
-    if (!this.#isPreface(bytes, count)) {
+    const expected = preface.subarray(this.#prefaceBytes, this.#prefaceBytes + bytes.length);
+    if (!sameBytes(bytes.subarray(0, expected.length), expected)) {
       this.fail(protocolError("the client does not speak HTTP/2: its first bytes are not the connection preface"));
       return;
     }
-    this.#prefaceBytes += count;
-    super.receive(bytes.subarray(count));
+    this.#prefaceBytes += expected.length;
+    super.receive(bytes.subarray(expected.length));
   }
 
   /**
@@ -141,13 +140,13 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     const stream = this.streams.get(streamId);
     if (!stream?.canSend || stream.hasBegun) return;
     this.sender.writeHeaders(streamId, continueHeaders, false);
-    this.answerCount++;
+    this.replyCount++;
   }
 
   /** Begins a response. */
   start(streamId: number, headers: HeaderBlock): void {
     const stream = this.streams.get(streamId);
-    if (stream === undefined || !stream.canSend) return;
+    if (!stream?.canSend) return;
     stream.begin(headers);
     this.sender.send(stream);
   }
@@ -173,18 +172,18 @@ export class ServerConnection extends Http2Connection<CallEvents> {
    */
   leave({ closes, isOverdue }: LeaveOptions): void {
     this.#notice = closes ? "close" : (this.#notice ?? "avoid");
-    if (isOverdue || this.#losesNothing()) this.#giveNotice();
+    if (isOverdue || this.#toleratesGoAway()) this.#sendNotice();
   }
 
   /** Whether the client is known to lose no call if it gets a GOAWAY now. */
-  #losesNothing(): boolean {
+  #toleratesGoAway(): boolean {
     const request = this.#lastRequest;
     // On a GOAWAY, connect-node keeps its open calls. If it has none, it fails its next call, and its process may exit.
     if (request?.header("user-agent")?.startsWith("connect-es/")) return this.streams.size > 0;
     return request?.header("content-type")?.startsWith("application/grpc") === true;
   }
 
-  #giveNotice(): void {
+  #sendNotice(): void {
     if (this.#isDraining || this.isClosed) return;
     if (this.#notice === "close") this.drain();
     else if (!this.#isAvoided && this.#acceptedMax === max31Bits) {
@@ -204,7 +203,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     this.#goAwayMessage = why;
     // An earlier GOAWAY may have had a lower stream id, which must not increase (RFC 9113, section 6.8).
     this.writer.goAway(this.#acceptedMax, ErrorCode.noError, why);
-    this.writer.ping(0, drainMark);
+    this.writer.ping(0, drainPing);
   }
 
   /**
@@ -213,7 +212,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
    */
   inputEnded(): void {
     if (this.isClosed) return;
-    if (this.#isLeft) {
+    if (this.#hasClientLeft) {
       this.close(undefined);
       return;
     }
@@ -223,18 +222,13 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     this.#acceptNoMore();
   }
 
-  #isPreface(bytes: Uint8Array, count: number): boolean {
-    for (let i = 0; i < count; i++) if (bytes[i] !== preface[this.#prefaceBytes + i]) return false;
-    return true;
-  }
-
   protected onHeaders({ streamId, isEnd, fields }: HeaderReader): void {
     if (streamId > this.lastStreamId) {
       this.#onRequest(streamId, isEnd, fields);
       return;
     }
-    const stream = this.streams.get(streamId);
-    if (stream !== undefined && !stream.isClosed) {
+    const stream = this.liveStream(streamId);
+    if (stream !== undefined) {
       if (stream.isReceived) throw new StreamError(streamId, ErrorCode.streamClosed);
       if (fields === undefined) throw new StreamError(streamId, ErrorCode.enhanceYourCalm);
       if (!isEnd || !areTrailers(fields)) throw new StreamError(streamId, ErrorCode.protocolError);
@@ -255,15 +249,14 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     if (streamId > this.#acceptedMax) return;
     if (this.streams.size >= this.options.concurrentStreamsMax) {
       // Clients may send many of these, and throwing a `StreamError` would cost ten times as much.
-      this.answerCount++;
+      this.replyCount++;
       this.writeReset(streamId, ErrorCode.refusedStream);
       return;
     }
 
-    const stream = new Stream<CallEvents>(streamId, this.sendWindow, this.options.streamWindowBytes, {
-      hasHead: true,
-      isReceived: isEnd,
-    });
+    const stream = new Stream<CallEvents>(streamId, this.sendWindow, this.options.streamWindowBytes);
+    stream.hasHead = true;
+    stream.isReceived = isEnd;
     if (fields === undefined) {
       this.streams.set(streamId, stream);
       this.#rejectHeaders(streamId);
@@ -275,7 +268,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     stream.missingBytes = request.contentLength;
     if (isEnd) stream.checkLength();
     this.streams.set(streamId, stream);
-    if (this.#notice !== undefined && this.#losesNothing()) this.#giveNotice();
+    if (this.#notice !== undefined && this.#toleratesGoAway()) this.#sendNotice();
     const events = this.events.onRequest(streamId, request, isEnd);
     stream.events = events;
     if (stream.isClosed) events.onClose(stream.errorCode);
@@ -283,20 +276,21 @@ export class ServerConnection extends Http2Connection<CallEvents> {
 
   #rejectHeaders(streamId: number): void {
     const headers = responseHeaders(431, [["content-type", "application/json"]]);
-    this.respond(streamId, headers, encoder.encode(headersTooLarge(this.options.headersMaxBytes)));
+    const body = { code: "resource_exhausted", message: headersTooLarge(this.options.headersMaxBytes) };
+    this.respond(streamId, headers, encoder.encode(JSON.stringify(body)));
   }
 
   protected onSettings(): void {}
 
   /** Some clients wait for the server to close the connection. */
   protected onGoAway(): void {
-    this.#isLeft = true;
+    this.#hasClientLeft = true;
     this.#acceptNoMore();
   }
 
   protected onPong(data: Uint8Array): void {
     // The client has read the first GOAWAY, and opened no more calls since.
-    if (!sameBytes(data, drainMark) || !this.#isDraining) return;
+    if (!sameBytes(data, drainPing) || !this.#isDraining) return;
     this.#hasCaughtUp = true;
     this.#acceptNoMore();
   }
@@ -325,7 +319,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
     stream.hasHandlerEnded = true;
     if (stream.isClosed) this.#remove(stream);
     if (!stream.canSend) return;
-    assert(stream.hasBegun, "a response ends before its headers");
+    assert(stream.hasBegun, "a response has headers before it ends");
     stream.isOutputOver = true;
     stream.trailers = trailers;
     this.sender.send(stream);
@@ -346,7 +340,7 @@ export class ServerConnection extends Http2Connection<CallEvents> {
 
   #remove(stream: Stream<CallEvents>): void {
     if (!this.remove(stream)) return;
-    if (this.#notice !== undefined && this.streams.size === 0) this.#giveNotice();
+    if (this.#notice !== undefined && this.streams.size === 0) this.#sendNotice();
     this.#closeIfDrained();
   }
 

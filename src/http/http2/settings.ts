@@ -3,10 +3,9 @@
  * @module
  */
 import { readUint32, writeUint32 } from "../../base/big-endian.ts";
-import { ConnectionError, ErrorCode, frameSizeError, protocolError } from "./errors.ts";
+import { flowControlError, frameSizeError, protocolError } from "./errors.ts";
 import type { FrameWriter } from "./frame-writer.ts";
 import { type FrameReader, FrameType, frameMinMaxBytes, max31Bits } from "./frames.ts";
-import { tableDefaultBytes } from "./hpack.ts";
 import type { Http2Options } from "./options.ts";
 import { windowDefaultBytes } from "./sender.ts";
 
@@ -33,9 +32,6 @@ export function writeSettings(writer: FrameWriter, options: Http2Options, side: 
     [Setting.initialWindowSize, options.streamWindowBytes],
     [Setting.maxHeaderListSize, options.headersMaxBytes],
   ];
-  if (options.headerTableMaxBytes !== tableDefaultBytes) {
-    settings.push([Setting.headerTableSize, options.headerTableMaxBytes]);
-  }
   let at = writer.begin(FrameType.settings, 0, 0, 6 * settings.length);
   for (const [id, value] of settings) {
     writer.block[at + 1] = id;
@@ -62,9 +58,7 @@ export function readSettings({ bytes, start, end }: FrameReader): PeerSettings {
         settings.concurrentStreamsMax = value;
         break;
       case Setting.initialWindowSize:
-        if (value > max31Bits) {
-          throw new ConnectionError(ErrorCode.flowControlError, `SETTINGS_INITIAL_WINDOW_SIZE is ${value}`);
-        }
+        if (value > max31Bits) throw flowControlError(`SETTINGS_INITIAL_WINDOW_SIZE is ${value}`);
         settings.windowBytes = value;
         break;
       case Setting.maxFrameSize:

@@ -28,9 +28,9 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   readonly id: number;
   events: Events | undefined;
   /** The other side's headers have arrived. */
-  hasHead: boolean;
+  hasHead = false;
   /** The other side has sent everything. */
-  isReceived: boolean;
+  isReceived = false;
   /** Nothing is sent or accepted any more. */
   isClosed = false;
   errorCode: number | undefined;
@@ -50,8 +50,9 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   /** Bytes that are still missing according to `content-length`. */
   missingBytes: number | undefined;
 
-  /** Whether this side has provided its headers (`hasBegun`), and whether it has ended its output (`isOutputOver`). */
+  /** This side has provided its headers. */
   hasBegun = false;
+  /** This side has ended its output, some of which may still be queued. */
   isOutputOver = false;
   /** All output has been handed over for writing. */
   isSent = false;
@@ -60,10 +61,8 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   readonly chunks: Uint8Array[] = [];
   trailers: HeaderBlock | undefined;
 
-  constructor(id: number, sendWindow: number, receiveWindow: number, begun: { hasHead: boolean; isReceived: boolean }) {
+  constructor(id: number, sendWindow: number, receiveWindow: number) {
     this.id = id;
-    this.hasHead = begun.hasHead;
-    this.isReceived = begun.isReceived;
     this.sendWindow = sendWindow;
     this.receiveWindow = receiveWindow;
     this.receiveWindowFull = receiveWindow;
@@ -80,7 +79,7 @@ export class Stream<Events extends StreamEvents = StreamEvents> {
   }
 
   begin(headers: HeaderBlock): void {
-    assert(!this.hasBegun, "a response begins twice");
+    assert(!this.hasBegun, "a response begins only once");
     this.hasBegun = true;
     this.headers = headers;
   }

@@ -1,12 +1,9 @@
 import type { NoRoomError } from "../base/disk-errors.ts";
 import type { Slots } from "../base/slots.ts";
 import type { Clock } from "../host/clock.ts";
-import type { Hash } from "../host/hash.ts";
-import type { FileHandles } from "./file-handles.ts";
-import type { FolderSyncs } from "./folder-syncs.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
 import type { Journal } from "./journal.ts";
-import type { SegmentContext } from "./segment.ts";
+import type { WriterContext } from "./segment-writer.ts";
 import type { LogSettings } from "./settings.ts";
 import type { SyncCounts } from "./types.ts";
 
@@ -23,18 +20,13 @@ export interface LogCounters {
 }
 
 /** Dependencies that all logs of a data folder share. */
-export interface LogContext extends SegmentContext {
+export interface LogContext extends WriterContext {
   readonly clock: Clock;
-  readonly hash: Hash;
   readonly settings: LogSettings;
-  readonly handles: FileHandles;
   /** Limits concurrent flushes. Runtimes have few I/O threads, and more flushes would delay journal syncs. */
   readonly flushSlots: Slots;
-  readonly folderSyncs: FolderSyncs;
   readonly journal: Journal;
   readonly counters: LogCounters;
-  /** The folder with a subfolder for each group. */
-  readonly groupsFolder: string;
   /**
    * The error that rejects an append now; `undefined` accepts it.
    * @param reserveUsable Fraction of the reserved disk space that the append may use, from 0 to 1.

@@ -7,8 +7,9 @@
  * - a later segment, with batches missing in between.
  * @module
  */
-import type { OpenSegment } from "./batch-chain.ts";
+
 import { batchBytes, readBatch, readHeader } from "./batch-reader.ts";
+import type { OpenSegment } from "./chain-reader.ts";
 import { batchHeader, batchMaxBytes, formatVersion } from "./format.ts";
 import type { SegmentFile } from "./segment-files.ts";
 import type { LogPosition } from "./types.ts";

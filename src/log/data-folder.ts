@@ -6,6 +6,7 @@
  *   leftovers.
  * @module
  */
+
 import { assert, present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
 import { DataFolderError, DiskError, NoRoomError } from "../base/disk-errors.ts";
@@ -19,7 +20,7 @@ import { checkpointPayload } from "./batch-writer.ts";
 import type { LogContext, LogCounters } from "./context.ts";
 import { FileHandles } from "./file-handles.ts";
 import { FlushedPositions } from "./flushed-positions.ts";
-import { FolderSyncs } from "./folder-syncs.ts";
+import { FolderSyncs, noSyncs } from "./folder-syncs.ts";
 import { digestBytes, frameHeader, noteMaxBytes, RecordKind } from "./format.ts";
 import { type FrameBuilder, recordBytes } from "./frame-writer.ts";
 import { JournaledLog } from "./group-log.ts";
@@ -38,7 +39,7 @@ import { RoomWatch } from "./room-watch.ts";
 import { Segments } from "./segments.ts";
 import type { LogOptions } from "./settings.ts";
 import { StartRecords } from "./start-records.ts";
-import type { DataFolder, GroupLog, LogMetrics, NewGroup, RecoveryReport, SyncCounts } from "./types.ts";
+import type { DataFolder, GroupLog, LogMetrics, NewGroup, RecoveryReport } from "./types.ts";
 import { UnflushedBatches } from "./unflushed.ts";
 
 /** Dependencies and settings of a data folder. */
@@ -184,7 +185,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
 
   static async open(options: DataFolderOptions, lock: FolderLock): Promise<OpenFolder> {
     const startMs = options.clock.monotonicMs();
-    const syncs: SyncCounts = { journal: 0, journalFill: 0, flush: 0, seal: 0, folder: 0, other: 0 };
+    const syncs = noSyncs();
     const counters: LogCounters = {
       ...{ syncs, flushes: 0, flushBytes: 0, directBytes: 0 },
       ...{ appendedBatches: 0, appendedBytes: 0, queuedBytes: 0 },

@@ -2,12 +2,12 @@
  * Assembles the contents of one flush, and derives its index entries and flushed position from the batch headers.
  * @module
  */
+
 import { assert, present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
-import { getU64, viewOf } from "../base/bytes.ts";
-import { batchHeader, digestBytes } from "./format.ts";
+import { readU32, readU64 } from "../base/bytes.ts";
+import { batchHeader as at } from "./format.ts";
 import type { SegmentPosition } from "./group-state.ts";
-import type { LogState } from "./log-state.ts";
 import type { IndexedBatch } from "./segment-index.ts";
 
 /**
@@ -36,68 +36,54 @@ export interface FlushContents {
   readonly flushed: SegmentPosition;
 }
 
-/** Headers of contiguous batches. */
-function* headersIn(bytes: Uint8Array): Generator<{ view: DataView; header: Uint8Array }> {
-  for (let at = 0; at < bytes.length; ) {
-    const header = bytes.subarray(at, at + batchHeader.bytes);
-    const view = viewOf(header);
-    yield { view, header };
-    at += batchHeader.bytes + view.getUint32(batchHeader.payloadBytesAt, true);
-  }
+/** Where a flush begins. */
+export interface FlushStart extends Omit<SegmentPosition, "end"> {
+  readonly group: number;
+  readonly startIndex: number;
 }
 
-/** Headers of a direct write. */
-function* directHeaders(direct: DirectWrite | undefined): Generator<{ view: DataView; header: Uint8Array }> {
-  for (let i = 0; direct && i < direct.parts.length; i += 2) {
-    const header = present(direct.parts[i], "a direct write lacks a header");
-    yield { view: viewOf(header), header };
-  }
-}
-
-/**
- * Composes a flush: unflushed batches of the journal from `startIndex` on, then a direct write.
- * @param place Segment and position of the first batch, and the end position.
- */
-export function flushContents(
-  log: LogState,
-  startIndex: number,
-  { unflushedBytes, direct }: { unflushedBytes: Uint8Array; direct: DirectWrite | undefined },
-  place: { segment: number; position: number; endPosition: number },
-): FlushContents {
-  const parts = unflushedBytes.length > 0 ? [unflushedBytes, ...(direct?.parts ?? [])] : (direct?.parts ?? []);
-  const headers = [...headersIn(unflushedBytes), ...directHeaders(direct)];
-  return { startIndex, position: place.position, parts, direct, ...describe(startIndex, headers, place, log) };
-}
-
-function describe(
-  startIndex: number,
-  headers: readonly { view: DataView; header: Uint8Array }[],
-  { segment, position, endPosition }: { segment: number; position: number; endPosition: number },
-  log: LogState,
-): { index: IndexedBatch[]; flushed: SegmentPosition } {
+/** Composes a flush: contiguous batches from the journal, then a direct write. */
+export function flushContents(start: FlushStart, unflushedBytes: Uint8Array, direct?: DirectWrite): FlushContents {
+  const { group, startIndex, segment, commitIndex } = start;
+  const directParts = direct?.parts ?? [];
+  const headers = [...headersIn(unflushedBytes), ...directParts.filter((_, i) => i % 2 === 0)];
   const index: IndexedBatch[] = [];
-  let at = position;
-  let expected = startIndex;
-  for (const { view } of headers) {
-    const here = getU64(view, batchHeader.indexAt);
-    assert(here === expected, `batch ${here} of group ${log.group} is flushed instead of batch ${expected}`);
-    expected += 1;
+  let { position } = start;
+  for (const header of headers) {
+    const found = readU64(header, at.indexAt);
+    const expected = startIndex + index.length;
+    assert(found === expected, `batch ${found} of group ${group} is flushed instead of batch ${expected}`);
     index.push({
-      baseOffset: getU64(view, batchHeader.baseOffsetAt),
-      index: here,
-      appendTimeMicros: getU64(view, batchHeader.appendTimeAt),
-      position: at,
-      isControl: view.getUint8(batchHeader.kindAt) !== BatchKind.records,
+      baseOffset: readU64(header, at.baseOffsetAt),
+      index: found,
+      appendTimeMicros: readU64(header, at.appendTimeAt),
+      position,
+      isControl: header[at.kindAt] !== BatchKind.records,
     });
-    at += batchHeader.bytes + view.getUint32(batchHeader.payloadBytesAt, true);
+    position += at.bytes + readU32(header, at.payloadBytesAt);
   }
-  const last = present(headers.at(-1), "a flush without a batch");
+  const last = present(headers.at(-1), "a flush has no batch");
   const end = {
-    index: getU64(last.view, batchHeader.indexAt) + 1,
-    offset: getU64(last.view, batchHeader.baseOffsetAt) + last.view.getUint32(batchHeader.offsetSpanAt, true),
-    appendTimeMicros: getU64(last.view, batchHeader.appendTimeAt),
-    term: getU64(last.view, batchHeader.termAt),
-    digest: last.header.slice(batchHeader.digestAt, batchHeader.digestAt + digestBytes),
+    index: startIndex + index.length,
+    offset: readU64(last, at.baseOffsetAt) + readU32(last, at.offsetSpanAt),
+    appendTimeMicros: readU64(last, at.appendTimeAt),
+    term: readU64(last, at.termAt),
+    digest: last.slice(at.digestAt, at.bytes),
   };
-  return { index, flushed: { end, segment, position: endPosition, commitIndex: log.flushed.commitIndex } };
+  const parts = unflushedBytes.length > 0 ? [unflushedBytes, ...directParts] : directParts;
+  return {
+    startIndex,
+    position: start.position,
+    parts,
+    direct,
+    index,
+    flushed: { end, segment, position, commitIndex },
+  };
+}
+
+/** Headers of contiguous batches. */
+function* headersIn(bytes: Uint8Array): Generator<Uint8Array> {
+  for (let start = 0; start < bytes.length; start += at.bytes + readU32(bytes, start + at.payloadBytesAt)) {
+    yield bytes.subarray(start, start + at.bytes);
+  }
 }

@@ -319,8 +319,9 @@ export class Flusher {
     // rule check-flushed-headers
     this.#checkHeaders(entries, unflushedBytes, startIndex);
     const segment = flush.begins || !active ? startIndex : active.firstIndex;
-    const place = { segment, position, endPosition: flush.endPosition };
-    return flushContents(this.#log, startIndex, { unflushedBytes, direct }, place);
+    const { group, flushed } = this.#log;
+    const { commitIndex } = flushed;
+    return flushContents({ group, startIndex, segment, position, commitIndex }, unflushedBytes, direct);
   }
 
   /**

@@ -39,3 +39,8 @@ export class FolderSyncs {
     return sync;
   }
 }
+
+/** Counts that are all zero. */
+export function noSyncs(): SyncCounts {
+  return { journal: 0, journalFill: 0, flush: 0, seal: 0, folder: 0, other: 0 };
+}

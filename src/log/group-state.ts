@@ -51,6 +51,27 @@ export function logBeginning(startOffset: number): LogPosition {
   return { index: 0, offset: startOffset, appendTimeMicros: 0, term: 0, digest: noDigest };
 }
 
+/** The flushed position of a log that has no segment yet. */
+export function nothingFlushed({ index, offset }: Base): SegmentPosition {
+  return { end: { ...logBeginning(offset), index }, segment: index, position: 0, commitIndex: index };
+}
+
+/** The state of a group before its batch 0. */
+export function newGroupState(startOffset: number, note: Uint8Array): Omit<GroupState, "end"> {
+  const base = { index: 0, offset: startOffset };
+  const flushed = nothingFlushed(base);
+  return {
+    vote: { term: 0 },
+    life: 0,
+    floor: noFloor,
+    base,
+    hasFiles: false,
+    flushed,
+    note,
+    openTruncation: undefined,
+  };
+}
+
 const noDigest = new Uint8Array(digestBytes);
 
 /** The floor of a replica that never discarded batches. */

@@ -5,6 +5,9 @@
  * The entries have the same layout in memory as in the index file.
  * @module
  */
+
+import type { BatchHeader } from "../base/batch.ts";
+import { BatchKind } from "../base/batch.ts";
 import { getU64, putU32, putU64, sameBytes, viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { indexFile as at } from "./format.ts";
@@ -22,6 +25,14 @@ export interface IndexEntry {
 export interface IndexedBatch extends IndexEntry {
   /** Whether it is a control batch, which has no records. */
   readonly isControl: boolean;
+}
+
+/** Describes the batch at `position` of a segment for its index. */
+export function indexedBatch(
+  { kind, baseOffset, index, appendTimeMicros }: BatchHeader,
+  position: number,
+): IndexedBatch {
+  return { baseOffset, index, appendTimeMicros, position, isControl: kind !== BatchKind.records };
 }
 
 /** Keys to search by. */

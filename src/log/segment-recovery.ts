@@ -11,7 +11,11 @@ import type { ScannedSegments, UnsyncedSegment } from "./segment-scan.ts";
 const pieceBytes = 1 << 20;
 
 /** Returns the number of syncs. */
-export async function recoverSegments(disk: Disk, log: FlushedLog, scanned: ScannedSegments): Promise<number> {
+export async function recoverSegments(
+  disk: Disk,
+  log: Pick<FlushedLog, "folder" | "flushed">,
+  scanned: Pick<ScannedSegments, "flushed" | "unsynced" | "leftovers">,
+): Promise<number> {
   const { folder, flushed } = log;
   for (const segment of scanned.unsynced) await syncSegment(disk, segment);
   let syncs = scanned.unsynced.length;
@@ -25,13 +29,13 @@ export async function recoverSegments(disk: Disk, log: FlushedLog, scanned: Scan
   return syncs;
 }
 
-async function syncSegment(disk: Disk, { path, from, read, sizeBytes }: UnsyncedSegment): Promise<void> {
+async function syncSegment(disk: Disk, { path, from, to, sizeBytes }: UnsyncedSegment): Promise<void> {
   const file = present(await disk.open(path, { create: false }), `${path} has disappeared`);
   try {
     // rule rewrite-recovered-batches: the batches may be only in the page cache, and a sync alone may not write them
-    await rewrite(file, from, read.position);
+    await rewrite(file, from, to);
     // rule shorten-recovered-segment
-    if (sizeBytes > read.position) await file.truncate(read.position);
+    if (sizeBytes > to) await file.truncate(to);
     await file.sync();
   } finally {
     await file.close();
@@ -47,7 +51,7 @@ async function rewrite(file: DiskFile, from: number, to: number): Promise<void> 
 }
 
 /** Syncs a log's folder, its group's folder, and `groups`. Returns the number of syncs. */
-export async function syncNames(disk: Disk, logFolder: string): Promise<number> {
+async function syncNames(disk: Disk, logFolder: string): Promise<number> {
   const group = logFolder.slice(0, logFolder.lastIndexOf("/"));
   const folders = [logFolder, group, group.slice(0, group.lastIndexOf("/"))];
   for (const folder of folders) await disk.syncFolder(folder);

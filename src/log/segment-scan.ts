@@ -3,10 +3,11 @@
  * writes: `segment-recovery.ts` applies the result.
  * @module
  */
+
 import type { DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
-import { ChainReader, type OpenSegment } from "./batch-chain.ts";
-import { batchBytes } from "./batch-reader.ts";
+import type { OpenSegment } from "./chain-reader.ts";
+import { ChainReader } from "./chain-reader.ts";
 import { proofOfCorruption } from "./corruption-search.ts";
 import { inDataFolder, segmentName } from "./format.ts";
 import type { SegmentPosition } from "./group-state.ts";
@@ -22,8 +23,6 @@ import {
   whyShort,
   whyWrongFiles,
 } from "./segment-files.ts";
-import { positionAfter } from "./stored-batch.ts";
-import type { LogPosition } from "./types.ts";
 
 /** The state of a log's segments after an unclean stop. */
 export interface ScannedSegments {
@@ -40,17 +39,12 @@ export interface ScannedSegments {
   readonly corruption: string | undefined;
 }
 
-/** A file with valid batches from `from` to `read.position`, and possibly a torn write after them. */
+/** A file with valid batches from `from` to `to`, and possibly a torn write after them. */
 export interface UnsyncedSegment {
   readonly path: string;
   readonly from: number;
-  readonly read: ValidEnd;
+  readonly to: number;
   readonly sizeBytes: number;
-}
-
-interface ValidEnd {
-  readonly position: number;
-  readonly end: LogPosition;
 }
 
 /** @throws {DataFolderError} A batch was written by a newer version. */
@@ -88,7 +82,7 @@ export async function scanSegments(
       }
       const segment = { file, group, firstIndex, sizeBytes, hash, journaled };
       // rule read-from-flushed-position
-      const read = await readValid(segment, { position: from, end: current.end });
+      const read = await new ChainReader(segment).walk(from, current.end);
       const proof = await proofOfCorruption(segment, read, files);
       // rule find-corrupt-batches: this segment and later ones stay as they are, because a repair may need them
       if (proof !== undefined) {
@@ -98,7 +92,7 @@ export async function scanSegments(
       truncatedBytes += sizeBytes - read.position;
       // The file's first batch was never written completely, so the segment does not exist.
       if (read.position === 0) break;
-      if (sizeBytes > from) unsynced.push({ path, from, read, sizeBytes });
+      if (sizeBytes > from) unsynced.push({ path, from, to: read.position, sizeBytes });
       keptBytes += read.position - from;
       if (current.segment < firstIndex) segments.push({ firstIndex: current.segment, sizeBytes: current.position });
       current = { end: read.end, segment: firstIndex, position: read.position, commitIndex: flushed.commitIndex };
@@ -109,15 +103,4 @@ export async function scanSegments(
   if (current.position > 0) segments.push({ firstIndex: current.segment, sizeBytes: current.position });
   const leftovers = corruption === undefined ? leftoversIn(names, segments) : [];
   return { flushed: current, segments, unsynced, leftovers, keptBytes, truncatedBytes, corruption };
-}
-
-/** Reads batches as long as each one continues the log. */
-async function readValid(segment: OpenSegment, { position, end }: ValidEnd): Promise<ValidEnd> {
-  const reader = new ChainReader(segment);
-  for (;;) {
-    const { batch } = await reader.next(position, end, true);
-    if (!batch) return { position, end };
-    position += batchBytes(batch);
-    end = positionAfter(batch);
-  }
 }

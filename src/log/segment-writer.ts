@@ -2,26 +2,37 @@
  * Writes batches to the segments of one log. Seals full segments and begins new ones.
  * @module
  */
+
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
 import type { DiskFile } from "../host/disk.ts";
-import type { LogContext } from "./context.ts";
 import type { FlushContents } from "./flush-contents.ts";
+import type { FolderSyncs } from "./folder-syncs.ts";
 import type { LogState } from "./log-state.ts";
+import type { SegmentContext } from "./segment.ts";
 import type { Segments } from "./segments.ts";
+import type { SyncCounts } from "./types.ts";
+
+/** Dependencies of a segment writer. It needs no journal. */
+export interface WriterContext extends SegmentContext {
+  readonly folderSyncs: FolderSyncs;
+  readonly counters: { readonly syncs: SyncCounts };
+  /** The folder with a subfolder for each group. */
+  readonly groupsFolder: string;
+}
 
 /** Writes the segment files of one log. Two flushes may write at a time, but only one may begin a segment. */
 export class SegmentWriter {
-  readonly #log: LogState;
+  readonly #group: number;
   readonly #segments: Segments;
-  readonly #context: LogContext;
+  readonly #context: WriterContext;
   /** New files whose first write was rejected. */
   readonly #abandoned = new Set<string>();
   /** Writes to the active segment that are not synced. */
   #unsynced = 0;
   #foldersMade: boolean;
 
-  constructor(log: LogState, segments: Segments, context: LogContext) {
-    this.#log = log;
+  constructor(log: Pick<LogState, "group" | "hasFiles">, segments: Segments, context: WriterContext) {
+    this.#group = log.group;
     this.#segments = segments;
     this.#context = context;
     this.#foldersMade = log.hasFiles;
@@ -92,7 +103,7 @@ export class SegmentWriter {
     const { folderSyncs, groupsFolder } = this.#context;
     await folderSyncs.sync(this.#segments.folder);
     if (this.#foldersMade) return;
-    await folderSyncs.sync(`${groupsFolder}/${this.#log.group}`);
+    await folderSyncs.sync(`${groupsFolder}/${this.#group}`);
     await folderSyncs.sync(groupsFolder);
     this.#foldersMade = true;
   }

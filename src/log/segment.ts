@@ -5,7 +5,8 @@
  * - Losing the index costs a scan, never data.
  * @module
  */
-import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
+
+import type { BatchHeader, StoredBatch } from "../base/batch.ts";
 import { borrowBytes } from "../base/buffer-pool.ts";
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
 import { TailraceError } from "../base/errors.ts";
@@ -14,7 +15,7 @@ import type { Hash } from "../host/hash.ts";
 import { batchBytes, readBatch, readHeader, whyMisnamed, whyNoHeader } from "./batch-reader.ts";
 import type { FileHandles } from "./file-handles.ts";
 import { batchHeader, inDataFolder, indexFile, indexName, segmentName } from "./format.ts";
-import { type IndexedBatch, type IndexKey, SegmentIndex } from "./segment-index.ts";
+import { type IndexedBatch, type IndexKey, indexedBatch, SegmentIndex } from "./segment-index.ts";
 
 /** Dependencies of a segment. */
 export interface SegmentContext {
@@ -447,9 +448,7 @@ export class Segment {
           }
           if (!fits || !isNext) return;
           next += 1;
-          const { baseOffset, appendTimeMicros } = header;
-          const isControl = header.kind !== BatchKind.records;
-          index.add({ baseOffset, index: header.index, appendTimeMicros, position: here, isControl });
+          index.add(indexedBatch(header, here));
           at += batchBytes(header);
           this.#indexedBytes = position + at;
         }

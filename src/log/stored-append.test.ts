@@ -264,8 +264,8 @@ describe("verifyStored()", () => {
       const whole = ends.filter((end) => end <= length);
       assert.equal(run.batches.length, whole.length);
       assert.equal(run.bytes, whole.at(-1) ?? 0);
-      const refused = length === run.bytes ? undefined : { index: whole.length, isShort: true };
-      assert.deepEqual(run.rejected && { index: run.rejected.index, isShort: run.rejected.isShort }, refused);
+      const why = `its ${length - run.bytes < 128 ? "header" : "payload"} is incomplete`;
+      assert.deepEqual(run.rejected, length === run.bytes ? undefined : { index: whole.length, why });
     }
   });
 
@@ -285,11 +285,11 @@ describe("verifyStored()", () => {
   });
 
   const elsewhere: { name: string; after: Partial<LogPosition>; why: RegExp }[] = [
-    { name: "another index", after: { index: 2 }, why: /its index is 1/ },
-    { name: "another offset", after: { offset: 6 }, why: /its base offset is 5, and 6 is next/ },
-    { name: "a higher term", after: { term: 1 }, why: /its term is 0/ },
-    { name: "a later time", after: { appendTimeMicros: 2 ** 52 }, why: /its time is earlier/ },
-    { name: "another digest", after: { digest: new Uint8Array(32) }, why: /its digest does not follow/ },
+    { name: "another index", after: { index: 2 }, why: /batch 1 is where batch 2 should be/ },
+    { name: "another offset", after: { offset: 6 }, why: /starts at offset 5, not at 6/ },
+    { name: "a higher term", after: { term: 1 }, why: /has term 0/ },
+    { name: "a later time", after: { appendTimeMicros: 2 ** 52 }, why: /has an earlier time/ },
+    { name: "another digest", after: { digest: new Uint8Array(32) }, why: /has a digest that doesn't match/ },
   ];
   for (const { name, after, why } of elsewhere)
     test(`rejects a batch after ${name}`, async () => {
@@ -304,7 +304,7 @@ describe("verifyStored()", () => {
     const [first] = await someBatches();
     assert.ok(first);
     const other = verifyStored(wholeOf(first), { after: before, group: 4, hash: systemHash });
-    assert.deepEqual(other.rejected, { index: 0, why: "it has no valid header for this group", isShort: false });
+    assert.deepEqual(other.rejected, { index: 0, why: "this is a batch of stream 3" });
     const newer = wholeOf(first);
     newer[6] = 2;
     new DataView(newer.buffer).setUint32(0, systemHash.crc32(newer.subarray(4, 128)), true);

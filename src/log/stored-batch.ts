@@ -5,11 +5,13 @@
  * position. It is hashed once, here. When it is appended, comparing positions is enough.
  * @module
  */
+
 import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
 import { plainBytes, sameBytes } from "../base/bytes.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { Hash } from "../host/hash.ts";
-import { batchBytes, checkpointPrefix, digestFollows, readHeader, withPayload } from "./batch-reader.ts";
+import { predecessorOf, whyNotAfter } from "./batch-chain.ts";
+import { batchBytes, readHeader, whyNoHeader, withPayload } from "./batch-reader.ts";
 import { batchHeader } from "./format.ts";
 import type { LogPosition } from "./types.ts";
 
@@ -31,7 +33,7 @@ export class VerifiedBatch {
 
   /** Whether the batch was verified for `position`. */
   fits(position: LogPosition): boolean {
-    return this.#follows === position || samePlace(this.#follows, position);
+    return this.#follows === position || samePosition(this.#follows, position);
   }
 }
 
@@ -56,11 +58,8 @@ export interface VerifiedRun {
   readonly end: LogPosition;
   /** Their total length. */
   readonly bytes: number;
-  /**
-   * The first batch that doesn't continue the log; `undefined` if all do. `isShort` is true if the bytes end within
-   * that batch, which may otherwise be valid.
-   */
-  readonly rejected: { readonly index: number; readonly why: string; readonly isShort: boolean } | undefined;
+  /** The first batch that doesn't continue the log; `undefined` if all do. */
+  readonly rejected: { readonly index: number; readonly why: string } | undefined;
 }
 
 /**
@@ -76,11 +75,12 @@ export function verifyStored(
   let end = after;
   let at = 0;
   while (at < plain.length) {
-    const found = batchAt(plain.subarray(at), end, { group, hash });
-    if ("why" in found) return { batches, end, bytes: at, rejected: { index: end.index, ...found } };
-    batches.push(found);
-    at += batchBytes(found.batch);
-    end = found.end;
+    const batch = batchAfter(end, plain.subarray(at), group, hash);
+    if (typeof batch === "string") return { batches, end, bytes: at, rejected: { index: end.index, why: batch } };
+    const verified = new VerifiedBatch(batch, end);
+    batches.push(verified);
+    at += batchBytes(batch);
+    end = verified.end;
   }
   return { batches, end, bytes: at, rejected: undefined };
 }
@@ -97,65 +97,36 @@ export function positionAfter(batch: BatchHeader): LogPosition {
   };
 }
 
-interface Mismatch {
-  readonly why: string;
-  readonly isShort: boolean;
-}
-
-function batchAt(
-  bytes: Uint8Array,
-  position: LogPosition,
-  { group, hash }: { group: number; hash: Hash },
-): VerifiedBatch | Mismatch {
-  if (bytes.length < batchHeader.bytes) return { why: "its bytes end in its header", isShort: true };
+/** Reads the batch at the start of `bytes`, which must follow `end`. Returns the reason if the batch is invalid. */
+function batchAfter(end: LogPosition, bytes: Uint8Array, group: number, hash: Hash): StoredBatch | string {
+  if (bytes.length < batchHeader.bytes) return "its header is incomplete";
   const header = headerIn(bytes, group, hash);
-  if ("why" in header) return header;
-  const why = headerMismatch(header, position);
-  if (why !== undefined) return { why, isShort: false };
-  if (bytes.length < batchBytes(header)) return { why: "its bytes end in its payload", isShort: true };
+  if (typeof header === "string") return header;
+  if (bytes.length < batchBytes(header)) return "its payload is incomplete";
   const batch = withPayload(bytes, header, hash);
-  if (!batch) return { why: "its payload does not match its checksum", isShort: false };
-  if (!hasPreviousDigest(batch, position)) {
-    return { why: "it is a checkpoint with the wrong term or digest for the batch before it", isShort: false };
-  }
-  if (!digestFollows(batch, position.digest, hash)) {
-    return { why: "its digest does not follow that of the batch before it", isShort: false };
-  }
-  return new VerifiedBatch(batch, position);
+  if (!batch) return "its payload does not match its checksum";
+  return whyNotAfter(end, batch, hash) ?? whyNotFromLeader(end, batch) ?? batch;
 }
 
-function headerIn(bytes: Uint8Array, group: number, hash: Hash): BatchHeader | Mismatch {
+function headerIn(bytes: Uint8Array, group: number, hash: Hash): BatchHeader | string {
   try {
-    return readHeader(bytes, group, hash) ?? { why: "it has no valid header for this group", isShort: false };
+    return readHeader(bytes, group, hash) ?? whyNoHeader(bytes, group, hash);
   } catch (error) {
     // The header is intact, but a newer version wrote it.
     if (!(error instanceof DataFolderError)) throw error;
-    return { why: error.message, isShort: false };
+    return error.message;
   }
 }
 
-/** Why a header is not valid for the next position; `undefined` if it is. */
-function headerMismatch(header: BatchHeader, due: LogPosition): string | undefined {
-  if (header.index !== due.index) return `its index is ${header.index}`;
-  if (header.baseOffset !== due.offset) return `its base offset is ${header.baseOffset}, and ${due.offset} is next`;
-  if (header.term < due.term) return `its term is ${header.term}, and that before it is ${due.term}`;
-  if (header.term > due.term && header.kind !== BatchKind.leaderChange) {
-    return `its term is ${header.term}, and no leader change begins it`;
-  }
-  if (header.appendTimeMicros < due.appendTimeMicros) return "its time is earlier than that of the batch before it";
+/** Why no leader can have written a batch, although it continues the chain; `undefined` if one can. */
+function whyNotFromLeader(end: LogPosition, batch: StoredBatch): string | undefined {
+  const { kind, term } = batch;
+  if (term > end.term && kind !== BatchKind.leaderChange) return `it begins term ${term}, but is not a leader change`;
+  // A log may later begin with this checkpoint, and then needs the term and digest of the previous batch.
+  if (kind === BatchKind.checkpoint && !predecessorOf(batch)) return "it is a checkpoint, but its payload is too short";
   return undefined;
 }
 
-/**
- * Whether a checkpoint has the right term and digest of the previous batch. This matters because a log may later begin
- * with that checkpoint (docs/format.md).
- */
-function hasPreviousDigest({ kind, payload }: StoredBatch, { term, digest }: LogPosition): boolean {
-  if (kind !== BatchKind.checkpoint) return true;
-  const said = checkpointPrefix(payload);
-  return said !== undefined && said.term === term && sameBytes(said.digest, digest);
-}
-
-function samePlace(a: LogPosition, b: LogPosition): boolean {
+function samePosition(a: LogPosition, b: LogPosition): boolean {
   return a.index === b.index && a.offset === b.offset && sameBytes(a.digest, b.digest);
 }

@@ -6,7 +6,9 @@ import assert from "node:assert/strict";
 import * as fs from "node:fs";
 import * as path from "node:path";
 import { describe, test } from "node:test";
+import { repairOn } from "../../src/cli/offline/repair.ts";
 import { systemClock } from "../../src/host/clock.ts";
+import type { Disk } from "../../src/host/disk.ts";
 import { systemHash } from "../../src/host/hash.ts";
 import { nodeDisk } from "../../src/host/node-disk.ts";
 import { systemRandom } from "../../src/host/random.ts";
@@ -23,7 +25,11 @@ const records = 10;
 /** @param flushedPositionDelayMs Flushed positions are recorded this late. */
 function open(data: string, flushedPositionDelayMs = 100): Promise<DataFolder> {
   return openDataFolder({
-    ...{ path: data, disk: nodeDisk(), clock: systemClock, hash: systemHash, random: systemRandom },
+    path: data,
+    disk: nodeDisk(),
+    clock: systemClock,
+    hash: systemHash,
+    random: systemRandom,
     settings: { ...smallLog, flushedPositionDelayMs },
   });
 }
@@ -94,4 +100,34 @@ describe("a bad batch before a later segment is corruption, even above the flush
       }
     });
   }
+});
+
+test("a repair syncs the batches above the flushed position before a new journal counts them as flushed", async () => {
+  const { data: whole, id } = await killed();
+  const data = copied(whole);
+  const real = nodeDisk();
+  const events: string[] = [];
+  const disk: Disk = {
+    ...real,
+    lock: async () => ({ release: async () => {} }),
+    async open(name, options) {
+      const file = await real.open(name, options);
+      if (!file) return undefined;
+      const sync = file.sync.bind(file);
+      file.sync = () => {
+        events.push(`sync ${path.relative(data, name)}`);
+        return sync();
+      };
+      return file;
+    },
+    rename(from, to) {
+      events.push(`move ${path.relative(data, from)}`);
+      return real.rename(from, to);
+    },
+  };
+
+  await repairOn(disk, data, { newDiskId: true }, async () => {});
+
+  const expected = [`sync ${segmentsOf(whole, id).at(-1)}`, "move journal"];
+  assert.deepEqual(events.filter((event) => expected.includes(event)).slice(0, 2), expected);
 });

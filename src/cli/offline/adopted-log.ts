@@ -1,6 +1,6 @@
 import type { Hash } from "../../host/hash.ts";
 import { readHeader } from "../../log/batch-reader.ts";
-import { logBeginning } from "../../log/group-state.ts";
+import { nothingFlushed } from "../../log/group-state.ts";
 import { readFileStart } from "../../log/segment-files.ts";
 import type { KnownLog } from "./known-log.ts";
 import type { ReadFolder } from "./open-folder.ts";
@@ -25,11 +25,6 @@ export async function adoptedLog(
   const header = start && readHeader(start.header, group, hash);
   if (!header) return undefined;
   const base = { index: first, offset: header.baseOffset };
-  const flushed = {
-    end: { ...logBeginning(base.offset), index: first },
-    segment: first,
-    position: 0,
-    commitIndex: first,
-  };
+  const flushed = nothingFlushed(base);
   return { group, logNumber, base, flushed, hasOpenTruncation: false, journaled: { endIndex: 0, at: async () => [] } };
 }

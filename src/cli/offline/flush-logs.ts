@@ -1,17 +1,21 @@
 import { present } from "../../base/assert.ts";
+import type { StoredBatch } from "../../base/batch.ts";
 import type { Disk } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
+import { whyNotAfter } from "../../log/batch-chain.ts";
 import { readBatch } from "../../log/batch-reader.ts";
-import { segmentName } from "../../log/format.ts";
-import type { GroupState } from "../../log/group-state.ts";
-import { syncNames } from "../../log/segment-recovery.ts";
+import { shortenFile } from "../../log/files.ts";
+import type { GroupState, SegmentPosition } from "../../log/group-state.ts";
+import { newGroupState, noFloor, nothingFlushed } from "../../log/group-state.ts";
+import { flushOffline } from "../../log/offline-flush.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
+import type { LogPosition } from "../../log/types.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
-import { flushJournaled } from "./journal-flush.ts";
+import type { JournaledBatches } from "./known-log.ts";
 import type { SnapshotLog } from "./new-journal.ts";
 import { isChanged, type RepairPlan } from "./repair-plan.ts";
+import { segmentPath } from "./segment-places.ts";
 import { metaGroup } from "./streams-seen.ts";
-import { truncateFile } from "./truncation.ts";
 import type { VotersSeen } from "./voters.ts";
 
 /**
@@ -25,63 +29,60 @@ export async function flushLogs(
 ): Promise<SnapshotLog[]> {
   const { path, journal } = plan.checked;
   const logNumber = (plan.catalogue?.old?.known.logNumber ?? 0) + 1;
-  const placed = catalogue ? [await writeCatalogue(disk, path, { hash, checkpoint: catalogue, logNumber })] : [];
-  for (const log of plan.logs) {
-    const { group, logNumber, base } = log.log.known;
-    if (log.inSegments && isChanged(log)) {
-      const name = segmentName(log.inSegments.segment);
-      await truncateFile(disk, `${path}/groups/${group}/${logNumber}/${name}`, log.inSegments.position);
-    }
-    const place = await flushJournaled(disk, path, hash, log);
-    if (!place) continue;
-    const known = journal?.groups.get(group)?.state;
-    const flushed = { ...place, commitIndex: place.end.index };
-    const state: GroupState = {
+  const logs = catalogue ? [await writeCatalogue(disk, path, { hash, checkpoint: catalogue, logNumber })] : [];
+  for (const kept of plan.logs) {
+    if (!kept.end) continue;
+    const { known } = kept.log;
+    const { group, logNumber, base } = known;
+    const inSegments = kept.inSegments ?? nothingFlushed(base);
+    if (kept.inSegments && isChanged(kept))
+      await shortenFile(disk, `${path}/${segmentPath(known, inSegments.segment)}`, inSegments.position);
+    const batches = journaledBetween(known.journaled, inSegments.end, kept.end.index, hash);
+    const flushed = await flushOffline({ disk, hash, path }, { ...known, inSegments }, batches);
+    const old = journal?.groups.get(group)?.state;
+    const state = {
+      ...flushedState(base, flushed, old && old.note.length > 0 ? old.note : voters.noteOf(group)),
       // Keep the term, but not the vote. With a new disk id this is a different replica, which has not voted.
-      vote: { term: Math.max(known?.vote.term ?? 0, place.end.term) },
-      life: 0,
-      floor: known?.floor ?? { term: 0, index: 0 },
-      base,
-      hasFiles: true,
-      flushed,
-      end: place.end,
-      openTruncation: undefined,
-      note: known && known.note.length > 0 ? known.note : voters.noteOf(group),
+      vote: { term: Math.max(old?.vote.term ?? 0, flushed.end.term) },
+      floor: old?.floor ?? noFloor,
     };
-    placed.push({ group, logNumber, state });
+    logs.push({ group, logNumber, state });
   }
-  return placed;
+  return logs;
 }
 
 /** Writes a rebuilt catalogue beside the old one, under another log number. */
 export async function writeCatalogue(
   disk: Disk,
-  dataFolder: string,
+  path: string,
   { hash, checkpoint, logNumber }: { hash: Hash; checkpoint: Uint8Array; logNumber: number },
 ): Promise<SnapshotLog> {
   const batch = present(readBatch(checkpoint, metaGroup, hash), "the new checkpoint is invalid");
-  const folder = `${dataFolder}/groups/${metaGroup}/${logNumber}`;
-  await disk.makeFolder(folder);
-  const path = `${folder}/${segmentName(batch.index)}`;
-  const file = present(await disk.open(path, { create: true }), `${path} could not be created`);
-  await file.write([checkpoint], 0);
-  await file.truncate(checkpoint.length);
-  await file.sync();
-  await file.close();
-  await syncNames(disk, folder);
-  const end = positionAfter(batch);
-  const flushed = { end, segment: batch.index, position: checkpoint.length, commitIndex: end.index };
+  const base = { index: batch.index, offset: batch.baseOffset };
+  const empty = nothingFlushed(base);
+  const log = { group: metaGroup, logNumber, flushed: empty, inSegments: empty };
+  const flushed = await flushOffline({ disk, hash, path }, log, [batch]);
   const { voters } = decodeCheckpoint(batch.payload.subarray(checkpointPrefixBytes));
-  const state: GroupState = {
-    vote: { term: batch.term },
-    life: 0,
-    floor: { term: 0, index: 0 },
-    base: { index: batch.index, offset: batch.baseOffset },
-    hasFiles: true,
-    flushed,
-    end,
-    openTruncation: undefined,
-    note: encodeVoters(voters),
-  };
-  return { group: metaGroup, logNumber, state };
+  return { group: metaGroup, logNumber, state: flushedState(base, flushed, encodeVoters(voters)) };
+}
+
+/** The journaled batches that continue the log from `after` up to `endIndex`. */
+async function* journaledBetween(
+  journaled: JournaledBatches,
+  after: LogPosition,
+  endIndex: number,
+  hash: Hash,
+): AsyncGenerator<StoredBatch> {
+  for (let end = after; end.index < endIndex; ) {
+    const next = (await journaled.at(end.index)).find(({ batch }) => whyNotAfter(end, batch, hash) === undefined);
+    const { batch } = present(next, `batch ${end.index} has disappeared from the journal`);
+    yield batch;
+    end = positionAfter(batch);
+  }
+}
+
+/** The state of a new replica whose batches are all in segments. */
+function flushedState(base: GroupState["base"], flushed: SegmentPosition, note: Uint8Array): GroupState {
+  const { end } = flushed;
+  return { ...newGroupState(base.offset, note), vote: { term: end.term }, base, hasFiles: true, flushed, end };
 }

@@ -1,22 +1,26 @@
 /**
- * Checks one log by the rules of recovery. Unlike recovery at startup, the check reads all batches from the log's base
- * onward, and continues after corruption to determine what is lost.
+ * Checks one log with the chain walk of recovery (`ChainReader`). Unlike recovery at startup, the check begins at the
+ * log's base, and resumes the walk after corruption to determine what is lost.
  * - Below the flushed position, every batch must continue the chain of the batches before it.
  * - Above the flushed position, the first batch that breaks the chain is a torn write, and marks the end of the
  *   segments. But if the batch is known to have been synced, it is corrupt.
  * - Batches that exist only in the journal are checked last.
  * @module
  */
-import { type BatchHeader, BatchKind } from "../../base/batch.ts";
+
+import type { BatchHeader, StoredBatch } from "../../base/batch.ts";
 import { sameBytes } from "../../base/bytes.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
-import { ChainReader, type NextBatch, type OpenSegment, whyNotAfter } from "../../log/batch-chain.ts";
+import { whyNotAfter } from "../../log/batch-chain.ts";
 import { batchBytes, whyMisnamed } from "../../log/batch-reader.ts";
+import type { OpenSegment } from "../../log/chain-reader.ts";
+import { ChainReader } from "../../log/chain-reader.ts";
 import { findBatch, proofOfCorruption } from "../../log/corruption-search.ts";
 import type { SegmentPosition } from "../../log/group-state.ts";
+import { logBeginning } from "../../log/group-state.ts";
 import { firstHeader, type SegmentFile } from "../../log/segment-files.ts";
-import { SegmentIndex } from "../../log/segment-index.ts";
+import { indexedBatch, SegmentIndex } from "../../log/segment-index.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import type { Finding } from "./finding.ts";
@@ -88,10 +92,10 @@ class LogCheck {
     this.#context = context;
     this.#files = context.places.segmentsOf(known);
     this.#segmentFiles = [...this.#files].map(([firstIndex, file]) => asSegmentFile(firstIndex, file));
-    const start = { index: base.index, offset: base.offset, appendTimeMicros: 0, term: 0 };
+    const start = { ...logBeginning(base.offset), index: base.index };
     // Batch 0 follows a digest of zeros. A log that begins at a later index begins with a checkpoint, which contains
     // the digest of its predecessor.
-    const digest = base.index === 0 ? new Uint8Array(32) : undefined;
+    const digest = base.index === 0 ? start.digest : undefined;
     this.#found = new LogFindings(known.group, { ...start, digest }, context);
   }
 
@@ -133,7 +137,7 @@ class LogCheck {
     try {
       const sizeBytes = await file.size();
       const journaled = async (index: number) =>
-        (await this.#known.journaled.at(index)).map(({ batch }) => batch.digest);
+        this.#isAboveFlushed ? (await this.#known.journaled.at(index)).map(({ batch }) => batch.digest) : [];
       const index = new SegmentIndex();
       const segment = { file, group, firstIndex: first, sizeBytes, hash, journaled, name, index };
       if (placed && name !== ownName && this.#isAboveFlushed && !(await this.#continuesIn(segment, placed)))
@@ -148,7 +152,7 @@ class LogCheck {
   }
 
   async #batches(segment: CheckedFile): Promise<number | undefined> {
-    const { hash, isClean } = this.#context;
+    const { hash } = this.#context;
     const { file, name, firstIndex: first, sizeBytes, index } = segment;
     const { flushed, group, hasOpenTruncation } = this.#known;
     const misnamed = whyMisnamed(await firstHeader(file), { group, firstIndex: first }, hash);
@@ -160,41 +164,34 @@ class LogCheck {
       this.#found.corruption(name, 0, `the file ${misnamed}`);
       return this.#fileAfter(first);
     }
+    const visit = (batch: StoredBatch, position: number) => {
+      index.add(indexedBatch(batch, position));
+      this.#found.take(batch, name, position);
+      listed.sizeBytes = position + batchBytes(batch);
+      const { intactEnd: end, isIntact } = this.#found;
+      if (end && isIntact) this.#intactInSegments = { ...flushed, end, segment: first, position: listed.sizeBytes };
+      // The walk pauses at the flushed position, so that the loop below can compare it with the journal.
+      return this.#found.end.index !== flushed.end.index && !this.#isAtRecordedEnd;
+    };
     for (let position = 0; ; ) {
       if (this.#found.end.index === flushed.end.index && flushed.segment === first) this.#checkFlushed(name, position);
       if (position >= sizeBytes) return await this.#ended(segment);
-      if (this.#isAboveFlushed && (isClean || hasOpenTruncation)) {
+      if (this.#isAtRecordedEnd) {
         const what = `${sizeBytes - position} bytes after the end of the log, which are ignored`;
         this.#found.note(hasOpenTruncation ? "crash" : "note", name, position, what);
         return undefined;
       }
-      const next = await this.#next(reader, position);
-      if (next.batch) {
-        const { batch } = next;
-        const { baseOffset, appendTimeMicros } = batch;
-        const isControl = batch.kind !== BatchKind.records;
-        index.add({ baseOffset, index: batch.index, appendTimeMicros, position, isControl });
-        this.#found.take(batch, name, position);
-        position += batchBytes(batch);
-        listed.sizeBytes = position;
-        if (this.#found.isIntact) {
-          this.#intactInSegments = {
-            end: positionAfter(batch),
-            segment: first,
-            position,
-            commitIndex: flushed.commitIndex,
-          };
-        }
-        continue;
-      }
+      const { position: reached, invalid } = await this.#walk(reader, position, visit);
+      position = reached;
+      if (!invalid) continue;
       let limit = first === flushed.segment ? Math.min(flushed.position, sizeBytes) : sizeBytes;
       if (this.#isAboveFlushed) {
-        if (!(await this.#wasSynced(segment, position))) return this.#torn(segment, position, next.why);
+        if (!(await this.#wasSynced(segment, position))) return this.#torn(segment, position, invalid.why);
         this.#isCorruptAboveFlushed = true;
         limit = sizeBytes;
       }
-      this.#found.corruption(name, position, next.why);
-      const on = await this.#resumePosition(segment, { position, limit }, next.header);
+      this.#found.corruption(name, position, invalid.why);
+      const on = await this.#resumePosition(segment, { position, limit }, invalid.header);
       if (on === undefined) return this.#isCorruptAboveFlushed ? this.#laterFile(first) : this.#fileAfter(first);
       position = on;
     }
@@ -202,18 +199,18 @@ class LogCheck {
 
   /** Whether a misplaced file continues the log above the flushed position. If not, the file is not part of the log. */
   async #continuesIn(segment: CheckedFile, { named }: PlacedFile): Promise<boolean> {
-    if (this.#context.isClean || this.#known.hasOpenTruncation || named === undefined) return false;
-    return (await this.#next(new ChainReader(segment), 0)).batch !== undefined;
+    if (this.#isAtRecordedEnd || named === undefined) return false;
+    return (await this.#walk(new ChainReader(segment), 0, () => false)).position > 0;
   }
 
-  /** Reads the next batch as recovery does, and also checks the offset at which the log starts. */
-  async #next(reader: ChainReader, position: number): Promise<NextBatch> {
-    const next = await reader.next(position, this.#found.end, this.#isAboveFlushed);
-    const { batch } = next;
+  /** Walks the chain as recovery does, and also checks the offset at which the log starts. */
+  #walk(reader: ChainReader, position: number, visit: (batch: StoredBatch, position: number) => boolean) {
     const { base } = this.#known;
-    if (batch?.index !== base.index || batch.baseOffset === base.offset) return next;
-    const why = `the log starts at offset ${batch.baseOffset}, but the journal says ${base.offset}`;
-    return { batch: undefined, why, header: batch };
+    const whyInvalid = ({ index, baseOffset }: StoredBatch) =>
+      index === base.index && baseOffset !== base.offset
+        ? `the log starts at offset ${baseOffset}, but the journal says ${base.offset}`
+        : undefined;
+    return reader.walk(position, this.#found.end, { whyInvalid, visit });
   }
 
   /** Handles the end of a segment's file. Returns the first index of the next segment. */
@@ -304,7 +301,7 @@ class LogCheck {
 
   /** Checks the batches that exist only in the journal. */
   async #journaledBatches(): Promise<void> {
-    const { journaled, group } = this.#known;
+    const { journaled } = this.#known;
     while (this.#found.end.index < journaled.endIndex) {
       const there = await journaled.at(this.#found.end.index);
       const whys = there.map(({ batch }) => whyNotAfter(this.#found.end, batch, this.#context.hash));
@@ -319,20 +316,16 @@ class LogCheck {
         ? (whys[0] ?? "")
         : `batch ${this.#found.end.index} is missing: neither a segment nor the journal has it`;
       this.#found.corruption(first?.file ?? "journal", first?.position ?? 0, why);
-      await this.#skipTo(first ? this.#found.end.index + 1 : this.#found.end.index, group);
+      await this.#skipTo(first ? this.#found.end.index + 1 : this.#found.end.index);
     }
   }
 
   /** Continues with the journal's first batch at or above `index`. */
-  async #skipTo(index: number, group: number): Promise<void> {
+  async #skipTo(index: number): Promise<void> {
     const { journaled } = this.#known;
-    for (let next = index; next < journaled.endIndex; next++) {
-      const [found] = await journaled.at(next);
-      if (!found || found.batch.group !== group) continue;
-      this.#found.end = { ...this.#found.end, index: next, digest: undefined };
-      return;
-    }
-    this.#found.end = { ...this.#found.end, index: journaled.endIndex, digest: undefined };
+    let next = index;
+    while (next < journaled.endIndex && (await journaled.at(next)).length === 0) next += 1;
+    this.#found.end = { ...this.#found.end, index: next, digest: undefined };
   }
 
   /** Compares the end of the chain with the flushed position that the journal recorded. */
@@ -353,6 +346,11 @@ class LogCheck {
     }
     this.#found.corruption(file, position, `the batches below ${end.index} don't match the journal's flushed position`);
     this.#found.forgetGap();
+  }
+
+  /** Whether further bytes in the segments don't count, because a clean stop or a truncation recorded their end. */
+  get #isAtRecordedEnd(): boolean {
+    return this.#isAboveFlushed && (this.#context.isClean || this.#known.hasOpenTruncation);
   }
 
   get #isAboveFlushed(): boolean {

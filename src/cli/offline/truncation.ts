@@ -2,25 +2,16 @@
  * Truncates corrupt logs and files. If the journal is intact, each log truncation is recorded in the journal as usual.
  * @module
  */
+
 import type { Disk } from "../../host/disk.ts";
 import type { RepairableFolder } from "../../log/data-folder.ts";
+import { shortenFile } from "../../log/files.ts";
 import type { Excess } from "./log-findings.ts";
 import { isChanged, type LogPlan } from "./repair-plan.ts";
 
 /** Truncates each sealed segment after its last batch. The excess bytes must be in quarantine already. */
 export async function truncateExcess(disk: Disk, path: string, excess: readonly Excess[]): Promise<void> {
-  for (const { file: name, position } of excess) await truncateFile(disk, `${path}/${name}`, position);
-}
-
-/** Truncates a file, if it is longer than `sizeBytes`. */
-export async function truncateFile(disk: Disk, path: string, sizeBytes: number): Promise<void> {
-  const file = await disk.open(path, { create: false });
-  if (!file) return;
-  if ((await file.size()) > sizeBytes) {
-    await file.truncate(sizeBytes);
-    await file.sync();
-  }
-  await file.close();
+  for (const { file: name, position } of excess) await shortenFile(disk, `${path}/${name}`, position);
 }
 
 /** Truncates or removes each changed log according to its plan. The dropped data must be in quarantine already. */

@@ -82,7 +82,7 @@ export const log: Mutants = {
         {
           rule: "shorten-recovered-segment",
           instead:
-            "const rest = new Uint8Array(sizeBytes - read.position);\nawait file.read(rest, read.position);\nif (rest.some((byte) => byte !== 0)) await file.write([rest.fill(0)], read.position);",
+            "const rest = new Uint8Array(sizeBytes - to);\nawait file.read(rest, to);\nif (rest.some((byte) => byte !== 0)) await file.write([rest.fill(0)], to);",
         },
       ],
       fails:
@@ -557,7 +557,7 @@ export const log: Mutants = {
     {
       broken: "recovery prefers a batch in a segment to the journaled one",
       rule: "journal-outranks-segments",
-      instead: "return true;",
+      instead: "const agrees = true;",
       fails: "test/sim/executions-strays.test.ts > a journaled batch wins over one in a segment above the flushed",
     },
     {

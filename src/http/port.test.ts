@@ -459,7 +459,7 @@ describe("a client that reads nothing of its response", () => {
         exchange.whenClosed((isWhole) => {
           isComplete = isWhole;
         });
-        void answer(exchange);
+        void Promise.resolve(answer(exchange)).then(() => exchange.over());
       };
       const body = async (client: Http2Socket) => {
         client.send(settings([4, 0]), headers(1, fields, endStream));

@@ -97,5 +97,5 @@ test("each connection names the host, and shows the newest certificate that can 
   assert.throws(() => http2({ cert: ana.cert }), /needs both cert and key/);
   assert.throws(() => http2({ ...ana, cert: bob.cert }), /key is not the private key of cert/);
   assert.throws(() => http2({ ca: "certs/ca.crt" }), /not its path/);
-  assert.throws(() => http2((async () => ana) as never), /not a promise/);
+  assert.throws(() => http2((async () => ana) as never), /must be synchronous/);
 });

@@ -9,7 +9,7 @@ import { countsForQuorum, type Group, isMajority, type LeaderRole, majorityValue
 import { answerReads } from "./reads.ts";
 import { emitEvent, type StepContext } from "./step-context.ts";
 import type { ReplicaId } from "./types.ts";
-import { committedVoters } from "./voters.ts";
+import { changeAfterCommit } from "./voters.ts";
 
 /** Commits the batches that are durable on a majority. */
 export function advanceCommit(g: Group, role: LeaderRole, context: StepContext): void {
@@ -24,13 +24,18 @@ export function advanceCommit(g: Group, role: LeaderRole, context: StepContext):
   if (isDiskBehind) role.diskBehindSinceMs ??= context.nowMs;
   // rule commit-own-term: a later leader may still replace entries of earlier terms
   if (end <= log.commit || log.termAt(end - 1) !== g.term) return;
-  log.commitTo(end);
-  emitEvent(g, context, "committed");
-  reportCommit(g, context);
-  sendCommitToAll(g, context);
+  commitTo(g, end, context);
   confirmCommit(g, role);
-  committedVoters(g, role, context);
-  answerReads(g, role, context);
+  if (role.change) changeAfterCommit(g, role, context);
+  if (role.reads.length > 0) answerReads(g, role, context);
+}
+
+/** Raises the commit index of a leader or a follower, and tells the driver and all replicas that fetch from this one. */
+export function commitTo(g: Group, index: number, context: StepContext): void {
+  g.log.commitTo(index);
+  emitEvent(g, context, "committed");
+  context.effect({ kind: "commit", group: g.group, index });
+  sendCommitToAll(g, context);
 }
 
 /** Records that the commit index covers everything that earlier leaders committed. */
@@ -47,9 +52,4 @@ export function durableEndOf(g: Group, role: LeaderRole, voter: ReplicaId): numb
   // rule leader-counts-synced: the leader counts as one voter, like the others
   if (voter === g.self) return g.log.durable;
   return countsForQuorum(g, role, voter) ? (role.progress.get(voter)?.durable ?? 0) : 0;
-}
-
-/** Reports the commit index to the driver. */
-export function reportCommit(g: Group, context: StepContext): void {
-  context.effect({ kind: "commit", group: g.group, index: g.log.commit });
 }

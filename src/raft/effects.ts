@@ -2,67 +2,71 @@
  * Effects: the output of a step, for the driver to execute in order.
  * @module
  */
+import type { LogFloor } from "./group.ts";
 import type { Hello } from "./inputs.ts";
 import type { Batch, Call, ControlBatch, FollowerMessage, LeaderMessage, NodeId, ReplicaId } from "./types.ts";
 
 /** Events of a replica: for logs, metrics, and the simulator's coverage counts. */
-export type RaftEvent =
-  | "adopted a term"
-  | "requested pre-votes"
-  | "started an election"
-  | "granted a pre-vote"
-  | "rejected a pre-vote: a leader is alive"
-  | "rejected a pre-vote: the log is behind"
-  | "rejected a pre-vote: the term is old"
-  | "granted a vote"
-  | "rejected a vote: given to another candidate"
-  | "rejected a vote: the log is behind"
-  | "rejected a vote: below the floor"
-  | "rejected a vote: the term is old"
-  | "rejected a vote: addressed to another replica"
-  | "became leader"
-  | "became leader without a batch"
-  | "stepped down: higher term"
-  | "stepped down: no majority follows"
-  | "stepped down: a majority left"
-  | "stepped down: cannot write"
-  | "stepped down: corrupt log"
-  | "stepped down: a follower recovered"
-  | "follows"
-  | "follows a replica that does not lead"
-  | "lost its leader"
-  | "diverged"
-  | "truncated its log"
-  | "must restart at a checkpoint"
-  | "restarted at a checkpoint"
-  | "a follower lost data"
-  | "committed"
-  | "answered a read"
-  | "rejected a read"
-  | "transferred leadership"
-  | "leadership transfer failed"
-  | "stepped up"
-  | "changed voters"
-  | "rejected a change of voters"
-  | "found a mismatch"
-  | "found its log corrupt"
-  | "repaired"
-  | "left corruption to a trim"
-  | "stopped: the leader lost data"
-  | "stopped: two valid logs conflict"
-  | "stopped: two leaders of a term"
-  | "stopped: asked to truncate committed batches"
-  | "stopped: the group was closed";
+export const raftEvents = [
+  "adopted a term",
+  "requested pre-votes",
+  "started an election",
+  "granted a pre-vote",
+  "rejected a pre-vote: a leader is alive",
+  "rejected a pre-vote: the log is behind",
+  "rejected a pre-vote: the term is old",
+  "granted a vote",
+  "rejected a vote: given to another candidate",
+  "rejected a vote: the log is behind",
+  "rejected a vote: below the floor",
+  "rejected a vote: the term is old",
+  "rejected a vote: addressed to another replica",
+  "became leader",
+  "became leader without a batch",
+  "stepped down: higher term",
+  "stepped down: no majority follows",
+  "stepped down: a majority left",
+  "stepped down: cannot write",
+  "stepped down: corrupt log",
+  "stepped down: a follower recovered",
+  "follows",
+  "follows a replica that does not lead",
+  "lost its leader",
+  "diverged",
+  "truncated its log",
+  "must restart at a checkpoint",
+  "restarted at a checkpoint",
+  "a follower lost data",
+  "committed",
+  "answered a read",
+  "rejected a read",
+  "transferred leadership",
+  "leadership transfer failed",
+  "stepped up",
+  "changed voters",
+  "rejected a change of voters",
+  "found a mismatch",
+  "found its log corrupt",
+  "repaired",
+  "left corruption to a trim",
+  "stopped: the leader lost data",
+  "stopped: two valid logs conflict",
+  "stopped: two leaders of a term",
+  "stopped: asked to truncate committed batches",
+  "stopped: the group was closed",
+] as const;
+
+export type RaftEvent = (typeof raftEvents)[number];
 
 /** Effects of a step. The driver executes them in order. */
 export type Effect =
-  /** Persists term, vote and floor (see `LogFloor`). The group sends nothing until `saved` confirms it. */
+  /** Persists term, vote and floor. The group sends nothing until `saved` confirms it. */
   | {
       readonly kind: "save";
       readonly group: number;
       readonly term: number;
       readonly votedFor: ReplicaId | null;
-      readonly floor: { readonly term: number; readonly index: number };
+      readonly floor: LogFloor;
     }
   /** Appends a control batch of the leader's term. The input `appended` then reports the batch with its index. */
   | { readonly kind: "append"; readonly group: number; readonly term: number; readonly batch: ControlBatch }

@@ -6,11 +6,11 @@
 
 import type { RaftEvent } from "./effects.ts";
 import { fetchFrom, findLeader } from "./follower.ts";
-import { type Group, isMajority, upstreamOf } from "./group.ts";
+import { type Group, isLeaderOn, isMajority, upstreamOf } from "./group.ts";
 import { becomeLeader } from "./leader.ts";
 import { rankHash } from "./rank-hash.ts";
-import { between, emitEvent, type StepContext, save, send } from "./step-context.ts";
-import { adoptTerm, raiseTerm } from "./term.ts";
+import { between, electionTimeout, emitEvent, type StepContext, save, sendCall } from "./step-context.ts";
+import { adoptTerm, raiseTerm } from "./step-down.ts";
 import { type Call, type LogEnd, nodeOf, type ReplicaId } from "./types.ts";
 
 type VoteRequest = Extract<Call, { kind: "vote" }>;
@@ -20,7 +20,7 @@ type VoteResponse = Extract<Call, { kind: "voted" }>;
  * Number of heartbeat intervals after which a pending pre-vote stops counting toward `campaigningMaxGroups`, and so
  * stops blocking other groups' campaigns. Responses that arrive later are still valid.
  */
-const answerHeartbeats = 5;
+const responseHeartbeats = 5;
 
 /**
  * Whether a replica may campaign: it is in the latest or the last committed set of voters, and its log reaches the
@@ -35,7 +35,7 @@ export function mayCampaign(g: Group): boolean {
 /** Requests pre-votes. The term is raised only after a majority has granted them. */
 export function campaign(g: Group, context: StepContext): void {
   // rule new-leader-new-term
-  const countsUntilMs = context.nowMs + answerHeartbeats * context.settings.heartbeatMs;
+  const countsUntilMs = context.nowMs + responseHeartbeats * context.settings.heartbeatMs;
   const retryAtMs = context.nowMs + electionTimeout(context);
   g.role = { kind: "prospective", upstream: upstreamOf(g), granted: new Set([g.self]), countsUntilMs, retryAtMs };
   emitEvent(g, context, "requested pre-votes");
@@ -76,8 +76,8 @@ export function startElection(g: Group, context: StepContext): void {
 export function onVoteRequest(g: Group, request: VoteRequest, context: StepContext): void {
   // rule vote-is-for-one-replica
   if (request.to !== g.self) {
-    // The addressed replica lost its disk or its log. This replica doesn't know how that one voted, so it can't answer
-    // on its behalf.
+    // The addressed replica lost its disk or its log. This replica doesn't know the votes of its predecessor, so it
+    // must not vote in its place.
     emitEvent(g, context, "rejected a vote: addressed to another replica");
     return;
   }
@@ -91,16 +91,15 @@ export function onVoteRequest(g: Group, request: VoteRequest, context: StepConte
   const { group, term, self } = g;
   const { pre, from } = request;
   // rule voter-names-itself
-  const to = { group, term, from: self, to: from };
+  const header = { group, term, from: self, to: from };
   // An observer doesn't know the leader, so it names the replica that it follows instead. The candidate may need this
   // hint, because all the voters that it knows may have been replaced.
   const upstream = upstreamOf(g);
   const leader = g.leaderHint ?? (upstream?.isAccepted === true ? upstream.replica : null);
-  const message: VoteResponse = { kind: "voted", ...to, pre, asked: request.term, granted: !rejection, leader };
-  send(g, context, { lane: "call", node: nodeOf(from), message });
+  sendCall(g, context, { kind: "voted", ...header, pre, asked: request.term, granted: !rejection, leader });
 }
 
-/** Handles the answer to a request for a vote or a pre-vote. */
+/** Handles the response to a request for a vote or a pre-vote. */
 export function onVoteResponse(g: Group, response: VoteResponse, context: StepContext): void {
   if (response.to !== g.self) return;
   // rule learn-term-from-answers
@@ -119,7 +118,7 @@ export function onVoteResponse(g: Group, response: VoteResponse, context: StepCo
     return;
   }
   const { leader } = response;
-  if (leader === null || leader === g.self || nodeOf(leader) === nodeOf(g.self)) return;
+  if (leader === null || nodeOf(leader) === nodeOf(g.self)) return;
   if (role.kind === "prospective" && role.upstream === undefined) {
     // rule hearsay-resets-no-timer: the hint may be wrong, so keep campaigning until a leader accepts the fetch
     fetchFrom(g, leader, context);
@@ -132,11 +131,6 @@ export function onStepUp(g: Group, call: Extract<Call, { kind: "stepUp" }>, cont
   if ((g.role.kind !== "follower" && g.role.kind !== "prospective") || !mayCampaign(g)) return;
   emitEvent(g, context, "stepped up");
   startElection(g, context);
-}
-
-/** Returns a random election timeout. */
-export function electionTimeout(context: StepContext): number {
-  return between(context, context.settings.electionMinMs, context.settings.electionMaxMs);
 }
 
 /**
@@ -189,9 +183,7 @@ function countVotes(g: Group, context: StepContext): boolean {
 function requestVotes(g: Group, pre: boolean, context: StepContext): void {
   const { group, term, self, log } = g;
   for (const to of log.voters) {
-    if (to === self) continue;
-    const message: VoteRequest = { kind: "vote", group, term, from: self, to, pre, last: log.last };
-    send(g, context, { lane: "call", node: nodeOf(to), message });
+    if (to !== self) sendCall(g, context, { kind: "vote", group, term, from: self, to, pre, last: log.last });
   }
 }
 
@@ -220,12 +212,7 @@ function knowsLiveLeader(g: Group): boolean {
   if (g.role.kind === "leader") return true;
   const upstream = upstreamOf(g);
   // A fetch for committed batches can also be accepted by replicas that don't lead.
-  return (
-    upstream?.isAccepted === true &&
-    upstream.requiresLeader &&
-    g.leaderHint !== null &&
-    nodeOf(g.leaderHint) === upstream.node
-  );
+  return upstream?.isAccepted === true && upstream.requiresLeader && isLeaderOn(g, upstream.node);
 }
 
 /** Whether a log that ends at `last` is at least as up to date as this replica's log. */

@@ -6,24 +6,22 @@
  * @module
  */
 import { advanceCommit } from "./commit.ts";
-import { foundConflict } from "./corruption.ts";
+import { verifyOwnLog } from "./corruption.ts";
 import { type Group, hasCommittedInTerm, type LeaderRole, type PendingFetch, type Progress } from "./group.ts";
 import type { GroupInput } from "./inputs.ts";
 import { checkQuorum, continueTransfer, proposeLeaderChange, voterLeft } from "./leader.ts";
-import { emitEvent, type StepContext, send } from "./step-context.ts";
-import { releaseInFlight, stop } from "./step-down.ts";
-import { adoptTerm } from "./term.ts";
+import { emitEvent, type StepContext, sendToFollower } from "./step-context.ts";
+import { rejectFetch, releaseInFlight, stop } from "./step-down.ts";
 import type { FollowerMessage, LeaderMessage, NodeId, ReplicaId } from "./types.ts";
 
 type Of<K extends FollowerMessage["kind"]> = Extract<FollowerMessage, { kind: K }>;
 
 /** Answers a fetch. */
 export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: StepContext): void {
-  adoptTerm(g, fetch.term, context);
   const { role, log } = g;
   const { id, next, before, replica } = fetch;
   const isLeader = role.kind === "leader";
-  // Observers serve nobody. Otherwise two of them could fetch from each other and never find a leader.
+  // Observers serve no fetches. Otherwise two of them could fetch from each other and never find a leader.
   const serves = isLeader || (fetch.committedOnly && log.voters.includes(g.self));
   if (fetch.term < g.term || role.kind === "stopped" || g.repairing || !serves) {
     rejectFetch(g, node, context);
@@ -34,7 +32,7 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
   endFetch(g, replica, node, context);
   if (!isLeader) {
     // rule only-leader-finds-divergence: other voters may only order a restart at their base, which is committed
-    if (next < log.base.index) send(g, context, { lane: "follower", node, message: restartMessage(g, id) });
+    if (next < log.base.index) sendToFollower(g, context, node, restartMessage(g, id));
     // rule serve-committed-logs: the observer's batches beyond this commit index might never be committed
     else if (next > log.commit || !log.holds(next, before)) rejectFetch(g, node, context);
     else acceptFetch(g, fetch, node, context);
@@ -42,7 +40,7 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
   }
   // rule leaving-replica-asks-leader: after `notYet`, the replica fetches again without `leaving`
   if (fetch.leaving && !mayLeave(g, role, replica, context)) {
-    send(g, context, { lane: "follower", node, message: { kind: "notYet", group: g.group } });
+    sendToFollower(g, context, node, { kind: "notYet", group: g.group });
     checkQuorum(g, role, context);
     return;
   }
@@ -55,7 +53,7 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
   }
   // rule find-contradictions
   if (next <= log.end && log.contradicts(next, before)) {
-    foundConflict(g, node, next - 1, context);
+    verifyOwnLog(g, { kind: "follower", node, index: next - 1, otherLogIsValid: false }, context);
     return;
   }
   // rule count-after-check: a replica's progress counts only if its log matches this one
@@ -71,7 +69,7 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
     // outcome once a batch of this term is committed in their place.
     if (message.kind === "diverged") proposeLeaderChange(g, role, context);
     // rule commits-are-for-followers: a replica whose log differs must not learn the commit index yet
-    send(g, context, { lane: "follower", node, message });
+    sendToFollower(g, context, node, message);
     return;
   }
   acceptFetch(g, fetch, node, context);
@@ -84,30 +82,27 @@ export function onFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: Ste
 
 /** A follower made more batches durable. */
 export function onAck(g: Group, ack: Of<"ack">, node: NodeId, context: StepContext): void {
-  adoptTerm(g, ack.term, context);
-  const found = pendingFetchOf(g, node);
-  if (!found || ack.term !== g.term) return;
-  const { pending, replica } = found;
+  const pending = pendingFetchOf(g, node);
+  if (!pending) return;
   while (pending.inFlight[0] && pending.inFlight[0].end <= ack.durable) {
     const bytes = pending.inFlight.shift()?.bytes ?? 0;
     pending.inFlightBytes -= bytes;
-    context.addInFlight(node, -bytes);
+    context.followers.addInFlight(node, -bytes);
   }
   pending.credit = ack.credit;
   const { role } = g;
   if (role.kind === "leader") {
-    updateProgress(g, role, replica, Math.min(ack.durable, pending.next), context);
+    updateProgress(g, role, pending.replica, Math.min(ack.durable, pending.next), context);
     advanceCommit(g, role, context);
     continueTransfer(g, role, context);
   }
-  sendBatches(g, replica, pending, context);
+  sendBatches(g, pending, context);
 }
 
 /** A follower ended its fetch, because it moved to a higher term or to another leader. */
-export function onUnfetch(g: Group, unfetch: Of<"unfetch">, node: NodeId, context: StepContext): void {
-  adoptTerm(g, unfetch.term, context);
+export function onUnfetch(g: Group, node: NodeId, context: StepContext): void {
   const found = pendingFetchOf(g, node);
-  if (!found || unfetch.term !== g.term) return;
+  if (!found) return;
   endFetch(g, found.replica, node, context);
   if (g.role.kind === "leader") voterLeft(g, g.role, found.replica, context);
 }
@@ -127,15 +122,15 @@ export function onRead(g: Group, read: Extract<GroupInput, { kind: "read" }>, co
   const { to, id, generation, batches } = read;
   const pending = g.pendingFetches.get(to);
   if (!pending || pending.id !== id) return;
-  context.addInFlight(pending.node, -pending.reservedBytes);
+  context.followers.addInFlight(pending.node, -pending.reservedBytes);
   pending.reservedBytes = 0;
   if (pending.next < g.log.base.index) {
-    send(g, context, { lane: "follower", node: pending.node, message: restartMessage(g, id) });
+    sendToFollower(g, context, pending.node, restartMessage(g, id));
     return;
   }
   if (generation !== g.log.generation) {
     // The log was truncated after the read began, so another batch may have this index now.
-    sendBatches(g, to, pending, context);
+    sendBatches(g, pending, context);
     return;
   }
   const [first] = batches;
@@ -146,47 +141,42 @@ export function onRead(g: Group, read: Extract<GroupInput, { kind: "read" }>, co
   if (g.role.kind === "leader") g.role.sentEnd = Math.max(g.role.sentEnd, pending.next);
   pending.inFlight.push({ end: pending.next, bytes });
   pending.inFlightBytes += bytes;
-  context.addInFlight(pending.node, bytes);
+  context.followers.addInFlight(pending.node, bytes);
   pending.sentCommit = g.log.commit;
   const { group, term, log } = g;
-  const message: LeaderMessage = { kind: "batches", group, term, id, commit: log.commit, batches };
-  send(g, context, { lane: "follower", node: pending.node, message });
-  sendBatches(g, to, pending, context);
+  sendToFollower(g, context, pending.node, { kind: "batches", group, term, id, commit: log.commit, batches });
+  sendBatches(g, pending, context);
 }
 
 /** The log was trimmed. Followers that still need the trimmed batches restart from the new base. */
 export function baseMoved(g: Group, context: StepContext): void {
   for (const { node, id, next, reservedBytes } of g.pendingFetches.values()) {
     if (next >= g.log.base.index || reservedBytes > 0) continue;
-    send(g, context, { lane: "follower", node, message: restartMessage(g, id) });
+    sendToFollower(g, context, node, restartMessage(g, id));
   }
 }
 
 /** Resumes sending for a group that was waiting for space in the node's flow-control window. */
 export function resumeSending(g: Group, node: NodeId, context: StepContext): void {
   const found = pendingFetchOf(g, node);
-  if (found && canSend(g, found.replica, found.pending)) readBatches(g, found.replica, found.pending, context);
+  if (found && canSend(g, found)) readBatches(g, found, context);
 }
 
 /** Sends new batches to all followers. */
 export function sendBatchesToAll(g: Group, context: StepContext): void {
-  for (const [replica, pending] of g.pendingFetches) sendBatches(g, replica, pending, context);
+  for (const pending of g.pendingFetches.values()) sendBatches(g, pending, context);
 }
 
 /** Sends a new commit index to all followers. */
 export function sendCommitToAll(g: Group, context: StepContext): void {
   const { group, term, log } = g;
-  for (const [replica, pending] of g.pendingFetches) {
+  for (const pending of g.pendingFetches.values()) {
     // Batches carry the commit index, too. It is also sent separately, because large batches take longer to arrive.
     if (pending.sentCommit < log.commit) {
       pending.sentCommit = log.commit;
-      send(g, context, {
-        lane: "follower",
-        node: pending.node,
-        message: { kind: "commit", group, term, commit: log.commit },
-      });
+      sendToFollower(g, context, pending.node, { kind: "commit", group, term, commit: log.commit });
     }
-    sendBatches(g, replica, pending, context);
+    sendBatches(g, pending, context);
   }
 }
 
@@ -200,11 +190,8 @@ export function progressOf(role: LeaderRole, replica: ReplicaId): Progress {
 }
 
 /** Returns the pending fetch of a node. A node has at most one replica of a group. */
-export function pendingFetchOf(
-  g: Group,
-  node: NodeId,
-): { readonly replica: ReplicaId; readonly pending: PendingFetch } | undefined {
-  for (const [replica, pending] of g.pendingFetches) if (pending.node === node) return { replica, pending };
+export function pendingFetchOf(g: Group, node: NodeId): PendingFetch | undefined {
+  for (const pending of g.pendingFetches.values()) if (pending.node === node) return pending;
   return undefined;
 }
 
@@ -222,7 +209,7 @@ function restartMessage({ group, term, log: { base } }: Group, id: number): Lead
 
 function endFetch(g: Group, replica: ReplicaId, node: NodeId, context: StepContext): void {
   deleteFetch(g, replica, context);
-  context.removeFetch(g.group, node);
+  context.followers.removeFetch(g.group, node);
 }
 
 /** A leader keeps the progress of voters only, because there may be any number of observers. */
@@ -231,11 +218,6 @@ function deleteFetch(g: Group, replica: ReplicaId, context: StepContext): void {
   if (pending) releaseInFlight(pending, context);
   g.pendingFetches.delete(replica);
   if (g.role.kind === "leader" && !g.log.voters.includes(replica)) g.role.progress.delete(replica);
-}
-
-function rejectFetch(g: Group, node: NodeId, context: StepContext): void {
-  const { group, term, leaderHint: leader } = g;
-  send(g, context, { lane: "follower", node, message: { kind: "notLeader", group, term, leader } });
 }
 
 /**
@@ -254,12 +236,22 @@ function mayLeave(g: Group, role: LeaderRole, replica: ReplicaId, context: StepC
 function acceptFetch(g: Group, fetch: Of<"fetch">, node: NodeId, context: StepContext): void {
   const { group, term, log } = g;
   const { id, replica, next, credit, leaving: isLeaving } = fetch;
-  const sent = { inFlight: [], inFlightBytes: 0, reservedBytes: 0, sentCommit: log.commit };
-  const pending: PendingFetch = { node, id, isLeaving, next, credit, ...sent };
+  const pending: PendingFetch = {
+    replica,
+    node,
+    id,
+    isLeaving,
+    next,
+    credit,
+    inFlight: [],
+    inFlightBytes: 0,
+    reservedBytes: 0,
+    sentCommit: log.commit,
+  };
   g.pendingFetches.set(replica, pending);
-  context.addFetch(group, node);
-  send(g, context, { lane: "follower", node, message: { kind: "following", group, term, id, commit: log.commit } });
-  sendBatches(g, replica, pending, context);
+  context.followers.addFetch(group, node);
+  sendToFollower(g, context, node, { kind: "following", group, term, id, commit: log.commit });
+  sendBatches(g, pending, context);
 }
 
 /**
@@ -288,38 +280,26 @@ function sendLimitOf(g: Group, replica: ReplicaId): number {
 }
 
 /** Reads the next batches for a follower, if the flow-control windows of the group and the node allow it. */
-function sendBatches(g: Group, to: ReplicaId, pending: PendingFetch, context: StepContext): void {
-  if (!canSend(g, to, pending)) return;
-  if (context.mayRead(g.group, pending.node, pending.inFlight.length > 0)) readBatches(g, to, pending, context);
+function sendBatches(g: Group, pending: PendingFetch, context: StepContext): void {
+  if (!canSend(g, pending)) return;
+  if (context.followers.mayRead(g.group, pending.node, pending.inFlight.length > 0)) readBatches(g, pending, context);
 }
 
-function canSend(
-  g: Group,
-  to: ReplicaId,
-  { reservedBytes, next, credit, inFlight, inFlightBytes }: PendingFetch,
-): boolean {
-  if (reservedBytes > 0 || next >= sendLimitOf(g, to) || next < g.log.base.index) return false;
+function canSend(g: Group, { replica, reservedBytes, next, credit, inFlight, inFlightBytes }: PendingFetch): boolean {
+  if (reservedBytes > 0 || next >= sendLimitOf(g, replica) || next < g.log.base.index) return false;
   // rule one-batch-without-credit: a batch may be larger than the window
   return inFlight.length === 0 || inFlightBytes < credit;
 }
 
-function readBatches(g: Group, to: ReplicaId, pending: PendingFetch, context: StepContext): void {
+function readBatches(g: Group, pending: PendingFetch, context: StepContext): void {
   const { group, log } = g;
-  const { id, node, next: from, credit, inFlightBytes } = pending;
+  const { replica: to, id, node, next: from, credit, inFlightBytes } = pending;
   const { creditBytes, messageMaxBytes } = context.settings;
   const maxBytes = Math.max(1, Math.min(credit - inFlightBytes, messageMaxBytes));
   // A single batch may exceed `maxBytes`. Reserving the group's whole window limits how many oversized reads can run at
   // once.
   pending.reservedBytes = Math.max(maxBytes, creditBytes);
-  context.addInFlight(node, pending.reservedBytes);
-  context.effect({
-    kind: "read",
-    group,
-    to,
-    id,
-    generation: log.generation,
-    from,
-    below: sendLimitOf(g, to),
-    maxBytes,
-  });
+  context.followers.addInFlight(node, pending.reservedBytes);
+  const below = sendLimitOf(g, to);
+  context.effect({ kind: "read", group, to, id, generation: log.generation, from, below, maxBytes });
 }

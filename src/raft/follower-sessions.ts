@@ -1,16 +1,29 @@
 /**
- * Manages the sessions of this node's followers, and sends heartbeats to them.
+ * Manages the sessions of this node's followers, with their heartbeats and flow control. Each follower's node has one
+ * session, which all groups share.
  * @module
  */
 import { resumeSending, sessionEnded } from "./fetches.ts";
-import { FlowControl } from "./flow-control.ts";
 import type { Hello } from "./inputs.ts";
 import { checkQuorum } from "./leader.ts";
 import { onHeartbeatResponse } from "./reads.ts";
-import { type FollowerSession, isLater, isSameSession } from "./sessions.ts";
 import { stepFollowerMessage } from "./step.ts";
 import type { NodeContext } from "./step-context.ts";
 import { diskOf, type FollowerMessage, type LeaderMessage, type NodeId } from "./types.ts";
+
+/** A session that a follower opened to this node. */
+interface FollowerSession {
+  readonly hello: Hello;
+  /** Groups with a pending fetch. Updated in the order of the session's messages. */
+  readonly groups: Set<number>;
+  heardAtMs: number;
+  /** Number of the latest heartbeat that the follower has acknowledged. */
+  lastAcked: number;
+  /** No message has arrived for an election timeout. */
+  isSilent: boolean;
+  readonly flowControl: FlowControl;
+  queue: LeaderMessage[];
+}
 
 export class FollowerSessions {
   readonly #node: NodeContext;
@@ -39,7 +52,6 @@ export class FollowerSessions {
     return Math.min(this.#nextMs, this.#heartbeatAtMs);
   }
 
-  /** Adds a pending fetch. */
   addFetch(group: number, node: NodeId): void {
     const session = this.#sessions.get(node);
     session?.groups.add(group);
@@ -54,11 +66,12 @@ export class FollowerSessions {
     session?.flowControl.remove(group);
   }
 
-  /** Whether batches of a group may be read for a node now. */
+  /** Whether batches may be read for a node now. If not, the group waits until `resumeGroups()` resumes it. */
   mayRead(group: number, node: NodeId, isBusy: boolean): boolean {
     return this.#sessions.get(node)?.flowControl.admit(group, isBusy) ?? true;
   }
 
+  /** Counts bytes that are being read for a node, or that it hasn't acknowledged yet. A negative number subtracts. */
   addInFlight(node: NodeId, bytes: number): void {
     const session = this.#sessions.get(node);
     session?.flowControl.addInFlight(bytes);
@@ -77,17 +90,17 @@ export class FollowerSessions {
     this.#resumable.clear();
   }
 
-  /** Whether a node has been heard from within the election timeout. */
+  /** Whether a message from the node has arrived within the election timeout. */
   isAlive(node: NodeId): boolean {
     return this.#sessions.get(node)?.isSilent === false;
   }
 
-  /** Returns when a node was last heard from. Undefined without a session. */
+  /** Returns when the node's last message arrived. Undefined without a session. */
   heardAtMs(node: NodeId): number | undefined {
     return this.#sessions.get(node)?.heardAtMs;
   }
 
-  /** Returns the number of a heartbeat that is sent at the end of this step. */
+  /** Sends a new heartbeat to all followers at the end of this step, and returns its number. */
   nextHeartbeat(): number {
     if (!this.#heartbeatIsDue) this.#heartbeat += 1;
     this.#heartbeatIsDue = true;
@@ -137,7 +150,7 @@ export class FollowerSessions {
     }
     for (const message of messages) {
       if (message.kind === "echo") this.#heartbeatAcked(session, message.n);
-      else this.#receivedOf(session, message);
+      else this.#stepGroup(session, message);
     }
   }
 
@@ -196,14 +209,14 @@ export class FollowerSessions {
     for (const group of session.groups) this.#node.inGroup(group, (found) => sessionEnded(found, from, this.#node));
   }
 
-  #receivedOf(session: FollowerSession, message: Exclude<FollowerMessage, { kind: "echo" }>): void {
+  #stepGroup(session: FollowerSession, message: Exclude<FollowerMessage, { kind: "echo" }>): void {
     const { hello } = session;
     // A node can only fetch for the replicas on its current disk.
     const isForeign = message.kind === "fetch" && diskOf(message.replica) !== `${hello.from}/${hello.disk}`;
     if (isForeign) return;
     const { group } = message;
-    const isHere = this.#node.inGroup(group, (found) => stepFollowerMessage(found, message, hello.from, this.#node));
-    if (isHere || message.kind !== "fetch") return;
+    const isOpen = this.#node.inGroup(group, (found) => stepFollowerMessage(found, message, hello.from, this.#node));
+    if (isOpen || message.kind !== "fetch") return;
     // rule tell-of-deletion
     this.#queue(session, { kind: this.#node.isGone(group) ? "gone" : "notYet", group });
   }
@@ -228,5 +241,76 @@ export class FollowerSessions {
   #updateNextMs({ groups, isSilent, heardAtMs }: FollowerSession): void {
     if (isSilent || groups.size === 0) return;
     this.#nextMs = Math.min(this.#nextMs, heardAtMs + this.#node.settings.electionMaxMs);
+  }
+}
+
+/** Whether a session replaces an earlier session of the same node. */
+function isLater(hello: Hello, than: Hello): boolean {
+  // The node has another disk, so the numbers aren't comparable. The session that arrived last wins.
+  if (hello.disk !== than.disk) return true;
+  if (hello.incarnation !== than.incarnation) return hello.incarnation > than.incarnation;
+  return hello.number > than.number;
+}
+
+function isSameSession(a: Hello, b: Hello): boolean {
+  return a.disk === b.disk && a.incarnation === b.incarnation && a.number === b.number;
+}
+
+/**
+ * Flow control for a follower's node: limits the total bytes, across all groups, that are being read for that node or
+ * that it has not acknowledged yet. This bounds the memory of both nodes, however many groups are behind.
+ * Waiting groups are kept in two queues, which take turns: one for groups with nothing in flight, and one for the
+ * others. So a group with a single new batch doesn't wait for groups that are far behind.
+ */
+class FlowControl {
+  readonly #maxBytes: number;
+  #bytes = 0;
+  /** Waiting groups: those without batches in flight, and those with some. */
+  readonly #idle = new Set<number>();
+  readonly #busy = new Set<number>();
+  #isBusyNext = false;
+
+  /** @param maxBytes No read starts at or above this limit. Reads in progress may exceed it. */
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
+
+  /** Whether a waiting group may continue. */
+  get canResume(): boolean {
+    return this.#isOpen && this.#idle.size + this.#busy.size > 0;
+  }
+
+  /** Adds bytes in flight. A negative number removes them. */
+  addInFlight(bytes: number): void {
+    this.#bytes += bytes;
+  }
+
+  /** Whether a group may read batches now. Otherwise it is queued. @param isBusy Whether it has batches in flight. */
+  admit(group: number, isBusy: boolean): boolean {
+    const isWaiting = this.#idle.has(group) || this.#busy.has(group);
+    if (!isWaiting && this.#isOpen && !this.canResume) return true;
+    if (!isWaiting) (isBusy ? this.#busy : this.#idle).add(group);
+    return false;
+  }
+
+  /** Removes a group from the queues. */
+  remove(group: number): void {
+    this.#idle.delete(group);
+    this.#busy.delete(group);
+  }
+
+  /** Removes the next group from the queues and returns it. Undefined if no group waits or the window is full. */
+  next(): number | undefined {
+    if (!this.#isOpen) return undefined;
+    const [first, second] = this.#isBusyNext ? [this.#busy, this.#idle] : [this.#idle, this.#busy];
+    this.#isBusyNext = !this.#isBusyNext;
+    const [group] = first.size > 0 ? first : second;
+    if (group !== undefined) this.remove(group);
+    return group;
+  }
+
+  get #isOpen(): boolean {
+    // rule limit-session-bytes
+    return this.#bytes < this.#maxBytes;
   }
 }

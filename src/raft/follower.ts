@@ -6,19 +6,24 @@
  */
 import { assert, present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
-import { reportCommit } from "./commit.ts";
+import { commitTo } from "./commit.ts";
 import { foundBadBatch } from "./corruption.ts";
-import { electionTimeout, rank } from "./election.ts";
-import { sendCommitToAll } from "./fetches.ts";
-import { type Group, type Upstream, upstreamOf } from "./group.ts";
-import { between, emitEvent, type StepContext, save, send } from "./step-context.ts";
-import { rejectAllFetches, stop } from "./step-down.ts";
-import { adoptTerm, unfetch } from "./term.ts";
+import { rank } from "./election.ts";
+import { type Group, isLeaderOn, type Upstream, upstreamOf } from "./group.ts";
+import {
+  earlyElectionDelay,
+  electionTimeout,
+  emitEvent,
+  type StepContext,
+  save,
+  sendCall,
+  sendToLeader,
+} from "./step-context.ts";
+import { adoptTerm, rejectAllFetches, stop, unfetch } from "./step-down.ts";
 import {
   type Batch,
   type BatchInfo,
   type Call,
-  type FollowerMessage,
   type LeaderMessage,
   type NodeId,
   nodeOf,
@@ -53,15 +58,14 @@ export function fetchFrom(g: Group, from: ReplicaId, context: StepContext): void
     retryAtMs: 0,
     waitsForInstall: false,
   };
-  if (context.follow(g.group, node)) sendFetch(g, role.upstream, context);
+  if (context.upstreams.follow(g.group, node)) sendFetch(g, role.upstream, context);
 }
 
 /** A new leader announces itself. */
 export function onLead(g: Group, call: Extract<Call, { kind: "lead" }>, context: StepContext): void {
   if (call.to !== g.self || g.role.kind === "stopped") return;
   if (call.term < g.term) {
-    const message = { kind: "outdated", group: g.group, term: g.term, from: g.self, to: call.from } as const;
-    send(g, context, { lane: "call", node: nodeOf(call.from), message });
+    sendCall(g, context, { kind: "outdated", group: g.group, term: g.term, from: g.self, to: call.from });
     return;
   }
   adoptTerm(g, call.term, context);
@@ -86,8 +90,8 @@ export function onLead(g: Group, call: Extract<Call, { kind: "lead" }>, context:
  */
 export function onHint(g: Group, from: ReplicaId, context: StepContext): void {
   const upstream = upstreamOf(g);
-  const isThere = upstream !== undefined && g.leaderHint !== null && nodeOf(g.leaderHint) === upstream.node;
-  if ((isThere && upstream.isAccepted) || upstream?.restartAt !== undefined) return;
+  const followsLeader = upstream?.isAccepted === true && isLeaderOn(g, upstream.node);
+  if (followsLeader || upstream?.restartAt !== undefined) return;
   if (g.log.voters.includes(g.self) && g.role.kind !== "prospective") return;
   fetchFrom(g, from, context);
 }
@@ -144,8 +148,7 @@ export function upstreamLost(g: Group, delayMs: number, context: StepContext): v
 export function findLeader(g: Group, context: StepContext): void {
   if (g.role.kind !== "follower") return;
   g.role.campaignAtMs = context.nowMs + electionTimeout(context);
-  const upstream = upstreamOf(g)?.node;
-  const isHintTried = g.leaderHint === null || nodeOf(g.leaderHint) === upstream;
+  const isHintTried = g.leaderHint === null || isLeaderOn(g, upstreamOf(g)?.node);
   const next = isHintTried ? nextVoter(g, context) : g.leaderHint;
   unfetch(g, context);
   g.leaderHint = null;
@@ -163,18 +166,16 @@ function nextVoter(g: Group, context: StepContext): ReplicaId | undefined {
 export function retryFetch(g: Group, context: StepContext): void {
   const upstream = upstreamOf(g);
   if (!upstream) return;
-  // If the session isn't open yet, the fetch is sent when it opens.
   upstream.retryAtMs = 0;
   upstream.waitsForInstall = false;
-  if (context.follow(g.group, upstream.node)) sendFetch(g, upstream, context);
+  // If the session isn't open yet, the fetch is sent when it opens.
+  if (context.upstreams.follow(g.group, upstream.node)) sendFetch(g, upstream, context);
 }
 
 /** The fetch is accepted: all of this log matches the upstream's log. */
-export function onFollowing(g: Group, message: Of<"following">, context: StepContext): void {
-  adoptTerm(g, message.term, context);
-  const upstream = upstreamOf(g);
+export function onFollowing(g: Group, upstream: Upstream, message: Of<"following">, context: StepContext): void {
   // rule follow-newest-fetch
-  if (!upstream || upstream.id !== message.id || message.term !== g.term) return;
+  if (upstream.id !== message.id) return;
   upstream.isAccepted = true;
   if (upstream.requiresLeader) g.leaderHint = upstream.replica;
   upstream.ownLogIsValid = false;
@@ -182,11 +183,7 @@ export function onFollowing(g: Group, message: Of<"following">, context: StepCon
   upstream.reportedCommit = 0;
   upstream.initialCommit = message.commit;
   g.role = { kind: "follower", upstream, campaignAtMs: Number.POSITIVE_INFINITY };
-  emitEvent(
-    g,
-    context,
-    g.leaderHint && nodeOf(g.leaderHint) === upstream.node ? "follows" : "follows a replica that does not lead",
-  );
+  emitEvent(g, context, isLeaderOn(g, upstream.node) ? "follows" : "follows a replica that does not lead");
   updateCommit(g, upstream, message.commit, context);
   // The fetch didn't report batches that were synced after it was sent, and the leader may be waiting for exactly those
   // batches to commit.
@@ -194,12 +191,11 @@ export function onFollowing(g: Group, message: Of<"following">, context: StepCon
 }
 
 /** Appends the upstream's batches. */
-export function onBatches(g: Group, message: Of<"batches">, context: StepContext): void {
-  adoptTerm(g, message.term, context);
-  const upstream = upstreamOf(g);
+export function onBatches(g: Group, upstream: Upstream, message: Of<"batches">, context: StepContext): void {
   // rule batches-of-newest-fetch
-  if (!upstream?.isAccepted || upstream.id !== message.id || message.term !== g.term) return;
-  const [first] = message.batches;
+  if (!upstream.isAccepted || upstream.id !== message.id) return;
+  const { batches } = message;
+  const [first] = batches;
   if (first && upstream.restartAt !== undefined) {
     installCheckpoint(g, first, upstream, context);
     return;
@@ -209,18 +205,17 @@ export function onBatches(g: Group, message: Of<"batches">, context: StepContext
     restartFetchLater(g, upstream, context);
     return;
   }
-  writeBatches(g, message.batches, context);
+  for (const batch of batches) g.log.append(batch);
+  if (first) context.effect({ kind: "write", group: g.group, generation: g.log.generation, batches });
   upstream.matched = g.log.end;
   updateCommit(g, upstream, message.commit, context);
-  if (message.bad !== undefined) foundBadBatch(g, message.bad, context);
+  if (message.bad !== undefined) foundBadBatch(g, upstream, message.bad, context);
 }
 
 /** The upstream reported its commit index. */
-export function onCommit(g: Group, message: Of<"commit">, context: StepContext): void {
-  adoptTerm(g, message.term, context);
-  const upstream = upstreamOf(g);
+export function onCommit(g: Group, upstream: Upstream, commit: number, context: StepContext): void {
   // rule commit-after-answer
-  if (upstream?.isAccepted && message.term === g.term) updateCommit(g, upstream, message.commit, context);
+  if (upstream.isAccepted) updateCommit(g, upstream, commit, context);
 }
 
 /**
@@ -228,10 +223,8 @@ export function onCommit(g: Group, message: Of<"commit">, context: StepContext):
  * end of this log's largest term that is not above `atTerm`. Committed batches are never truncated. (KIP-595 does the
  * same in `truncateToEndOffset`.)
  */
-export function onDiverged(g: Group, message: Of<"diverged">, context: StepContext): void {
-  adoptTerm(g, message.term, context);
-  const upstream = upstreamOf(g);
-  if (!upstream || upstream.id !== message.id || message.term !== g.term) return;
+export function onDiverged(g: Group, upstream: Upstream, message: Of<"diverged">, context: StepContext): void {
+  if (upstream.id !== message.id) return;
   emitEvent(g, context, "diverged");
   const ownTerm = g.log.endOfTermAtOrBelow(message.atTerm);
   // rule truncate-to-common-end
@@ -241,7 +234,9 @@ export function onDiverged(g: Group, message: Of<"diverged">, context: StepConte
     stop(g, "stopped: asked to truncate committed batches", context);
     return;
   }
-  truncate(g, end, context);
+  g.log.truncate(end);
+  emitEvent(g, context, "truncated its log");
+  truncateStoredLog(g, context);
   sendFetch(g, upstream, context);
 }
 
@@ -249,10 +244,8 @@ export function onDiverged(g: Group, message: Of<"diverged">, context: StepConte
  * The leader's log starts after the last batch that the two logs have in common, so this log is replaced by the
  * leader's first checkpoint.
  */
-export function onRestart(g: Group, message: Of<"restart">, context: StepContext): void {
-  adoptTerm(g, message.term, context);
-  const upstream = upstreamOf(g);
-  if (!upstream || upstream.id !== message.id || message.term !== g.term) return;
+export function onRestart(g: Group, upstream: Upstream, message: Of<"restart">, context: StepContext): void {
+  if (upstream.id !== message.id) return;
   emitEvent(g, context, "must restart at a checkpoint");
   // rule restart-keeps-committed
   if (message.base + 1 < g.log.commit) {
@@ -266,16 +259,16 @@ export function onRestart(g: Group, message: Of<"restart">, context: StepContext
 
 /** The upstream is no longer the leader. */
 export function onNotLeader(g: Group, message: Of<"notLeader">, from: NodeId, context: StepContext): void {
-  const isSource = upstreamOf(g)?.node === from;
+  // Adopting a higher term ends the fetch, so identify the sender first.
+  const isUpstream = upstreamOf(g)?.node === from;
   adoptTerm(g, message.term, context);
-  if (!isSource || message.term < g.term) return;
-  const { earlyElectionMinMs, earlyElectionMaxMs } = context.settings;
+  if (!isUpstream || message.term < g.term) return;
   // The leader itself said that it stepped down, so there is no need to wait for the election timeout.
-  upstreamLost(g, between(context, earlyElectionMinMs, earlyElectionMaxMs), context);
+  upstreamLost(g, earlyElectionDelay(context), context);
   if (message.leader !== null) fetchFrom(g, message.leader, context);
 }
 
-/** The other node hasn't opened the group yet. Tries again later. */
+/** The other node can't serve the fetch now, for example because it hasn't opened the group. Fetches again later. */
 export function onNotYet(g: Group, from: NodeId, context: StepContext): void {
   const upstream = upstreamOf(g);
   if (upstream?.node === from) scheduleRetry(upstream, context);
@@ -301,15 +294,14 @@ export function followerSynced(g: Group, context: StepContext): void {
 }
 
 function acknowledge(g: Group, upstream: Upstream, context: StepContext): void {
-  const ack = {
+  sendToLeader(g, context, upstream.node, {
     kind: "ack",
     group: g.group,
     term: g.term,
     // rule acknowledge-only-synced
     durable: g.log.durable,
     credit: context.settings.creditBytes,
-  } as const;
-  send(g, context, { lane: "leader", node: upstream.node, message: ack });
+  });
 }
 
 /**
@@ -379,7 +371,7 @@ function sendFetch(
   upstream.isLeaving = isLeaving;
   const committedOnly = !upstream.requiresLeader;
   if (committedOnly) rejectAllFetches(g, context);
-  const message: FollowerMessage = {
+  sendToLeader(g, context, upstream.node, {
     kind: "fetch",
     group,
     term,
@@ -391,28 +383,15 @@ function sendFetch(
     credit,
     committedOnly,
     leaving: isLeaving,
-  };
-  send(g, context, { lane: "leader", node: upstream.node, message });
+  });
   // If the fetch isn't accepted in time, the replica looks for another leader.
   if (role.kind === "follower")
     role.campaignAtMs = Math.min(role.campaignAtMs, context.nowMs + electionTimeout(context));
 }
 
-/** Truncates the log. The previous set of voters may be in force again. */
-function truncate(g: Group, index: number, context: StepContext): void {
-  g.log.truncate(index);
-  emitEvent(g, context, "truncated its log");
-  truncateStoredLog(g, context);
-}
-
+/** Truncates the stored log to the end of the log in memory. An earlier set of voters may be in force again. */
 function truncateStoredLog({ group, log }: Group, context: StepContext): void {
   context.effect({ kind: "truncate", group, index: log.end, voters: log.voters });
-}
-
-function writeBatches(g: Group, batches: readonly Batch[], context: StepContext): void {
-  if (batches.length === 0) return;
-  for (const batch of batches) g.log.append(batch);
-  context.effect({ kind: "write", group: g.group, generation: g.log.generation, batches });
 }
 
 /** Replaces the log by the requested checkpoint. The floor records how far the discarded log went. */
@@ -427,7 +406,7 @@ function installCheckpoint(g: Group, checkpoint: Batch, upstream: Upstream, cont
   const { term, end } = log.last;
   if (term > g.floor.term || (term === g.floor.term && end - 1 > g.floor.index)) g.floor = { term, index: end - 1 };
   save(g, context);
-  // The discarded batches can't be sent any more, so replicas that fetch from this one must follow another.
+  // The discarded batches can't be sent any more, so the replicas that fetch from here need another upstream.
   rejectAllFetches(g, context);
   log.restart(checkpoint);
   emitEvent(g, context, "restarted at a checkpoint");
@@ -449,9 +428,5 @@ function updateCommit(g: Group, upstream: Upstream, reported: number, context: S
   upstream.behindSinceMs = isBehind ? (upstream.behindSinceMs ?? context.nowMs) : undefined;
   if (upstream.restartAt !== undefined) return;
   if (Math.max(commit, g.log.commit) >= Math.max(upstream.initialCommit, g.log.reportedEnd)) g.commitIsCurrent = true;
-  if (commit <= g.log.commit) return;
-  g.log.commitTo(commit);
-  emitEvent(g, context, "committed");
-  reportCommit(g, context);
-  sendCommitToAll(g, context);
+  if (commit > g.log.commit) commitTo(g, commit, context);
 }

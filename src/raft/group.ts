@@ -4,7 +4,7 @@
  */
 
 import { LogView, type OpenedLog } from "./log-view.ts";
-import type { NodeId, ReplicaId } from "./types.ts";
+import { type NodeId, nodeOf, type ReplicaId } from "./types.ts";
 import { UnsentMessages } from "./unsent-messages.ts";
 
 /** The node from which a follower fetches, usually the leader's node, and the state of that fetch. */
@@ -27,7 +27,7 @@ export interface Upstream {
   matched: number;
   /** The highest commit index that the upstream reported for this fetch. */
   reportedCommit: number;
-  /** The commit index in the answer that accepted the fetch. */
+  /** The commit index in the response that accepted the fetch. */
   initialCommit: number;
   /** When this replica fell behind `reportedCommit`. Undefined if it is up to date. */
   behindSinceMs: number | undefined;
@@ -47,12 +47,14 @@ export interface Upstream {
 
 /** A fetch that this replica serves. Leaders serve all fetches, other voters only those for committed batches. */
 export interface PendingFetch {
+  readonly replica: ReplicaId;
   readonly node: NodeId;
   readonly id: number;
   /** The fetching node wants to delete its replica, so that replica must not become a voter. */
   readonly isLeaving: boolean;
   /** Index of the next batch to send. */
   next: number;
+  /** The fetching replica's flow-control window, in bytes. */
   credit: number;
   /** Batches that were sent but not yet acknowledged, one entry per message. */
   readonly inFlight: { readonly end: number; readonly bytes: number }[];
@@ -81,10 +83,7 @@ export interface Progress {
 /** A linearizable read that waits until a majority confirms the leader. */
 export interface WaitingRead {
   readonly read: number;
-  /**
-   * The commit index when the read arrived. If the leader's commit index was not `confirmed` yet, this is undefined
-   * until it is, and then takes the first confirmed value.
-   */
+  /** The first `confirmed` commit index since the read arrived. Undefined until there is one. */
   index: number | undefined;
   /** The read is answered when a majority has acknowledged this heartbeat, or a later one. */
   heartbeat: number;
@@ -111,7 +110,7 @@ export type Role =
     }
   | { readonly kind: "candidate"; readonly granted: Set<ReplicaId>; retryAtMs: number }
   | LeaderRole
-  /** An invariant was violated, or two valid logs conflict. The replica answers nothing, and keeps its data. */
+  /** An invariant was violated, or two valid logs conflict. The replica leaves replication, and keeps its data. */
   | { readonly kind: "stopped"; readonly why: string };
 
 export interface LeaderRole {
@@ -125,6 +124,7 @@ export interface LeaderRole {
   sentEnd: number;
   /** When the leader sends `lead` again to voters that aren't fetching. */
   announceAtMs: number;
+  /** The interval until the next `lead` after that. It doubles each time. */
   announceGapMs: number;
   /** When the leader lost its majority of followers. Undefined while it has one. */
   quorumLostAtMs: number | undefined;
@@ -184,7 +184,7 @@ export interface Group {
   role: Role;
   /** The leader, as far as this replica knows. */
   leaderHint: ReplicaId | null;
-  /** The voter that this replica asked last for the leader. */
+  /** The voter that this replica last asked about the leader. */
   askedVoter: ReplicaId | undefined;
   readonly pendingFetches: Map<ReplicaId, PendingFetch>;
   lastFetchId: number;
@@ -205,25 +205,21 @@ export interface Group {
 }
 
 /** Two replicas have different batches with the same index and term, or this log is corrupt. */
-export interface Mismatch {
-  /**
-   * How the mismatch was found. `upstream`: in batches from the upstream. `follower`: in a follower's fetch or
-   * `badBatch`. `leader`: by the upstream's `disagree`. `self`: by a read of this log.
-   */
-  readonly kind: "upstream" | "follower" | "leader" | "self";
-  readonly node: NodeId;
-  readonly index: number;
-  /** The other replica verified its log, and found it valid. */
-  readonly otherLogIsValid: boolean;
-}
+export type Mismatch =
+  /** A read of this log found corrupt bytes. */
+  | { readonly kind: "self" }
+  /** The upstream sent batches that don't continue this log, or reported a conflict with `disagree`. */
+  | { readonly kind: "upstream"; readonly node: NodeId; readonly index: number }
+  /** A follower's fetch contradicts this log, or the follower verified its own log and sent `badBatch`. */
+  | { readonly kind: "follower"; readonly node: NodeId; readonly index: number; readonly otherLogIsValid: boolean };
 
 /** Creates the state of a replica at startup: a follower that knows no leader. */
 export function openGroup(opened: OpenedGroup, campaignAtMs: number): Group {
   const { group, self, hardState, floor } = opened;
   const log = new LogView(opened.log);
   // With a single voter, every durable batch is committed.
-  const isOnlyVoter = log.voters.every((voter) => voter === self);
-  if (isOnlyVoter) log.commitTo(log.end);
+  const isSole = isOnlyVoter({ log, self });
+  if (isSole) log.commitTo(log.end);
   // If the log has a higher term than the saved state, this replica has saved no vote in that term.
   const isNewer = log.last.term > hardState.term;
   return {
@@ -244,18 +240,27 @@ export function openGroup(opened: OpenedGroup, campaignAtMs: number): Group {
     role: {
       kind: "follower",
       upstream: undefined,
-      campaignAtMs: isOnlyVoter ? Number.POSITIVE_INFINITY : campaignAtMs,
+      campaignAtMs: isSole ? Number.POSITIVE_INFINITY : campaignAtMs,
     },
     mismatch: undefined,
     repairing: false,
     rejectedAt: 0,
-    commitIsCurrent: isOnlyVoter,
+    commitIsCurrent: isSole,
   };
 }
 
 /** The upstream of a follower. Undefined for a leader, and for a replica that is still looking for an upstream. */
 export function upstreamOf({ role }: Group): Upstream | undefined {
   return role.kind === "follower" || role.kind === "prospective" ? role.upstream : undefined;
+}
+
+/** Whether the leader is on the given node, according to `leaderHint`. */
+export function isLeaderOn({ leaderHint }: Group, node: NodeId | undefined): boolean {
+  return leaderHint !== null && nodeOf(leaderHint) === node;
+}
+
+export function isOnlyVoter({ log, self }: Pick<Group, "log" | "self">): boolean {
+  return log.voters.every((voter) => voter === self);
 }
 
 /** Whether a group counts toward `campaigningMaxGroups`. */

@@ -45,7 +45,7 @@ export type GroupInput =
       readonly generation: number;
       readonly batches: readonly Batch[];
     }
-  /** A client waits for an append, or something else needs a leader. */
+  /** A request needs a leader, for example an append. */
   | { readonly kind: "leaderNeeded" }
   | { readonly kind: "linearize"; readonly read: number }
   | { readonly kind: "change"; readonly voters: readonly ReplicaId[]; readonly force: boolean }
@@ -89,7 +89,7 @@ export type Input =
    */
   | { readonly kind: "known"; readonly below: number }
   | { readonly kind: "group"; readonly group: number; readonly input: GroupInput }
-  /** Results of `openSession`. `refused`: the node refused the connection, so its process isn't running. */
+  /** Results of `openSession`. `refused` means that the node refused the connection, so its process isn't running. */
   | { readonly kind: "sessionOpened"; readonly to: NodeId; readonly number: number }
   | { readonly kind: "sessionClosed"; readonly to: NodeId; readonly number: number; readonly refused: boolean }
   /** A follower opened or closed a session to this node. */

@@ -6,8 +6,8 @@
 import { BatchKind } from "../base/batch.ts";
 import { advanceCommit, confirmCommit, durableEndOf } from "./commit.ts";
 import { progressOf, sendBatchesToAll } from "./fetches.ts";
-import { countsForQuorum, type Group, isMajority, type LeaderRole } from "./group.ts";
-import { between, emitEvent, type StepContext, send } from "./step-context.ts";
+import { countsForQuorum, type Group, isMajority, type LeaderRole, majorityValue } from "./group.ts";
+import { earlyElectionDelay, emitEvent, type StepContext, sendCall } from "./step-context.ts";
 import { stepDown } from "./step-down.ts";
 import { type BatchInfo, type NodeId, nodeOf, type ReplicaId } from "./types.ts";
 import { continueChange } from "./voters.ts";
@@ -97,21 +97,19 @@ export function leaderSynced(g: Group, role: LeaderRole, context: StepContext): 
 
 /** Sends `lead` to each voter that isn't fetching, at growing intervals. */
 function announce(g: Group, role: LeaderRole, context: StepContext): void {
-  const { group, term, self } = g;
-  let missing = 0;
-  for (const voter of g.log.voters) {
-    if (voter === self || g.pendingFetches.has(voter)) continue;
-    missing += 1;
-    // rule call-voters
-    send(g, context, {
-      lane: "call",
-      node: nodeOf(voter),
-      message: { kind: "lead", group, term, from: self, to: voter },
-    });
-  }
+  const missing = announceTo(g, g.log.voters, context);
   // rule call-voters-again
   role.announceAtMs = missing > 0 ? context.nowMs + role.announceGapMs : Number.POSITIVE_INFINITY;
   role.announceGapMs = Math.min(role.announceGapMs * 2, context.settings.electionMinMs);
+}
+
+/** Sends `lead` to those of the replicas that aren't fetching, and returns their number. */
+export function announceTo(g: Group, replicas: readonly ReplicaId[], context: StepContext): number {
+  const { group, term, self } = g;
+  const missing = replicas.filter((replica) => replica !== self && !g.pendingFetches.has(replica));
+  // rule call-voters
+  for (const to of missing) sendCall(g, context, { kind: "lead", group, term, from: self, to });
+  return missing.length;
 }
 
 /** Whether a voter follows this leader, and counts toward a majority. */
@@ -119,9 +117,9 @@ export function isActive(g: Group, role: LeaderRole, voter: ReplicaId, context: 
   return countsForQuorum(g, role, voter) && isFollowing(g, voter, context);
 }
 
-/** Whether a voter has a pending fetch, and its node has been heard from recently. */
+/** Whether a voter has a pending fetch, and its node has sent a message recently. */
 function isFollowing(g: Group, voter: ReplicaId, context: StepContext): boolean {
-  return voter === g.self || (g.pendingFetches.has(voter) && context.isAlive(nodeOf(voter)));
+  return voter === g.self || (g.pendingFetches.has(voter) && context.followers.isAlive(nodeOf(voter)));
 }
 
 /**
@@ -144,7 +142,7 @@ export function checkQuorum(g: Group, role: LeaderRole, context: StepContext, si
 /**
  * Returns when the leader last heard from a majority that includes itself. Up to that time there was no other leader,
  * and this leader had all committed batches.
- * @param heardAtMs Returns when a node was last heard from, or undefined without a session.
+ * @param heardAtMs Returns when a node's last message arrived, or undefined without a session.
  */
 export function quorumHeardAtMs(
   g: Group,
@@ -152,13 +150,12 @@ export function quorumHeardAtMs(
   nowMs: number,
   heardAtMs: (node: NodeId) => number | undefined,
 ): number {
-  const heard = (voter: ReplicaId) => {
+  const lastContactMs = (voter: ReplicaId) => {
     if (voter === g.self) return nowMs;
-    const isHeard = countsForQuorum(g, role, voter) && g.pendingFetches.has(voter);
-    return (isHeard ? heardAtMs(nodeOf(voter)) : undefined) ?? Number.NEGATIVE_INFINITY;
+    const counts = countsForQuorum(g, role, voter) && g.pendingFetches.has(voter);
+    return (counts ? heardAtMs(nodeOf(voter)) : undefined) ?? Number.NEGATIVE_INFINITY;
   };
-  const latestFirst = g.log.voters.map(heard).sort((a, b) => b - a);
-  const atMs = latestFirst[Math.floor(latestFirst.length / 2)] ?? nowMs;
+  const atMs = majorityValue(g.log.voters, lastContactMs);
   // Without sessions to a majority, the only known time is when the majority was lost.
   return Number.isFinite(atMs) ? atMs : (role.quorumLostAtMs ?? nowMs);
 }
@@ -194,8 +191,7 @@ export function onLeaderTime(g: Group, role: LeaderRole, context: StepContext): 
   if (nowMs >= role.announceAtMs) announce(g, role, context);
   if (role.transfer && nowMs >= role.transfer.untilMs) {
     role.transfer = undefined;
-    emitEvent(g, context, "leadership transfer failed");
-    context.effect({ kind: "transferred", group: g.group, rejection: "no new leader was elected in time" });
+    failTransfer(g, "no new leader was elected in time", context);
     continueChange(g, role, context);
   }
 }
@@ -205,10 +201,8 @@ export function onLeaderTime(g: Group, role: LeaderRole, context: StepContext): 
  * higher term that such a replica may have forgotten.
  */
 function beginNewTerm(g: Group, context: StepContext): void {
-  const { earlyElectionMinMs, earlyElectionMaxMs } = context.settings;
   stepDown(g, "stepped down: a follower recovered", context);
-  if (g.role.kind === "follower")
-    g.role.campaignAtMs = context.nowMs + between(context, earlyElectionMinMs, earlyElectionMaxMs);
+  if (g.role.kind === "follower") g.role.campaignAtMs = context.nowMs + earlyElectionDelay(context);
 }
 
 /** Returns when `onLeaderTime()` is due next. */
@@ -219,14 +213,17 @@ export function leaderDeadline(role: LeaderRole, electionMaxMs: number): number 
   return Math.min(announceAtMs, lostAtMs + electionMaxMs, transfer?.untilMs ?? Number.POSITIVE_INFINITY);
 }
 
-/** Transfers leadership to a voter. By default, that is the one with the most durable batches. */
+/** Transfers leadership to a voter. The default is the voter with the most durable batches. */
 export function onTransfer(g: Group, to: ReplicaId | undefined, context: StepContext): void {
-  const { role, group, log } = g;
-  const chosen = role.kind === "leader" ? (to ?? bestVoter(g, role, context)) : undefined;
-  const rejection = role.kind !== "leader" ? "this replica does not lead" : transferRejection(g, role, chosen, context);
-  if (role.kind !== "leader" || rejection !== undefined || chosen === undefined) {
-    emitEvent(g, context, "leadership transfer failed");
-    context.effect({ kind: "transferred", group, rejection: rejection ?? "no other voter follows this leader" });
+  const { role, log } = g;
+  if (role.kind !== "leader") {
+    failTransfer(g, "this replica is not the leader", context);
+    return;
+  }
+  const chosen = to ?? bestVoter(g, role, context);
+  const rejection = transferRejection(g, role, chosen, context);
+  if (rejection !== undefined || chosen === undefined) {
+    failTransfer(g, rejection ?? "no other voter follows this leader", context);
     return;
   }
   role.transfer = { to: chosen, untilMs: context.nowMs + context.settings.electionMaxMs, isRequested: false };
@@ -238,18 +235,21 @@ export function onTransfer(g: Group, to: ReplicaId | undefined, context: StepCon
 export function continueTransfer(g: Group, role: LeaderRole, context: StepContext): void {
   const { transfer } = role;
   if (!transfer || transfer.isRequested || durableEndOf(g, role, transfer.to) < g.log.end) return;
-  role.transfer = { ...transfer, isRequested: true };
-  const { group, term, self } = g;
-  const { to } = transfer;
-  send(g, context, { lane: "call", node: nodeOf(to), message: { kind: "stepUp", group, term, from: self, to } });
+  transfer.isRequested = true;
+  sendCall(g, context, { kind: "stepUp", group: g.group, term: g.term, from: g.self, to: transfer.to });
 }
 
 /**
- * This node's disk hangs, while those of other voters work. The leader steps down if the others form a majority without
- * it. It does so even if its group is idle, because the next append would hang too.
+ * This node's disk hangs, while the disks of other voters work. The leader steps down if the other voters form a majority
+ * by themselves. An idle group steps down too, because its next append would hang.
  */
 export function stepDownForDisk(g: Group, context: StepContext): void {
   if (isMajority(g.log.voters, (voter) => voter !== g.self)) stepDown(g, "stepped down: cannot write", context);
+}
+
+function failTransfer(g: Group, rejection: string, context: StepContext): void {
+  emitEvent(g, context, "leadership transfer failed");
+  context.effect({ kind: "transferred", group: g.group, rejection });
 }
 
 function transferRejection(
@@ -260,9 +260,10 @@ function transferRejection(
 ): string | undefined {
   if (role.transfer) return "leadership is already being transferred";
   if (to === undefined) return undefined;
-  if (to === g.self) return "it already leads";
+  if (to === g.self) return `${to} is already the leader`;
   if (!g.log.voters.includes(to)) return `${to} is not a voter`;
-  if (!countsForQuorum(g, role, to)) return `${to} lost part of its log, and does not count before the next term`;
+  if (!countsForQuorum(g, role, to))
+    return `${to} lost part of its log, and counts toward no majority until the next term`;
   if (!isActive(g, role, to, context)) return `${to} does not follow this leader`;
   const behind = g.log.end - durableEndOf(g, role, to);
   return behind > context.settings.catchUpMaxBatches ? `${to} is ${behind} batches behind` : undefined;

@@ -88,8 +88,8 @@ export class LogView {
 
   /** The latest committed set of voters. */
   get committedVoters(): readonly ReplicaId[] {
-    return (this.#sets.findLast(({ index }) => index < this.commit) ?? present(this.#sets[0], "a log has voters"))
-      .voters;
+    const set = this.#sets.findLast(({ index }) => index < this.commit) ?? this.#sets[0];
+    return present(set, "a log has voters").voters;
   }
 
   get votersAreCommitted(): boolean {
@@ -112,7 +112,7 @@ export class LogView {
    */
   holds(next: number, before: PreviousBatch): boolean {
     if (this.termAt(next - 1) !== before.term) return false;
-    const digest = next === this.base.index ? this.base.before.digest : this.#digestAt(next - 1);
+    const digest = next === this.base.index ? this.base.before.digest : this.#digests[next - 1 - this.#digestsFrom];
     return digest === undefined || sameBytes(digest, before.digest);
   }
 
@@ -157,11 +157,11 @@ export class LogView {
     );
     this.commit = index;
     while (this.#sets.length > 1 && present(this.#sets[1], "a second set").index < index) this.#sets.shift();
-    const known = index - 1 - this.#digestsFrom;
+    const obsolete = index - 1 - this.#digestsFrom;
     // rule keep-newest-digests: drops many at once, because `splice()` moves the whole array
-    if (known >= 64 || index === this.end) {
-      this.#digests.splice(0, known);
-      this.#digestsFrom += known;
+    if (obsolete >= 64 || index === this.end) {
+      this.#digests.splice(0, obsolete);
+      this.#digestsFrom += obsolete;
     }
   }
 
@@ -219,9 +219,5 @@ export class LogView {
 
   get #lastTerm(): TermStart {
     return present(this.#terms.at(-1), "a log has a term");
-  }
-
-  #digestAt(index: number): Uint8Array | undefined {
-    return this.#digests[index - this.#digestsFrom];
   }
 }

@@ -4,14 +4,13 @@
  * @module
  */
 import { Deadlines } from "../base/deadlines.ts";
-import { reportCommit } from "./commit.ts";
 import type { Effect } from "./effects.ts";
 import { FollowerSessions } from "./follower-sessions.ts";
 import { type Group, isCampaigning, openGroup, upstreamOf } from "./group.ts";
 import type { Input } from "./inputs.ts";
 import { quorumHeardAtMs, stepDownForDisk } from "./leader.ts";
 import { deadlineOf, stepCall, stepInput, stepTime } from "./step.ts";
-import { between, type NodeContext } from "./step-context.ts";
+import { electionTimeout, type NodeContext } from "./step-context.ts";
 import { stop } from "./step-down.ts";
 import type { Call, NodeId, RaftSettings } from "./types.ts";
 import type { OutgoingMessage } from "./unsent-messages.ts";
@@ -27,13 +26,12 @@ export interface RaftNodeOptions {
 export class RaftNode implements NodeContext {
   readonly settings: RaftSettings;
   nowMs = 0;
-  readonly #random: () => number;
+  readonly random: () => number;
+  readonly upstreams = new UpstreamSessions(this);
+  readonly followers = new FollowerSessions(this);
+  readonly readers = new Set<number>();
   readonly #groups = new Map<number, Group>();
   readonly #deadlines = new Deadlines();
-  readonly #followed = new UpstreamSessions(this);
-  readonly #followers = new FollowerSessions(this);
-  readonly #readers = new Set<number>();
-  /** Groups that are campaigning. */
   readonly #campaigning = new Set<number>();
   readonly #calls = new Map<NodeId, Call[]>();
   #effects: Effect[] = [];
@@ -43,7 +41,7 @@ export class RaftNode implements NodeContext {
 
   constructor({ settings, random }: RaftNodeOptions) {
     this.settings = settings;
-    this.#random = random;
+    this.random = random;
   }
 
   /** Returns the state of a group. Callers must not change it. */
@@ -58,12 +56,12 @@ export class RaftNode implements NodeContext {
   lagMs(group: number, nowMs: number): number | undefined {
     const found = this.#groups.get(group);
     if (found?.role.kind === "leader") {
-      const atMs = quorumHeardAtMs(found, found.role, nowMs, (node) => this.#followers.heardAtMs(node));
+      const atMs = quorumHeardAtMs(found, found.role, nowMs, (node) => this.followers.heardAtMs(node));
       return Math.max(nowMs - atMs, 0);
     }
     const upstream = found && upstreamOf(found);
     if (!upstream?.isAccepted) return undefined;
-    const heardAtMs = this.#followed.heardAtMs(upstream.node);
+    const heardAtMs = this.upstreams.heardAtMs(upstream.node);
     if (heardAtMs === undefined) return undefined;
     return Math.max(nowMs - Math.min(heardAtMs, upstream.behindSinceMs ?? heardAtMs), 0);
   }
@@ -81,26 +79,6 @@ export class RaftNode implements NodeContext {
 
   // StepContext
 
-  random(): number {
-    return this.#random();
-  }
-
-  follow(group: number, node: NodeId): boolean {
-    return this.#followed.follow(group, node);
-  }
-
-  unfollow(group: number, node: NodeId): void {
-    this.#followed.unfollow(group, node);
-  }
-
-  addFetch(group: number, node: NodeId): void {
-    this.#followers.addFetch(group, node);
-  }
-
-  removeFetch(group: number, node: NodeId): void {
-    this.#followers.removeFetch(group, node);
-  }
-
   get mayStartCampaign(): boolean {
     return this.#campaigning.size < this.settings.campaigningMaxGroups;
   }
@@ -109,34 +87,18 @@ export class RaftNode implements NodeContext {
     for (const group of this.#groups.keys()) this.inGroup(group, (found) => stepDownForDisk(found, this));
   }
 
-  mayRead(group: number, node: NodeId, isBusy: boolean): boolean {
-    return this.#followers.mayRead(group, node, isBusy);
-  }
-
-  addInFlight(node: NodeId, bytes: number): void {
-    this.#followers.addInFlight(node, bytes);
-  }
-
-  isAlive(node: NodeId): boolean {
-    return this.#followers.isAlive(node);
-  }
-
-  nextHeartbeat(): number {
-    return this.#followers.nextHeartbeat();
-  }
-
-  send(held: OutgoingMessage): void {
-    switch (held.lane) {
+  send(outgoing: OutgoingMessage): void {
+    switch (outgoing.lane) {
       case "leader":
-        this.#followed.send(held.node, held.message);
+        this.upstreams.send(outgoing.node, outgoing.message);
         return;
       case "follower":
-        this.#followers.send(held.node, held.message);
+        this.followers.send(outgoing.node, outgoing.message);
         return;
       case "call": {
-        const calls = this.#calls.get(held.node);
-        if (calls) calls.push(held.message);
-        else this.#calls.set(held.node, [held.message]);
+        const calls = this.#calls.get(outgoing.node);
+        if (calls) calls.push(outgoing.message);
+        else this.#calls.set(outgoing.node, [outgoing.message]);
         return;
       }
     }
@@ -147,10 +109,6 @@ export class RaftNode implements NodeContext {
   }
 
   // NodeContext
-
-  get readers(): ReadonlySet<number> {
-    return this.#readers;
-  }
 
   inGroup(group: number, step: (group: Group) => void): boolean {
     const found = this.#groups.get(group);
@@ -174,10 +132,10 @@ export class RaftNode implements NodeContext {
         return;
       case "open": {
         const { opened } = input;
-        const group = openGroup(opened, this.nowMs + this.#electionTimeout());
+        const group = openGroup(opened, this.nowMs + electionTimeout(this));
         this.#groups.set(opened.group, group);
         // A sole voter knows the commit index at once.
-        if (group.commitIsCurrent) reportCommit(group, this);
+        if (group.commitIsCurrent) this.effect({ kind: "commit", group: opened.group, index: group.log.commit });
         this.#stepped(group);
         return;
       }
@@ -191,22 +149,22 @@ export class RaftNode implements NodeContext {
         this.inGroup(input.group, (found) => stepInput(found, input.input, this));
         return;
       case "sessionOpened":
-        this.#followed.opened(input.to, input.number);
+        this.upstreams.opened(input.to, input.number);
         return;
       case "sessionClosed":
-        this.#followed.closed(input.to, input.number, input.refused);
+        this.upstreams.closed(input.to, input.number, input.refused);
         return;
       case "accepted":
-        this.#followers.accepted(input.hello);
+        this.followers.accepted(input.hello);
         return;
       case "ended":
-        this.#followers.ended(input.hello);
+        this.followers.ended(input.hello);
         return;
       case "fromFollower":
-        this.#followers.received(input.hello, input.messages);
+        this.followers.received(input.hello, input.messages);
         return;
       case "fromLeader":
-        this.#followed.received(input.node, input.number, input.messages);
+        this.upstreams.received(input.node, input.number, input.messages);
         return;
       case "called":
         for (const call of input.calls) this.inGroup(call.group, (found) => stepCall(found, call, this));
@@ -217,8 +175,8 @@ export class RaftNode implements NodeContext {
   /** Updates the node's bookkeeping for a group after that group has been stepped. */
   #stepped(group: Group): void {
     this.#deadlines.set(group.group, deadlineOf(group, this.settings.electionMaxMs));
-    if (group.role.kind === "leader" && group.role.reads.length > 0) this.#readers.add(group.group);
-    else this.#readers.delete(group.group);
+    if (group.role.kind === "leader" && group.role.reads.length > 0) this.readers.add(group.group);
+    else this.readers.delete(group.group);
     if (isCampaigning(group)) this.#campaigning.add(group.group);
     else this.#campaigning.delete(group.group);
   }
@@ -228,7 +186,7 @@ export class RaftNode implements NodeContext {
     if (!found) return;
     stop(found, "stopped: the group was closed", this);
     this.#groups.delete(group);
-    this.#readers.delete(group);
+    this.readers.delete(group);
     this.#campaigning.delete(group);
     this.#deadlines.set(group, Number.POSITIVE_INFINITY);
   }
@@ -236,39 +194,33 @@ export class RaftNode implements NodeContext {
   // Timers, and the end of a step
 
   #passTime(): void {
-    this.#followed.passTime();
-    this.#followers.passTime();
+    this.upstreams.passTime();
+    this.followers.passTime();
     // The groups' timers run after those of the sessions, because a lost upstream can make a campaign due at once.
-    for (;;) {
-      const due = this.#deadlines.takeDue(this.nowMs);
-      if (due === undefined) break;
+    for (let due = this.#deadlines.takeDue(this.nowMs); due !== undefined; due = this.#deadlines.takeDue(this.nowMs)) {
       this.inGroup(due, (found) => stepTime(found, this));
     }
   }
 
   #flush(): void {
-    this.#followers.resumeGroups();
-    this.#followers.sendHeartbeats();
-    this.#followed.flush();
-    this.#followers.flush();
+    this.followers.resumeGroups();
+    this.followers.sendHeartbeats();
+    this.upstreams.flush();
+    this.followers.flush();
     if (this.#calls.size > 0) this.#flushCalls();
-    const atMs = Math.min(this.#deadlines.nextMs, this.#followed.nextMs, this.#followers.nextMs);
+    const atMs = Math.min(this.#deadlines.nextMs, this.upstreams.nextMs, this.followers.nextMs);
     if (atMs === this.#wakeAtMs) return;
     this.#wakeAtMs = atMs;
     this.effect({ kind: "wake", atMs });
   }
 
   #flushCalls(): void {
-    const most = this.settings.callMaxGroups;
+    const { callMaxGroups } = this.settings;
     for (const [to, calls] of this.#calls) {
-      for (let at = 0; at < calls.length; at += most) {
-        this.effect({ kind: "call", to, calls: calls.slice(at, at + most) });
+      for (let at = 0; at < calls.length; at += callMaxGroups) {
+        this.effect({ kind: "call", to, calls: calls.slice(at, at + callMaxGroups) });
       }
     }
     this.#calls.clear();
-  }
-
-  #electionTimeout(): number {
-    return between(this, this.settings.electionMinMs, this.settings.electionMaxMs);
   }
 }

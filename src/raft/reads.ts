@@ -6,27 +6,24 @@
  */
 
 import { pendingFetchOf, progressOf } from "./fetches.ts";
-import { countsForQuorum, type Group, isMajority, type LeaderRole } from "./group.ts";
+import { countsForQuorum, type Group, isMajority, isOnlyVoter, type LeaderRole } from "./group.ts";
 import { emitEvent, type StepContext } from "./step-context.ts";
 import type { NodeId, ReplicaId } from "./types.ts";
 
 /** Starts a read that must see everything acknowledged before it. */
 export function onLinearize(g: Group, read: number, context: StepContext): void {
-  const { group, role } = g;
-  const why =
-    role.kind !== "leader"
-      ? "this replica does not lead"
-      : role.reads.length >= context.settings.readsMax
-        ? `too many reads wait: the limit reads_max is ${context.settings.readsMax}`
-        : undefined;
-  if (role.kind !== "leader" || why !== undefined) {
-    emitEvent(g, context, "rejected a read");
-    context.effect({ kind: "rejectRead", group, read, why: why ?? "" });
+  const { role } = g;
+  const { readsMax } = context.settings;
+  if (role.kind !== "leader") {
+    rejectRead(g, read, "this replica is not the leader", context);
     return;
   }
-  const isOnlyVoter = g.log.voters.every((voter) => voter === g.self);
+  if (role.reads.length >= readsMax) {
+    rejectRead(g, read, `too many linearizable reads are pending: the limit reads_max is ${readsMax}`, context);
+    return;
+  }
   // rule read-needs-later-beat
-  role.reads.push({ read, index: undefined, heartbeat: isOnlyVoter ? 0 : context.nextHeartbeat() });
+  role.reads.push({ read, index: undefined, heartbeat: isOnlyVoter(g) ? 0 : context.followers.nextHeartbeat() });
   answerReads(g, role, context);
 }
 
@@ -45,20 +42,19 @@ export function onHeartbeatResponse(g: Group, node: NodeId, n: number, context: 
 export function answerReads(g: Group, role: LeaderRole, context: StepContext): void {
   if (!role.confirmed) return;
   const { group, log, self } = g;
-  // A read uses the commit index at the time it arrived, or else the first later commit index that covers the earlier
-  // terms.
-  for (const read of role.reads) read.index ??= log.commit;
-  const waiting = role.reads.splice(0);
-  for (const read of waiting) {
-    const { heartbeat, index } = read;
-    const echoed = (voter: ReplicaId) =>
+  for (const read of role.reads.splice(0)) {
+    read.index ??= log.commit;
+    const hasAcked = (voter: ReplicaId) =>
       countsForQuorum(g, role, voter) &&
-      (role.progress.get(voter)?.ackedHeartbeat ?? Number.NEGATIVE_INFINITY) >= heartbeat;
-    if (index === undefined || !isMajority(log.voters, (voter) => voter === self || echoed(voter))) {
-      role.reads.push(read);
-      continue;
-    }
-    emitEvent(g, context, "answered a read");
-    context.effect({ kind: "answerRead", group, read: read.read, index });
+      (role.progress.get(voter)?.ackedHeartbeat ?? Number.NEGATIVE_INFINITY) >= read.heartbeat;
+    if (isMajority(log.voters, (voter) => voter === self || hasAcked(voter))) {
+      emitEvent(g, context, "answered a read");
+      context.effect({ kind: "answerRead", group, read: read.read, index: read.index });
+    } else role.reads.push(read);
   }
+}
+
+export function rejectRead(g: Group, read: number, why: string, context: StepContext): void {
+  emitEvent(g, context, "rejected a read");
+  context.effect({ kind: "rejectRead", group: g.group, read, why });
 }

@@ -1,45 +1,40 @@
 /**
- * The context of a step: time, settings, and all that a group can do outside its own state. `RaftNode` implements it.
- * Groups never access each other.
+ * The context of a step: the time, the settings, and the operations that reach outside a group. `RaftNode` implements
+ * it. Groups never access each other.
  * @module
  */
 
 import type { Effect, RaftEvent } from "./effects.ts";
+import type { FollowerSessions } from "./follower-sessions.ts";
 import type { Group } from "./group.ts";
-import type { NodeId, RaftSettings } from "./types.ts";
+import {
+  type Call,
+  type FollowerMessage,
+  type LeaderMessage,
+  type NodeId,
+  nodeOf,
+  type RaftSettings,
+} from "./types.ts";
 import type { OutgoingMessage } from "./unsent-messages.ts";
+import type { UpstreamSessions } from "./upstream-sessions.ts";
 
 /** The context for groups. */
 export interface StepContext {
   readonly nowMs: number;
   readonly settings: RaftSettings;
   /** Returns a number from 0 (inclusive) to 1 (exclusive). */
-  random(): number;
-  /** Uses the session to a node, and opens it if necessary. Returns whether it is open now. */
-  follow(group: number, node: NodeId): boolean;
-  /** Stops using that session. */
-  unfollow(group: number, node: NodeId): void;
-  /** Adds or removes a pending fetch in the session of a follower. */
-  addFetch(group: number, node: NodeId): void;
-  removeFetch(group: number, node: NodeId): void;
+  readonly random: () => number;
+  /** The sessions to the nodes that this node follows. */
+  readonly upstreams: Pick<UpstreamSessions, "follow" | "unfollow">;
+  /** The sessions from the nodes that follow this node. */
+  readonly followers: Pick<
+    FollowerSessions,
+    "addFetch" | "removeFetch" | "mayRead" | "addInFlight" | "isAlive" | "nextHeartbeat"
+  >;
   /** Whether the limit `campaigningMaxGroups` allows another campaign. */
   readonly mayStartCampaign: boolean;
-  /** This node's disk doesn't respond: another node should lead each group that this one leads. */
+  /** This node's disk doesn't respond, so other nodes should take over the groups that this node leads. */
   diskHangs(): void;
-  /**
-   * Whether batches may be read for a node now. If not, the group waits for the node's flow-control window: see
-   * `resumeSending()`.
-   */
-  mayRead(group: number, node: NodeId, isBusy: boolean): boolean;
-  /**
-   * Adds to the count of bytes that are being read for a node, or that the node has not acknowledged yet. Negative
-   * numbers subtract.
-   */
-  addInFlight(node: NodeId, bytes: number): void;
-  /** Whether a follower's node has been heard from within the election timeout. */
-  isAlive(node: NodeId): boolean;
-  /** Sends a new heartbeat to all followers at the end of this step, and returns its number. */
-  nextHeartbeat(): number;
   send(message: OutgoingMessage): void;
   effect(effect: Effect): void;
 }
@@ -54,8 +49,20 @@ export interface NodeContext extends StepContext {
   isGone(group: number): boolean;
 }
 
+export function sendToLeader(g: Group, context: StepContext, node: NodeId, message: FollowerMessage): void {
+  send(g, context, { lane: "leader", node, message });
+}
+
+export function sendToFollower(g: Group, context: StepContext, node: NodeId, message: LeaderMessage): void {
+  send(g, context, { lane: "follower", node, message });
+}
+
+export function sendCall(g: Group, context: StepContext, message: Call): void {
+  send(g, context, { lane: "call", node: nodeOf(message.to), message });
+}
+
 /** Sends a message as soon as all earlier saves are durable. A group's messages stay in order. */
-export function send(g: Group, context: StepContext, message: OutgoingMessage): void {
+function send(g: Group, context: StepContext, message: OutgoingMessage): void {
   // rule promises-before-messages
   if (g.pendingSaves > 0) g.unsent.push(message);
   else context.send(message);
@@ -74,8 +81,18 @@ export function saved(g: Group, context: StepContext): void {
   for (const message of g.unsent.takeAll()) context.send(message);
 }
 
-export function emitEvent(g: Group, context: StepContext, what: RaftEvent): void {
-  context.effect({ kind: "event", group: g.group, event: what, term: g.term });
+export function emitEvent(g: Group, context: StepContext, event: RaftEvent): void {
+  context.effect({ kind: "event", group: g.group, event, term: g.term });
+}
+
+/** Returns a random election timeout. */
+export function electionTimeout(context: StepContext): number {
+  return between(context, context.settings.electionMinMs, context.settings.electionMaxMs);
+}
+
+/** Returns a short random delay, for a campaign that need not wait for the election timeout. */
+export function earlyElectionDelay(context: StepContext): number {
+  return between(context, context.settings.earlyElectionMinMs, context.settings.earlyElectionMaxMs);
 }
 
 /** Returns a random number from `low` to `high`. */

@@ -1,79 +1,109 @@
 /**
- * Ends leadership. The leader first sends `notLeader` to its followers. They wouldn't notice otherwise, because the
- * heartbeats of its node continue for other groups.
+ * Makes a replica give up its role: for a higher term, to become a follower in the same term, or to stop.
+ * A leader first sends `notLeader` to its followers. They wouldn't notice otherwise, because the heartbeats of its node
+ * continue for other groups.
  * @module
  */
 
 import type { RaftEvent } from "./effects.ts";
 import type { Group, LeaderRole, PendingFetch } from "./group.ts";
-import { between, emitEvent, type StepContext, send } from "./step-context.ts";
+import { rejectRead } from "./reads.ts";
+import {
+  earlyElectionDelay,
+  electionTimeout,
+  emitEvent,
+  type StepContext,
+  save,
+  sendToFollower,
+  sendToLeader,
+} from "./step-context.ts";
+import type { NodeId, ReplicaId } from "./types.ts";
 
-/** Ends everything that only a leader does. The caller sets the role. */
-export function endLeadership(g: Group, why: RaftEvent, context: StepContext): void {
-  if (g.role.kind !== "leader") return;
+/** Adopts the term of a message if it is higher, and becomes a follower without a leader. */
+export function adoptTerm(g: Group, term: number, context: StepContext): void {
+  if (term <= g.term || g.role.kind === "stopped") return;
+  // A replica that was already campaigning may have the only log that can win, so it campaigns again soon.
+  const delayMs = g.role.kind === "prospective" ? earlyElectionDelay(context) : electionTimeout(context);
+  raiseTerm(g, term, null, context);
+  g.role = { kind: "follower", upstream: undefined, campaignAtMs: context.nowMs + delayMs };
+  emitEvent(g, context, "adopted a term");
+}
+
+/**
+ * Raises the term. Ends the current fetch first, so that the leader of the old term no longer counts this replica's
+ * heartbeat responses. The caller sets the role.
+ */
+export function raiseTerm(g: Group, term: number, votedFor: ReplicaId | null, context: StepContext): void {
+  if (g.role.kind === "leader") endLeadership(g, g.role, "stepped down: higher term", context);
+  else rejectAllFetches(g, context);
+  // rule unfetch-before-new-term: the old leader must stop counting this replica for reads
+  unfetch(g, context);
+  g.term = term;
+  g.votedFor = votedFor;
   g.leaderHint = null;
-  rejectAllFetches(g, context);
-  emitEvent(g, context, why);
-  rejectWaiting(g, g.role, context);
+  save(g, context);
 }
 
 /** Becomes a follower in the same term. */
 export function stepDown(g: Group, why: RaftEvent, context: StepContext): void {
   if (g.role.kind !== "leader") return;
-  endLeadership(g, why, context);
-  const { electionMinMs, electionMaxMs } = context.settings;
-  const campaignAtMs = context.nowMs + between(context, electionMinMs, electionMaxMs);
-  g.role = { kind: "follower", upstream: undefined, campaignAtMs };
+  endLeadership(g, g.role, why, context);
+  g.role = { kind: "follower", upstream: undefined, campaignAtMs: context.nowMs + electionTimeout(context) };
 }
 
 /** Stops the group on this node after a violated invariant. Its data stays as it is. */
 export function stop(g: Group, why: RaftEvent, context: StepContext): void {
   if (g.role.kind === "stopped") return;
-  if (g.role.kind === "leader") endLeadership(g, why, context);
+  if (g.role.kind === "leader") endLeadership(g, g.role, why, context);
   else {
     rejectAllFetches(g, context);
     emitEvent(g, context, why);
   }
-  if ((g.role.kind === "follower" || g.role.kind === "prospective") && g.role.upstream) {
-    const { node, id } = g.role.upstream;
-    if (id > 0) send(g, context, { lane: "leader", node, message: { kind: "unfetch", group: g.group, term: g.term } });
-    context.unfollow(g.group, node);
-  }
+  unfetch(g, context);
   g.role = { kind: "stopped", why };
+}
+
+/** Ends the current fetch, and tells the upstream. */
+export function unfetch(g: Group, context: StepContext): void {
+  const { role, group, term } = g;
+  if ((role.kind !== "follower" && role.kind !== "prospective") || !role.upstream) return;
+  const { node, id } = role.upstream;
+  if (id > 0) sendToLeader(g, context, node, { kind: "unfetch", group, term });
+  context.upstreams.unfollow(group, node);
+  role.upstream = undefined;
 }
 
 /** Ends all pending fetches, and tells the followers. */
 export function rejectAllFetches(g: Group, context: StepContext): void {
   for (const pending of g.pendingFetches.values()) {
-    const { node } = pending;
     releaseInFlight(pending, context);
-    const message = { kind: "notLeader", group: g.group, term: g.term, leader: g.leaderHint } as const;
     // rule tell-followers
-    send(g, context, { lane: "follower", node, message });
-    context.removeFetch(g.group, node);
+    rejectFetch(g, pending.node, context);
+    context.followers.removeFetch(g.group, pending.node);
   }
   g.pendingFetches.clear();
 }
 
-/** Removes the batches of an ended fetch from the node's flow control. */
-export function releaseInFlight({ node, inFlightBytes, reservedBytes }: PendingFetch, context: StepContext): void {
-  context.addInFlight(node, -(inFlightBytes + reservedBytes));
+export function rejectFetch(g: Group, node: NodeId, context: StepContext): void {
+  sendToFollower(g, context, node, { kind: "notLeader", group: g.group, term: g.term, leader: g.leaderHint });
 }
 
-function rejectWaiting(g: Group, role: LeaderRole, context: StepContext): void {
+/** Removes the batches of an ended fetch from the node's flow control. */
+export function releaseInFlight({ node, inFlightBytes, reservedBytes }: PendingFetch, context: StepContext): void {
+  context.followers.addInFlight(node, -(inFlightBytes + reservedBytes));
+}
+
+/** Ends the leader's fetches and pending requests. The caller sets the role. */
+function endLeadership(g: Group, role: LeaderRole, why: RaftEvent, context: StepContext): void {
   const { group } = g;
-  for (const { read } of role.reads.splice(0)) {
-    emitEvent(g, context, "rejected a read");
-    context.effect({ kind: "rejectRead", group, read, why: "this replica no longer leads" });
-  }
-  if (role.change) {
-    const outcomeUnknown = role.change.isProposed;
-    context.effect({ kind: "changed", group, rejection: "this replica no longer leads", outcomeUnknown });
-  }
-  if (role.transfer && !role.transfer.isRequested) {
-    context.effect({ kind: "transferred", group, rejection: "this replica no longer leads" });
-  } else if (role.transfer) {
+  g.leaderHint = null;
+  rejectAllFetches(g, context);
+  emitEvent(g, context, why);
+  const rejection = "this replica is no longer the leader";
+  for (const { read } of role.reads.splice(0)) rejectRead(g, read, rejection, context);
+  if (role.change) context.effect({ kind: "changed", group, rejection, outcomeUnknown: role.change.isProposed });
+  if (role.transfer?.isRequested) {
     emitEvent(g, context, "transferred leadership");
     context.effect({ kind: "transferred", group, rejection: undefined });
-  }
+  } else if (role.transfer) context.effect({ kind: "transferred", group, rejection });
 }

@@ -3,7 +3,7 @@
  * @module
  */
 
-import { foundCorruption, onBadBatch, onDisagree, onLogVerified, onRepaired } from "./corruption.ts";
+import { onBadBatch, onDisagree, onLogVerified, onRepaired, verifyOwnLog } from "./corruption.ts";
 import {
   abandonCampaign,
   campaign,
@@ -31,7 +31,7 @@ import {
   retryFetch,
   writeRejected,
 } from "./follower.ts";
-import { type Group, upstreamOf } from "./group.ts";
+import { type Group, isOnlyVoter, upstreamOf } from "./group.ts";
 import type { GroupInput } from "./inputs.ts";
 import {
   appended,
@@ -44,8 +44,7 @@ import {
 } from "./leader.ts";
 import { onLinearize } from "./reads.ts";
 import { type StepContext, saved } from "./step-context.ts";
-import { stepDown } from "./step-down.ts";
-import { adoptTerm } from "./term.ts";
+import { adoptTerm, stepDown } from "./step-down.ts";
 import type { Call, FollowerMessage, LeaderMessage, NodeId } from "./types.ts";
 import { onChange } from "./voters.ts";
 
@@ -106,7 +105,7 @@ export function stepInput(g: Group, input: GroupInput, context: StepContext): vo
       baseMoved(g, context);
       return;
     case "corruptionFound":
-      foundCorruption(g, context);
+      verifyOwnLog(g, { kind: "self" }, context);
       return;
     case "logVerified":
       onLogVerified(g, input.badAt, context);
@@ -124,19 +123,22 @@ export function stepFollowerMessage(
   node: NodeId,
   context: StepContext,
 ): void {
+  if (message.kind === "fetch") campaignIfOnlyVoter(g, context);
+  if (message.term > g.term) adoptTerm(g, message.term, context);
+  // A fetch of an older term gets a response, from which its sender learns the current term.
+  if (message.term !== g.term && message.kind !== "fetch") return;
   switch (message.kind) {
     case "fetch":
-      campaignIfOnlyVoter(g, context);
       onFetch(g, message, node, context);
       return;
     case "ack":
       onAck(g, message, node, context);
       return;
     case "unfetch":
-      onUnfetch(g, message, node, context);
+      onUnfetch(g, node, context);
       return;
     case "badBatch":
-      onBadBatch(g, message, node, context);
+      onBadBatch(g, message.index, node, context);
       return;
   }
 }
@@ -148,31 +150,35 @@ export function stepLeaderMessage(
   node: NodeId,
   context: StepContext,
 ): void {
+  if (message.kind === "notYet" || message.kind === "gone") {
+    onNotYet(g, node, context);
+    return;
+  }
+  if (message.kind === "notLeader") {
+    onNotLeader(g, message, node, context);
+    return;
+  }
+  if (message.term > g.term) adoptTerm(g, message.term, context);
+  const upstream = upstreamOf(g);
+  if (!upstream || message.term !== g.term) return;
   switch (message.kind) {
     case "following":
-      onFollowing(g, message, context);
+      onFollowing(g, upstream, message, context);
       return;
     case "batches":
-      onBatches(g, message, context);
+      onBatches(g, upstream, message, context);
       return;
     case "commit":
-      onCommit(g, message, context);
+      onCommit(g, upstream, message.commit, context);
       return;
     case "diverged":
-      onDiverged(g, message, context);
+      onDiverged(g, upstream, message, context);
       return;
     case "restart":
-      onRestart(g, message, context);
-      return;
-    case "notLeader":
-      onNotLeader(g, message, node, context);
-      return;
-    case "notYet":
-    case "gone":
-      onNotYet(g, node, context);
+      onRestart(g, upstream, message, context);
       return;
     case "disagree":
-      onDisagree(g, message, node, context);
+      if (upstream.node === node) onDisagree(g, upstream, message.index, context);
       return;
   }
 }
@@ -229,15 +235,14 @@ export function stepTime(g: Group, context: StepContext): void {
 /** Returns when `stepTime()` is due next. */
 export function deadlineOf(g: Group, electionMaxMs: number): number {
   const { role } = g;
-  const retryAtMs = upstreamOf(g)?.retryAtMs;
-  const retry = retryAtMs ? retryAtMs : Number.POSITIVE_INFINITY;
+  const refetchAtMs = upstreamOf(g)?.retryAtMs || Number.POSITIVE_INFINITY;
   switch (role.kind) {
     case "follower":
-      return Math.min(role.campaignAtMs, retry);
+      return Math.min(role.campaignAtMs, refetchAtMs);
     case "prospective":
-      return Math.min(role.countsUntilMs, role.retryAtMs, retry);
+      return Math.min(role.countsUntilMs, role.retryAtMs, refetchAtMs);
     case "candidate":
-      return Math.min(role.retryAtMs, retry);
+      return role.retryAtMs;
     case "leader":
       return leaderDeadline(role, electionMaxMs);
     case "stopped":
@@ -250,6 +255,5 @@ export function deadlineOf(g: Group, electionMaxMs: number): number {
  * startup.
  */
 function campaignIfOnlyVoter(g: Group, context: StepContext): void {
-  const { role, log, self } = g;
-  if (role.kind === "follower" && log.voters.every((voter) => voter === self) && mayCampaign(g)) campaign(g, context);
+  if (g.role.kind === "follower" && isOnlyVoter(g) && mayCampaign(g)) campaign(g, context);
 }

@@ -57,13 +57,17 @@ export interface LogEnd {
   readonly end: number;
 }
 
-/** Messages from follower to leader. A session delivers them in order. Each carries the sender's term. */
+/** The group of a message, and the sender's term. */
+interface Header {
+  readonly group: number;
+  readonly term: number;
+}
+
+/** Messages from follower to leader. A session delivers them in order. */
 export type FollowerMessage =
-  | {
+  | (Header & {
       readonly kind: "fetch";
-      readonly group: number;
-      readonly term: number;
-      /** Number of the fetch. The follower ignores answers to older ones. */
+      /** Number of the fetch. The follower ignores responses to older fetches. */
       readonly id: number;
       readonly replica: ReplicaId;
       readonly next: number;
@@ -81,112 +85,60 @@ export type FollowerMessage =
        * replica a voter while the fetch is pending.
        */
       readonly leaving: boolean;
-    }
-  | {
-      readonly kind: "ack";
-      readonly group: number;
-      readonly term: number;
-      readonly durable: number;
-      readonly credit: number;
-    }
-  | { readonly kind: "unfetch"; readonly group: number; readonly term: number }
-  | { readonly kind: "badBatch"; readonly group: number; readonly term: number; readonly index: number }
+    })
+  | (Header & { readonly kind: "ack"; readonly durable: number; readonly credit: number })
+  | (Header & { readonly kind: "unfetch" })
+  | (Header & { readonly kind: "badBatch"; readonly index: number })
+  /** Acknowledges heartbeat `n`. */
   | { readonly kind: "echo"; readonly n: number };
 
 /** Messages from leader to follower. Small messages may overtake batches in a session. */
 export type LeaderMessage =
-  | {
-      readonly kind: "following";
-      readonly group: number;
-      readonly term: number;
-      readonly id: number;
-      readonly commit: number;
-    }
-  | {
+  | (Header & { readonly kind: "following"; readonly id: number; readonly commit: number })
+  | (Header & {
       readonly kind: "batches";
-      readonly group: number;
-      readonly term: number;
       readonly id: number;
       readonly commit: number;
       readonly batches: readonly Batch[];
       /** Set by the receiving node: the batch at this index doesn't continue the log. */
       readonly bad?: number;
-    }
-  | { readonly kind: "commit"; readonly group: number; readonly term: number; readonly commit: number }
-  | {
-      readonly kind: "diverged";
-      readonly group: number;
-      readonly term: number;
-      readonly id: number;
-      readonly atTerm: number;
-      readonly end: number;
-    }
-  | {
-      readonly kind: "restart";
-      readonly group: number;
-      readonly term: number;
-      readonly id: number;
-      /** The start of the leader's log: a committed checkpoint. */
-      readonly base: number;
-      readonly before: PreviousBatch;
-    }
-  | { readonly kind: "notLeader"; readonly group: number; readonly term: number; readonly leader: ReplicaId | null }
+    })
+  | (Header & { readonly kind: "commit"; readonly commit: number })
+  | (Header & { readonly kind: "diverged"; readonly id: number; readonly atTerm: number; readonly end: number })
+  /** `base` is the start of the leader's log: a committed checkpoint. */
+  | (Header & { readonly kind: "restart"; readonly id: number; readonly base: number; readonly before: PreviousBatch })
+  | (Header & { readonly kind: "notLeader"; readonly leader: ReplicaId | null })
   | { readonly kind: "notYet"; readonly group: number }
   | { readonly kind: "gone"; readonly group: number }
-  /**
-   * The leader verified its own log after the follower's `badBatch`. Both logs are valid but differ, so neither replica
-   * can tell which one is wrong.
-   */
-  | { readonly kind: "disagree"; readonly group: number; readonly term: number; readonly index: number }
+  /** The two logs have different batches at `index`. The leader verified its own log, and found it valid. */
+  | (Header & { readonly kind: "disagree"; readonly index: number })
+  /** Heartbeat `n`. It also names the latest heartbeat whose response has arrived. */
   | { readonly kind: "beat"; readonly n: number; readonly echoed: number };
+
+interface CallHeader extends Header {
+  readonly from: ReplicaId;
+  readonly to: ReplicaId;
+}
 
 /** Messages outside sessions, batched per node. They may be lost, repeated or late. */
 export type Call =
-  | {
-      readonly kind: "vote";
-      readonly group: number;
-      readonly term: number;
-      readonly from: ReplicaId;
-      readonly to: ReplicaId;
-      /** A pre-vote request carries the current term, and doesn't raise it. */
-      readonly pre: boolean;
-      readonly last: LogEnd;
-    }
-  | {
+  /** Requests a vote or a pre-vote. A request for a pre-vote carries the current term, and doesn't raise it. */
+  | (CallHeader & { readonly kind: "vote"; readonly pre: boolean; readonly last: LogEnd })
+  | (CallHeader & {
       readonly kind: "voted";
-      readonly group: number;
-      readonly term: number;
-      readonly from: ReplicaId;
-      readonly to: ReplicaId;
       readonly pre: boolean;
       /** The term of the request. */
       readonly asked: number;
       readonly granted: boolean;
       /** The leader that the voter knows, as a hint for the candidate. */
       readonly leader: ReplicaId | null;
-    }
-  | {
-      readonly kind: "lead";
-      readonly group: number;
-      readonly term: number;
-      readonly from: ReplicaId;
-      readonly to: ReplicaId;
-    }
-  | {
-      readonly kind: "stepUp";
-      readonly group: number;
-      readonly term: number;
-      readonly from: ReplicaId;
-      readonly to: ReplicaId;
-    }
-  /** Answers a `lead` message from an older term, so that its sender learns the current term. */
-  | {
-      readonly kind: "outdated";
-      readonly group: number;
-      readonly term: number;
-      readonly from: ReplicaId;
-      readonly to: ReplicaId;
-    };
+    })
+  /** The sender leads this term, and the receiver should fetch from it. */
+  | (CallHeader & { readonly kind: "lead" })
+  /** The leader transfers leadership: the receiver should campaign at once. */
+  | (CallHeader & { readonly kind: "stepUp" })
+  /** Responds to a `lead` message from an older term, so that its sender learns the current term. */
+  | (CallHeader & { readonly kind: "outdated" });
 
 export type ControlBatch =
   | { readonly kind: "leaderChange"; readonly term: number }

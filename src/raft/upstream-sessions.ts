@@ -1,13 +1,35 @@
 /**
- * Manages the sessions to the nodes that this node follows. A session is replaced when messages stop arriving in either
- * direction.
+ * Manages the sessions to the nodes that this node follows: one for each node, which all groups share. A session is
+ * replaced when messages stop arriving in either direction.
  * @module
  */
 import { sessionClosed, sessionOpened, upstreamLost } from "./follower.ts";
-import { newUpstreamSession, reopenDelayMs, type UpstreamSession, upstreamSessionDueMs } from "./sessions.ts";
 import { stepLeaderMessage } from "./step.ts";
-import { between, type NodeContext } from "./step-context.ts";
-import type { FollowerMessage, LeaderMessage, NodeId } from "./types.ts";
+import { earlyElectionDelay, electionTimeout, type NodeContext } from "./step-context.ts";
+import type { FollowerMessage, LeaderMessage, NodeId, RaftSettings } from "./types.ts";
+
+/** A session that this node opens to follow another node. */
+interface UpstreamSession {
+  readonly node: NodeId;
+  /** Each new session to the node gets a higher number. */
+  number: number;
+  state: "closed" | "opening" | "open";
+  /** Groups that follow the node. */
+  readonly groups: Set<number>;
+  heardAtMs: number;
+  /** After this time without a message, the groups look for other leaders. */
+  timeoutMs: number;
+  /** When to open the session again. */
+  reopenAtMs: number;
+  /** Number of failed attempts to open the session since it was last open. */
+  failures: number;
+  /** Number of the latest heartbeat response that the other node has confirmed. */
+  lastAcked: number;
+  /** When that confirmation arrived. */
+  lastAckedAtMs: number;
+  /** Messages to send at the end of the step. */
+  queue: FollowerMessage[];
+}
 
 export class UpstreamSessions {
   readonly #node: NodeContext;
@@ -28,11 +50,11 @@ export class UpstreamSessions {
     return this.#nextMs;
   }
 
-  /** Uses the session for a group. Returns whether it is open. */
+  /** Makes a group use the session to a node, and opens the session if necessary. Returns whether it is open now. */
   follow(group: number, node: NodeId): boolean {
     const { nowMs } = this.#node;
     const known = this.#sessions.get(node);
-    const session = known ?? newUpstreamSession(node, nowMs, this.#electionTimeout());
+    const session = known ?? newSession(node, nowMs, electionTimeout(this.#node));
     if (!known) this.#sessions.set(node, session);
     if (session.groups.size === 0) {
       // The session was unused, so nothing has been missed. Its timeouts begin now.
@@ -58,7 +80,7 @@ export class UpstreamSessions {
     if (session?.state === "open") this.#queue(session, message);
   }
 
-  /** Returns when the other node was last heard from. Undefined if the session isn't open. */
+  /** Returns when the node's last message arrived. Undefined if the session isn't open. */
   heardAtMs(node: NodeId): number | undefined {
     const session = this.#sessions.get(node);
     return session?.state === "open" ? session.heardAtMs : undefined;
@@ -82,10 +104,8 @@ export class UpstreamSessions {
     const session = this.#sessions.get(node);
     if (session?.number !== number || session.state === "closed") return;
     this.#disconnect(session);
-    if (!refused) return;
-    // The process isn't running, so there is no need to wait for the election timeout.
-    const { earlyElectionMinMs, earlyElectionMaxMs } = this.#node.settings;
-    this.#upstreamLost(session, between(this.#node, earlyElectionMinMs, earlyElectionMaxMs));
+    // A refused connection means that the process isn't running, so there is no need to wait for the election timeout.
+    if (refused) this.#upstreamLost(session, earlyElectionDelay(this.#node));
   }
 
   received(node: NodeId, number: number, messages: readonly LeaderMessage[]): void {
@@ -134,8 +154,8 @@ export class UpstreamSessions {
     if (session.groups.size === 0) return;
     const { nowMs, settings } = this.#node;
     const isSilent = nowMs >= session.heardAtMs + session.timeoutMs;
-    const isUnheard = nowMs >= session.lastAckedAtMs + settings.electionMaxMs + session.timeoutMs;
-    if (session.state === "open" && (isSilent || isUnheard)) {
+    const isUnconfirmed = nowMs >= session.lastAckedAtMs + settings.electionMaxMs + session.timeoutMs;
+    if (session.state === "open" && (isSilent || isUnconfirmed)) {
       // Messages are lost in at least one direction. A new connection may help.
       this.#node.effect({ kind: "closeSession", to: session.node, number: session.number });
       this.#disconnect(session);
@@ -162,17 +182,53 @@ export class UpstreamSessions {
 
   #upstreamLost(session: UpstreamSession, delayMs: number): void {
     session.heardAtMs = this.#node.nowMs;
-    session.timeoutMs = this.#electionTimeout();
+    session.timeoutMs = electionTimeout(this.#node);
     for (const group of [...session.groups]) {
       this.#node.inGroup(group, (found) => upstreamLost(found, delayMs, this.#node));
     }
   }
 
   #updateNextMs(session: UpstreamSession): void {
-    this.#nextMs = Math.min(this.#nextMs, upstreamSessionDueMs(session, this.#node.settings));
+    this.#nextMs = Math.min(this.#nextMs, dueMs(session, this.#node.settings));
   }
+}
 
-  #electionTimeout(): number {
-    return between(this.#node, this.#node.settings.electionMinMs, this.#node.settings.electionMaxMs);
+function newSession(node: NodeId, nowMs: number, timeoutMs: number): UpstreamSession {
+  return {
+    node,
+    number: 0,
+    state: "closed",
+    groups: new Set(),
+    heardAtMs: nowMs,
+    timeoutMs,
+    reopenAtMs: nowMs,
+    failures: 0,
+    lastAcked: 0,
+    lastAckedAtMs: nowMs,
+    queue: [],
+  };
+}
+
+/**
+ * Returns the delay before a session is opened again: zero for the first attempt after the session broke, then longer
+ * after each failure.
+ */
+function reopenDelayMs(failures: number, settings: RaftSettings): number {
+  if (failures === 0) return 0;
+  return Math.min(settings.heartbeatMs * 2 ** (failures - 1), settings.electionMinMs);
+}
+
+/** Returns when the session's next timer is due. */
+function dueMs(session: UpstreamSession, { electionMaxMs }: RaftSettings): number {
+  const { groups, state, heardAtMs, timeoutMs, reopenAtMs, lastAckedAtMs } = session;
+  if (groups.size === 0) return Number.POSITIVE_INFINITY;
+  const silentAtMs = heardAtMs + timeoutMs;
+  switch (state) {
+    case "closed":
+      return Math.min(silentAtMs, reopenAtMs);
+    case "opening":
+      return silentAtMs;
+    case "open":
+      return Math.min(silentAtMs, lastAckedAtMs + electionMaxMs + timeoutMs);
   }
 }

@@ -6,29 +6,25 @@
  * @module
  */
 import { durableEndOf } from "./commit.ts";
-import { type Group, hasCommittedInTerm, isMajority, type LeaderRole } from "./group.ts";
-import { isActive, proposeLeaderChange } from "./leader.ts";
-import { emitEvent, type StepContext, send } from "./step-context.ts";
-import { nodeOf, type ReplicaId } from "./types.ts";
+import { type Group, hasCommittedInTerm, isMajority, type LeaderRole, type VotersChange } from "./group.ts";
+import { announceTo, isActive, proposeLeaderChange } from "./leader.ts";
+import { emitEvent, type StepContext } from "./step-context.ts";
+import type { ReplicaId } from "./types.ts";
 
 /**
  * Starts a change of voters.
  * @param force Skips the check that a majority of the new voters follows. Used to remove dead replicas.
  */
 export function onChange(g: Group, voters: readonly ReplicaId[], force: boolean, context: StepContext): void {
-  const { role, group } = g;
+  const { role } = g;
+  if (role.kind !== "leader") {
+    rejectChange(g, "this replica is not the leader", context);
+    return;
+  }
   // rule one-request-at-a-time
-  const why =
-    role.kind !== "leader"
-      ? "this replica does not lead"
-      : role.change
-        ? "another change of voters is in progress"
-        : role.transfer
-          ? "leadership is being transferred"
-          : changeRejection(g, voters);
-  if (role.kind !== "leader" || why !== undefined) {
-    emitEvent(g, context, "rejected a change of voters");
-    context.effect({ kind: "changed", group, rejection: why, outcomeUnknown: false });
+  const why = busyRejection(role) ?? changeRejection(g, voters);
+  if (why !== undefined) {
+    rejectChange(g, why, context);
     return;
   }
   role.change = { voters, force, isProposed: false, index: undefined };
@@ -37,7 +33,7 @@ export function onChange(g: Group, voters: readonly ReplicaId[], force: boolean,
 }
 
 /** After each commit: reports a change that is committed, or continues one that waited. */
-export function committedVoters(g: Group, role: LeaderRole, context: StepContext): void {
+export function changeAfterCommit(g: Group, role: LeaderRole, context: StepContext): void {
   const { change } = role;
   if (change?.isProposed && g.log.votersAreCommitted && sameVoters(g.log.voters, change.voters)) {
     role.change = undefined;
@@ -60,35 +56,34 @@ export function continueChange(g: Group, role: LeaderRole, context: StepContext)
   if (!hasCommittedInTerm(g, role)) return;
   // rule one-change-at-a-time
   if (!log.votersAreCommitted) return;
-  const why = changeRejection(g, change.voters) ?? readinessRejection(g, role, change.voters, change.force, context);
+  const why = changeRejection(g, change.voters) ?? readinessRejection(g, role, change, context);
   if (why !== undefined) {
     role.change = undefined;
-    announceToMissing(g, change.voters, context);
-    emitEvent(g, context, "rejected a change of voters");
-    context.effect({ kind: "changed", group, rejection: why, outcomeUnknown: false });
+    // The new voter may be following a replica other than the leader. `lead` makes it follow the leader, so that the
+    // change succeeds when it is requested again.
+    announceTo(g, change.voters, context);
+    rejectChange(g, why, context);
     return;
   }
   change.isProposed = true;
   context.effect({ kind: "append", group, term: g.term, batch: { kind: "voters", voters: change.voters } });
 }
 
-/**
- * A replica that is to be added may be following a replica other than the leader. A `lead` message makes it follow the
- * leader, so the change succeeds when it is requested again.
- */
-function announceToMissing(g: Group, voters: readonly ReplicaId[], context: StepContext): void {
-  const { group, term, self: from, pendingFetches } = g;
-  for (const to of voters) {
-    if (to === from || pendingFetches.has(to)) continue;
-    send(g, context, { lane: "call", node: nodeOf(to), message: { kind: "lead", group, term, from, to } });
-  }
+function rejectChange(g: Group, rejection: string, context: StepContext): void {
+  emitEvent(g, context, "rejected a change of voters");
+  context.effect({ kind: "changed", group: g.group, rejection, outcomeUnknown: false });
+}
+
+function busyRejection({ change, transfer }: LeaderRole): string | undefined {
+  if (change) return "another change of voters is in progress";
+  return transfer ? "leadership is being transferred" : undefined;
 }
 
 function changeRejection({ log, self }: Group, requested: readonly ReplicaId[]): string | undefined {
   const added = requested.filter((voter) => !log.voters.includes(voter));
   const removed = log.voters.filter((voter) => !requested.includes(voter));
   if (added.length + removed.length !== 1) return "only one voter can be added or removed at a time";
-  if (new Set(requested).size !== requested.length) return "a voter is named twice";
+  if (new Set(requested).size !== requested.length) return "a voter is listed twice";
   // rule leader-stays-voter
   return removed.includes(self) ? "a leader cannot remove itself: transfer leadership first" : undefined;
 }
@@ -96,8 +91,7 @@ function changeRejection({ log, self }: Group, requested: readonly ReplicaId[]):
 function readinessRejection(
   g: Group,
   role: LeaderRole,
-  requested: readonly ReplicaId[],
-  force: boolean,
+  { voters: requested, force }: VotersChange,
   context: StepContext,
 ): string | undefined {
   const isRemoval = requested.length < g.log.voters.length;

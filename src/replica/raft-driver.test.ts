@@ -399,7 +399,7 @@ describe("RaftDriver", () => {
       },
     });
     await Promise.all(asked);
-    await assert.rejects(node.replica.transfer(), { message: "this replica does not lead" });
+    await assert.rejects(node.replica.transfer(), { message: "this replica is not the leader" });
     node.driver.stop();
   });
 
@@ -522,7 +522,7 @@ describe("RaftDriver", () => {
     const waiting = [node.replica.linearize(), node.replica.linearize()];
     await assert.rejects(node.replica.linearize(), {
       name: "RejectedError",
-      message: "too many reads wait: the limit reads_max is 2",
+      message: "too many linearizable reads are pending: the limit reads_max is 2",
     });
     const refused = waiting.map((one) => assert.rejects(one, { name: "NotLeaderError" }));
     node.hears({ kind: "lead", group, term: 9, from: third, to: node.self });

@@ -22,19 +22,17 @@ import { Sessions } from "./sessions.ts";
 
 /** Events that are printed only if the script traces them. */
 const quietEvents: ReadonlySet<RaftEvent> = new Set<RaftEvent>([
-  ...(["adopted a term", "requested pre-votes", "started an election", "follows", "lost its leader"] as const),
-  ...([
-    "granted a pre-vote",
+  "adopted a term", "requested pre-votes", "started an election", "follows", "lost its leader",
+  "granted a pre-vote",
     "granted a vote",
     "diverged",
     "truncated its log",
     "must restart at a checkpoint",
-  ] as const),
-  ...(["rejected a pre-vote: a leader is alive", "rejected a pre-vote: the log is behind"] as const),
-  ...(["rejected a pre-vote: the term is old", "committed", "answered a read", "rejected a read"] as const),
-  ...(["rejected a vote: given to another candidate", "rejected a vote: the log is behind"] as const),
-  ...(["rejected a vote: the term is old", "leadership transfer failed", "transferred leadership"] as const),
-  ...(["follows a replica that does not lead", "changed voters", "rejected a change of voters"] as const),
+  "rejected a pre-vote: a leader is alive", "rejected a pre-vote: the log is behind",
+  "rejected a pre-vote: the term is old", "committed", "answered a read", "rejected a read",
+  "rejected a vote: given to another candidate", "rejected a vote: the log is behind",
+  "rejected a vote: the term is old", "leadership transfer failed", "transferred leadership",
+  "follows a replica that does not lead", "changed voters", "rejected a change of voters",
 ]);
 
 /** An untrue message. */

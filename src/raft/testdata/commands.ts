@@ -27,7 +27,7 @@
  * - `hold checks 1`, `hold reads 1`: delays the verification of its log, or its reads for followers, until `release`.
  * - `full 2`, `room 2`: its disk rejects or accepts batches. `unwrite 1 from 4`: the log rolls back batches. `cannotWrite 1`:
  *   its disk doesn't respond.
- * - `crash 2`: the process dies, and loses what wasn't synced. `restart 2`. `wipe 2`: it gets a new disk. `lose 2`: the log is
+ * - `crash 2`: the process dies, and loses its unsynced writes. `restart 2`. `wipe 2`: it gets a new disk. `lose 2`: the log is
  *   lost.
  * - `discard 2 from 3`: the replica discards batches, and remembers its floor. `rollback 2 to 3`: an older copy of the log is
  *   restored, without a trace.
@@ -358,13 +358,13 @@ export class Session {
 
   #first(from: NodeId, to: NodeId, kind: string | undefined): Parcel {
     const parcel = this.#cluster.network.first(from, to, kind);
-    if (!parcel) throw new Error(`nothing ${kind ?? ""} is in flight from ${from} to ${to}`);
+    if (!parcel) throw new Error(`no ${kind ?? "message"} is in flight from ${from} to ${to}`);
     return parcel;
   }
 
   #last(from: NodeId, to: NodeId, kind = ""): Parcel {
     const parcel = this.#cluster.network.last(from, to, kind);
-    if (!parcel) throw new Error(`nothing ${kind} is in flight from ${from} to ${to}`);
+    if (!parcel) throw new Error(`no ${kind} is in flight from ${from} to ${to}`);
     return parcel;
   }
 

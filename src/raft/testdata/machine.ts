@@ -198,7 +198,7 @@ export class Machine {
     if (this.#firstBad(repaired) !== undefined) throw new Error(`the batches of ${from.node} do not fit`);
     this.folder.replace(group, repaired.slice(0, this.folder.log(group).length));
     this.#set(group, repaired);
-    const damage = present(this.#damageAt.get(group), "it was asked for");
+    const damage = present(this.#damageAt.get(group), "a repair was requested");
     const digests = repaired.filter(({ index }) => index >= damage).map(({ digest }) => digest);
     this.stepGroup(group, { kind: "repaired", isWhole: true, from: damage, digests });
   }

@@ -58,7 +58,7 @@ export class QuickCluster {
   append(group: number): void {
     this.#step("1", { kind: "group", group, input: { kind: "leaderNeeded" } });
     this.#drain();
-    this.#stamp("1", group, BatchKind.records);
+    this.#appendOwn("1", group, BatchKind.records);
     this.#drain();
   }
 
@@ -87,7 +87,7 @@ export class QuickCluster {
         this.#step(node, { kind: "group", group: effect.group, input: { kind: "saved" } });
         return;
       case "append":
-        this.#stamp(node, effect.group, BatchKind.leaderChange);
+        this.#appendOwn(node, effect.group, BatchKind.leaderChange);
         return;
       case "write":
         for (const batch of effect.batches) this.#write(node, effect.group, batch);
@@ -121,7 +121,7 @@ export class QuickCluster {
     }
   }
 
-  #stamp(node: NodeId, group: number, kind: Batch["kind"]): void {
+  #appendOwn(node: NodeId, group: number, kind: Batch["kind"]): void {
     const { term = 0, log } = this.#nodes.get(node)?.group(group) ?? {};
     const batch: Batch = { index: this.#log(node, group).end, term, digest: new Uint8Array(32), kind, bytes };
     this.#write(node, group, batch);
@@ -159,10 +159,10 @@ function helloOf(from: NodeId, number: number): Hello {
 function opened(group: number, node: NodeId): OpenedGroup {
   const digest = () => new Uint8Array(32);
   return {
-    ...{ group, self: replicaId(node, "a", 0), hardState: { term: 0, votedFor: null }, floor: { term: 0, index: 0 } },
+    group, self: replicaId(node, "a", 0), hardState: { term: 0, votedFor: null }, floor: { term: 0, index: 0 },
     log: {
       base: { index: 0, before: { term: 0, digest: digest() } },
-      ...{ terms: [{ term: 0, index: 0 }], end: 1, digests: [digest()], commit: 1 },
+      terms: [{ term: 0, index: 0 }], end: 1, digests: [digest()], commit: 1,
       voterSets: [{ index: 0, voters: voters.map((voter) => replicaId(...parts(voter))) }],
     },
   };

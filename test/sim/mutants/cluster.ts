@@ -60,13 +60,12 @@ export const cluster: Mutants = {
     {
       broken: "a follower commits batches that may not be the leader's",
       rule: "commit-after-answer",
-      instead: "if (upstream && message.term === g.term) updateCommit(g, upstream, message.commit, context);",
+      instead: "updateCommit(g, upstream, commit, context);",
       also: [
         { rule: "commit-only-matched", instead: "const commit = Math.min(upstream.reportedCommit, g.log.durable);" },
         {
           rule: "commits-are-for-followers",
-          before:
-            'send(g, context, { lane: "follower", node, message: { kind: "commit", group, term, commit: log.commit } });',
+          before: 'sendToFollower(g, context, node, { kind: "commit", group, term, commit: log.commit });',
         },
       ],
       fails: "src/raft/scripts.test.ts > 04-commit-on-unmatched-suffix",
@@ -144,7 +143,7 @@ export const cluster: Mutants = {
       broken: "a replica answers for the one that was on its disk before",
       rule: "vote-is-for-one-replica",
       instead: "",
-      also: [{ rule: "voter-names-itself", instead: "const to = { group, term, from: request.to, to: from };" }],
+      also: [{ rule: "voter-names-itself", instead: "const header = { group, term, from: request.to, to: from };" }],
       fails: "src/raft/scripts.test.ts > 01-forgetful-voter",
       runs: { seeds: 10, profile: "wiped voter", says: /invariant (3|14): / },
     },
@@ -315,7 +314,7 @@ export const cluster: Mutants = {
       broken: "a follower that is behind tells others to truncate",
       rule: "only-leader-finds-divergence",
       before:
-        'if (next > log.end) {\n  send(g, context, { lane: "follower", node, message: { kind: "diverged", group: g.group, term: g.term, id, atTerm: before.term, end: log.end } });\n  return;\n}',
+        'if (next > log.end) {\n  sendToFollower(g, context, node, { kind: "diverged", group: g.group, term: g.term, id, atTerm: before.term, end: log.end });\n  return;\n}',
       fails: "src/raft/scripts.test.ts > 12-observer-at-a-lagging-replica",
       runs: { seeds: 40, profile: "observers", says: /by itself/ },
     },
@@ -334,10 +333,8 @@ export const cluster: Mutants = {
     {
       broken: "a follower takes the answer to an earlier fetch",
       rule: "follow-newest-fetch",
-      instead: "if (!upstream || message.term !== g.term) return;",
-      also: [
-        { rule: "batches-of-newest-fetch", instead: "if (!upstream?.isAccepted || message.term !== g.term) return;" },
-      ],
+      instead: "",
+      also: [{ rule: "batches-of-newest-fetch", instead: "if (!upstream.isAccepted) return;" }],
       fails: "src/raft/scripts.test.ts > old-answers",
     },
     {
@@ -385,7 +382,7 @@ export const cluster: Mutants = {
       also: [
         {
           rule: "one-request-at-a-time",
-          before: 'if (role.kind === "leader" && role.change?.isProposed) role.change = undefined;',
+          before: "if (role.change?.isProposed) role.change = undefined;",
         },
       ],
       fails: "src/raft/scripts.test.ts > voters-rejected",

@@ -7,18 +7,18 @@
  */
 import { clusterSize, type Gossip, reportLimit } from "./state.ts";
 import { startSync } from "./sync.ts";
-import type { Effect, NodeId } from "./types.ts";
+import type { NodeId } from "./types.ts";
 
 /** Replaces the seed addresses. */
-export function setSeeds(g: Gossip, out: Effect[], addresses: readonly string[]): void {
+export function setSeeds(g: Gossip, addresses: readonly string[]): void {
   const { seedsMax } = g.settings;
   g.seeds = addresses.slice(0, seedsMax);
   const [firstDropped] = addresses.slice(seedsMax);
-  if (firstDropped !== undefined) reportLimit(g, out, { limit: "seedsMax", value: seedsMax, what: firstDropped });
+  if (firstDropped !== undefined) reportLimit(g, { limit: "seedsMax", value: seedsMax, what: firstDropped });
 }
 
 /** Contacts a random seed while no other member is known. */
-export function join(g: Gossip, out: Effect[]): void {
+export function join(g: Gossip): void {
   if (g.view.size > 0 || g.nowMs < g.nextJoinMs) return;
   // Jitter, so that members that start together don't contact a seed at the same moment.
   g.nextJoinMs = g.nowMs + g.settings.syncTimeoutMs * (0.5 + g.random());
@@ -26,23 +26,23 @@ export function join(g: Gossip, out: Effect[]): void {
   const seeds = g.seeds.filter((address) => address !== g.self.peerAddress);
   const seed = seeds[Math.floor(g.random() * seeds.length)];
   // rule join-by-seed
-  if (seed !== undefined) startSync(g, out, seed);
+  if (seed !== undefined) startSync(g, seed);
 }
 
 /**
  * Starts a sync with `g.doubted`, a suspected member that no helper is known to have pinged. The request tells the
  * member that it is suspected, and its response refutes the suspicion.
  */
-export function contactDoubted(g: Gossip, out: Effect[]): void {
+export function contactDoubted(g: Gossip): void {
   const { doubted } = g;
   if (doubted === undefined || g.sync.kind === "asking") return;
   g.doubted = undefined;
   const member = g.view.members.get(doubted);
-  if (member?.standing.kind === "suspect") startSync(g, out, member.info.peerAddress, doubted);
+  if (member?.standing.kind === "suspect") startSync(g, member.info.peerAddress, doubted);
 }
 
 /** Periodically starts a sync with a dead member or an unknown seed. */
-export function contactLost(g: Gossip, out: Effect[]): void {
+export function contactLost(g: Gossip): void {
   if (g.nowMs < g.nextContactMs) return;
   g.nextContactMs = g.nowMs + g.settings.contactIntervalMs * (0.5 + g.random());
   if (g.sync.kind === "asking") return;
@@ -54,7 +54,7 @@ export function contactLost(g: Gossip, out: Effect[]): void {
   const isCutOff = g.health > 0 && g.health >= g.settings.healthMax / 2;
   if (!isCutOff && g.random() * clusterSize(g) >= lost.length) return;
   const chosen = lost[Math.floor(g.random() * lost.length)];
-  if (chosen) startSync(g, out, chosen.address, chosen.id);
+  if (chosen) startSync(g, chosen.address, chosen.id);
 }
 
 interface Lost {

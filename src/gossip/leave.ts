@@ -1,27 +1,26 @@
 /**
- * Graceful leave: a member announces its departure before it stops, so that nobody suspects it.
+ * Graceful leave: a member announces its departure before it stops, so that no other member suspects it.
  * @module
  */
 import { broadcast, type Gossip } from "./state.ts";
-import type { Effect } from "./types.ts";
 
-export function leave(g: Gossip, out: Effect[]): void {
+export function leave(g: Gossip): void {
   switch (g.standing.kind) {
     case "member": {
       if (g.view.size === 0) {
-        finishLeave(g, out);
+        finishLeave(g);
         return;
       }
       const { id, instance } = g.self;
       g.standing = { kind: "leaving", deadlineMs: g.nowMs + g.settings.leaveMs };
       // rule announce-leaving
-      broadcast(g, out, { kind: "left", id, instance, incarnation: g.incarnation });
+      broadcast(g, { kind: "left", id, instance, incarnation: g.incarnation });
       return;
     }
     // Announce nothing: another process may hold this node id, and must not be reported as having left.
     case "contending":
     case "displaced":
-      finishLeave(g, out);
+      finishLeave(g);
       return;
     case "leaving":
     case "gone":
@@ -30,12 +29,12 @@ export function leave(g: Gossip, out: Effect[]): void {
 }
 
 /** Completes the leave once its rumor has been sent the usual number of times, or at the deadline. */
-export function endLeave(g: Gossip, out: Effect[]): void {
+export function endLeave(g: Gossip): void {
   if (g.standing.kind !== "leaving") return;
-  if (!g.broadcasts.has(g.self.id) || g.nowMs >= g.standing.deadlineMs) finishLeave(g, out);
+  if (!g.broadcasts.has(g.self.id) || g.nowMs >= g.standing.deadlineMs) finishLeave(g);
 }
 
-function finishLeave(g: Gossip, out: Effect[]): void {
+function finishLeave(g: Gossip): void {
   g.standing = { kind: "gone" };
-  out.push({ kind: "gone" });
+  g.effects.push({ kind: "gone" });
 }

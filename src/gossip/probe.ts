@@ -1,30 +1,31 @@
 /**
  * Failure detection: each period probes one member, first directly and then through others (SWIM 3.1).
  * Members are probed round-robin in a random order (SWIM 4.3), so each is probed once per round.
+ * Pings and acks also tell a member what is claimed about it, so that it can refute the claim at once.
  * @module
  */
 import { improveHealth, scaleByHealth, worsenHealth } from "./health.ts";
-import { claimsFor, requestInfo, sendClaims, suspicionOf } from "./news.ts";
-import { onRivalAck, onRivalPing, yieldTo } from "./self.ts";
-import { type Gossip, nextSequence, type Probe, reportLimit, senderOf, sendPacket } from "./state.ts";
+import { onRivalAck, onRivalPing, yieldTo } from "./own-name.ts";
+import { type Gossip, nextSequence, type Probe, reportLimit, send, sendPacket } from "./state.ts";
 import { prolongSuspicions, suspect } from "./suspicion.ts";
-import type { Effect, MessageOf, NodeId } from "./types.ts";
+import { tombstoneRumor } from "./tombstones.ts";
+import type { MessageOf, NodeId, Rumor, Sender } from "./types.ts";
 import type { Member } from "./view.ts";
 
 /** Advances the current probe, or starts the next one. */
-export function advanceProbe(g: Gossip, out: Effect[]): void {
+export function advanceProbe(g: Gossip): void {
   const { probe } = g;
   if (g.nowMs < probeDueMs(probe)) return;
   switch (probe.kind) {
     case "idle":
-      probeNext(g, out);
+      probeNext(g);
       return;
     case "direct":
-      probeIndirectly(g, out, probe);
+      probeIndirectly(g, probe);
       return;
     case "indirect":
-      failProbe(g, out, probe);
-      probeNext(g, out);
+      failProbe(g, probe);
+      probeNext(g);
       return;
   }
 }
@@ -36,8 +37,8 @@ export function advanceProbe(g: Gossip, out: Effect[]): void {
 export function scheduleProbe(g: Gossip, id: NodeId): void {
   // Departed members are normally skipped when their turn comes. Prune them here, so that churn can't grow the list.
   if (g.probeOrder.length > 2 * g.view.size) g.probeOrder = g.probeOrder.filter((other) => g.view.members.has(other));
-  const place = Math.floor(g.random() * g.view.size);
-  if (place <= g.probeOrder.length && !g.probeOrder.includes(id)) g.probeOrder.splice(place, 0, id);
+  const position = Math.floor(g.random() * g.view.size);
+  if (position <= g.probeOrder.length && !g.probeOrder.includes(id)) g.probeOrder.splice(position, 0, id);
 }
 
 /** Returns when the probe's next timer is due. */
@@ -66,22 +67,22 @@ export function detectPause(g: Gossip): void {
 }
 
 /** Answers a ping, unless it is meant for a previous owner of this address. */
-export function onPing(g: Gossip, out: Effect[], { sender, sequence, target }: MessageOf<"ping">): void {
+export function onPing(g: Gossip, { sender, sequence, target }: MessageOf<"ping">): void {
   // rule pings-name-their-target
   if (target !== g.self.id) {
     g.counters.misdirected += 1;
     return;
   }
-  if (sender.id === g.self.id) onRivalPing(g, out, sender.address);
+  if (sender.id === g.self.id) onRivalPing(g, sender.address);
   const upMs = g.nowMs - g.startedMs;
   // rule tell-the-dead
   const rumors = sender.id === g.self.id ? yieldTo(g, sender) : claimsFor(g, sender);
-  sendPacket(g, out, sender.address, { kind: "ack", sender: senderOf(g), sequence, upMs, rumors });
-  requestInfo(g, out, sender);
+  sendPacket(g, sender.address, { kind: "ack", sequence, upMs, rumors });
+  requestInfo(g, sender);
 }
 
 /** Handles an ack for this member's probe, for a relayed probe, or from a rival with the same id. */
-export function onAck(g: Gossip, out: Effect[], ack: MessageOf<"ack">): void {
+export function onAck(g: Gossip, ack: MessageOf<"ack">): void {
   const { probe } = g;
   const relay = g.relays.get(ack.sequence);
   if (probe.kind !== "idle" && probe.sequence === ack.sequence) {
@@ -89,23 +90,21 @@ export function onAck(g: Gossip, out: Effect[], ack: MessageOf<"ack">): void {
     g.probe = { kind: "idle", nextMs: probe.endMs };
   } else if (relay) {
     g.relays.delete(ack.sequence);
-    const { upMs } = ack;
-    const { sequence } = relay;
-    sendPacket(g, out, relay.to, { kind: "ack", sender: senderOf(g), sequence, upMs, rumors: [] });
-  } else if (!onRivalAck(g, out, ack)) {
+    sendPacket(g, relay.to, { kind: "ack", sequence: relay.sequence, upMs: ack.upMs, rumors: [] });
+  } else if (!onRivalAck(g, ack)) {
     g.counters.stray += 1;
     return;
   }
-  sendClaims(g, out, ack.sender);
-  requestInfo(g, out, ack.sender);
+  sendClaims(g, ack.sender);
+  requestInfo(g, ack.sender);
 }
 
 /** Pings the target on behalf of a member whose direct probe timed out. */
-export function onPingRequest(g: Gossip, out: Effect[], request: MessageOf<"pingRequest">): void {
+export function onPingRequest(g: Gossip, request: MessageOf<"pingRequest">): void {
   const { sender, target, address } = request;
   const { relaysMax, probeIntervalMs, probeTimeoutMs } = g.settings;
   if (g.relays.size >= relaysMax) {
-    reportLimit(g, out, { limit: "relaysMax", value: relaysMax, what: sender.id });
+    reportLimit(g, { limit: "relaysMax", value: relaysMax, what: sender.id });
     return;
   }
   const sequence = nextSequence(g);
@@ -113,7 +112,7 @@ export function onPingRequest(g: Gossip, out: Effect[], request: MessageOf<"ping
   const nackMs = g.nowMs + 0.8 * (probeIntervalMs - probeTimeoutMs);
   g.relays.set(sequence, { to: sender.address, sequence: request.sequence, endMs: g.nowMs + probeIntervalMs, nackMs });
   const rumors = suspicionOf(g, target);
-  sendPacket(g, out, address, { kind: "ping", sender: senderOf(g), sequence, target, rumors });
+  sendPacket(g, address, { kind: "ping", sequence, target, rumors });
 }
 
 /**
@@ -127,18 +126,18 @@ export function onNack(g: Gossip, { sender, sequence }: MessageOf<"nack">): void
 }
 
 /** Sends nacks for relayed probes that weren't answered in time, and removes expired relays. */
-export function endRelays(g: Gossip, out: Effect[]): void {
+export function endRelays(g: Gossip): void {
   for (const [own, relay] of g.relays) {
     const { to, sequence } = relay;
     if (g.nowMs >= relay.nackMs) {
       relay.nackMs = Number.POSITIVE_INFINITY;
-      out.push({ kind: "send", to, message: { kind: "nack", sender: senderOf(g), sequence } });
+      send(g, to, { kind: "nack", sequence });
     }
     if (g.nowMs >= relay.endMs) g.relays.delete(own);
   }
 }
 
-function probeNext(g: Gossip, out: Effect[]): void {
+function probeNext(g: Gossip): void {
   const { probeIntervalMs, probeTimeoutMs } = g.settings;
   const member = nextInOrder(g);
   const endMs = g.nowMs + scaleByHealth(g, probeIntervalMs);
@@ -150,29 +149,28 @@ function probeNext(g: Gossip, out: Effect[]): void {
   const sequence = nextSequence(g);
   g.probe = { kind: "direct", target: id, sequence, indirectMs: g.nowMs + scaleByHealth(g, probeTimeoutMs), endMs };
   const rumors = suspicionOf(g, id);
-  sendPacket(g, out, peerAddress, { kind: "ping", sender: senderOf(g), sequence, target: id, rumors });
+  sendPacket(g, peerAddress, { kind: "ping", sequence, target: id, rumors });
 }
 
-function probeIndirectly(g: Gossip, out: Effect[], { target, sequence, endMs }: Probe & { kind: "direct" }): void {
+function probeIndirectly(g: Gossip, { target, sequence, endMs }: Probe & { kind: "direct" }): void {
   const member = g.view.members.get(target);
   const isHelper = ({ info, standing }: Readonly<Member>) => info.id !== target && standing.kind === "alive";
   // rule probe-indirectly
   const helpers = member ? g.view.pick(g.settings.indirectProbes, isHelper) : [];
   for (const { info } of helpers) {
     const address = member?.info.peerAddress ?? "";
-    const request = { kind: "pingRequest", sender: senderOf(g), sequence, target, address, rumors: [] } as const;
-    sendPacket(g, out, info.peerAddress, request);
+    sendPacket(g, info.peerAddress, { kind: "pingRequest", sequence, target, address, rumors: [] });
   }
   g.probe = { kind: "indirect", target, sequence, endMs, asked: helpers.length, nacks: new Set() };
 }
 
-function failProbe(g: Gossip, out: Effect[], { target, asked, nacks }: Probe & { kind: "indirect" }): void {
+function failProbe(g: Gossip, { target, asked, nacks }: Probe & { kind: "indirect" }): void {
   // rule nacks-spare-health: nacks show that this member's network works. With no helpers, it may be at fault itself
   worsenHealth(g, asked > 0 ? asked - nacks.size : 1);
   const member = g.view.members.get(target);
   if (!member) return;
   const { info, incarnation } = member;
-  suspect(g, out, { id: target, instance: info.instance, incarnation }, g.self.id);
+  suspect(g, { id: target, instance: info.instance, incarnation }, g.self.id);
   // rule doubt-lone-failures: one lost message may have caused the failure, and the next ping can be a round away
   if (nacks.size === 0) g.doubted = target;
 }
@@ -184,4 +182,48 @@ function nextInOrder(g: Gossip): Readonly<Member> | undefined {
     if (member) return member;
   }
   return undefined;
+}
+
+/**
+ * Returns the claims about the sender's id that the sender needs to know. Returns none if the view already lists the
+ * sending process as alive.
+ */
+function claimsFor(g: Gossip, { id, instance, incarnation }: Sender): readonly Rumor[] {
+  const member = g.view.members.get(id);
+  if (member) {
+    const { info, standing } = member;
+    if (member.incarnation < incarnation) return [];
+    // The view has another process under this id. The sender needs that process's address to contend for the id.
+    if (info.instance !== instance) return [{ kind: "alive", info, incarnation: member.incarnation }];
+    if (standing.kind === "alive") return [];
+    return [{ kind: "suspect", id, instance, incarnation: member.incarnation, by: g.self.id }];
+  }
+  const tombstone = g.view.tombstones.get(id);
+  return tombstone && tombstone.incarnation >= incarnation ? [tombstoneRumor(tombstone, g.self.id)] : [];
+}
+
+/** Sends the result of `claimsFor` to the sender, in a separate message. */
+function sendClaims(g: Gossip, sender: Sender): void {
+  const rumors = claimsFor(g, sender);
+  if (rumors.length > 0) send(g, sender.address, { kind: "gossip", rumors });
+}
+
+/**
+ * Asks a sender for its member info if the view doesn't have the sender's current incarnation. That can happen because
+ * rumors don't always reach every member.
+ */
+function requestInfo(g: Gossip, { id, incarnation, address }: Sender): void {
+  const known = g.view.members.get(id) ?? g.view.tombstones.get(id);
+  // rule ask-unknown-members
+  if (id === g.self.id || (known && known.incarnation >= incarnation)) return;
+  send(g, address, { kind: "who" });
+}
+
+/** If a member is suspected, returns that rumor, to be included in a ping to the member (Lifeguard, Buddy System). */
+function suspicionOf(g: Gossip, id: NodeId): readonly Rumor[] {
+  const member = g.view.members.get(id);
+  // rule tell-suspects
+  if (!member || member.standing.kind === "alive" || !g.settings.tellsSuspects) return [];
+  const { info, incarnation } = member;
+  return [{ kind: "suspect", id, instance: info.instance, incarnation, by: g.self.id }];
 }

@@ -10,7 +10,7 @@ describe("gossip settings", () => {
     assert.deepEqual(gossipSettings("wan", { gossipFanout: 9 }), { ...presets.wan, gossipFanout: 9 });
   });
 
-  const refused: readonly Partial<GossipSettings>[] = [
+  const invalid: readonly Partial<GossipSettings>[] = [
     { probeTimeoutMs: 1_000 },
     { probeTimeoutMs: 0 },
     { packetMaxBytes: 1_000 },
@@ -18,7 +18,7 @@ describe("gossip settings", () => {
     { tagsMaxBytes: 600 },
     { suspicionMaxMult: 0.5 },
   ];
-  for (const changes of refused) {
+  for (const changes of invalid) {
     test(`reject ${JSON.stringify(changes)}`, () => assert.throws(() => gossipSettings("lan", changes), RangeError));
   }
 

@@ -126,11 +126,11 @@ export function gossipSettings(preset: keyof typeof presets, changes: Partial<Go
   if (!(probeTimeoutMs > 0 && probeTimeoutMs < probeIntervalMs)) {
     throw new RangeError(`probeTimeoutMs must be above 0 and below probeIntervalMs (${probeIntervalMs})`);
   }
-  // A message must have room for its header (sender, target, page bounds) and one member, or no rumor could spread.
-  const leastBytes = 4 * tagsMaxBytes + 256;
-  if (Math.min(packetMaxBytes, pageMaxBytes) < leastBytes) {
+  // A message must have space for its header (sender, target, page bounds) and one member, or no rumor could spread.
+  const minBytes = 4 * tagsMaxBytes + 256;
+  if (Math.min(packetMaxBytes, pageMaxBytes) < minBytes) {
     throw new RangeError(
-      `packetMaxBytes and pageMaxBytes must be at least ${leastBytes} when tagsMaxBytes is ${tagsMaxBytes}`,
+      `packetMaxBytes and pageMaxBytes must be at least ${minBytes} when tagsMaxBytes is ${tagsMaxBytes}`,
     );
   }
   if (settings.suspicionMaxMult < 1) throw new RangeError("suspicionMaxMult must be at least 1");

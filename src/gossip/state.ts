@@ -5,13 +5,13 @@
 import { Broadcasts } from "./broadcasts.ts";
 import { infoBytes, messageBytes, textBytes } from "./message-size.ts";
 import type { GossipSettings } from "./settings.ts";
-import type { Effect, MemberInfo, Message, NodeId, Refusal, Rumor, Sender, Tags } from "./types.ts";
+import type { Effect, MemberInfo, MessageBody, NodeId, Refusal, Rumor, Sender, Tags } from "./types.ts";
 import { View } from "./view.ts";
 
 /** Whether this process holds its name (its node id) in the cluster. */
 export type Standing =
   | { readonly kind: "member" }
-  /** Another process is known under the name. It is pinged up to `triesLeft` more times to see whether it is alive. */
+  /** Another process is known under the name. It is pinged up to `triesLeft` more times to find out whether it is alive. */
   | {
       readonly kind: "contending";
       readonly rival: Rival;
@@ -91,7 +91,7 @@ export interface Counters {
 }
 
 /** A message that carries rumors. */
-type Packet = Extract<Message, { readonly rumors: readonly Rumor[] }>;
+type Packet = Extract<MessageBody, { readonly rumors: readonly Rumor[] }>;
 
 /** The state of one member. */
 export interface Gossip {
@@ -140,6 +140,8 @@ export interface Gossip {
   /** No suspicion expires before this time. */
   suspicionsEndMs: number;
   lastSequence: number;
+  /** The effects of the current step. */
+  readonly effects: Effect[];
   readonly counters: Counters;
   /** The time of the last report, for name conflicts and for each limit. */
   readonly reportedAtMs: Map<"conflict" | Refusal["limit"], number>;
@@ -193,6 +195,7 @@ export function createGossip(options: GossipOptions): Gossip {
     suspicionsEndMs: Number.POSITIVE_INFINITY,
     // Random, so that responses to an earlier process at this address don't match this process's requests.
     lastSequence: Math.floor(random() * 2 ** 32),
+    effects: [],
     counters: { junk: 0, foreign: 0, misdirected: 0, stray: 0 },
     reportedAtMs: new Map(),
   };
@@ -202,8 +205,8 @@ export function createGossip(options: GossipOptions): Gossip {
 export function checkInfoSize(info: MemberInfo, cluster: string, { tagsMaxBytes }: GossipSettings): void {
   const bytes = infoBytes(info) + textBytes(cluster);
   if (bytes <= tagsMaxBytes) return;
-  const what = `cluster, id, addresses and tags of "${info.id}" take ${bytes} bytes`;
-  throw new RangeError(`${what}, the limit tagsMaxBytes is ${tagsMaxBytes}`);
+  const what = `The cluster name, id, addresses and tags of node "${info.id}" take ${bytes} bytes`;
+  throw new RangeError(`${what}, but the limit tagsMaxBytes is ${tagsMaxBytes}`);
 }
 
 /** Interval between scans for expired tombstones. A tombstone outlives `tombstoneMs` by at most 1 %. */
@@ -232,26 +235,40 @@ function sendsMax(g: Gossip): number {
   return g.settings.retransmitMult * Math.ceil(Math.log10(clusterSize(g) + 1));
 }
 
+export function send(g: Gossip, to: string, body: MessageBody): void {
+  g.effects.push({ kind: "send", to, message: { ...body, sender: senderOf(g) } });
+}
+
 /** Sends a message, and piggybacks as many queued rumors as fit. */
-export function sendPacket(g: Gossip, out: Effect[], to: string, packet: Packet): void {
-  const room = g.settings.packetMaxBytes - messageBytes(packet);
-  const rumors = [...packet.rumors, ...g.broadcasts.take(room, sendsMax(g))];
-  out.push({ kind: "send", to, message: { ...packet, rumors } });
+export function sendPacket(g: Gossip, to: string, packet: Packet): void {
+  const freeBytes = g.settings.packetMaxBytes - messageBytes({ ...packet, sender: senderOf(g) });
+  const rumors = [...packet.rumors, ...g.broadcasts.take(freeBytes, sendsMax(g))];
+  send(g, to, { ...packet, rumors });
+}
+
+/** Sends queued rumors to a few random members, in addition to the rumors that are piggybacked on probes. */
+export function sendGossip(g: Gossip): void {
+  if (g.nowMs < g.nextGossipMs || g.broadcasts.size === 0) return;
+  g.nextGossipMs = g.nowMs + g.settings.gossipIntervalMs;
+  for (const { info } of g.view.pick(g.settings.gossipFanout, () => true)) {
+    if (g.broadcasts.size === 0) return;
+    sendPacket(g, info.peerAddress, { kind: "gossip", rumors: [] });
+  }
 }
 
 /** Queues a rumor for broadcast. */
-export function broadcast(g: Gossip, out: Effect[], rumor: Rumor): void {
+export function broadcast(g: Gossip, rumor: Rumor): void {
   const id = rumor.kind === "alive" ? rumor.info.id : rumor.id;
   g.broadcasts.put(id, rumor);
   const { broadcastsMax } = g.settings;
   if (g.broadcasts.size <= broadcastsMax) return;
   const dropped = g.broadcasts.dropMostSent();
-  if (dropped !== undefined) reportLimit(g, out, { limit: "broadcastsMax", value: broadcastsMax, what: dropped });
+  if (dropped !== undefined) reportLimit(g, { limit: "broadcastsMax", value: broadcastsMax, what: dropped });
 }
 
 /** Reports that a limit was reached, at most once a minute for each limit. */
-export function reportLimit(g: Gossip, out: Effect[], refusal: Refusal): void {
-  if (shouldReport(g, refusal.limit, 60_000)) out.push({ kind: "refused", refusal });
+export function reportLimit(g: Gossip, refusal: Refusal): void {
+  if (shouldReport(g, refusal.limit, 60_000)) g.effects.push({ kind: "refused", refusal });
 }
 
 /** Rate-limits reports. Returns true, and records the time, if `what` wasn't reported within `intervalMs`. */

@@ -39,7 +39,9 @@ const rumor: fc.Arbitrary<Rumor> = fc.oneof(
   fc.record({ kind: fc.constant("left" as const), ...claim }),
 );
 const entry: fc.Arbitrary<Entry> = fc.record({
-  ...{ info, incarnation, ageMs: number },
+  info,
+  incarnation,
+  ageMs: number,
   is: fc.constantFrom("alive", "suspect", "dead", "left"),
 });
 const rumors = fc.array(rumor, { maxLength: 6 });
@@ -60,7 +62,10 @@ const message: fc.Arbitrary<Message> = fc.oneof(
     entries,
   }),
   fc.record({
-    ...{ kind: fc.constant("syncPage" as const), ...numbered, after: id, entries },
+    kind: fc.constant("syncPage" as const),
+    ...numbered,
+    after: id,
+    entries,
     upTo: fc.option(id, { nil: undefined }),
   }),
   fc.record({ kind: fc.constant("syncNext" as const), ...numbered, after: id, entries }),
@@ -75,7 +80,11 @@ describe("a member", () => {
     fc.assert(
       fc.property(inputs, fc.infiniteStream(fc.double({ min: 0, max: 0.999, noNaN: true })), (all, randoms) => {
         const g = createGossip({
-          ...{ settings, cluster: "c", id: "a", peerAddress: "a", nowMs: 0 },
+          settings,
+          cluster: "c",
+          id: "a",
+          peerAddress: "a",
+          nowMs: 0,
           tags: { apiAddress: "api", region: "r", role: "voter", version: "1" },
           random: () => randoms.next().value,
         });

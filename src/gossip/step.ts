@@ -7,15 +7,14 @@
  * @module
  */
 import { contactDoubted, contactLost, join, setSeeds } from "./contact.ts";
-import { reap } from "./gone.ts";
-import { hear } from "./hear.ts";
 import { endLeave, leave } from "./leave.ts";
+import { announceSelf, contestName, onWho } from "./own-name.ts";
 import { advanceProbe, detectPause, endRelays, onAck, onNack, onPing, onPingRequest, probeDueMs } from "./probe.ts";
-import { announceSelf, contestName, onWho } from "./self.ts";
-import { spread } from "./spread.ts";
-import { checkInfoSize, type Gossip } from "./state.ts";
+import { applyRumors } from "./rumors.ts";
+import { checkInfoSize, type Gossip, sendGossip } from "./state.ts";
 import { endSuspicions } from "./suspicion.ts";
 import { onSyncAsk, onSyncNext, onSyncPage, onSyncRest, onSyncSame, syncPeriodically } from "./sync.ts";
+import { reap } from "./tombstones.ts";
 import type { Effect, Input, Message } from "./types.ts";
 import { isValidMessage } from "./validate.ts";
 
@@ -27,29 +26,28 @@ export function step(g: Gossip, input: Input): Effect[] {
   if (g.standing.kind === "gone") return [];
   g.nowMs = Math.max(g.nowMs, input.nowMs);
   detectPause(g);
-  const out: Effect[] = [];
   switch (input.kind) {
     case "tick":
-      onTick(g, out);
+      onTick(g);
       break;
     case "message":
-      onMessage(g, out, input.message);
+      onMessage(g, input.message);
       break;
     case "seeds":
-      setSeeds(g, out, input.addresses);
+      setSeeds(g, input.addresses);
       break;
     case "change": {
       const changed = { ...g.self, ...input.tags, peerAddress: input.peerAddress };
       checkInfoSize(changed, g.cluster, g.settings);
       g.self = changed;
-      if (g.standing.kind === "member") announceSelf(g, out, g.incarnation);
+      if (g.standing.kind === "member") announceSelf(g, g.incarnation);
       break;
     }
     case "leave":
-      leave(g, out);
+      leave(g);
       break;
   }
-  return out;
+  return g.effects.splice(0);
 }
 
 /** Returns when the next tick is due. An earlier tick is harmless. */
@@ -83,22 +81,22 @@ function standingDueMs({ standing }: Gossip): number {
   }
 }
 
-function onTick(g: Gossip, out: Effect[]): void {
-  endRelays(g, out);
-  contestName(g, out);
-  advanceProbe(g, out);
+function onTick(g: Gossip): void {
+  endRelays(g);
+  contestName(g);
+  advanceProbe(g);
   // After probing, because a failed probe may confirm a suspicion and make it expire.
-  endSuspicions(g, out);
-  syncPeriodically(g, out);
-  contactDoubted(g, out);
-  join(g, out);
-  contactLost(g, out);
-  spread(g, out);
+  endSuspicions(g);
+  syncPeriodically(g);
+  contactDoubted(g);
+  join(g);
+  contactLost(g);
+  sendGossip(g);
   reap(g);
-  endLeave(g, out);
+  endLeave(g);
 }
 
-function onMessage(g: Gossip, out: Effect[], message: Message): void {
+function onMessage(g: Gossip, message: Message): void {
   const { sender } = message;
   if (!isValidMessage(message, g.settings)) {
     g.counters.junk += 1;
@@ -112,42 +110,40 @@ function onMessage(g: Gossip, out: Effect[], message: Message): void {
     g.counters.stray += 1;
     return;
   }
+  if ("rumors" in message) applyRumors(g, message.rumors);
   switch (message.kind) {
     case "ping":
-      hear(g, out, message.rumors);
-      onPing(g, out, message);
+      onPing(g, message);
       break;
     case "pingRequest":
-      hear(g, out, message.rumors);
-      onPingRequest(g, out, message);
+      onPingRequest(g, message);
       break;
     case "ack":
-      hear(g, out, message.rumors);
-      onAck(g, out, message);
+      onAck(g, message);
       break;
     case "nack":
       onNack(g, message);
       break;
     case "gossip":
-      hear(g, out, message.rumors);
+      // This message consists of its rumors.
       break;
     case "who":
-      onWho(g, out, sender);
+      onWho(g, sender);
       break;
     case "syncAsk":
-      onSyncAsk(g, out, message);
+      onSyncAsk(g, message);
       break;
     case "syncSame":
       onSyncSame(g, message);
       break;
     case "syncPage":
-      onSyncPage(g, out, message);
+      onSyncPage(g, message);
       break;
     case "syncNext":
-      onSyncNext(g, out, message);
+      onSyncNext(g, message);
       break;
     case "syncRest":
-      onSyncRest(g, out, message);
+      onSyncRest(g, message);
       break;
   }
 }

@@ -1,15 +1,16 @@
 /**
- * The life cycle of a suspicion: a failed probe starts it, confirmations shorten it, and it ends with a refutation or a
- * death.
+ * Suspicions. A failed probe starts one, and confirmations shorten it. It ends when the member refutes it or is declared
+ * dead.
  * @module
  */
-import { bury } from "./gone.ts";
+
 import { broadcast, clusterSize, type Gossip } from "./state.ts";
-import type { Claim, Effect, NodeId } from "./types.ts";
+import { bury } from "./tombstones.ts";
+import type { Claim, NodeId } from "./types.ts";
 import type { Member, Suspicion } from "./view.ts";
 
 /** Starts or confirms a suspicion raised by `by`, which may be this member. Ignores claims about older incarnations. */
-export function suspect(g: Gossip, out: Effect[], claim: Claim, by: NodeId): void {
+export function suspect(g: Gossip, claim: Claim, by: NodeId): void {
   const { id, instance, incarnation } = claim;
   const member = g.view.members.get(id);
   // A suspicion carries no address, so it is useless if the process is unknown.
@@ -23,18 +24,18 @@ export function suspect(g: Gossip, out: Effect[], claim: Claim, by: NodeId): voi
     g.view.suspect(id, incarnation, suspicion);
     g.suspicionsEndMs = Math.min(g.suspicionsEndMs, suspicion.deadlineMs);
   }
-  broadcast(g, out, { kind: "suspect", id, instance, incarnation, by });
+  broadcast(g, { kind: "suspect", id, instance, incarnation, by });
 }
 
 /** Declares a member dead when its suspicion has expired. */
-export function endSuspicions(g: Gossip, out: Effect[]): void {
+export function endSuspicions(g: Gossip): void {
   if (g.nowMs < g.suspicionsEndMs) return;
   for (const member of suspected(g)) {
     if (g.nowMs < deadlineOf(member)) continue;
     const { info, incarnation } = member;
-    bury(g, out, { info, incarnation, how: "dead", sinceMs: g.nowMs }, { by: g.self.id, shouldBroadcast: true });
+    bury(g, { info, incarnation, how: "dead", sinceMs: g.nowMs }, { by: g.self.id, shouldBroadcast: true });
   }
-  g.suspicionsEndMs = Math.min(Number.POSITIVE_INFINITY, ...suspected(g).map(deadlineOf));
+  g.suspicionsEndMs = Math.min(...suspected(g).map(deadlineOf));
 }
 
 /** Extends all suspicions after a pause of this process, because refutations may still be unread. */
@@ -80,10 +81,5 @@ function suspected(g: Gossip): Readonly<Member>[] {
 }
 
 function deadlineOf({ standing }: Readonly<Member>): number {
-  switch (standing.kind) {
-    case "alive":
-      return Number.POSITIVE_INFINITY;
-    case "suspect":
-      return standing.deadlineMs;
-  }
+  return standing.kind === "suspect" ? standing.deadlineMs : Number.POSITIVE_INFINITY;
 }

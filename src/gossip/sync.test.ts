@@ -90,7 +90,6 @@ describe("a sync", () => {
 });
 
 function syncWith(g: Gossip, address: string): Effect[] {
-  const out: Effect[] = [];
-  startSync(g, out, address);
-  return out;
+  startSync(g, address);
+  return g.effects.splice(0);
 }

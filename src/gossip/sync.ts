@@ -7,10 +7,11 @@
  * - A lost message ends the sync. The next sync starts from the beginning.
  * @module
  */
-import { merge } from "./hear.ts";
+
 import { entryBytes, messageBytes } from "./message-size.ts";
-import { type Gossip, nextSequence, senderOf } from "./state.ts";
-import type { Effect, Entry, MessageOf, NodeId, Sender } from "./types.ts";
+import { mergeEntries } from "./rumors.ts";
+import { type Gossip, nextSequence, send, senderOf } from "./state.ts";
+import type { Entry, MessageBody, MessageOf, NodeId, Sender } from "./types.ts";
 import { compareIds } from "./view.ts";
 
 /**
@@ -18,7 +19,7 @@ import { compareIds } from "./view.ts";
  * @param about The id expected at that address. The request includes this view's entry for that id, so that the member
  *   can refute being suspected or dead.
  */
-export function startSync(g: Gossip, out: Effect[], address: string, about?: NodeId): void {
+export function startSync(g: Gossip, address: string, about?: NodeId): void {
   // A joining member learns only what the others already know, so it has nothing to broadcast.
   const shouldBroadcast = g.view.size > 0;
   if (!shouldBroadcast) syncAfter(g, g.settings.syncTimeoutMs);
@@ -27,11 +28,11 @@ export function startSync(g: Gossip, out: Effect[], address: string, about?: Nod
   const ids = about === undefined ? [g.self.id] : [g.self.id, about];
   const entries = ids.flatMap((id) => entryOf(g, id) ?? []);
   const digest = g.view.digestWith(g.self, g.incarnation);
-  out.push({ kind: "send", to: address, message: { kind: "syncAsk", sender: senderOf(g), sequence, digest, entries } });
+  send(g, address, { kind: "syncAsk", sequence, digest, entries });
 }
 
 /** Periodically syncs with a random member. */
-export function syncPeriodically(g: Gossip, out: Effect[]): void {
+export function syncPeriodically(g: Gossip): void {
   if (g.sync.kind === "asking" && g.nowMs >= g.sync.deadlineMs) g.sync = { kind: "idle" };
   if (g.nowMs < g.nextSyncMs) return;
   if (g.sync.kind === "asking") {
@@ -45,28 +46,27 @@ export function syncPeriodically(g: Gossip, out: Effect[]): void {
   // rule compare-views
   if (!member) return;
   g.earlySyncs = Math.max(0, g.earlySyncs - 1);
-  startSync(g, out, member.info.peerAddress);
+  startSync(g, member.info.peerAddress);
 }
 
 /** Answers the first message of a sync. */
-export function onSyncAsk(g: Gossip, out: Effect[], { sender, sequence, digest, entries }: MessageOf<"syncAsk">): void {
-  merge(g, out, entries, { from: sender.id, shouldBroadcast: true });
+export function onSyncAsk(g: Gossip, { sender, sequence, digest, entries }: MessageOf<"syncAsk">): void {
+  mergeEntries(g, entries, { from: sender.id, shouldBroadcast: true });
   const own = g.view.digestWith(g.self, g.incarnation);
-  if (own.high === digest.high && own.low === digest.low) {
-    out.push({ kind: "send", to: sender.address, message: { kind: "syncSame", sender: senderOf(g), sequence } });
-  } else sendPage(g, out, sender, { sequence, after: "" });
+  if (own.high === digest.high && own.low === digest.low) send(g, sender.address, { kind: "syncSame", sequence });
+  else sendPage(g, sender, sequence, "");
 }
 
 /** Answers a request for the next page. */
-export function onSyncNext(g: Gossip, out: Effect[], message: MessageOf<"syncNext">): void {
+export function onSyncNext(g: Gossip, message: MessageOf<"syncNext">): void {
   const { sender, sequence, after, entries } = message;
-  merge(g, out, entries, { from: sender.id, shouldBroadcast: true });
-  sendPage(g, out, sender, { sequence, after });
+  mergeEntries(g, entries, { from: sender.id, shouldBroadcast: true });
+  sendPage(g, sender, sequence, after);
 }
 
 /** Merges the last message of a sync. */
-export function onSyncRest(g: Gossip, out: Effect[], { sender, entries }: MessageOf<"syncRest">): void {
-  merge(g, out, entries, { from: sender.id, shouldBroadcast: true });
+export function onSyncRest(g: Gossip, { sender, entries }: MessageOf<"syncRest">): void {
+  mergeEntries(g, entries, { from: sender.id, shouldBroadcast: true });
 }
 
 /** Ends a sync whose digests were equal. */
@@ -81,28 +81,25 @@ export function onSyncSame(g: Gossip, { sequence }: MessageOf<"syncSame">): void
 }
 
 /** Merges a page of the responder's view, and replies with the entries that the page lacks. */
-export function onSyncPage(g: Gossip, out: Effect[], page: MessageOf<"syncPage">): void {
+export function onSyncPage(g: Gossip, page: MessageOf<"syncPage">): void {
   const { sender, sequence, after, upTo, entries } = page;
   const { sync } = g;
   if (sync.kind !== "asking" || sync.sequence !== sequence || sync.after !== after) {
     g.counters.stray += 1;
     return;
   }
-  merge(g, out, entries, { from: sender.id, shouldBroadcast: sync.shouldBroadcast });
+  mergeEntries(g, entries, { from: sender.id, shouldBroadcast: sync.shouldBroadcast });
   const theirs = new Map(entries.map((entry) => [entry.info.id, entry]));
   const isLacking = (own: Entry) => knowsMore(own, theirs.get(own.info.id));
-  const head = { kind: "syncNext", sender: senderOf(g), sequence, after: upTo ?? "", entries: [] } as const;
-  const room = g.settings.pageMaxBytes - messageBytes(head) - g.settings.tagsMaxBytes;
-  const lacked = entriesWithin(g, { after, upTo, room, fits: isLacking });
+  const head = { kind: "syncNext", sequence, after: upTo ?? "", entries: [] } as const;
+  const lacked = entriesWithin(g, { after, upTo, maxBytes: freeBytesOf(g, head), fits: isLacking });
   const next = lacked.upTo ?? upTo;
   if (next === undefined) {
     g.sync = { kind: "idle" };
-    if (lacked.entries.length === 0) return;
-    const message = { kind: "syncRest", sender: senderOf(g), entries: lacked.entries } as const;
-    out.push({ kind: "send", to: sender.address, message });
+    if (lacked.entries.length > 0) send(g, sender.address, { kind: "syncRest", entries: lacked.entries });
   } else {
     g.sync = { ...sync, after: next, deadlineMs: g.nowMs + g.settings.syncTimeoutMs };
-    out.push({ kind: "send", to: sender.address, message: { ...head, after: next, entries: lacked.entries } });
+    send(g, sender.address, { ...head, after: next, entries: lacked.entries });
   }
 }
 
@@ -111,37 +108,41 @@ function syncAfter(g: Gossip, ms: number): void {
   g.nextSyncMs = g.nowMs + ms * (0.5 + g.random());
 }
 
-function sendPage(
-  g: Gossip,
-  out: Effect[],
-  to: Sender,
-  { sequence, after }: { sequence: number; after: NodeId },
-): void {
-  const head = { kind: "syncPage", sender: senderOf(g), sequence, after, upTo: undefined, entries: [] } as const;
-  // Reserve room for `upTo`, which isn't known yet. No id is longer than `tagsMaxBytes`.
-  const room = g.settings.pageMaxBytes - messageBytes(head) - g.settings.tagsMaxBytes;
-  const { entries, upTo } = entriesWithin(g, { after, upTo: undefined, room, fits: () => true });
-  out.push({ kind: "send", to: to.address, message: { ...head, upTo, entries } });
+function sendPage(g: Gossip, to: Sender, sequence: number, after: NodeId): void {
+  const head = { kind: "syncPage", sequence, after, upTo: undefined, entries: [] } as const;
+  const { entries, upTo } = entriesWithin(g, {
+    after,
+    upTo: undefined,
+    maxBytes: freeBytesOf(g, head),
+    fits: () => true,
+  });
+  send(g, to.address, { ...head, upTo, entries });
+}
+
+/** Returns how many bytes of entries fit into a message. */
+function freeBytesOf(g: Gossip, head: MessageBody): number {
+  // Reserve space for the id that ends the page, which isn't known yet. No id is longer than `tagsMaxBytes`.
+  return g.settings.pageMaxBytes - messageBytes({ ...head, sender: senderOf(g) }) - g.settings.tagsMaxBytes;
 }
 
 /**
- * Collects the matching entries with ids in (`after`, `upTo`], in order, until `room` is used up. The returned `upTo`
+ * Collects the matching entries with ids in (`after`, `upTo`], in order, up to `maxBytes`. The returned `upTo`
  * is the last id covered, or undefined if the whole range is covered.
  */
 function entriesWithin(
   g: Gossip,
-  of: { after: NodeId; upTo: NodeId | undefined; room: number; fits: (entry: Entry) => boolean },
+  of: { after: NodeId; upTo: NodeId | undefined; maxBytes: number; fits: (entry: Entry) => boolean },
 ): { entries: Entry[]; upTo: NodeId | undefined } {
   const entries: Entry[] = [];
-  let { room } = of;
+  let freeBytes = of.maxBytes;
   let last = of.after;
   for (const id of idsAfter(g, of.after)) {
     if (of.upTo !== undefined && compareIds(id, of.upTo) > 0) break;
     const entry = entryOf(g, id);
     if (entry && of.fits(entry)) {
       // rule sync-in-pages
-      room -= entryBytes(entry);
-      if (room < 0) return { entries, upTo: last };
+      freeBytes -= entryBytes(entry);
+      if (freeBytes < 0) return { entries, upTo: last };
       entries.push(entry);
     }
     last = id;
@@ -199,7 +200,8 @@ function selfEntry(g: Gossip): Entry | undefined {
 
 /** Whether `own` overrides `theirs`. A suspicion alone is no reason to send an entry. */
 function knowsMore(own: Entry, theirs: Entry | undefined): boolean {
-  if (!theirs || own.incarnation !== theirs.incarnation) return !theirs || own.incarnation > theirs.incarnation;
+  if (!theirs) return true;
+  if (own.incarnation !== theirs.incarnation) return own.incarnation > theirs.incarnation;
   return rank[own.is] > rank[theirs.is];
 }
 

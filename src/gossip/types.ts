@@ -60,7 +60,9 @@ export interface Sender extends Claim {
 }
 
 /** Sent by one member to the address of another. */
-export type Message = { readonly sender: Sender } & (
+export type Message = { readonly sender: Sender } & MessageBody;
+
+export type MessageBody =
   | { readonly kind: "ping"; readonly sequence: number; readonly target: NodeId; readonly rumors: readonly Rumor[] }
   | {
       readonly kind: "pingRequest";
@@ -98,8 +100,7 @@ export type Message = { readonly sender: Sender } & (
       readonly entries: readonly Entry[];
     }
   /** Entries that the last page lacked. This message gets no response. */
-  | { readonly kind: "syncRest"; readonly entries: readonly Entry[] }
-);
+  | { readonly kind: "syncRest"; readonly entries: readonly Entry[] };
 
 export type MessageOf<Kind extends Message["kind"]> = Extract<Message, { readonly kind: Kind }>;
 
@@ -121,7 +122,7 @@ export type Effect =
   | { readonly kind: "event"; readonly event: MemberEvent }
   /** Another process uses this member's id. Each side reports it at most once per `conflictIntervalMs`. */
   | { readonly kind: "conflict"; readonly conflict: Conflict }
-  /** A limit caused something to be rejected or dropped. Reported at most once a minute for each limit. */
+  /** A member, rumor, probe request or seed was dropped because of a limit. Reported at most once a minute for each limit. */
   | { readonly kind: "refused"; readonly refusal: Refusal }
   /** This member has left, and ignores all further inputs. */
   | { readonly kind: "gone" };

@@ -1,5 +1,5 @@
 /**
- * One member's view of all other members, present and past. `hear.ts` decides how rumors change it.
+ * One member's view of all other members, present and past. `rumors.ts` decides how rumors change it.
  * - A member is in one of two tables: `members` (alive or suspected) or `tombstones` (dead or left).
  * - The state of an id only advances: to a higher incarnation, or, within the same incarnation, in the order alive,
  *   suspect, dead, left.

@@ -83,7 +83,7 @@ export function effectText(effect: Effect): string {
       return `conflict ${id}: own ${ownAddress}, other ${otherAddress}, held by ${heldBy}`;
     }
     case "refused":
-      return `refused ${effect.refusal.what}: ${effect.refusal.limit} is ${effect.refusal.value}`;
+      return `dropped ${effect.refusal.what}: ${effect.refusal.limit} is ${effect.refusal.value}`;
     case "gone":
       return "gone";
   }

@@ -59,7 +59,7 @@ export const gossip: Mutants = {
       fails: "src/gossip/scripts.test.ts > a tombstone expires, after which an old rumor counts as new",
     },
     {
-      broken: "a tombstone is new again for each node that hears of it",
+      broken: "the age of a tombstone is reset whenever it is sent",
       rule: "tombstones-keep-their-age",
       instead: "return { info, incarnation, is: how, ageMs: 0 };",
       fails: "src/gossip/scripts.test.ts > if the digests differ, the whole view is sent",
@@ -92,7 +92,7 @@ export const gossip: Mutants = {
     {
       broken: "a member takes its name back from a rival that may be alive",
       rule: "ask-rival-first",
-      instead: "takeOver(g, out, { instance: info.instance, incarnation });",
+      instead: "takeOver(g, { instance: info.instance, incarnation });",
       fails: "src/gossip/scripts.test.ts > name conflict: an older live rival displaces this process, which reports it",
       runs: { seeds: 100 },
     },
@@ -161,7 +161,7 @@ export const gossip: Mutants = {
       fails: "src/gossip/scripts.test.ts > a ping for another id at this address is not answered",
     },
     {
-      broken: "a member that others take for dead is not told so when it pings",
+      broken: "a member that was declared dead does not learn that from its pings",
       rule: "tell-the-dead",
       instead: "const rumors = [];",
       fails: "src/gossip/scripts.test.ts > C079: a member that restarts at a low incarnation learns of its death from",
@@ -173,7 +173,7 @@ export const gossip: Mutants = {
       fails: "src/gossip/scripts.test.ts > every ping to a suspect includes the suspicion, however often it was sent",
     },
     {
-      broken: "a node does not ask an unknown member who it is",
+      broken: "a node does not ask an unknown member for its info",
       rule: "ask-unknown-members",
       instead: "return;",
       fails: "src/gossip/scripts.test.ts > a member asks an unknown sender of a ping for its info",
@@ -181,7 +181,7 @@ export const gossip: Mutants = {
     {
       broken: "a member that is dead in another view is dead at once in this one",
       rule: "dead-may-refute",
-      instead: 'applyTombstone(g, out, { info, incarnation, how: "dead", ageMs }, { by: from, shouldBroadcast });',
+      instead: 'applyTombstone(g, { info, incarnation, how: "dead", ageMs }, { by: from, shouldBroadcast });',
       fails:
         "src/gossip/scripts.test.ts > a live member that is dead in another view is suspected, so that it can refute",
     },

@@ -5,13 +5,14 @@
  * - Only claims that changed the view are broadcast.
  * @module
  */
-import { bury } from "./gone.ts";
+
 import { infoBytes } from "./message-size.ts";
+import { onClaimedAlive, onClaimedGone, onClaimedSuspect } from "./own-name.ts";
 import { scheduleProbe } from "./probe.ts";
-import { claimedAlive, claimedGone, claimedSuspect } from "./self.ts";
 import { broadcast, type Gossip, reportLimit } from "./state.ts";
 import { suspect } from "./suspicion.ts";
-import type { Claim, Effect, Entry, MemberInfo, NodeId, Rumor } from "./types.ts";
+import { bury } from "./tombstones.ts";
+import type { Claim, Entry, MemberInfo, NodeId, Rumor } from "./types.ts";
 import type { Tombstone } from "./view.ts";
 
 interface AliveClaim {
@@ -20,21 +21,21 @@ interface AliveClaim {
 }
 
 /** Applies rumors in order. */
-export function hear(g: Gossip, out: Effect[], rumors: readonly Rumor[]): void {
+export function applyRumors(g: Gossip, rumors: readonly Rumor[]): void {
   for (const rumor of rumors) {
     switch (rumor.kind) {
       case "alive":
-        applyAlive(g, out, rumor, true);
+        applyAlive(g, rumor, true);
         break;
       case "suspect":
-        if (rumor.id === g.self.id) claimedSuspect(g, out, rumor);
-        else suspect(g, out, rumor, rumor.by);
+        if (rumor.id === g.self.id) onClaimedSuspect(g, rumor);
+        else suspect(g, rumor, rumor.by);
         break;
       case "dead":
-        applyGone(g, out, rumor, { how: "dead", by: rumor.by });
+        applyGone(g, rumor, { how: "dead", by: rumor.by });
         break;
       case "left":
-        applyGone(g, out, rumor, { how: "left", by: rumor.id });
+        applyGone(g, rumor, { how: "left", by: rumor.id });
         break;
     }
   }
@@ -45,9 +46,8 @@ export function hear(g: Gossip, out: Effect[], rumors: readonly Rumor[]): void {
  * @param how.from The member that sent them.
  * @param how.shouldBroadcast Whether to broadcast the changes.
  */
-export function merge(
+export function mergeEntries(
   g: Gossip,
-  out: Effect[],
   entries: readonly Entry[],
   how: { from: NodeId; shouldBroadcast: boolean },
 ): void {
@@ -56,93 +56,89 @@ export function merge(
     const claim = { id: info.id, instance: info.instance, incarnation };
     switch (is) {
       case "alive":
-        applyAlive(g, out, { info, incarnation }, shouldBroadcast);
+        applyAlive(g, { info, incarnation }, shouldBroadcast);
         break;
       case "suspect":
-        applyAlive(g, out, { info, incarnation }, shouldBroadcast);
-        hear(g, out, [{ kind: "suspect", ...claim, by: from }]);
+        applyAlive(g, { info, incarnation }, shouldBroadcast);
+        applyRumors(g, [{ kind: "suspect", ...claim, by: from }]);
         break;
       case "dead":
         // rule dead-may-refute: after a partition a member that is dead in another view may be alive in this one
-        if (g.view.members.get(info.id)?.info.instance === info.instance) suspect(g, out, claim, from);
-        else applyTombstone(g, out, { info, incarnation, how: "dead", ageMs }, { by: from, shouldBroadcast });
+        if (g.view.members.get(info.id)?.info.instance === info.instance) suspect(g, claim, from);
+        else applyTombstone(g, { info, incarnation, how: "dead", ageMs }, { by: from, shouldBroadcast });
         break;
       case "left":
-        applyTombstone(g, out, { info, incarnation, how: "left", ageMs }, { by: info.id, shouldBroadcast });
+        applyTombstone(g, { info, incarnation, how: "left", ageMs }, { by: info.id, shouldBroadcast });
         break;
     }
   }
 }
 
-function applyAlive(g: Gossip, out: Effect[], heard: AliveClaim, shouldBroadcast: boolean): void {
-  const { info, incarnation } = heard;
+function applyAlive(g: Gossip, claim: AliveClaim, shouldBroadcast: boolean): void {
+  const { info, incarnation } = claim;
   if (info.id === g.self.id) {
-    claimedAlive(g, out, heard);
+    onClaimedAlive(g, claim);
     return;
   }
   const member = g.view.members.get(info.id);
   // rule old-news-revives-nobody
   const known = member ?? g.view.tombstones.get(info.id);
   if (known && incarnation <= known.incarnation) return;
-  if (isTooLarge(g, out, info)) return;
+  if (isTooLarge(g, info)) return;
   if (member) {
     const before = member.info;
     g.view.update(info, incarnation);
     if (!isSame(info, before))
-      out.push({ kind: "event", event: { kind: "update", member: info, incarnation, before } });
+      g.effects.push({ kind: "event", event: { kind: "update", member: info, incarnation, before } });
   } else {
     const { membersMax } = g.settings;
     if (g.view.size >= membersMax) {
-      reportLimit(g, out, { limit: "membersMax", value: membersMax, what: info.id });
+      reportLimit(g, { limit: "membersMax", value: membersMax, what: info.id });
       return;
     }
     g.view.add(info, incarnation);
     scheduleProbe(g, info.id);
-    out.push({ kind: "event", event: { kind: "join", member: info, incarnation } });
+    g.effects.push({ kind: "event", event: { kind: "join", member: info, incarnation } });
   }
-  if (shouldBroadcast) broadcast(g, out, { kind: "alive", info, incarnation });
+  if (shouldBroadcast) broadcast(g, { kind: "alive", info, incarnation });
 }
 
-function applyGone(g: Gossip, out: Effect[], claim: Claim, { how, by }: { how: "dead" | "left"; by: NodeId }): void {
+function applyGone(g: Gossip, claim: Claim, { how, by }: { how: "dead" | "left"; by: NodeId }): void {
   if (claim.id === g.self.id) {
-    claimedGone(g, out, claim);
+    onClaimedGone(g, claim);
     return;
   }
   const known = g.view.members.get(claim.id) ?? g.view.tombstones.get(claim.id);
   if (!known || !overridesKnown(g, claim, how)) return;
-  bury(
-    g,
-    out,
-    { info: { ...known.info, instance: claim.instance }, incarnation: claim.incarnation, how, sinceMs: g.nowMs },
-    { by, shouldBroadcast: true },
-  );
+  const { instance, incarnation } = claim;
+  const tombstone = { info: { ...known.info, instance }, incarnation, how, sinceMs: g.nowMs };
+  bury(g, tombstone, { by, shouldBroadcast: true });
 }
 
 function applyTombstone(
   g: Gossip,
-  out: Effect[],
   { info, incarnation, how, ageMs }: Omit<Tombstone, "sinceMs"> & { readonly ageMs: number },
-  by: { by: NodeId; shouldBroadcast: boolean },
+  options: { by: NodeId; shouldBroadcast: boolean },
 ): void {
   const { id, instance } = info;
   if (id === g.self.id) {
-    claimedGone(g, out, { id, instance, incarnation });
+    onClaimedGone(g, { id, instance, incarnation });
     return;
   }
   // A tombstone keeps its age. Otherwise members would keep passing it to each other as new, and it would never expire.
   if (ageMs >= g.settings.tombstoneMs || !overridesKnown(g, { id, instance, incarnation }, how)) return;
-  if (isTooLarge(g, out, info)) return;
-  bury(g, out, { info, incarnation, how, sinceMs: g.nowMs - ageMs }, by);
+  if (isTooLarge(g, info)) return;
+  bury(g, { info, incarnation, how, sinceMs: g.nowMs - ageMs }, options);
 }
 
 /**
  * Whether a member's info exceeds `tagsMaxBytes`. An entry that is too large for a page would stall syncs: the page
  * that starts with it would be requested again and again.
  */
-function isTooLarge(g: Gossip, out: Effect[], info: MemberInfo): boolean {
+function isTooLarge(g: Gossip, info: MemberInfo): boolean {
   const { tagsMaxBytes: value } = g.settings;
   if (infoBytes(info) <= value) return false;
-  reportLimit(g, out, { limit: "tagsMaxBytes", value, what: info.id });
+  reportLimit(g, { limit: "tagsMaxBytes", value, what: info.id });
   return true;
 }
 

@@ -3,7 +3,7 @@
  * @module
  */
 import { broadcast, type Gossip, reapIntervalMs, reportLimit } from "./state.ts";
-import type { Effect, NodeId, Rumor } from "./types.ts";
+import type { NodeId, Rumor } from "./types.ts";
 import type { Tombstone } from "./view.ts";
 
 /**
@@ -13,7 +13,6 @@ import type { Tombstone } from "./view.ts";
  */
 export function bury(
   g: Gossip,
-  out: Effect[],
   tombstone: Tombstone,
   { by, shouldBroadcast }: { by: NodeId; shouldBroadcast: boolean },
 ): void {
@@ -22,13 +21,16 @@ export function bury(
   // rule bury-the-gone
   g.view.bury(tombstone);
   if (member)
-    out.push({ kind: "event", event: { kind: how === "dead" ? "fail" : "leave", member: member.info, incarnation } });
-  if (shouldBroadcast) broadcast(g, out, goneRumor(tombstone, by));
+    g.effects.push({
+      kind: "event",
+      event: { kind: how === "dead" ? "fail" : "leave", member: member.info, incarnation },
+    });
+  if (shouldBroadcast) broadcast(g, tombstoneRumor(tombstone, by));
   const { tombstonesMax } = g.settings;
   if (g.view.tombstones.size <= tombstonesMax) return;
   const oldest = [...g.view.tombstones.values()].reduce((a, b) => (b.sinceMs < a.sinceMs ? b : a), tombstone);
   g.view.forget(oldest.info.id);
-  reportLimit(g, out, { limit: "tombstonesMax", value: tombstonesMax, what: oldest.info.id });
+  reportLimit(g, { limit: "tombstonesMax", value: tombstonesMax, what: oldest.info.id });
 }
 
 /** Removes expired tombstones. After that, a late rumor about such a member counts as new. */
@@ -42,11 +44,6 @@ export function reap(g: Gossip): void {
 }
 
 /** Returns the rumor that announces a tombstone. */
-export function goneRumor({ info: { id, instance }, incarnation, how }: Tombstone, by: NodeId): Rumor {
-  switch (how) {
-    case "dead":
-      return { kind: "dead", id, instance, incarnation, by };
-    case "left":
-      return { kind: "left", id, instance, incarnation };
-  }
+export function tombstoneRumor({ info: { id, instance }, incarnation, how }: Tombstone, by: NodeId): Rumor {
+  return how === "dead" ? { kind: "dead", id, instance, incarnation, by } : { kind: "left", id, instance, incarnation };
 }

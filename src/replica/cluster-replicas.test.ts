@@ -26,7 +26,12 @@ import { emptyState } from "./types.ts";
 const group = 1;
 const part = { name: "s", settings: { version: 1, ...builtInSettings }, ...emptyState };
 const silent: PeerNet = {
-  ...{ open() {}, closeSession() {}, end() {}, toLeader() {}, toFollower() {}, call() {} },
+  open() {},
+  closeSession() {},
+  end() {},
+  toLeader() {},
+  toFollower() {},
+  call() {},
   range: async () => ({ batches: new Uint8Array(0), baseIndex: 0 }),
 };
 
@@ -43,8 +48,16 @@ async function logsOf(
   const folder = replaced(own, instead(own));
   const broken: unknown[] = [];
   const driver = new RaftDriver({
-    ...{ node: "1", disk: hexOf(own.diskId), incarnation: 1, folder, net: silent, clock: systemClock },
-    ...{ hash: systemHash, random: () => 0.5, settings: lanSettings, broken: (error) => broken.push(error) },
+    node: "1",
+    disk: hexOf(own.diskId),
+    incarnation: 1,
+    folder,
+    net: silent,
+    clock: systemClock,
+    hash: systemHash,
+    random: () => 0.5,
+    settings: lanSettings,
+    broken: (error) => broken.push(error),
   });
   const never = () => Promise.reject(new Error("no test asks for it"));
   const told = { place: () => [], endLog: never, rebuilt: () => {}, repairFailed: () => {}, left: () => {} };

@@ -6,8 +6,7 @@
  */
 import { present } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
+import { NoRoomError } from "../base/disk-errors.ts";
 import { Slots } from "../base/slots.ts";
 import type { VersionedSettings } from "../base/stream-settings.ts";
 import type { DataFolder, GroupLog, NewGroup } from "../log/types.ts";
@@ -43,7 +42,7 @@ export interface ClusterReplicasOptions {
 }
 
 /** Maximum number of groups that are opened concurrently. */
-const openingsAtOnce = 8;
+const openingMax = 8;
 /** Delay before retrying to open a group after running out of file handles. */
 const openRetryMs = 100;
 /** Delay between the creation of a group and the campaign of its first voter. */
@@ -59,10 +58,10 @@ export class ClusterReplicas implements Replicas {
   readonly #opening = new Set<number>();
   readonly #removing = new Map<number, Promise<void>>();
   /** Groups that must not be opened, because their log is being removed, rebuilt or given new voters. */
-  readonly #leaving = new Map<number, Promise<void>>();
+  readonly #busy = new Map<number, Promise<void>>();
   /** Groups whose logs can't be repaired in place and must be rebuilt. */
   readonly #beyondRepair = new Set<number>();
-  readonly #slots = new Slots(openingsAtOnce);
+  readonly #slots = new Slots(openingMax);
   #known = 0;
   #wasCatalogueKnown = false;
 
@@ -91,10 +90,10 @@ export class ClusterReplicas implements Replicas {
         this.#beyondRepair.delete(id);
         rebuilt(id);
       });
-      // Register the rebuild in `#leaving`, so that `remove` waits for it.
-      const leaving = rebuilding.finally(() => this.#leaving.delete(id));
-      this.#leaving.set(id, leaving);
-      await leaving;
+      // Register the rebuild in `#busy`, so that `remove` waits for it.
+      const working = rebuilding.finally(() => this.#busy.delete(id));
+      this.#busy.set(id, working);
+      await working;
     }
   }
 
@@ -104,7 +103,7 @@ export class ClusterReplicas implements Replicas {
 
   open(stream: Pick<StoredStream, "id" | "nodes">, machine: GroupMachine): Replica | undefined {
     const log = this.#options.folder.log(stream.id);
-    if (log === undefined || this.#leaving.has(stream.id) || this.#isPlaceholder(stream)) return undefined;
+    if (log === undefined || this.#busy.has(stream.id) || this.#isPlaceholder(stream)) return undefined;
     if (this.#needsRebuild(stream)) {
       this.#opening.add(stream.id);
       return undefined;
@@ -114,7 +113,7 @@ export class ClusterReplicas implements Replicas {
       if (isCorruption(error) && this.#replicas.get(stream.id) === replica && this.#needsRebuild(stream)) {
         this.#awaitRebuild(replica);
         machine.logClosed?.();
-      } else this.#unexpected(error);
+      } else this.#options.driver.reportIfBug(error);
     });
     return replica;
   }
@@ -178,8 +177,16 @@ export class ClusterReplicas implements Replicas {
     return removing;
   }
 
+  /**
+   * Replaces the log with an empty one of the next generation, so that the replica id is never reused: a new replica
+   * with the same id would have forgotten the old one's votes.
+   */
   async leave(stream: StoredStream): Promise<void> {
-    await this.#whileClosed(stream.id, "the stream was moved away", () => this.#leave(stream));
+    const { folder, left } = this.#options;
+    await this.#whileClosed(stream.id, "the stream was moved to other nodes", async () => {
+      await folder.rebuild(groupOf(stream), "its stream was moved away from this node");
+      left(stream);
+    });
   }
 
   async forceSoleVoter({ id }: StoredStream): Promise<void> {
@@ -192,12 +199,12 @@ export class ClusterReplicas implements Replicas {
 
   /** Closes a group, and keeps it from being reopened while `work` runs on its log. */
   async #whileClosed(group: number, why: string, work: () => Promise<void>): Promise<void> {
-    const running = this.#leaving.get(group);
+    const running = this.#busy.get(group);
     if (running) return await running;
     this.#replicas.delete(group);
     this.#options.driver.closeGroup(group, why);
-    const working = work().finally(() => this.#leaving.delete(group));
-    this.#leaving.set(group, working);
+    const working = work().finally(() => this.#busy.delete(group));
+    this.#busy.set(group, working);
     await working;
   }
 
@@ -233,8 +240,8 @@ export class ClusterReplicas implements Replicas {
    */
   #needsRebuild({ id, nodes }: Pick<StoredStream, "id" | "nodes">): boolean {
     const log = this.#options.folder.log(id);
-    const isLeaving = this.#leaving.has(id) || this.#removing.has(id);
-    if (log === undefined || isLeaving || this.#isSoleVoter(log)) return false;
+    const isBusy = this.#busy.has(id) || this.#removing.has(id);
+    if (log === undefined || isBusy || this.#isSoleVoter(log)) return false;
     return this.#beyondRepair.has(id) || (nodes.length > 1 && log.corruption !== undefined);
   }
 
@@ -292,7 +299,7 @@ export class ClusterReplicas implements Replicas {
    */
   #awaitRebuild({ group }: Replica): void {
     this.#replicas.delete(group);
-    this.#options.driver.closeGroup(group, "its log is corrupt");
+    this.#options.driver.closeGroup(group, "the log is corrupt on this node");
     this.#opening.add(group);
     this.#reportKnown();
   }
@@ -305,23 +312,12 @@ export class ClusterReplicas implements Replicas {
       try {
         return await driver.open(replica);
       } catch (error) {
-        const isWanted = driver.group(replica.group) === replica && !driver.isStopped;
-        if (!(error instanceof NoRoomError) || !isWanted) throw error;
+        if (!(error instanceof NoRoomError) || !replica.isOpen) throw error;
       } finally {
         this.#slots.release();
       }
-      await new Promise<void>((resolve) => driver.options.clock.after(openRetryMs, resolve));
+      await driver.sleep(openRetryMs);
     }
-  }
-
-  /**
-   * Replaces the log with an empty one of the next generation, so that the replica id is never reused: a new replica
-   * with the same id would have forgotten the old one's votes.
-   */
-  async #leave(stream: StoredStream): Promise<void> {
-    const { folder, left } = this.#options;
-    await folder.rebuild(groupOf(stream), "its stream was moved away from this node");
-    left(stream);
   }
 
   async #remove(group: number): Promise<void> {
@@ -334,21 +330,15 @@ export class ClusterReplicas implements Replicas {
     this.#reportKnown();
     // Wait for other work on this log, but ignore its failure: the removal may succeed even if the disk was too full
     // for that work.
-    await this.#leaving.get(group)?.catch(() => {});
+    await this.#busy.get(group)?.catch(() => {});
     if (folder.log(group) !== undefined) await folder.remove(group);
   }
 
-  /** Tells the core which groups exist. A group that is not open yet must not count as deleted. */
+  /** Tells the core how far the catalogue is known. A group that is not open yet must not count as deleted. */
   #reportKnown(): void {
     let below = this.#known;
     for (const group of this.#opening) below = Math.min(below, group);
     this.#options.driver.feed({ kind: "known", below });
-  }
-
-  /** Reports bugs only. A corrupt or closing log stays out of replication, and the folder reports disk errors. */
-  #unexpected(error: unknown): void {
-    if (error instanceof TailraceError || error instanceof DiskError || error instanceof NoRoomError) return;
-    this.#options.driver.broken(error);
   }
 }
 

@@ -17,7 +17,7 @@ export interface LoadedGroup {
   readonly trims: readonly { readonly index: number; readonly baseIndex: number }[];
 }
 
-/** Everything in the log must be durable. */
+/** Reads a group's stored state. Everything in its log must be durable. */
 export async function loadGroup(log: GroupLog, self: ReplicaId): Promise<LoadedGroup> {
   const { group, base, durableEnd, vote, floor } = log;
   const [first] = await log.read({ from: { index: base.index }, belowIndex: base.index + 1, maxBytes: 1 });
@@ -43,7 +43,11 @@ export async function loadGroup(log: GroupLog, self: ReplicaId): Promise<LoadedG
     floor,
     log: {
       base: { index: base.index, before: beforeOf(checkpoint.payload) },
-      ...{ terms, end: durableEnd.index, digests, commit, voterSets: sets.slice(Math.max(inForce, 0)) },
+      terms,
+      end: durableEnd.index,
+      digests,
+      commit,
+      voterSets: sets.slice(Math.max(inForce, 0)),
     },
   };
   return { opened, trims };

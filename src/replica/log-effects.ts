@@ -9,64 +9,55 @@ import { TailraceError } from "../base/errors.ts";
 import type { Hash } from "../host/hash.ts";
 import { checkpointPrefix, digestFollows, readBatch } from "../log/batch-reader.ts";
 import { BatchRejectedError, verifyStored } from "../log/stored-batch.ts";
-import type { GroupLog } from "../log/types.ts";
 import type { Effect } from "../raft/effects.ts";
 import { type LogFloor, upstreamOf } from "../raft/group.ts";
 import type { GroupInput } from "../raft/inputs.ts";
-import type { Batch, LeaderMessage, ReplicaId } from "../raft/types.ts";
+import type { Batch, LeaderMessage } from "../raft/types.ts";
 import { encodeVoters } from "../wire/checkpoint.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { coreBatch, infoOf, isReceived, type ReceivedBatch, replicaOf } from "./core-batch.ts";
 import { repairFromOthers } from "./log-repair.ts";
-import type { RaftDriver } from "./raft-driver.ts";
 import { isCorruption, NotLeaderError } from "./replica-errors.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
 
-type PromisedState = Pick<Extract<Effect, { kind: "save" }>, "term" | "votedFor" | "floor">;
+type EffectOf<Kind extends Effect["kind"]> = Extract<Effect, { kind: Kind }>;
+
+type PromisedState = Pick<EffectOf<"save">, "term" | "votedFor" | "floor">;
 
 type Batches = Extract<LeaderMessage, { kind: "batches" }>;
 
-export type LogEffect = Extract<
-  Effect,
-  { kind: "save" | "append" | "write" | "truncate" | "install" | "read" | "verifyLog" | "repair" }
->;
+type LogEffect = EffectOf<"save" | "append" | "write" | "truncate" | "install" | "read" | "verifyLog" | "repair">;
 
 /** Delay before retrying an effect that found the disk full. */
 const retryMs = 100;
 
 /** Runs an effect. The result is fed back to the core as an input. */
-export function runLogEffect(driver: RaftDriver, replica: ReplicaGroup, effect: LogEffect): void {
+export function runLogEffect(replica: ReplicaGroup, effect: LogEffect): void {
   const { log } = replica;
   switch (effect.kind) {
     case "save":
-      save(driver, replica, effect);
+      save(replica, effect);
       return;
     case "append":
-      appendControl(driver, replica, effect);
+      appendControl(replica, effect);
       return;
     case "write":
-      write(driver, replica, effect);
+      write(replica, effect);
       return;
     case "truncate":
-      change(driver, replica, () => log.truncateSuffix(effect.index, encodeVoters(effect.voters.map(replicaOf))));
+      change(replica, () => log.truncateSuffix(effect.index, encodeVoters(effect.voters.map(replicaOf))));
       return;
     case "install":
-      change(driver, replica, async () => {
-        // The floor records how far the discarded log reached. Without it, this replica could vote for a candidate that
-        // lacks those batches.
-        await saveFloor(log, driver.core.group(effect.group)?.floor);
-        await log.install(effect.checkpoint.bytes);
-        await log.save({ note: encodeVoters((effect.checkpoint.voters ?? []).map(replicaOf)) });
-      });
+      change(replica, () => install(replica, effect.checkpoint));
       return;
     case "read":
-      read(driver, replica, effect);
+      read(replica, effect);
       return;
     case "verifyLog":
-      void selfCheck(driver, replica);
+      void verifyLog(replica);
       return;
     case "repair":
-      void repair(driver, replica, effect.index);
+      void repair(replica, effect.index);
       return;
   }
 }
@@ -110,45 +101,35 @@ function receiveBase(message: Batches, restartAt: number, hash: Hash): Batches {
 }
 
 /** Saves the vote and floor, retrying for as long as it takes. Messages that depend on them wait. */
-function save(driver: RaftDriver, replica: ReplicaGroup, promised: PromisedState): void {
-  const { group, log } = replica;
+function save(replica: ReplicaGroup, promised: PromisedState): void {
+  const { log } = replica;
   const { term, votedFor, floor } = promised;
   const vote = votedFor === null ? { term } : { term, votedFor: replicaOf(votedFor) };
   log.save({ vote, ...(isAbove(floor, log.floor) ? { floor } : {}) }).then(
-    () => driver.feed({ kind: "group", group, input: { kind: "saved" } }),
+    () => replica.feed({ kind: "saved" }),
     // A later state may have been saved meanwhile, so retry with the core's current state, which supersedes `promised`.
-    (error: unknown) => retryOrFail(driver, error, () => save(driver, replica, driver.core.group(group) ?? promised)),
+    (error: unknown) => retryOrFail(replica, error, () => save(replica, replica.state ?? promised)),
   );
-}
-
-async function saveFloor(log: GroupLog, floor: LogFloor | undefined): Promise<void> {
-  if (floor && isAbove(floor, log.floor)) await log.save({ floor });
 }
 
 function isAbove(a: LogFloor, b: LogFloor): boolean {
   return a.term > b.term || (a.term === b.term && a.index > b.index);
 }
 
-function appendControl(
-  driver: RaftDriver,
-  replica: ReplicaGroup,
-  effect: Extract<LogEffect, { kind: "append" }>,
-): void {
-  const { group, log, self } = replica;
-  log.append(proposalOf(effect, self)).catch((error: unknown) => {
+function appendControl(replica: ReplicaGroup, { term, batch }: EffectOf<"append">): void {
+  const proposal =
+    batch.kind === "leaderChange"
+      ? ControlProposal.leaderChange(term, replicaOf(replica.self))
+      : ControlProposal.voters(term, batch.voters.map(replicaOf));
+  replica.log.append(proposal).catch((error: unknown) => {
     // If the batch is rejected, step down: a term can't commit anything without its leader change, and another node may
     // have disk space.
-    if (!(error instanceof NotLeaderError)) batchRejected(driver, group, error, { kind: "cannotWrite" });
+    if (!(error instanceof NotLeaderError)) batchRejected(replica, error, { kind: "cannotWrite" });
   });
 }
 
-function proposalOf({ term, batch }: Extract<LogEffect, { kind: "append" }>, self: ReplicaId): ControlProposal {
-  if (batch.kind === "leaderChange") return ControlProposal.leaderChange(term, replicaOf(self));
-  return ControlProposal.voters(term, batch.voters.map(replicaOf));
-}
-
-function write(driver: RaftDriver, replica: ReplicaGroup, effect: Extract<LogEffect, { kind: "write" }>): void {
-  const { group, log } = replica;
+function write(replica: ReplicaGroup, effect: EffectOf<"write">): void {
+  const { driver, group, log } = replica;
   const { generation } = effect;
   for (const batch of effect.batches) {
     if (!isReceived(batch)) {
@@ -163,28 +144,31 @@ function write(driver: RaftDriver, replica: ReplicaGroup, effect: Extract<LogEff
     const trace = driver.options.traces?.take(group, batch.index);
     log
       .appendStored(batch.verified, trace ? { ...note, trace } : note)
-      .catch((error: unknown) => batchRejected(driver, group, error, { kind: "writeRejected", generation }));
+      .catch((error: unknown) => batchRejected(replica, error, { kind: "writeRejected", generation }));
   }
 }
 
 /** Reports a rejected append to the core. A disk error has already failed the folder; other errors are bugs. */
-function batchRejected(driver: RaftDriver, group: number, error: unknown, rejection: GroupInput): void {
-  if (isRejection(error)) driver.feed({ kind: "group", group, input: rejection });
-  else if (!(error instanceof DiskError)) driver.broken(error);
-  if (isCorruption(error)) driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
+function batchRejected(replica: ReplicaGroup, error: unknown, rejection: GroupInput): void {
+  const isRejection =
+    error instanceof NoRoomError || error instanceof BatchRejectedError || error instanceof TailraceError;
+  if (isRejection) replica.feed(rejection);
+  else if (!(error instanceof DiskError)) replica.driver.broken(error);
+  if (isCorruption(error)) replica.feed({ kind: "corruptionFound" });
 }
 
 /** Truncates or replaces the log. If the operation finds corruption, it is retried while the log is being repaired. */
-function change(driver: RaftDriver, replica: ReplicaGroup, work: () => Promise<void>): void {
+function change(replica: ReplicaGroup, work: () => Promise<void>): void {
+  const { driver } = replica;
   replica.changing += 1;
   const run = () => {
     work().then(
       () => driver.changed(replica),
       (error: unknown) => {
-        if (!isCorruption(error)) return retryOrFail(driver, error, run);
-        driver.feed({ kind: "group", group: replica.group, input: { kind: "corruptionFound" } });
+        if (!isCorruption(error)) return retryOrFail(replica, error, run);
+        replica.feed({ kind: "corruptionFound" });
         driver.options.clock.after(retryMs, () => {
-          if (driver.isOpen(replica)) run();
+          if (replica.isOpen) run();
         });
       },
     );
@@ -192,60 +176,68 @@ function change(driver: RaftDriver, replica: ReplicaGroup, work: () => Promise<v
   run();
 }
 
-function read(driver: RaftDriver, replica: ReplicaGroup, effect: Extract<LogEffect, { kind: "read" }>): void {
-  const { group, log } = replica;
+/** Replaces the log by a checkpoint. */
+async function install(replica: ReplicaGroup, checkpoint: Batch): Promise<void> {
+  const { log } = replica;
+  const floor = replica.state?.floor;
+  // The floor records how far the discarded log reached. Without it, this replica could vote for a candidate that lacks
+  // those batches.
+  if (floor && isAbove(floor, log.floor)) await log.save({ floor });
+  await log.install(checkpoint.bytes);
+  await log.save({ note: encodeVoters((checkpoint.voters ?? []).map(replicaOf)) });
+}
+
+function read(replica: ReplicaGroup, effect: EffectOf<"read">): void {
+  const { driver, log } = replica;
   const { to, id, generation, from, below, maxBytes } = effect;
-  const report = (batches: readonly Batch[]) =>
-    driver.feed({ kind: "group", group, input: { kind: "read", to, id, generation, batches } });
+  const report = (batches: readonly Batch[]) => replica.feed({ kind: "read", to, id, generation, batches });
   log.read({ from: { index: from }, belowIndex: below, maxBytes, unsynced: true }).then(
     (batches) => report(batches.map(coreBatch)),
     (error: unknown) => {
-      if (error instanceof NoRoomError) driver.options.clock.after(retryMs, () => read(driver, replica, effect));
+      if (error instanceof NoRoomError) driver.options.clock.after(retryMs, () => read(replica, effect));
       // The batches were truncated or trimmed. The core knows what to send instead.
       else report([]);
       if (isBug(error)) driver.broken(error);
-      if (isCorruption(error)) driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
+      if (isCorruption(error)) replica.feed({ kind: "corruptionFound" });
     },
   );
 }
 
 /** Verifies the log's chain of digests, retrying if the process is out of file handles. */
-async function selfCheck(driver: RaftDriver, replica: ReplicaGroup): Promise<void> {
-  const { group, log } = replica;
+async function verifyLog(replica: ReplicaGroup): Promise<void> {
   try {
-    const bad = await log.selfCheck();
-    driver.feed({ kind: "group", group, input: { kind: "logVerified", badAt: bad?.index } });
+    const bad = await replica.log.selfCheck();
+    replica.feed({ kind: "logVerified", badAt: bad?.index });
   } catch (error) {
-    retryOrFail(driver, error, () => void selfCheck(driver, replica));
+    retryOrFail(replica, error, () => void verifyLog(replica));
   }
 }
 
 /** Repairs the log, and reports its digests to the core once all of it is durable. Stops if the group is closed. */
-async function repair(driver: RaftDriver, replica: ReplicaGroup, index: number): Promise<void> {
-  const { group, log } = replica;
-  const pause = () => new Promise<void>((resolve) => driver.options.clock.after(retryMs, resolve));
+async function repair(replica: ReplicaGroup, index: number): Promise<void> {
+  const { driver } = replica;
   let isWhole: boolean;
   try {
-    isWhole = await repairFromOthers(driver, replica, index);
+    isWhole = await repairFromOthers(replica, index);
   } catch (error) {
     if (!(error instanceof DiskError)) driver.broken(error);
     return;
   }
   // If a truncation found the corruption, wait until its retry succeeds: the core has already dropped the truncated
   // batches.
-  while (replica.changing > 0 && driver.isOpen(replica)) await pause();
+  while (replica.changing > 0 && replica.isOpen) await driver.sleep(retryMs);
   const report = async () => {
-    while (driver.isOpen(replica)) {
-      const known = await digestsOf(driver, group, log);
-      if (known.from + known.digests.length === driver.core.group(group)?.log.end) {
-        driver.feed({ kind: "group", group, input: { kind: "repaired", isWhole, ...known } });
+    while (replica.isOpen) {
+      const known = await digestsOf(replica);
+      if (known.from + known.digests.length === replica.state?.log.end) {
+        replica.feed({ kind: "repaired", isWhole, ...known });
         return;
       }
       // A batch that arrived before the repair is not durable yet.
-      await pause();
+      await driver.sleep(retryMs);
     }
   };
-  const run = () => void report().catch((error: unknown) => retryOrFail(driver, error, run));
+  const run = () => void report().catch((error: unknown) => retryOrFail(replica, error, run));
   run();
 }
 
@@ -253,27 +245,21 @@ async function repair(driver: RaftDriver, replica: ReplicaGroup, index: number):
  * Reads the digests that a leader may compare with its own: those from the last committed batch on. Returns no digests
  * if they lie in a corrupt range that will be dropped.
  */
-async function digestsOf(driver: RaftDriver, group: number, log: GroupLog) {
-  const state = driver.core.group(group)?.log;
-  const from = Math.max((state?.commit ?? 1) - 1, log.base.index);
+async function digestsOf({ log, state }: ReplicaGroup) {
+  const from = Math.max((state?.log.commit ?? 1) - 1, log.base.index);
   const digests: Uint8Array[] = [];
   try {
     for await (const header of log.headers(from)) digests.push(header.digest.slice());
   } catch (error) {
     if (!isCorruption(error)) throw error;
     log.ignoreCorruption();
-    return { from: state?.end ?? from, digests: [] };
+    return { from: state?.log.end ?? from, digests: [] };
   }
   return { from, digests };
 }
 
-/** Retries if the disk was full. Any other disk error has already stopped the node. */
-function retryOrFail(driver: RaftDriver, error: unknown, retry: () => void): void {
+/** Retries if the disk was full or the process was out of file handles. */
+function retryOrFail({ driver }: ReplicaGroup, error: unknown, retry: () => void): void {
   if (error instanceof NoRoomError) driver.options.clock.after(retryMs, retry);
-  // Errors of a removed, corrupt or closing log are expected. Anything else is a bug.
-  else if (!(error instanceof DiskError) && !(error instanceof TailraceError)) driver.broken(error);
-}
-
-function isRejection(error: unknown): boolean {
-  return error instanceof NoRoomError || error instanceof BatchRejectedError || error instanceof TailraceError;
+  else driver.reportIfBug(error);
 }

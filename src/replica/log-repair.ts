@@ -1,5 +1,5 @@
 /**
- * Repairs a corrupt log with batches from the other voters. If those don't match the log's digest chain, the replica
+ * Repairs a corrupt log with batches from the other voters. If those batches don't match the log's digest chain, the replica
  * can only be rebuilt.
  * @module
  */
@@ -7,7 +7,6 @@ import { AssertionError } from "../base/assert.ts";
 import { DiskError } from "../base/disk-errors.ts";
 import type { GroupLog } from "../log/types.ts";
 import { type NodeId, nodeOf } from "../raft/types.ts";
-import type { RaftDriver } from "./raft-driver.ts";
 import type { ReplicaGroup } from "./replica-group.ts";
 
 /** Maximum bytes requested from another replica at a time. A longer corrupt range can't be repaired in place. */
@@ -35,18 +34,18 @@ export interface FailedRepair {
  * @returns False if the other voters have trimmed the corrupt range. A trim or a replacement of the local log will then
  * drop it too.
  */
-export async function repairFromOthers(driver: RaftDriver, replica: ReplicaGroup, index: number): Promise<boolean> {
-  const { group, log } = replica;
-  const { clock, net, node: self } = driver.options;
+export async function repairFromOthers(replica: ReplicaGroup, index: number): Promise<boolean> {
+  const { driver, group, log } = replica;
+  const { net, node: self } = driver.options;
   let from: number | undefined = index;
   let retryMs = retryMinMs;
   /** Voters whose batches didn't match the log in this pass. */
   const mismatched = new Set<NodeId>();
   let isElsewhere = false;
   let reported: "late" | "hopeless" | undefined;
-  for (let attempt = 1; from !== undefined && driver.isOpen(replica); attempt++) {
+  for (let attempt = 1; from !== undefined && replica.isOpen; attempt++) {
     const bad: number = from;
-    const voters = (driver.core.group(group)?.log.voters ?? []).map(nodeOf);
+    const voters = (replica.state?.log.voters ?? []).map(nodeOf);
     const others = voters.filter((node) => node !== self);
     const isMajority = (nodes: number) => nodes > voters.length / 2;
     const node = others[attempt % Math.max(others.length, 1)];
@@ -80,25 +79,22 @@ export async function repairFromOthers(driver: RaftDriver, replica: ReplicaGroup
         const offset = await offsetOf(log, bad).catch(() => log.base.offset);
         replica.repairFailed({ offset, why, isElsewhere: isHopeless });
       }
-      isElsewhere = isMajority(await countComplete(driver, log, mismatched));
+      isElsewhere = isMajority(await countComplete(replica, mismatched));
       mismatched.clear();
       retryMs = Math.min(2 * retryMs, retryMaxMs);
     }
-    await new Promise<void>((resolve) => clock.after(retryMs, resolve));
+    await driver.sleep(retryMs);
   }
   return true;
 }
 
 /** Number of nodes that have committed everything in a log. */
-async function countComplete(
-  { options: { net } }: RaftDriver,
-  log: GroupLog,
-  nodes: Iterable<NodeId>,
-): Promise<number> {
+async function countComplete({ driver, log }: ReplicaGroup, nodes: Iterable<NodeId>): Promise<number> {
+  const { net } = driver.options;
   const last = log.durableEnd.index - 1;
   const hasLast = async (node: NodeId) => (await net.range(node, log.group, last, 1)).batches.length > 0;
-  const answers = await Promise.all([...nodes].map((node) => hasLast(node).catch(() => false)));
-  return answers.filter((isComplete) => isComplete).length;
+  const results = await Promise.all([...nodes].map((node) => hasLast(node).catch(() => false)));
+  return results.filter((isComplete) => isComplete).length;
 }
 
 /** Base offset of the corrupt batch at `index`, derived from the batch before it. */

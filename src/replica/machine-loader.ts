@@ -76,8 +76,7 @@ export class MachineLoader {
   }
 
   apply(batch: BatchHeader, payload: Uint8Array): void {
-    if (this.#next !== batch.index) return;
-    this.#applyBatch(batch, payload);
+    if (this.#next === batch.index) this.#applyBatch(batch, payload);
   }
 
   truncate(index: number): void {
@@ -166,7 +165,8 @@ export class MachineLoader {
         if (truncations !== this.#truncations) return;
         this.#applyBatch(control, control.payload);
       }
-      if (truncations === this.#truncations) this.#next = Math.max(present(this.#next, "restored"), durableEnd.index);
+      if (truncations === this.#truncations)
+        this.#next = Math.max(present(this.#next, "the machine was restored"), durableEnd.index);
       return;
     }
     const request = { from: { index }, belowIndex: appliedEnd, maxBytes: readBytes, unsynced: true };

@@ -537,7 +537,7 @@ describe("RaftDriver", () => {
     const others = [..."abcdefghijklmn"].map((letter) => replicaId(letter.repeat(63), "ff".repeat(16), 0));
     await assert.rejects(node.replica.change([node.self, ...others]), {
       name: "RejectedError",
-      message: /^the names of 15 voters take \d+ bytes, and a replica keeps 1024 at most$/,
+      message: /^the names of 15 voters take \d+ bytes, but the limit is 1024 bytes$/,
     });
     node.driver.stop();
   });
@@ -548,8 +548,15 @@ describe("RaftDriver", () => {
     let steps = 0;
     const folder = await openFolder(temporaryFolder());
     const driver = new RaftDriver({
-      ...{ node: "1", disk: hexOf(folder.diskId), incarnation: 1, folder, net: new SilentNet() },
-      ...{ clock: new HandClock(), hash: systemHash, random: () => 0.5, settings: lanSettings },
+      node: "1",
+      disk: hexOf(folder.diskId),
+      incarnation: 1,
+      folder,
+      net: new SilentNet(),
+      clock: new HandClock(),
+      hash: systemHash,
+      random: () => 0.5,
+      settings: lanSettings,
       stepped: () => {
         steps += 1;
         throw fault;
@@ -600,7 +607,10 @@ describe("RaftDriver", () => {
     await node.wins();
     const lost = ["a", "b"].map((text) => node.replica.append(records(text)));
     const refused = lost.map((one) =>
-      assert.rejects(one, { name: "RejectedError", message: "a later leader wrote another batch at its position" }),
+      assert.rejects(one, {
+        name: "RejectedError",
+        message: "a later leader replaced the batch before it was committed",
+      }),
     );
     await until(() => node.log.durableEnd.index === 4);
     const [begun] = await batchesOf({ voters: node.core.log.voters, term: 2 });

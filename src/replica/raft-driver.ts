@@ -27,7 +27,6 @@ import type {
 import { loadGroup } from "./load-group.ts";
 import { receive, runLogEffect } from "./log-effects.ts";
 import type { PeerNet, StoredRange } from "./peer-net.ts";
-import { isCorruption } from "./replica-errors.ts";
 import { ReplicaGroup } from "./replica-group.ts";
 
 export interface RaftDriverOptions {
@@ -66,8 +65,6 @@ export class RaftDriver {
   #isRunning = false;
   #isScheduled = false;
   #timer: Timer | undefined;
-  /** The functions that unsubscribe from each group's log. */
-  readonly #subscriptions = new Map<number, (() => void)[]>();
   #isStopped = false;
 
   constructor(options: RaftDriverOptions) {
@@ -77,39 +74,24 @@ export class RaftDriver {
 
   /** Adds a group with a local log. It takes part in replication once `open` has run. */
   add(log: GroupLog, self: ReplicaId): ReplicaGroup {
-    const { group } = log;
-    const core = {
-      settings: this.options.settings,
-      state: () => this.core.group(group),
-      lagMs: () => this.core.lagMs(group, this.options.clock.monotonicMs()),
-      feed: (input: GroupInput) => this.feed({ kind: "group", group, input }),
-      feedLater: (input: GroupInput) => this.feedLater(group, input),
-      appended: (batch: BatchInfo) => this.#appended(group, batch),
-    };
-    const replica = new ReplicaGroup(log, self, core);
-    this.#groups.set(group, replica);
-    this.#subscriptions.set(group, [
-      log.onDurable(() => this.#durable(group)),
-      log.onRolledBack(() => this.feedLater(group, { kind: "rolledBack", end: log.end.index })),
-    ]);
+    const replica = new ReplicaGroup(this, log, self);
+    this.#groups.set(log.group, replica);
     return replica;
   }
 
   /** Opens a group. Everything in its log must be durable. */
   async open(replica: ReplicaGroup): Promise<void> {
     const { opened, trims } = await loadGroup(replica.log, replica.self);
-    if (this.#isStopped || this.#groups.get(replica.group) !== replica) return;
+    if (!replica.isOpen) return;
     for (const { index, baseIndex } of trims) replica.addTrim(index, baseIndex);
     this.feed({ kind: "open", opened });
     replica.opened();
-    this.#followTrims(replica);
   }
 
   /** Closes a group. @param why The error message for requests that are still waiting. */
   closeGroup(group: number, why = "the stream was deleted"): void {
     const replica = this.#groups.get(group);
     if (!replica) return;
-    this.#unsubscribe(group);
     this.feed({ kind: "close", group });
     this.#groups.delete(group);
     replica.end(why);
@@ -123,19 +105,11 @@ export class RaftDriver {
     return this.#isStopped;
   }
 
-  /** Whether a replica still takes part in replication. */
-  isOpen(replica: ReplicaGroup): boolean {
-    return this.#groups.get(replica.group) === replica && !this.#isStopped;
-  }
-
   /** Stops accepting inputs. The outcome of waiting requests is unknown. */
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
-    for (const [group, replica] of this.#groups) {
-      this.#unsubscribe(group);
-      replica.end("the node stopped");
-    }
+    for (const replica of this.#groups.values()) replica.end("the node stopped");
   }
 
   // From the network.
@@ -202,8 +176,8 @@ export class RaftDriver {
     });
   }
 
-  /** Merges the batches that a group adds to one frame into a single input. */
-  #appended(group: number, batch: BatchInfo): void {
+  /** Like `feedLater`, for a batch that a log appended. The batches that a group adds to one frame share one step. */
+  appended(group: number, batch: BatchInfo): void {
     const last = this.#inputs.at(-1);
     const isSame = last?.kind === "group" && last.group === group && last.input.kind === "appended";
     if (isSame) last.input.batches.push(batch);
@@ -220,18 +194,26 @@ export class RaftDriver {
       });
   }
 
+  /**
+   * Reports an error of background work, unless it is expected. A corrupt, removed or closing log fails with a
+   * `TailraceError`, and the data folder reports disk errors itself.
+   */
+  reportIfBug(error: unknown): void {
+    if (error instanceof TailraceError || error instanceof DiskError || error instanceof NoRoomError) return;
+    this.broken(error);
+  }
+
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.options.clock.after(ms, resolve));
+  }
+
   /** Called when a group's log has been truncated or replaced. Resumes the work that waited for it. */
   changed(replica: ReplicaGroup): void {
     replica.changing -= 1;
     if (replica.changing > 0) return;
-    this.#durable(replica.group);
+    replica.reportDurable();
     replica.answerCommitted();
     for (const { node, number, message } of replica.held.splice(0)) this.#batches(node, number, message);
-  }
-
-  #unsubscribe(group: number): void {
-    for (const end of this.#subscriptions.get(group) ?? []) end();
-    this.#subscriptions.delete(group);
   }
 
   #run(): void {
@@ -293,7 +275,7 @@ export class RaftDriver {
         // rule commit-reaches-log
         replica.log.setCommit(effect.index);
         replica.answerCommitted();
-        this.#followTrims(replica);
+        replica.applyTrims();
         return;
       case "answerRead":
       case "rejectRead":
@@ -306,18 +288,8 @@ export class RaftDriver {
         replica.transferred(effect);
         return;
       default:
-        runLogEffect(this, replica, effect);
+        runLogEffect(replica, effect);
     }
-  }
-
-  /** Truncates the prefix as far as committed trims allow. After a temporary failure, the next commit retries. */
-  #followTrims(replica: ReplicaGroup): void {
-    const baseIndex = replica.takeDueBase();
-    if (baseIndex <= replica.log.base.index) return;
-    replica.truncatePrefix(baseIndex).catch((error: unknown) => {
-      if (error instanceof NoRoomError || isCorruption(error)) replica.retryTrim(baseIndex);
-      else if (!(error instanceof DiskError) && !(error instanceof TailraceError)) this.broken(error);
-    });
   }
 
   #wake(atMs: number): void {
@@ -329,14 +301,6 @@ export class RaftDriver {
       this.#timer = undefined;
       this.feed({ kind: "tick" });
     });
-  }
-
-  /** Reports a log's durable end to the core, unless a running truncation or replacement makes it stale. */
-  #durable(group: number): void {
-    const replica = this.#groups.get(group);
-    const state = this.core.group(group);
-    if (!replica || !state || replica.changing > 0) return;
-    this.feedLater(group, { kind: "synced", generation: state.log.generation, end: replica.log.durableEnd.index });
   }
 
   #batches(node: NodeId, number: number, message: Extract<LeaderMessage, { kind: "batches" }>): void {

@@ -2,13 +2,9 @@
  * Errors of requests to a replica.
  * @module
  */
-import { TailraceError } from "../base/errors.ts";
 import { type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 
-/** Whether an error reports a corrupt log. */
-export function isCorruption(error: unknown): boolean {
-  return error instanceof TailraceError && error.reason === "damaged";
-}
+export { isCorruption } from "../log/segment.ts";
 
 /** This node doesn't lead the group. Nothing was written. */
 export class NotLeaderError extends Error {
@@ -18,7 +14,7 @@ export class NotLeaderError extends Error {
   readonly leaderNode: NodeId | undefined;
 
   constructor(group: number, leader: ReplicaId | null) {
-    super(`This node does not lead group ${group}${leader === null ? "" : `, ${leader} does`}`);
+    super(`This node is not the leader of group ${group}${leader === null ? "" : `: the leader is ${leader}`}`);
     this.leader = leader;
     this.leaderNode = leader === null ? undefined : nodeOf(leader);
   }
@@ -34,7 +30,7 @@ export class RejectedError extends Error {
   override readonly name = "RejectedError";
 }
 
-/** The stream's log is closed. That is final once everything below `end` is committed. */
+/** The stream's log is closed. The closure is final once everything below `end` is committed. */
 export class ClosedError extends Error {
   override readonly name = "ClosedError";
   readonly end: number;

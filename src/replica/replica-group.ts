@@ -8,6 +8,7 @@ import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { NoRoomError } from "../base/disk-errors.ts";
 import { limitExceeded } from "../base/errors.ts";
+import { Listeners } from "../base/listeners.ts";
 import { noteMaxBytes } from "../log/format.ts";
 import { RolledBackError } from "../log/rolled-back.ts";
 import type { AppendedBatch, GroupLog, LogPosition, Proposal, StateMachine } from "../log/types.ts";
@@ -15,34 +16,14 @@ import type { Effect } from "../raft/effects.ts";
 import type { Group } from "../raft/group.ts";
 import type { GroupInput } from "../raft/inputs.ts";
 import { takesAppends } from "../raft/leader.ts";
-import {
-  type BatchInfo,
-  type LeaderMessage,
-  type NodeId,
-  nodeOf,
-  type RaftSettings,
-  type ReplicaId,
-} from "../raft/types.ts";
+import { type LeaderMessage, type NodeId, nodeOf, type ReplicaId } from "../raft/types.ts";
 import { decodeTrim, decodeVoters, encodeCheckpoint, encodeVoters } from "../wire/checkpoint.ts";
 import { ControlProposal } from "./control-proposal.ts";
 import { beforeOf, nameOf, replicaOf } from "./core-batch.ts";
 import type { FailedRepair } from "./log-repair.ts";
+import type { RaftDriver } from "./raft-driver.ts";
 import { isCorruption, NotLeaderError, OutcomeUnknownError, RejectedError } from "./replica-errors.ts";
 import type { Consensus, Leadership, ReplicaMachine } from "./types.ts";
-
-/** The Raft core of one group. */
-export interface CoreOfGroup {
-  readonly settings: RaftSettings;
-  /** Undefined while the group is not open. */
-  state(): Group | undefined;
-  /** Time since this replica last had all committed batches; undefined without a leader. */
-  lagMs(): number | undefined;
-  feed(input: GroupInput): void;
-  /** Steps the core in a later microtask. */
-  feedLater(input: GroupInput): void;
-  /** Like `feedLater`, for a batch that the log appended. All batches of a frame share one step. */
-  appended(batch: BatchInfo): void;
-}
 
 /** Settles a pending request. */
 interface Pending<T> {
@@ -63,8 +44,10 @@ export interface HeldBatches {
 }
 
 export class ReplicaGroup implements StateMachine, Consensus {
+  readonly driver: RaftDriver;
   readonly self: ReplicaId;
   readonly log: GroupLog;
+  readonly canRepair = true;
   /** Number of running truncations and replacements. Until they finish, log positions refer to the old log. */
   changing = 0;
   /** Batches that arrived during those truncations and replacements, in order. */
@@ -77,10 +60,11 @@ export class ReplicaGroup implements StateMachine, Consensus {
   #replica: ReplicaMachine | undefined;
   /** The newest voter set that this replica appended. The core may not know of it yet. */
   #appendedVoters: { readonly index: number; readonly voters: readonly ReplicaId[] } | undefined;
-  readonly #core: CoreOfGroup;
+  /** The functions that unsubscribe from the log's events. */
+  readonly #subscriptions: readonly (() => void)[];
   /** Trim batches in log order, each with the base that the prefix may be truncated to. */
   readonly #trims: { readonly index: number; readonly baseIndex: number }[] = [];
-  readonly #listeners = new Set<() => void>();
+  readonly #listeners = new Listeners();
   #waiting: WaitingAppend[] = [];
   /** Lowest term among the waiting appends. */
   #lowestTerm = Number.POSITIVE_INFINITY;
@@ -93,16 +77,25 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Set when the group has ended: the reason for rejecting requests. */
   #ended: string | undefined;
 
-  constructor(log: GroupLog, self: ReplicaId, core: CoreOfGroup) {
+  constructor(driver: RaftDriver, log: GroupLog, self: ReplicaId) {
+    this.driver = driver;
     this.log = log;
     this.self = self;
-    this.#core = core;
     log.attach(this);
+    this.#subscriptions = [
+      log.onDurable(() => this.reportDurable()),
+      log.onRolledBack(() => driver.feedLater(log.group, { kind: "rolledBack", end: log.end.index })),
+    ];
   }
 
-  /** Undefined while the group is not open. */
+  /** The group's state in the Raft core. Undefined while the group is not open. */
   get state(): Group | undefined {
-    return this.#core.state();
+    return this.driver.core.group(this.group);
+  }
+
+  /** Whether this replica still takes part in replication. */
+  get isOpen(): boolean {
+    return this.driver.group(this.group) === this && !this.driver.isStopped;
   }
 
   get group(): number {
@@ -142,16 +135,14 @@ export class ReplicaGroup implements StateMachine, Consensus {
     return state?.commitIsCurrent ? state.log.commit : undefined;
   }
 
-  readonly canRepair = true;
-
   /** The core appends the leader change when a leader is requested. */
   begin(): undefined {}
 
-  /** Nothing to do: the driver applies committed trims. */
+  /** Nothing to do: `applyTrims()` drops the files. */
   async loaded(): Promise<void> {}
 
   get lagMs(): number | undefined {
-    return this.#core.lagMs();
+    return this.driver.core.lagMs(this.group, this.driver.options.clock.monotonicMs());
   }
 
   /** Prepares for an append: a leader begins its term, and a sole voter campaigns. */
@@ -159,8 +150,20 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const { state } = this;
     // The common case: the term has already begun in the log, so the core needs no step.
     if (state?.role.kind === "leader" && this.log.end.term === state.term) return;
-    if (state) this.#core.feed({ kind: "leaderNeeded" });
+    if (state) this.feed({ kind: "leaderNeeded" });
     else this.#isLeaderRequested = true;
+  }
+
+  /** Steps the core with an input for this group. */
+  feed(input: GroupInput): void {
+    this.driver.feed({ kind: "group", group: this.group, input });
+  }
+
+  /** Reports the log's durable end to the core, unless a running truncation or replacement makes it stale. */
+  reportDurable(): void {
+    const { state, log } = this;
+    if (!state || this.hasEnded || this.changing > 0) return;
+    this.driver.feedLater(log.group, { kind: "synced", generation: state.log.generation, end: log.durableEnd.index });
   }
 
   /** Called when the group joins replication. */
@@ -168,6 +171,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     // A sole voter campaigns only if a leader was requested.
     if (this.#isLeaderRequested) this.requestLeader();
     this.#isLeaderRequested = false;
+    this.applyTrims();
   }
 
   /**
@@ -178,8 +182,8 @@ export class ReplicaGroup implements StateMachine, Consensus {
    * @throws {Error} As `GroupLog.append`.
    */
   async append(proposal: Proposal): Promise<AppendedBatch> {
-    const state = this.#core.state();
-    if (!state || !takesAppends(state) || this.#ended !== undefined) throw this.notLeader();
+    const { state } = this;
+    if (!state || !takesAppends(state) || this.hasEnded) throw this.notLeader();
     this.requestLeader();
     const appended = await this.#appendLocally(proposal);
     if (this.#ended !== undefined) throw new OutcomeUnknownError(this.#ended);
@@ -198,7 +202,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
    * earlier term can be committed, and the batch would get the wrong term.
    */
   admit(proposal: Proposal, at: LogPosition): Error | undefined {
-    const state = this.#core.state();
+    const { state } = this;
     const term = proposal instanceof ControlProposal ? proposal.term : state?.term;
     if (state?.role.kind !== "leader" || state.term !== term) return this.notLeader();
     const isAfterLeaderChange = at.term === term || proposal.begins !== undefined;
@@ -233,7 +237,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   snapshot(at: LogPosition): Uint8Array {
-    const { log } = present(this.#core.state(), "only a leader writes checkpoints");
+    const { log } = present(this.state, "only a leader writes checkpoints");
     const termStarts = log.termStarts.filter((start) => start.index < at.index);
     const state = present(this.#replica, "a log with checkpoints has a state machine").snapshot(at);
     return encodeCheckpoint({ ...state, voters: this.#votersAt(at.index).map(replicaOf), termStarts });
@@ -245,12 +249,12 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const isCheckpoint = kind === BatchKind.checkpoint;
     const voters = isCheckpoint || kind === BatchKind.voters ? { voters: this.#votersAt(index + 1) } : {};
     const before = isCheckpoint ? { before: beforeOf(payload) } : {};
-    this.#core.appended({ index, term, digest, kind, ...voters, ...before });
+    this.driver.appended(this.group, { index, term, digest, kind, ...voters, ...before });
   }
 
   /** The set of voters that is in force once all batches below `index` are applied. */
   #votersAt(index: number): readonly ReplicaId[] {
-    const log = this.#core.state()?.log;
+    const log = this.state?.log;
     const appended = this.#appendedVoters;
     const isNewer = appended && appended.index < index && appended.index >= (log?.end ?? 0);
     return isNewer ? appended.voters : (log?.voters ?? []);
@@ -266,18 +270,18 @@ export class ReplicaGroup implements StateMachine, Consensus {
     await log.truncatePrefix(baseIndex);
     const { index } = log.base;
     const [base] = await log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
-    if (base?.index === index) this.#core.feed({ kind: "baseMoved", index, before: beforeOf(base.payload) });
+    if (base?.index === index) this.feed({ kind: "baseMoved", index, before: beforeOf(base.payload) });
   }
 
   /** Resolves with a read index, which is above every batch acknowledged before the call. @throws {NotLeaderError} */
   linearize(): Promise<number> {
     // The core doesn't answer for a group that it doesn't know.
-    if (this.#ended !== undefined || !this.state) return Promise.reject(this.notLeader());
+    if (this.hasEnded || !this.state) return Promise.reject(this.notLeader());
     this.#lastRead += 1;
     const read = this.#lastRead;
     return new Promise((resolve, reject) => {
       this.#reads.set(read, { resolve, reject });
-      this.#core.feed({ kind: "linearize", read });
+      this.feed({ kind: "linearize", read });
     });
   }
 
@@ -288,12 +292,12 @@ export class ReplicaGroup implements StateMachine, Consensus {
     if (this.#change) return Promise.reject(new RejectedError("another change of voters is in progress"));
     const bytes = encodeVoters(voters.map(replicaOf)).length;
     if (bytes > noteMaxBytes) {
-      const why = `the names of ${voters.length} voters take ${bytes} bytes, and a replica keeps ${noteMaxBytes} at most`;
+      const why = `the names of ${voters.length} voters take ${bytes} bytes, but the limit is ${noteMaxBytes} bytes`;
       return Promise.reject(new RejectedError(why));
     }
     return new Promise((resolve, reject) => {
       this.#change = { resolve, reject };
-      this.#core.feed({ kind: "change", voters, force });
+      this.feed({ kind: "change", voters, force });
     });
   }
 
@@ -304,13 +308,13 @@ export class ReplicaGroup implements StateMachine, Consensus {
     if (this.#transfer) return Promise.reject(new RejectedError("leadership is already being transferred"));
     return new Promise((resolve, reject) => {
       this.#transfer = { resolve, reject };
-      this.#core.feed({ kind: "transfer", to });
+      this.feed({ kind: "transfer", to });
     });
   }
 
   /** Called when an operation on the log failed. Starts a repair if the log is corrupt. */
   logFailed(error: unknown): void {
-    if (isCorruption(error)) this.#core.feedLater({ kind: "corruptionFound" });
+    if (isCorruption(error)) this.driver.feedLater(this.group, { kind: "corruptionFound" });
   }
 
   // Effects of the core.
@@ -319,7 +323,7 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const read = this.#reads.get(effect.read);
     this.#reads.delete(effect.read);
     if (effect.kind === "answerRead") read?.resolve(effect.index);
-    else read?.reject(this.#core.state()?.role.kind === "leader" ? new RejectedError(effect.why) : this.notLeader());
+    else read?.reject(this.state?.role.kind === "leader" ? new RejectedError(effect.why) : this.notLeader());
   }
 
   /** A change of voters is committed, or was rejected. */
@@ -340,18 +344,27 @@ export class ReplicaGroup implements StateMachine, Consensus {
 
   /** Notifies the listeners that the role may have changed. */
   notifyRole(): void {
-    for (const listener of [...this.#listeners]) listener();
+    this.#listeners.call();
   }
 
   /** Calls `listener` when the role may have changed or the group ends, until the returned function is called. */
   onRole(listener: () => void): () => void {
-    this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
+    return this.#listeners.add(listener);
   }
 
   /** The batch at `index` is a trim. When it is committed, the files below `baseIndex` can be dropped. */
   addTrim(index: number, baseIndex: number): void {
     this.#trims.push({ index, baseIndex });
+  }
+
+  /** Truncates the prefix as far as committed trims allow. After a temporary failure, the next commit retries. */
+  applyTrims(): void {
+    const baseIndex = this.takeDueBase();
+    if (baseIndex <= this.log.base.index) return;
+    this.truncatePrefix(baseIndex).catch((error: unknown) => {
+      if (error instanceof NoRoomError || isCorruption(error)) this.retryTrim(baseIndex);
+      else this.driver.reportIfBug(error);
+    });
   }
 
   /** Queues a committed trim again, because its files could not be dropped yet. */
@@ -372,13 +385,12 @@ export class ReplicaGroup implements StateMachine, Consensus {
    * must be that append. Otherwise their digests are compared.
    */
   answerCommitted(): void {
-    const state = this.#core.state();
+    const { state } = this;
     // While the log is being replaced, it still has the old batches.
     if (!state || this.changing > 0) return;
     const { commit } = state.log;
     while (this.#waiting[0] && this.#waiting[0].appended.index < commit) {
-      const waiting = this.#waiting.shift();
-      if (!waiting) return;
+      const waiting = present(this.#waiting.shift(), "an append is waiting");
       const { appended, resolve } = waiting;
       if (state.role.kind === "leader" && state.term === appended.term) resolve(appended);
       else void this.#compare(waiting);
@@ -401,13 +413,14 @@ export class ReplicaGroup implements StateMachine, Consensus {
   /** Ends the group, and rejects all pending requests. */
   end(why: string): void {
     this.#ended = why;
+    for (const unsubscribe of this.#subscriptions) unsubscribe();
     const unknown = new OutcomeUnknownError(why);
     for (const { reject } of this.#waiting.splice(0)) reject(unknown);
     for (const { reject } of this.#reads.values()) reject(this.notLeader());
     this.#reads.clear();
     this.#change?.reject(unknown);
     this.#transfer?.reject(unknown);
-    for (const listener of [...this.#listeners]) listener();
+    this.notifyRole();
   }
 
   /** Appends a batch, and waits until it is durable on this replica. */
@@ -423,27 +436,27 @@ export class ReplicaGroup implements StateMachine, Consensus {
       if (!(error instanceof RolledBackError)) throw error;
       // The batch may have been sent to followers before the disk rejected it, and they may keep it.
       const { index, term } = error.batch;
-      const state = this.#core.state();
+      const { state } = this;
       const isUnsent = state?.role.kind === "leader" && state.term === term && state.role.sentEnd <= index;
       throw isUnsent ? error : new OutcomeUnknownError(String(error));
     }
   }
 
   transferAway(): void {
-    const state = this.#core.state();
+    const { state } = this;
     if (this.#transfer || state?.role.kind !== "leader" || state.log.voters.length === 1) return;
     // If no voter has caught up, the next append that finds no space tries again.
     this.transfer().catch(() => {});
   }
 
-  /** @param waiting How many batches wait to be committed. */
-  #uncommittedLimitError(waiting: number): Error | undefined {
-    const { uncommittedMaxBatches: value } = this.#core.settings;
-    if (waiting < value) return undefined;
+  /** @param uncommitted The number of uncommitted batches. */
+  #uncommittedLimitError(uncommitted: number): Error | undefined {
+    const { uncommittedMaxBatches: value } = this.driver.options.settings;
+    if (uncommitted < value) return undefined;
     const limit = { name: "uncommitted_max_batches", value };
-    const todo = "Wait until a majority of the voters has stored the earlier batches, then append again";
+    const hint = "Wait until a majority of the voters has stored the earlier batches, then append again";
     const facts = { retryAfterMs: 100, fate: "nothing_written" } as const;
-    return limitExceeded(`Cannot append to group ${this.group}`, limit, todo, facts);
+    return limitExceeded(`Cannot append to group ${this.group}`, limit, hint, facts);
   }
 
   /** Compares an append with the committed batch at its index: another leader may have replaced it. */
@@ -451,9 +464,9 @@ export class ReplicaGroup implements StateMachine, Consensus {
     const { index, digest } = appended;
     try {
       const [batch] = await this.log.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
-      if (batch?.index === index && sameBytes(batch.digest, digest)) resolve(appended);
-      else if (batch?.index === index) reject(replacedError());
-      else reject(new OutcomeUnknownError(`batch ${index} can no longer be read`));
+      if (batch?.index !== index) reject(new OutcomeUnknownError(`batch ${index} can no longer be read`));
+      else if (sameBytes(batch.digest, digest)) resolve(appended);
+      else reject(replacedError());
     } catch (error) {
       reject(new OutcomeUnknownError(String(error)));
     }
@@ -465,10 +478,10 @@ export class ReplicaGroup implements StateMachine, Consensus {
   }
 
   notLeader(): NotLeaderError {
-    return new NotLeaderError(this.group, this.#core.state()?.leaderHint ?? null);
+    return new NotLeaderError(this.group, this.state?.leaderHint ?? null);
   }
 }
 
 function replacedError(): RejectedError {
-  return new RejectedError("a later leader wrote another batch at its position");
+  return new RejectedError("a later leader replaced the batch before it was committed");
 }

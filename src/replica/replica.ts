@@ -44,7 +44,7 @@ export interface ReplicaOptions {
   readonly shared: SharedLimits;
   /** State of a log that is being created. */
   readonly created?: CheckpointState;
-  /** True if no other node has more of the log than this one. */
+  /** True if no other node has a longer log. */
   readonly isComplete?: boolean;
 }
 
@@ -328,8 +328,8 @@ export class Replica implements ReplicaMachine {
 
   /** Sets the segment limits from the latest settings. Only a leader rolls segments, and never in a closed log. */
   #limitSegments(): void {
-    const mayBegin = this.#loadedTerm !== undefined && this.#loader.closedAt === undefined;
-    const settings = mayBegin ? this.#machine.settings : undefined;
+    const mayRoll = this.#loadedTerm !== undefined && this.#loader.closedAt === undefined;
+    const settings = mayRoll ? this.#machine.settings : undefined;
     if (settings === this.#settings) return;
     this.#settings = settings;
     this.#log.setSegmentLimits(settings && segmentLimitsOf(settings));
@@ -351,7 +351,7 @@ export class Replica implements ReplicaMachine {
     const { length } = append.proposal.payload;
     if (shared.waitingBytes + length > shared.waitingMaxBytes) {
       const limit = { name: limitName("appendQueueMaxBytes"), value: shared.waitingMaxBytes };
-      const hint = "Wait until earlier appends are answered, then send it again";
+      const hint = "Wait for the responses to earlier appends, then send this append again";
       // A batch that is larger than the limit never fits.
       const retry = length > shared.waitingMaxBytes ? {} : { retryAfterMs: 100 };
       append.reject(limitExceeded("Cannot accept the append now", limit, hint, { ...retry, fate: "nothing_written" }));

@@ -14,7 +14,7 @@ import { RejectedError } from "./replica-errors.ts";
  * one frame.
  */
 export async function becomeSoleVoter(log: GroupLog, self: StoredReplica, knownTerm = 0): Promise<void> {
-  // The closed group has stopped using the machine.
+  // The group is closed, so its state machine can be replaced.
   log.attach({ ...stateless, admit: admitControlOnly });
   const term = Math.max(log.vote.term, log.durableEnd.term, knownTerm) + 1;
   const batches = [ControlProposal.leaderChange(term, self), ControlProposal.voters(term, [self])];

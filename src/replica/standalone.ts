@@ -90,7 +90,7 @@ export class StandaloneReplicas implements Replicas {
   }
 
   leave({ id }: Pick<StoredStream, "id">): Promise<void> {
-    return Promise.reject(new Error(`a standalone node can't give up group ${id}`));
+    return Promise.reject(new Error(`group ${id} can't be moved away from a standalone node`));
   }
 
   forceSoleVoter({ id }: Pick<StoredStream, "id">): Promise<void> {
@@ -149,7 +149,7 @@ class SoleVoter implements Consensus, StateMachine {
 
   /** The local log is up to date unless other nodes are voters: only voters acknowledge appends. */
   async linearize(): Promise<number> {
-    if (hasOtherVoters(this.log, this.#diskId)) throw foreignLog(this.log.group, "confirm what is committed in");
+    if (hasOtherVoters(this.log, this.#diskId)) throw foreignLog(this.log.group, "serve a linearizable read from");
     return 0;
   }
 

@@ -56,7 +56,7 @@ export type Leadership =
   | { readonly kind: "here" }
   | { readonly kind: "elsewhere"; readonly node: string }
   | { readonly kind: "unknown" }
-  /** Unknown, and waiting won't help: a non-voter may fetch from any replica, and isn't told who leads. */
+  /** Unknown, and waiting won't help: an observer may fetch from any voter, and isn't told the leader. */
   | { readonly kind: "observing" };
 
 /**
@@ -139,7 +139,7 @@ export interface Replicas {
   prepare(streams: Iterable<StoredStream>): Promise<void>;
   /** Whether a group has a log on this node, in any state. */
   isHere(group: number): boolean;
-  /** Opens a group's local log. Undefined if that is not possible now, for example until `prepare` rebuilds it. */
+  /** Opens a group's local log. Undefined if the log can't be opened yet, for example until `prepare` rebuilds it. */
   open(stream: Pick<StoredStream, "id" | "nodes">, machine: GroupMachine): Replica | undefined;
   /** Chooses the voters of a new stream. */
   describeNew(state: GroupState, startOffset: number): NewStream;
@@ -152,10 +152,10 @@ export interface Replicas {
   create(log: NewLog, machine: GroupMachine): { replica: Replica; made: Promise<void> };
   /** Closes a log to appends, whichever node leads it. Idempotent. */
   close(group: number): Promise<void>;
-  /** Removes a group permanently. Resolves when that is durable. */
+  /** Removes a group permanently. Resolves when the removal is durable. */
   remove(group: number): Promise<void>;
   /**
-   * Gives up the log of a stream that moved to other nodes. The replica leaves replication at once. Resolves when its
+   * Removes the local log of a stream that moved to other nodes. The replica leaves replication at once. Resolves when its
    * files are removed. If the stream is placed here again, it is opened as an empty log and fetched.
    * @throws {NoRoomError} The log is unchanged, and may be opened again.
    */

@@ -64,7 +64,10 @@ class World {
   #open(id: NodeId, group: number, voters: readonly NodeId[]): void {
     const log = {
       base: { index: 0, before: { term: 0, digest } },
-      terms: [{ term: 0, index: 0 }], end: 1, digests: [digest], commit: 1,
+      terms: [{ term: 0, index: 0 }],
+      end: 1,
+      digests: [digest],
+      commit: 1,
       voterSets: [{ index: 0, voters: voters.map((node) => replicaId(node, "d", 0)) }],
     };
     const hardState = { term: 0, votedFor: null };
@@ -101,12 +104,17 @@ class World {
         return;
       case "toLeader":
         this.#deliver(effect.to, effect.messages.length, {
-          kind: "fromFollower", hello: hello(effect.number), messages: effect.messages,
+          kind: "fromFollower",
+          hello: hello(effect.number),
+          messages: effect.messages,
         });
         return;
       case "toFollower":
         this.#deliver(effect.hello.from, effect.messages.length, {
-          kind: "fromLeader", node: id, number: effect.hello.number, messages: effect.messages,
+          kind: "fromLeader",
+          node: id,
+          number: effect.hello.number,
+          messages: effect.messages,
         });
         return;
       case "wake":

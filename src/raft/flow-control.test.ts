@@ -35,7 +35,10 @@ class Server {
       const hardState = { term: 0, votedFor: null };
       const log = {
         base: { index: 0, before: { term: 0, digest } },
-        terms: [{ term: 0, index: 0 }], end, digests: [digest], commit: end,
+        terms: [{ term: 0, index: 0 }],
+        end,
+        digests: [digest],
+        commit: end,
         voterSets: [{ index: 0, voters: [self, replicaId("3", "a", 0)] }],
       };
       this.#step({ kind: "open", opened: { group, self, hardState, floor: { term: 0, index: 0 }, log } });

@@ -23,7 +23,10 @@ class Follower {
     const hardState = { term: 0, votedFor: null };
     const log = {
       base: { index: 0, before: { term: 0, digest } },
-      terms: [{ term: 0, index: 0 }], end: 1, digests: [digest], commit: 1,
+      terms: [{ term: 0, index: 0 }],
+      end: 1,
+      digests: [digest],
+      commit: 1,
       voterSets: [{ index: 0, voters: [self, leader, third] }],
     };
     this.step({ kind: "open", opened: { group, self, hardState, floor: { term: 0, index: 0 }, log } });

@@ -58,11 +58,7 @@ export function figuresOfSize(of: {
 }): SizeFigures {
   const { members, deaths, preset, seed } = of;
   const net = new GossipNet({ ...newWorld(seed), settings: gossipSettings(preset), conditions: networks[preset] });
-  for (let i = 0; i < members; i++) {
-    net.start(`n${i}`, `address-${i}:8401`, seedsOf(net));
-    net.run(20);
-  }
-  const formedMs = waitFor(net, () => net.living.every(({ gossip }) => gossip.view.size === members - 1), 200);
+  const formedMs = formCluster(net, members);
   net.run(60_000);
   const before = sentBy(net.living);
   const restMs = 60_000;
@@ -70,7 +66,8 @@ export function figuresOfSize(of: {
   const after = sentBy(net.living);
   const perS = 1000 / restMs / members;
   const report = {
-    ...{ members, formedMs },
+    members,
+    formedMs,
     messagesPerS: (after.messages - before.messages) * perS,
     bytesPerS: (after.bytes - before.bytes) * perS,
   };
@@ -101,18 +98,15 @@ export function falsePositives(of: {
   const declared = new Set<string>();
   const net = new GossipNet({
     ...newWorld(seed),
-    ...{ settings, conditions: networks.lan },
+    settings,
+    conditions: networks.lan,
     onEvent: (_, { kind, member }) => {
       const subject = net.living.find(({ gossip }) => gossip.self.instance === member.instance);
       if (kind !== "fail" || !subject || sick.has(subject)) return;
       declared.add(`${member.id} ${subject.gossip.incarnation}`);
     },
   });
-  for (let i = 0; i < members; i++) {
-    net.start(`n${i}`, `address-${i}:8401`, seedsOf(net));
-    net.run(20);
-  }
-  waitFor(net, () => net.living.every(({ gossip }) => gossip.view.size === members - 1), 200);
+  formCluster(net, members);
   net.conditions = { ...networks.lan, loss };
   const sick = new Set<Process>(net.living.slice(0, paused));
   for (const process of sick) pauseRepeatedly(net, process, random);
@@ -124,6 +118,15 @@ export function falsePositives(of: {
 
 function newWorld(seed: number): { timeline: Timeline; random: SimRandom } {
   return { timeline: new Timeline(), random: SimRandom.of(seed) };
+}
+
+/** Starts the members. Returns the time from the last start until every member knows all the others. */
+function formCluster(net: GossipNet, members: number): number {
+  for (let i = 0; i < members; i++) {
+    net.start(`n${i}`, `address-${i}:8401`, seedsOf(net));
+    net.run(20);
+  }
+  return waitFor(net, () => net.living.every(({ gossip }) => gossip.view.size === members - 1), 200);
 }
 
 function seedsOf(net: GossipNet): string[] {

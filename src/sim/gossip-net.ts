@@ -96,8 +96,14 @@ export class GossipNet {
       nowMs: this.timeline.nowMs,
     });
     const process: Process = {
-      ...{ id, address, gossip, state: "runs", unread: [], reported: new Set() },
-      ...{ wakeMs: Number.POSITIVE_INFINITY, sent: { messages: 0, bytes: 0 } },
+      id,
+      address,
+      gossip,
+      state: "runs",
+      unread: [],
+      reported: new Set(),
+      wakeMs: Number.POSITIVE_INFINITY,
+      sent: { messages: 0, bytes: 0 },
     };
     this.processes.push(process);
     this.#byAddress.set(address, process);
@@ -179,7 +185,7 @@ export class GossipNet {
         break;
       }
       case "refused":
-        this.#trace(process, `rejects ${effect.refusal.what}: ${effect.refusal.limit}`);
+        this.#trace(process, `drops ${effect.refusal.what}: ${effect.refusal.limit}`);
         break;
       case "gone":
         this.#trace(process, "has left");

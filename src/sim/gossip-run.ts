@@ -39,13 +39,13 @@ export function runGossip(seed: number, options: SimulationOptions<GossipScript>
   trace?.(`seed ${seed}: ${count} nodes, ${JSON.stringify(conditions)}`);
   // If a tenth of all messages is lost, healthy members may be declared dead even without other faults.
   if (loss > 0.02) world.markNetworkFaulty(Number.POSITIVE_INFINITY);
-  const met: number[] = [];
-  const report = { seed, script: { nodes: count, faults: met }, tally: world.tally };
+  const injected: number[] = [];
+  const report = { seed, script: { nodes: count, faults: injected }, tally: world.tally };
   let drawnFaults = 0;
-  const isMet = () => {
+  const isScripted = () => {
     const number = drawnFaults++;
     if (script && !script.faults.includes(number)) return false;
-    met.push(number);
+    injected.push(number);
     return true;
   };
   try {
@@ -56,7 +56,7 @@ export function runGossip(seed: number, options: SimulationOptions<GossipScript>
     }
     agree(world);
     for (let rounds = random.between(1, 4); rounds > 0; rounds--) {
-      injectFaults(world, isMet);
+      injectFaults(world, isScripted);
       agree(world);
       checkQuiet(world);
     }
@@ -68,14 +68,14 @@ export function runGossip(seed: number, options: SimulationOptions<GossipScript>
   }
 }
 
-/** @param isMet Returns whether the script contains the next fault. */
-function injectFaults(world: GossipWorld, isMet: () => boolean): void {
+/** @param isScripted Returns whether the script contains the next fault. */
+function injectFaults(world: GossipWorld, isScripted: () => boolean): void {
   const { random, net } = world;
   let untilMs = world.nowMs;
   for (let times = random.between(1, 3); times > 0; times--) {
     const [name, fault] = random.pick(namedFaults);
     const inMs = random.between(0, 5_000);
-    if (!isMet()) continue;
+    if (!isScripted()) continue;
     net.timeline.after(inMs, () => {
       const forMs = fault(world);
       if (forMs > 0) world.count(`fault: ${name}`);
@@ -103,12 +103,12 @@ function checkQuiet(world: GossipWorld): void {
   // The seed lists may contain old addresses until the host names are resolved again.
   world.net.run(resolveMs + 2 * world.net.settings.syncTimeoutMs);
   world.net.toNobody.clear();
-  const said = world.historyOfHolders.length;
+  const eventsBefore = world.historyOfHolders.length;
   const toSettle = world.idsToSettle();
   world.net.run(quietMs);
   world.checkAddresses();
   if (world.conditions.loss > 0.02) return;
-  const more = world.historyOfHolders.slice(said).filter((line) => !toSettle.has(line.split(" ").at(-1) ?? ""));
+  const more = world.historyOfHolders.slice(eventsBefore).filter((line) => !toSettle.has(line.split(" ").at(-1) ?? ""));
   must(more.length === 0, `unexpected event in a cluster without faults: ${more[0]}`);
   if (world.conditions.loss === 0) world.checkRumorsEnd();
 }

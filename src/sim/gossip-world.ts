@@ -55,7 +55,11 @@ export class GossipWorld {
     this.random = random;
     this.conditions = conditions;
     this.net = new GossipNet({
-      ...{ timeline, random: random.fork(), settings, conditions, trace },
+      timeline,
+      random: random.fork(),
+      settings,
+      conditions,
+      trace,
       onEvent: (process, event) => this.#onEvent(process, event),
       onConflict: (process, conflict) => this.#onConflict(process, conflict),
     });
@@ -168,7 +172,7 @@ export class GossipWorld {
 
   /**
    * Checks that each process that lost its node id to another process has reported a conflict. The holder need not have
-   * reported it, because it may not have been asked yet.
+   * reported the conflict, because its rival may not have pinged it yet.
    */
   checkConflictsReported(): void {
     const holders = this.holders();
@@ -214,11 +218,9 @@ export class GossipWorld {
     const subject = this.net.living.find(({ gossip }) => gossip.self.instance === member.instance);
     switch (kind) {
       case "fail":
-        this.#remember(process, event);
-        if (subject && isHolder) this.#checkFalsePositive(process, member.id);
-        break;
       case "leave":
-        this.#remember(process, event);
+        this.#gone.set(goneKey(process, member.id), event.incarnation);
+        if (kind === "fail" && subject && isHolder) this.#checkFalsePositive(process, member.id);
         break;
       case "join":
         this.#checkRevival(process, event);
@@ -229,13 +231,9 @@ export class GossipWorld {
     }
   }
 
-  #remember(process: Process, { member, incarnation }: MemberEvent): void {
-    this.#gone.set(`${process.address} ${process.gossip.self.instance} ${member.id}`, incarnation);
-  }
-
   /** A member that was reported gone comes back only with a new incarnation. */
   #checkRevival(process: Process, { member, incarnation }: MemberEvent): void {
-    const gone = this.#gone.get(`${process.address} ${process.gossip.self.instance} ${member.id}`) ?? -1;
+    const gone = this.#gone.get(goneKey(process, member.id)) ?? -1;
     must(
       incarnation > gone,
       `${process.id} revives ${member.id} at incarnation ${incarnation}, but it was gone at ${gone}`,
@@ -247,7 +245,10 @@ export class GossipWorld {
     const elder = this.holders().get(subject.id);
     if (!elder || elder === subject || elder.gossip.standing.kind !== "member" || !this.#isCalm) return;
     const hasRun = this.nowMs - Math.max(elder.gossip.startedMs, this.#pausedUntilMs.get(elder) ?? 0) > aftermathMs;
-    must(!hasRun, `${process.id} gives the name ${subject.id} to ${subject.address}, though ${elder.address} has it`);
+    must(
+      !hasRun,
+      `${process.id} gives the name ${subject.id} to ${subject.address}, although ${elder.address} holds it`,
+    );
   }
 
   #areTied(older: Process, younger: Process): boolean {
@@ -270,12 +271,12 @@ export class GossipWorld {
 
   #onConflict(process: Process, { heldBy }: Conflict): void {
     this.count(`conflict reported, name held by ${heldBy}`);
-    const said = this.#conflicts.get(process) ?? [];
-    const last = said.at(-1) ?? Number.NEGATIVE_INFINITY;
+    const reportsMs = this.#conflicts.get(process) ?? [];
+    const last = reportsMs.at(-1) ?? Number.NEGATIVE_INFINITY;
     must(this.nowMs - last >= this.net.settings.conflictIntervalMs, `${process.id} reports conflicts too often`);
-    this.#conflicts.set(process, [...said, this.nowMs]);
-    const isOne = this.net.processes.filter(({ id }) => id === process.id).length > 1;
-    must(isOne, `${process.id} reports a name conflict, but no other process ever had its id`);
+    this.#conflicts.set(process, [...reportsMs, this.nowMs]);
+    const hasTwin = this.net.processes.filter(({ id }) => id === process.id).length > 1;
+    must(hasTwin, `${process.id} reports a name conflict, but no other process ever had its id`);
   }
 
   #newAddress(): string {
@@ -294,4 +295,8 @@ export class GossipWorld {
     this.#giveSeeds();
     this.net.timeline.after(resolveMs, () => this.#resolveAgain());
   }
+}
+
+function goneKey({ address, gossip }: Process, id: NodeId): string {
+  return `${address} ${gossip.self.instance} ${id}`;
 }

@@ -25,7 +25,10 @@ export function batchAfter(before: PreviousBatch, place: { index: number; term: 
   const bytes = new TextEncoder().encode(JSON.stringify([place.index, place.term, content]));
   const isCheckpoint = content.kind === BatchKind.checkpoint;
   return {
-    ...place, kind: content.kind, bytes, digest: digestOf(before.digest, bytes),
+    ...place,
+    kind: content.kind,
+    bytes,
+    digest: digestOf(before.digest, bytes),
     ...(content.voters ? { voters: content.voters } : {}),
     ...(isCheckpoint ? { before } : {}),
   };
@@ -69,7 +72,10 @@ export function openedLog(batches: readonly Batch[], commit: number): OpenedLog 
   return {
     base: { index: base.index, before: base.before },
     terms: starts.map(({ term, index }) => ({ term, index })),
-    end, commit, digests: known.map(({ digest }) => digest), voterSets: sets.slice(Math.max(inForce, 0)),
+    end,
+    commit,
+    digests: known.map(({ digest }) => digest),
+    voterSets: sets.slice(Math.max(inForce, 0)),
   };
 }
 

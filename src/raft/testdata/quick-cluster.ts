@@ -159,10 +159,16 @@ function helloOf(from: NodeId, number: number): Hello {
 function opened(group: number, node: NodeId): OpenedGroup {
   const digest = () => new Uint8Array(32);
   return {
-    group, self: replicaId(node, "a", 0), hardState: { term: 0, votedFor: null }, floor: { term: 0, index: 0 },
+    group,
+    self: replicaId(node, "a", 0),
+    hardState: { term: 0, votedFor: null },
+    floor: { term: 0, index: 0 },
     log: {
       base: { index: 0, before: { term: 0, digest: digest() } },
-      terms: [{ term: 0, index: 0 }], end: 1, digests: [digest()], commit: 1,
+      terms: [{ term: 0, index: 0 }],
+      end: 1,
+      digests: [digest()],
+      commit: 1,
       voterSets: [{ index: 0, voters: voters.map((voter) => replicaId(...parts(voter))) }],
     },
   };

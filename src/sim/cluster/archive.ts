@@ -3,7 +3,7 @@
  * archive.
  * @module
  */
-import { BatchKind } from "../../base/batch.ts";
+import { BatchKind, type ProducerStamp } from "../../base/batch.ts";
 import type { GroupLog } from "../../log/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import type { LogBatch } from "../history/history.ts";
@@ -38,10 +38,8 @@ export class Archive {
       for (const { index, baseOffset, recordCount, kind, payload, producer, digest } of batches) {
         const hex = hexOf(digest);
         const value = kind === BatchKind.records ? { value: valueIn(payload) } : {};
-        const stamp = producer
-          ? { producer: { id: hexOf(producer.id), epoch: producer.epoch, sequence: producer.sequence } }
-          : {};
-        known.set(hex, { index, baseOffset, count: recordCount, digest: hex, ...value, ...stamp });
+        const produced = producer ? { producer: recordedProducer(producer) } : {};
+        known.set(hex, { index, baseOffset, count: recordCount, digest: hex, ...value, ...produced });
         next = index + 1;
       }
       if (batches.length === 0) return next;
@@ -61,4 +59,13 @@ export class Archive {
     this.#groups.set(group, batches);
     return batches;
   }
+}
+
+/** A batch's producer in the form that histories record. */
+export function recordedProducer({ id, epoch, sequence }: ProducerStamp): {
+  id: string;
+  epoch: number;
+  sequence: number;
+} {
+  return { id: hexOf(id), epoch, sequence };
 }

@@ -38,7 +38,7 @@ export async function audit(world: World, nodes: readonly SimNode[]): Promise<vo
     if (!node.process) continue;
     const folder = await copyOf(world, node);
     for (const group of groups.keys()) {
-      const g = node.process.driver.core.group(group);
+      const g = node.group(group);
       const log = folder.log(group);
       if (!g) continue;
       must(log !== undefined, `invariant 13: ${node.id} has group ${group} open, but it is not on its disk`);
@@ -68,7 +68,7 @@ function checkMajority(
   held: ReadonlyMap<ReplicaId, Held>,
 ): void {
   const leader = nodes
-    .map(({ process }) => process?.driver.core.group(group))
+    .map((node) => node.group(group))
     .find((g) => g?.role.kind === "leader" && g.log.votersAreCommitted);
   const end = invariants.acknowledgedEnd(group);
   // The state of stopped voters is unknown, so the check is skipped unless all voters are running.

@@ -5,7 +5,6 @@
  * couldn't be repaired. The replica is told to verify its log right after each flip.
  * @module
  */
-import { TailraceError } from "../../base/errors.ts";
 import { parseSegmentName } from "../../log/format.ts";
 import type { FileNode } from "../file-node.ts";
 import type { SimRandom } from "../random.ts";
@@ -29,7 +28,7 @@ export function flipBit(world: World, nodes: readonly SimNode[], random: SimRand
     const groups = [...world.groups.keys()].filter(
       (group) => !isCutOff && holdsAll(world, node, group) && othersHaveMajority(world, nodes, node, group),
     );
-    return node.process ? groups.flatMap((group) => sealedOf(node, group, dropped(nodes, group))) : [];
+    return node.process ? groups.flatMap((group) => sealedOf(node, group, highestBase(nodes, group))) : [];
   });
   const picked = files[random.between(0, files.length - 1)];
   if (!picked) return;
@@ -52,18 +51,12 @@ export function verifyCorrupted({ corrupted }: World, nodes: readonly SimNode[])
   }
 }
 
-/** Whether an error reports corruption of a log. */
-export function isCorruption(error: unknown): boolean {
-  return error instanceof TailraceError && error.reason === "damaged";
+function verify(node: SimNode, group: number): void {
+  if (node.group(group)) node.process?.driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
 }
 
-function verify({ process }: SimNode, group: number): void {
-  if (process?.driver.core.group(group))
-    process.driver.feed({ kind: "group", group, input: { kind: "corruptionFound" } });
-}
-
-/** The sealed segments of a group's log. */
-function sealedOf(node: SimNode, group: number, dropped: number): Sealed[] {
+/** The sealed segments of a group's log that begin at or after `fromIndex`. */
+function sealedOf(node: SimNode, group: number, fromIndex: number): Sealed[] {
   const all = node.disk.files().flatMap(({ path, node: file }) => {
     return path.startsWith(`/data/groups/${group}/`) && path.endsWith(".log") ? [{ node, group, path, file }] : [];
   });
@@ -72,19 +65,19 @@ function sealedOf(node: SimNode, group: number, dropped: number): Sealed[] {
   const folder = last?.slice(0, last.lastIndexOf("/") + 1);
   return all.filter(({ path, file }) => {
     const firstIndex = parseSegmentName(path.slice(path.lastIndexOf("/") + 1)) ?? 0;
-    return path !== last && path.startsWith(folder ?? "") && file.size > 0 && firstIndex >= dropped;
+    return path !== last && path.startsWith(folder ?? "") && file.size > 0 && firstIndex >= fromIndex;
   });
 }
 
 /** Whether a node has all committed batches. */
-function holdsAll({ invariants }: World, { process }: SimNode, group: number): boolean {
-  return (process?.driver.core.group(group)?.log.commit ?? 0) >= invariants.committedEnd(group);
+function holdsAll({ invariants }: World, node: SimNode, group: number): boolean {
+  return (node.group(group)?.log.commit ?? 0) >= invariants.committedEnd(group);
 }
 
 /**
  * The highest base index among a group's replicas. At least one replica lacks the batches below it, and so couldn't
  * supply them for a repair.
  */
-function dropped(nodes: readonly SimNode[], group: number): number {
-  return Math.max(...nodes.map(({ process }) => process?.driver.core.group(group)?.log.base.index ?? 0));
+function highestBase(nodes: readonly SimNode[], group: number): number {
+  return Math.max(...nodes.map((node) => node.group(group)?.log.base.index ?? 0));
 }

@@ -6,7 +6,7 @@
 import { nodeOf, type ReplicaId, replicaId } from "../../raft/types.ts";
 import { SimRandom } from "../random.ts";
 import type { SimNode } from "./node.ts";
-import { count, type GroupRecord, type World } from "./world.ts";
+import { count, type GroupRecord, sleep, type World } from "./world.ts";
 
 /** Maximum number of groups in a run. */
 const groupsMax = 5;
@@ -34,22 +34,27 @@ export class Changes {
     if (!present.every(({ process }) => process)) return;
     const voters = present.flatMap(({ id, process }) => (process ? [replicaId(id, process.diskId, 0)] : []));
     this.#lastGroup += 1;
-    const times = { appendTimeMicros: 1_800_000_000_000_000, isDeleting: false, isDeleted: false };
-    const record: GroupRecord = { group: this.#lastGroup, voters, ...times };
+    const record: GroupRecord = {
+      group: this.#lastGroup,
+      voters,
+      appendTimeMicros: 1_800_000_000_000_000,
+      isDeleting: false,
+      isDeleted: false,
+    };
     groups.set(record.group, record);
     for (const node of this.#nodes) node.learn(record);
   }
 
   /** Deletes a group. Its log is closed first, however long that takes. Then all nodes remove the log. */
   async remove(random: SimRandom): Promise<void> {
-    const { timeline, groups } = this.#world;
+    const { groups } = this.#world;
     const here = [...groups.values()].filter(({ isDeleting }) => !isDeleting);
     // Never delete the last group, so that clients always have a group to use.
     const record = here[random.between(0, here.length - 1)];
     if (!record || here.length < 2) return;
     record.isDeleting = true;
     while (!(await this.#close(record.group))) {
-      await new Promise<void>((resolve) => timeline.after(closeGapMs, resolve));
+      await sleep(this.#world, closeGapMs);
     }
     record.isDeleted = true;
     count(this.#world, "deleted a group");
@@ -61,14 +66,14 @@ export class Changes {
   async changeVoters(random: SimRandom): Promise<void> {
     for (const [group, created] of this.#world.groups) {
       const leader = this.leaderOf(group);
-      const state = leader?.process?.driver.core.group(group);
+      const state = leader?.group(group);
       if (!leader?.process || !state) continue;
       const { voters } = state.log;
-      const present = this.#nodes.flatMap(({ process }) => process?.driver.core.group(group)?.self ?? []);
+      const present = this.#nodes.flatMap((node) => node.group(group)?.self ?? []);
       const outside = present.filter((replica) => !voters.includes(replica));
       const add = outside.length > 0 && random.chance(0.6);
       const others = voters.filter((voter) => voter !== state.self);
-      const stale = others.filter((voter) => present.every((replica) => replica !== voter));
+      const stale = others.filter((voter) => !present.includes(voter));
       // A voter is certainly lost if its node now has a different replica. A voter that is merely down may still be
       // needed.
       const lost = stale.find((voter) => present.some((replica) => nodeOf(replica) === nodeOf(voter)));
@@ -78,12 +83,12 @@ export class Changes {
       const isBack = (replica: ReplicaId) => created.voters.some((voter) => nodeOf(voter) === nodeOf(replica));
       const back = outside.filter((replica) => isBack(replica) && !created.voters.includes(replica));
       const added = back[0] ?? outside[random.between(0, outside.length - 1)];
-      const wanted = add && added ? [...voters, added] : voters.filter((voter) => voter !== gone);
-      const isRenewed = add && added !== undefined && back.includes(added);
+      const requested = add && added ? [...voters, added] : voters.filter((voter) => voter !== gone);
+      const hasNewDisk = add && added !== undefined && back.includes(added);
       try {
-        await leader.process.driver.group(group)?.change(wanted, !add && lost !== undefined);
+        await leader.process.driver.group(group)?.change(requested, !add && lost !== undefined);
         count(this.#world, add ? "a voter was added" : "a voter was removed");
-        if (isRenewed) count(this.#world, "a voter came back with another disk");
+        if (hasNewDisk) count(this.#world, "a voter came back with another disk");
         if (!add && gone !== undefined) this.#mayLeave(created, gone);
       } catch (error) {
         const why = error instanceof Error ? error.message : String(error);
@@ -114,7 +119,7 @@ export class Changes {
 
   /** A node that considers itself the leader of a group. */
   leaderOf(group: number): SimNode | undefined {
-    return this.#nodes.find(({ process }) => process?.driver.core.group(group)?.role.kind === "leader");
+    return this.#nodes.find((node) => node.group(group)?.role.kind === "leader");
   }
 
   /** Tries once to close a group. Returns whether it is closed. */

@@ -27,15 +27,18 @@ export async function checkCheckpoints(log: GroupLog): Promise<number> {
       must(batch.appendTimeMicros >= appendTimeMicros, `${name} has an earlier time than its predecessor`);
       const votersHere = votersIn(batch)?.join();
       if (kind === BatchKind.checkpoint) {
-        const said = decodeStoredCheckpoint(batch);
-        if (index === log.base.index) producers.restore(said.producers);
+        const stored = decodeStoredCheckpoint(batch);
+        if (index === log.base.index) producers.restore(stored.producers);
         else {
           const rebuilt = producers.snapshot(appendTimeMicros);
           producers.checkpointed(index, appendTimeMicros);
-          must(textOf(said.producers) === textOf(rebuilt), `invariant 10: ${name} has the wrong producers`);
+          must(textOf(stored.producers) === textOf(rebuilt), `invariant 10: ${name} has the wrong producers`);
           must(votersHere === voters, `invariant 10: ${name} has the wrong voters: ${votersHere}, not ${voters}`);
-          const from = Math.max(log.base.index, said.termStarts[0]?.index ?? index);
-          must(startsOf(said.termStarts, from) === startsOf(starts, from), `invariant 10: ${name} has the wrong terms`);
+          const from = Math.max(log.base.index, stored.termStarts[0]?.index ?? index);
+          must(
+            startsOf(stored.termStarts, from) === startsOf(starts, from),
+            `invariant 10: ${name} has the wrong terms`,
+          );
           checked += 1;
         }
       }

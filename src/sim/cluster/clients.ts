@@ -1,18 +1,18 @@
 /**
- * Clients of a simulated cluster. Each sends one request at a time, and records requests and answers. Producers repeat an append with
- * the same sequence until they know its outcome.
+ * Clients of a simulated cluster. Each sends one request at a time, and records its requests and their responses.
+ * Producers repeat an append with the same sequence until they know its outcome.
  * @module
  */
 import type { ProducerStamp } from "../../base/batch.ts";
 import type { NodeId } from "../../raft/types.ts";
-import { nodeOf } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { NotLeaderError, RejectedError } from "../../replica/replica-errors.ts";
 import type { AppendOutcome, Moment, Operation, ReadOperation } from "../history/history.ts";
 import { SimRandom } from "../random.ts";
+import { recordedProducer } from "./archive.ts";
 import type { SimNode } from "./node.ts";
 import type { AppendAnswer, AppendRequest, ReadAnswer } from "./stream.ts";
-import { count, type World } from "./world.ts";
+import { count, sleep, type World } from "./world.ts";
 
 /** Timeout of one request, in virtual milliseconds. */
 const requestTimeoutMs = 3000;
@@ -55,7 +55,6 @@ export class SimClient {
   #values = 0;
   /** The next offset that this client expects, by group. */
   readonly #seen = new Map<number, number>();
-  isDone = false;
 
   constructor(world: World, nodes: readonly SimNode[], histories: Histories, client: number) {
     this.#world = world;
@@ -68,7 +67,7 @@ export class SimClient {
   /** Sends random requests until `isOver`. */
   async run(isOver: () => boolean): Promise<void> {
     while (!isOver()) {
-      await this.#sleep(this.#random.between(1, this.#world.plan.thinkMaxMs));
+      await sleep(this.#world, this.#random.between(1, this.#world.plan.thinkMaxMs));
       const groups = [...this.#world.groups.values()].filter(({ isDeleted }) => !isDeleted);
       const record = groups[this.#random.between(0, groups.length - 1)];
       if (!record) continue;
@@ -79,14 +78,13 @@ export class SimClient {
       else if (what < 0.97) await this.#read(record.group);
       else await this.#trim(record.group);
     }
-    this.isDone = true;
   }
 
   /** Repeats an append until one is acknowledged or the group is deleted. Returns false if `isOver` came first. */
   async appendUntil(group: number, isOver: () => boolean): Promise<boolean> {
     while (!isOver() && !this.#world.groups.get(group)?.isDeleting) {
       if (await this.#append(group, {}, 100)) return true;
-      await this.#sleep(50);
+      await sleep(this.#world, 50);
     }
     return this.#world.groups.get(group)?.isDeleting === true;
   }
@@ -101,8 +99,7 @@ export class SimClient {
     options: { producer?: ProducerStamp; expectedOffset?: number },
     tries: number,
   ): Promise<boolean> {
-    const { value, count: records } = this.#newValue();
-    const outcome = await this.#appendValue(group, { value, count: records, ...options }, tries);
+    const outcome = await this.#appendValue(group, { ...this.#newValue(), ...options }, tries);
     return outcome.kind === "ok" || outcome.kind === "duplicate";
   }
 
@@ -111,10 +108,9 @@ export class SimClient {
     const known = this.#producers.get(group);
     const producer = known ?? { id: new Uint8Array(16).fill(this.#client + 1), epoch: 0, sequence: 0 };
     this.#producers.set(group, producer);
-    const { value, count: records } = this.#newValue();
+    const batch = this.#newValue();
     for (;;) {
-      const request = { value, count: records, producer: { ...producer } };
-      const outcome = await this.#appendValue(group, request, 3);
+      const outcome = await this.#appendValue(group, { ...batch, producer: { ...producer } }, 3);
       if (outcome.kind === "ok" || outcome.kind === "duplicate") {
         producer.sequence += 1;
         return;
@@ -129,25 +125,22 @@ export class SimClient {
         producer.sequence = 0;
         return;
       }
-      await this.#sleep(this.#random.between(10, 300));
+      await sleep(this.#world, this.#random.between(10, 300));
     }
   }
 
   async #appendValue(group: number, request: AppendRequest, tries: number): Promise<AppendOutcome> {
     const invoked = this.#histories.now();
     const { producer, ...rest } = request;
-    const done = await this.#try(group, tries, (node) => node.process?.streams.get(group)?.append(request), "append");
+    const done = await this.#try(group, tries, (node) => node.process?.streams.get(group)?.append(request));
     const outcome = this.#outcomeOf(group, done);
-    const stamp = producer
-      ? { producer: { id: hexOf(producer.id), epoch: producer.epoch, sequence: producer.sequence } }
-      : {};
     this.#histories.add({
       kind: "append",
       client: this.#client,
       stream: String(group),
       invoked,
       ...rest,
-      ...stamp,
+      ...(producer ? { producer: recordedProducer(producer) } : {}),
       outcome,
     });
     return outcome;
@@ -195,12 +188,9 @@ export class SimClient {
     };
     const invoked = this.#histories.now();
     const isLocal = consistency.kind !== "linearizable";
-    const done = await this.#try(
-      group,
-      3,
-      (node) => node.process?.streams.get(group)?.read(from, options),
-      isLocal ? "local" : "read",
-    );
+    const done = await this.#try(group, 3, (node) => node.process?.streams.get(group)?.read(from, options), {
+      isLocal,
+    });
     const returned = this.#histories.now();
     count(this.#world, `client: ${consistency.kind} read ${done.kind}`);
     const call = { kind: "read", client: this.#client, stream: String(group), from, consistency, invoked } as const;
@@ -215,7 +205,7 @@ export class SimClient {
   async #trim(group: number): Promise<void> {
     // Don't trim while a replica is corrupt: the other replicas must keep the batches that it needs for its repair.
     if (this.#world.corrupted.has(group)) return;
-    await this.#try(group, 2, (node) => node.process?.streams.get(group)?.trim(), "trim");
+    await this.#try(group, 2, (node) => node.process?.streams.get(group)?.trim());
   }
 
   /** Asks nodes until one answers. A request that may have been applied is not repeated. */
@@ -223,16 +213,16 @@ export class SimClient {
     group: number,
     tries: number,
     ask: (node: SimNode) => Promise<T> | undefined,
-    what: string,
+    { isLocal = false } = {},
   ): Promise<Try<T>> {
     let last: Try<T> = { kind: "refused" };
     for (let time = 0; time < tries; time++) {
-      const node = this.#nodeFor(group, what === "local" || this.#random.chance(this.#world.plan.strayAsks));
+      const node = this.#nodeFor(group, isLocal || this.#random.chance(this.#world.plan.strayAsks));
       last = await this.#ask(node, ask);
       if (last.kind === "answer" || last.kind === "unknown") return last;
       if (last.kind === "not there" && last.leader !== null) this.#leaders.set(group, last.leader);
       else this.#leaders.delete(group);
-      await this.#sleep(this.#random.between(5, 100));
+      await sleep(this.#world, this.#random.between(5, 100));
     }
     return last;
   }
@@ -246,9 +236,9 @@ export class SimClient {
     return node;
   }
 
-  /** Sends a request once. Request and answer take time, and are lost if the process ends. */
+  /** Sends a request once. Request and response take time, and are lost if the process ends. */
   async #ask<T>(node: SimNode, ask: (node: SimNode) => Promise<T> | undefined): Promise<Try<T>> {
-    await this.#sleep(this.#random.fraction() * 2);
+    await sleep(this.#world, this.#random.fraction() * 2);
     const { process } = node;
     if (!process?.isAlive) return { kind: "not there", leader: null };
     const asked = new Promise<Try<T>>((resolve) => {
@@ -261,16 +251,15 @@ export class SimClient {
         );
       });
     });
-    const late = this.#sleep(requestTimeoutMs).then((): Try<T> => ({ kind: "unknown" }));
+    const late = sleep(this.#world, requestTimeoutMs).then((): Try<T> => ({ kind: "unknown" }));
     const answered = await Promise.race([asked, late]);
-    await this.#sleep(this.#random.fraction() * 2);
-    // The answer of a killed process never arrives, so the outcome is unknown.
+    await sleep(this.#world, this.#random.fraction() * 2);
+    // The response of a killed process never arrives, so the outcome is unknown.
     return process.isAlive ? answered : { kind: "unknown" };
   }
 
   #failure<T>(error: unknown): Try<T> {
-    if (error instanceof NotLeaderError)
-      return { kind: "not there", leader: error.leader === null ? null : nodeOf(error.leader) };
+    if (error instanceof NotLeaderError) return { kind: "not there", leader: error.leaderNode ?? null };
     if (error instanceof RejectedError) return { kind: "refused" };
     const name = error instanceof Error ? error.name : "";
     if (name === "OutcomeUnknownError" || name === "DiskError") return { kind: "unknown" };
@@ -283,12 +272,6 @@ export class SimClient {
     this.#values += 1;
     const filler = this.#random.chance(0.2) ? "x".repeat(this.#random.between(1, 600)) : "";
     return { value: `${this.#client}-${this.#values}-${filler}`, count: this.#random.between(1, 3) };
-  }
-
-  #sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#world.timeline.after(ms, resolve);
-    });
   }
 }
 

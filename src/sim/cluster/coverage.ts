@@ -1,9 +1,9 @@
 /**
- * Events that a large set of runs must cover: role changes, messages, faults, answers to clients, and results of
+ * Events that a large set of runs must cover: role changes, messages, faults, responses to clients, and results of
  * recovery. If one is missing, the runs don't test what they should.
  * @module
  */
-import type { RaftEvent } from "../../raft/effects.ts";
+import { type RaftEvent, raftEvents } from "../../raft/effects.ts";
 import { messageNames } from "./network.ts";
 import { faultKinds } from "./plan.ts";
 
@@ -24,97 +24,70 @@ const leftToScripts: Partial<Readonly<Record<RaftEvent, string>>> = {
   "stopped: asked to truncate committed batches": "impossible in a correct core, and the run would fail",
 };
 
-/** All events of the core. The compiler reports a missing one. */
-const events: Readonly<Record<RaftEvent, true>> = {
-  "adopted a term": true,
-  "requested pre-votes": true,
-  "started an election": true,
-  "granted a pre-vote": true,
-  "rejected a pre-vote: a leader is alive": true,
-  "rejected a pre-vote: the log is behind": true,
-  "rejected a pre-vote: the term is old": true,
-  "granted a vote": true,
-  "rejected a vote: given to another candidate": true,
-  "rejected a vote: the log is behind": true,
-  "rejected a vote: below the floor": true,
-  "rejected a vote: the term is old": true,
-  "rejected a vote: addressed to another replica": true,
-  "became leader": true,
-  "became leader without a batch": true,
-  "stepped down: higher term": true,
-  "stepped down: no majority follows": true,
-  "stepped down: a majority left": true,
-  "stepped down: cannot write": true,
-  "stepped down: corrupt log": true,
-  "stepped down: a follower recovered": true,
-  follows: true,
-  "follows a replica that does not lead": true,
-  "lost its leader": true,
-  diverged: true,
-  "truncated its log": true,
-  "must restart at a checkpoint": true,
-  "restarted at a checkpoint": true,
-  "a follower lost data": true,
-  committed: true,
-  "answered a read": true,
-  "rejected a read": true,
-  "transferred leadership": true,
-  "leadership transfer failed": true,
-  "stepped up": true,
-  "changed voters": true,
-  "rejected a change of voters": true,
-  "found a mismatch": true,
-  "found its log corrupt": true,
-  "left corruption to a trim": true,
-  repaired: true,
-  "stopped: the leader lost data": true,
-  "stopped: two valid logs conflict": true,
-  "stopped: two leaders of a term": true,
-  "stopped: asked to truncate committed batches": true,
-  "stopped: the group was closed": true,
-};
-
 /** Messages that random runs need not cover, and why. */
 const messagesLeft: readonly string[] = [
   // These messages need a batch that is corrupted in transit or on the leader. In the simulation, corrupt replicas find
   // their own corruption first.
-  ...["message: bad batch", "message: disagree"],
+  "message: bad batch",
+  "message: disagree",
 ];
 
 /** Events so rare that a few thousand runs cover only some of them. Each test names the ones that it expects. */
 export const seldom = {
-  ...{ leader: "stepped down: corrupt log", voter: "a voter came back with another disk" },
+  leader: "stepped down: corrupt log",
+  voter: "a voter came back with another disk",
   gone: "message: gone",
 } as const;
 
 /** Events so rare that a few hundred runs may miss them. */
 export const rare: readonly string[] = [
-  ...["rejected a vote: addressed to another replica", "rejected a vote: the term is old"],
-  ...["client: append closed", "client: append duplicate", "retention found a deleted stream"],
+  "rejected a vote: addressed to another replica",
+  "rejected a vote: the term is old",
+  "client: append closed",
+  "client: append duplicate",
+  "retention found a deleted stream",
   ...Object.values(seldom),
 ];
 
 /** Events that must occur at least once in a set of runs. */
 export const mustHappen: readonly string[] = [
-  ...Object.keys(events).filter((event) => !(event in leftToScripts) && event !== seldom.leader),
+  ...raftEvents.filter((event) => !(event in leftToScripts) && event !== seldom.leader),
   ...Object.values(messageNames).filter((name) => !messagesLeft.includes(name) && name !== seldom.gone),
   ...faultKinds.map((kind) => `fault: ${kind}`),
-  ...["fault of a leader", "process ended in a start", "message of an ended session"],
-  ...["a disk failed", "a disk was lost", "an old disk was restored", "power cut", "power cut that lost sectors"],
-  ...["the durable state was audited", "a later checkpoint was verified", "a bit was flipped"],
+  "fault of a leader",
+  "process ended in a start",
+  "message of an ended session",
+  "a disk failed",
+  "a disk was lost",
+  "an old disk was restored",
+  "power cut",
+  "power cut that lost sectors",
+  "the durable state was audited",
+  "a later checkpoint was verified",
+  "a bit was flipped",
   "a node stayed down at the end",
   // Members and groups.
-  ...["a voter was added", "a voter was removed", "a replica was removed", "transfer rejected"],
-  ...["deleted a group", "removed a group", "truncated a prefix"],
-  ...["retention dropped records", "retention found a deleted stream"],
-  // Answers to clients.
+  "a voter was added",
+  "a voter was removed",
+  "a replica was removed",
+  "transfer rejected",
+  "deleted a group",
+  "removed a group",
+  "truncated a prefix",
+  "retention dropped records",
+  "retention found a deleted stream",
+  // Responses to clients.
   ...["ok", "duplicate", "offset", "closed"].map((answer) => `client: append ${answer}`),
   ...["linearizable", "local", "atLeast"].flatMap((read) => [
     `client: ${read} read answer`,
     `client: ${read} read not there`,
   ]),
-  ...["client: linearizable read unknown", "client: atLeast read unknown"],
+  "client: linearizable read unknown",
+  "client: atLeast read unknown",
   // Results of recovery.
-  ...["start: created", "start: clean", "start: recovered", "start: unflushed batches in the journal"],
+  "start: created",
+  "start: clean",
+  "start: recovered",
+  "start: unflushed batches in the journal",
   "start: bytes above a flushed position kept",
 ];

@@ -1,14 +1,15 @@
 /**
  * The invariants of a cluster (see docs/replication.md), checked after each step of each node.
  * Related checks: `chain.ts` (chains of batches), `promise-watch.ts` (terms, votes and acknowledgements),
- * `session-watch.ts` (sessions), `audit.ts` (durable state), `checkpoints.ts`, and `history/` (answers to clients).
+ * `session-watch.ts` (sessions), `audit.ts` (durable state), `checkpoints.ts`, and `history/` (responses to clients).
  * @module
  */
 
 import type { Effect } from "../../raft/effects.ts";
 import type { Group } from "../../raft/group.ts";
-import type { Input } from "../../raft/inputs.ts";
+import type { GroupInput, Input } from "../../raft/inputs.ts";
 import {
+  type BatchInfo,
   type Call,
   type FollowerMessage,
   type LeaderMessage,
@@ -21,7 +22,6 @@ import { hexOf } from "../../replica/core-batch.ts";
 import { must } from "../must.ts";
 import type { Timeline } from "../timeline.ts";
 import { Chain } from "./chain.ts";
-import { checkPreVotes } from "./pre-votes.ts";
 import { keptOf, PromiseWatch } from "./promise-watch.ts";
 import { SessionWatch } from "./session-watch.ts";
 
@@ -210,10 +210,11 @@ export class Invariants {
     return this.#factsOf(group).chain.committedEnd;
   }
 
-  #input(node: NodeId, g: Group | undefined, input: Extract<Input, { kind: "group" }>["input"]): void {
-    if (input.kind === "appended") for (const batch of input.batches) this.#appended(node, g, batch);
+  #input(node: NodeId, g: Group | undefined, input: GroupInput): void {
     const watched = g && this.#watchedOf(node, g);
-    if (input.kind === "linearize") watched?.reads.set(input.read, this.#factsOf(g?.group ?? 0).acknowledgedEnd);
+    if (!g || !watched) return;
+    if (input.kind === "appended") for (const batch of input.batches) this.#appended(g, watched, batch);
+    if (input.kind === "linearize") watched.reads.set(input.read, this.#factsOf(g.group).acknowledgedEnd);
   }
 
   #effect(node: NodeId, effect: Effect, groupOf: GroupOf): void {
@@ -244,7 +245,7 @@ export class Invariants {
     const { chain, promises } = this.#factsOf(g.group);
     switch (effect.kind) {
       case "write":
-        for (const batch of effect.batches) this.#appended(node, g, batch);
+        for (const batch of effect.batches) this.#appended(g, watched, batch);
         return;
       case "install": {
         const { index, digest } = effect.checkpoint;
@@ -254,7 +255,7 @@ export class Invariants {
         );
         watched.digests = [];
         watched.base = index;
-        this.#appended(node, g, effect.checkpoint);
+        this.#appended(g, watched, effect.checkpoint);
         promises.restarted(g.self);
         return;
       }
@@ -266,12 +267,12 @@ export class Invariants {
         );
         // The replica never had batches that the disk rejected.
         const held = watched.digests.slice(0, watched.durable);
-        const cut = held.findIndex(
+        const lost = held.findIndex(
           (digest, at) => at >= index && digest !== undefined && digest === chain.committedAt(at),
         );
-        must(cut < 0, `invariant 15: ${node} truncates group ${g.group} to ${index}, but batch ${cut} is committed`);
+        must(lost < 0, `invariant 15: ${node} truncates group ${g.group} to ${index}, but batch ${lost} is committed`);
         watched.digests.length = Math.min(watched.digests.length, index);
-        promises.cut(g.self, index, watched.digests[index - 1]);
+        promises.truncated(g.self, index, watched.digests[index - 1]);
         return;
       }
       case "answerRead": {
@@ -279,7 +280,7 @@ export class Invariants {
         watched.reads.delete(effect.read);
         must(
           effect.index >= acknowledged,
-          `invariant 8: ${node} answers a read of group ${g.group} from ${effect.index}, but ${acknowledged} were acknowledged before`,
+          `invariant 8: ${node} answers a read of group ${g.group} from ${effect.index} batches, but ${acknowledged} were acknowledged before the read`,
         );
         return;
       }
@@ -297,8 +298,9 @@ export class Invariants {
 
   /** Checks a message to a leader. */
   #sentToLeader(node: NodeId, message: FollowerMessage, groupOf: GroupOf): void {
-    const g = message.kind === "echo" ? undefined : groupOf(message.group);
-    if (!g || message.kind === "echo") return;
+    if (message.kind === "echo") return;
+    const g = groupOf(message.group);
+    if (!g) return;
     const { promises } = this.#factsOf(g.group);
     promises.term(g.self, message.term);
     if (message.kind !== "ack" && message.kind !== "fetch") return;
@@ -347,9 +349,7 @@ export class Invariants {
     must(isThere, `invariant 3: ${g.self} leads term ${term} of group ${g.group} without the committed batch ${last}`);
   }
 
-  #appended(node: NodeId, g: Group | undefined, batch: { index: number; term: number; digest: Uint8Array }): void {
-    const watched = g && this.#watchedOf(node, g);
-    if (!g || !watched) return;
+  #appended(g: Group, watched: Watched, batch: BatchInfo): void {
     const digest = hexOf(batch.digest);
     const before = watched.digests[batch.index - 1];
     watched.digests.length = batch.index;
@@ -386,11 +386,14 @@ export class Invariants {
     for (const { node, inFlight, inFlightBytes } of pendingFetches.values()) {
       must(!nodes.has(node), `invariant 16: ${name} has two fetches of ${node}`);
       nodes.add(node);
-      const most = creditBytes + messageMaxBytes;
-      must(inFlight.length <= 1 || inFlightBytes <= most, `invariant 11: ${name} has ${inFlightBytes} bytes in flight`);
+      const maxBytes = creditBytes + messageMaxBytes;
+      must(
+        inFlight.length <= 1 || inFlightBytes <= maxBytes,
+        `invariant 11: ${name} has ${inFlightBytes} bytes in flight`,
+      );
     }
     if (role.kind !== "leader") return;
-    must(role.reads.length <= readsMax, `invariant 11: ${role.reads.length} reads wait at ${name}`);
+    must(role.reads.length <= readsMax, `invariant 11: ${name} has ${role.reads.length} pending reads`);
     must(role.progress.size <= replicasMax, `invariant 11: ${name} counts ${role.progress.size} replicas`);
   }
 
@@ -427,6 +430,27 @@ export class Invariants {
     const facts = new GroupFacts(group);
     this.#groups.set(group, facts);
     return facts;
+  }
+}
+
+/**
+ * Checks that no replica grants a pre-vote to a candidate whose log is behind its own (Ongaro's thesis, section 9.6).
+ * Otherwise terms would be wasted on elections that can't succeed. Only responses of the same step are checked.
+ */
+function checkPreVotes(node: NodeId, calls: readonly Call[], effects: readonly Effect[], groupOf: GroupOf): void {
+  const sent = effects.flatMap((effect) => (effect.kind === "call" ? effect.calls : []));
+  for (const call of calls) {
+    const own = groupOf(call.group)?.log.last;
+    if (call.kind !== "vote" || !call.pre || !own) continue;
+    const { group, from, last } = call;
+    const isBehind = last.term < own.term || (last.term === own.term && last.end < own.end);
+    const isGranted = sent.some(
+      (one) => one.kind === "voted" && one.pre && one.granted && one.group === group && one.to === from,
+    );
+    must(
+      !isGranted || !isBehind,
+      `${node} grants a pre-vote to ${from} in group ${group}, whose log is behind its own`,
+    );
   }
 }
 

@@ -5,6 +5,7 @@
  */
 import type { Hello } from "../../raft/inputs.ts";
 import type { Call, FollowerMessage, LeaderMessage, NodeId } from "../../raft/types.ts";
+import { hexOf } from "../../replica/core-batch.ts";
 import type { PeerNet, StoredRange } from "../../replica/peer-net.ts";
 import type { RaftDriver } from "../../replica/raft-driver.ts";
 import type { SimRandom } from "../random.ts";
@@ -25,6 +26,7 @@ export interface NetworkPlan {
   readonly delayMaxMs: number;
   /** Probability that a call is lost. */
   readonly lost: number;
+  /** Probability that a call is delivered twice. */
   readonly doubled: number;
   /**
    * Probability that messages in flight still arrive after their session broke, perhaps after the next session opened.
@@ -63,13 +65,26 @@ interface Session {
 
 /** The event that is counted for each kind of message. */
 export const messageNames: Readonly<Record<(FollowerMessage | LeaderMessage | Call)["kind"], string>> = {
-  ...{ fetch: "message: fetch", ack: "message: ack", unfetch: "message: unfetch", badBatch: "message: bad batch" },
-  ...{ echo: "message: echo", following: "message: following", batches: "message: batches" },
-  ...{ commit: "message: commit", diverged: "message: diverged", restart: "message: restart" },
-  ...{ notLeader: "message: not leader", notYet: "message: not yet", gone: "message: gone" },
-  ...{ disagree: "message: disagree", beat: "message: beat" },
-  ...{ vote: "call: vote", voted: "call: voted", lead: "call: lead", stepUp: "call: step up" },
-  ...{ outdated: "call: outdated" },
+  fetch: "message: fetch",
+  ack: "message: ack",
+  unfetch: "message: unfetch",
+  badBatch: "message: bad batch",
+  echo: "message: echo",
+  following: "message: following",
+  batches: "message: batches",
+  commit: "message: commit",
+  diverged: "message: diverged",
+  restart: "message: restart",
+  notLeader: "message: not leader",
+  notYet: "message: not yet",
+  gone: "message: gone",
+  disagree: "message: disagree",
+  beat: "message: beat",
+  vote: "call: vote",
+  voted: "call: voted",
+  lead: "call: lead",
+  stepUp: "call: step up",
+  outdated: "call: outdated",
 };
 
 /** Time after which an unanswered request for a session fails. */
@@ -160,8 +175,8 @@ export class SimNetwork {
 
   /** Breaks the session from one node to another, if there is one. */
   breakSessionOf(follower: NodeId, leader: NodeId): void {
-    const isIt = (one: Session) => !one.isOver && one.follower.node === follower && one.leader.node === leader;
-    for (const session of this.#sessions.filter(isIt)) this.#break(session);
+    const isMeant = (one: Session) => !one.isOver && one.follower.node === follower && one.leader.node === leader;
+    for (const session of this.#sessions.filter(isMeant)) this.#break(session);
   }
 
   /** Called when a process has ended. The other processes learn of it over the links that work. */
@@ -197,8 +212,16 @@ export class SimNetwork {
       if (this.isCut(follower.node, to)) return fail(openTimeoutMs, false);
       if (!leader?.isAlive)
         return this.isCut(to, follower.node) ? fail(openTimeoutMs, false) : fail(this.#delay(), true);
-      const lanes = { up: new Lane(), down: new Lane(), data: new Lane() };
-      const session: Session = { hello, follower, leader, ...lanes, isOver: false, isLate: false };
+      const session: Session = {
+        hello,
+        follower,
+        leader,
+        up: new Lane(),
+        down: new Lane(),
+        data: new Lane(),
+        isOver: false,
+        isLate: false,
+      };
       this.#sessions = this.#sessions.filter(({ isOver }) => !isOver);
       this.#sessions.push(session);
       this.#deliver(leader, () => leader.driver.accepted(hello));
@@ -252,7 +275,7 @@ export class SimNetwork {
     }
   }
 
-  /** Requests a range of stored batches. Without an answer, the request fails after a timeout. */
+  /** Requests a range of stored batches. Without a response, the request fails after a timeout. */
   #range(
     asker: Peer,
     to: NodeId,
@@ -260,7 +283,7 @@ export class SimNetwork {
   ): Promise<StoredRange> {
     return new Promise((resolve, reject) => {
       const fail = (error: unknown) => this.#deliver(asker, () => reject(error));
-      this.#timeline.after(openTimeoutMs, () => fail(new Error(`${to} does not answer`)));
+      this.#timeline.after(openTimeoutMs, () => fail(new Error(`${to} does not respond`)));
       this.#timeline.after(this.#delay(), () => {
         const peer = this.peers.get(to);
         if (!peer || this.isCut(asker.node, to)) return;
@@ -377,8 +400,7 @@ function textOf(message: FollowerMessage | LeaderMessage | Call): string {
 }
 
 function valueText(value: unknown): string {
-  if (value instanceof Uint8Array)
-    return [...value.subarray(0, 3)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+  if (value instanceof Uint8Array) return hexOf(value.subarray(0, 3));
   if (Array.isArray(value)) return `[${value.map((one) => valueText(one)).join(" ")}]`;
   if (typeof value !== "object" || value === null) return String(value);
   if ("index" in value && "term" in value) return `${value.index}@${value.term}`;

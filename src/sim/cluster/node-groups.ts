@@ -7,9 +7,9 @@ import type { GroupLog, NewGroup } from "../../log/types.ts";
 import { hasMovedAway, isLeaving, mayLeave, upstreamCommit } from "../../placement/moved-away.ts";
 import { type NodeId, nodeOf, replicaId } from "../../raft/types.ts";
 import { hexOf, replicaOf } from "../../replica/core-batch.ts";
+import { isCorruption } from "../../replica/replica-errors.ts";
 import { emptyState } from "../../replica/types.ts";
 import { encodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
-import { isCorruption } from "./bit-flips.ts";
 import type { Process } from "./node.ts";
 import { SimStream, settingsOf } from "./stream.ts";
 import { count, type GroupRecord, type World } from "./world.ts";
@@ -82,9 +82,7 @@ export class NodeGroups {
     }
     driver.closeGroup(group, "it was moved away");
     streams.delete(group);
-    await this.#retryWhileFull(process, async () => {
-      await folder.rebuild(this.#newGroup(record), "it was moved away");
-    });
+    await this.#retryWhileFull(process, () => folder.rebuild(this.#newGroup(record), "it was moved away"));
     count(this.#world, "a replica was removed");
     this.#world.trace?.(`${this.#node} removes group ${group}`);
     if (this.#world.corrupted.get(group) === this.#node) this.#world.corrupted.delete(group);
@@ -104,9 +102,7 @@ export class NodeGroups {
   }
 
   async #rebuild(process: Process, made: NewGroup): Promise<void> {
-    await this.#retryWhileFull(process, async () => {
-      await process.folder.rebuild(made);
-    });
+    await this.#retryWhileFull(process, () => process.folder.rebuild(made));
     count(this.#world, "a corrupt replica was rebuilt");
     this.#world.trace?.(`${this.#node} group ${made.group} is rebuilt`);
     this.#world.corrupted.delete(made.group);
@@ -148,7 +144,7 @@ export class NodeGroups {
   }
 
   /** Repeats work while the disk is full. */
-  async #retryWhileFull({ clock }: Process, work: () => Promise<void>): Promise<void> {
+  async #retryWhileFull({ clock }: Process, work: () => Promise<unknown>): Promise<void> {
     for (;;) {
       try {
         await work();
@@ -199,11 +195,11 @@ export class NodeGroups {
   /** Before files are dropped, the committed batches in them are archived. Both the driver and retention drop files. */
   #archiveBeforeDrop(process: Process, log: GroupLog): void {
     const { archive } = this.#world;
-    const dropBefore = log.truncatePrefix.bind(log);
+    const truncatePrefix = log.truncatePrefix.bind(log);
     log.truncatePrefix = async (baseIndex) => {
       await archive.readCommitted(log, baseIndex);
       const before = log.base.index;
-      await dropBefore(baseIndex);
+      await truncatePrefix(baseIndex);
       if (process.isAlive && log.base.index > before) count(this.#world, "truncated a prefix");
     };
   }

@@ -4,9 +4,11 @@
  */
 
 import { defaultLimits } from "../../base/limits.ts";
+import type { Disk } from "../../host/disk.ts";
 import { openDataFolder } from "../../log/data-folder.ts";
 import type { DataFolder } from "../../log/types.ts";
 import { LeaderHints } from "../../placement/leader-hints.ts";
+import type { Group } from "../../raft/group.ts";
 import type { NodeId } from "../../raft/types.ts";
 import { hexOf } from "../../replica/core-batch.ts";
 import { RaftDriver } from "../../replica/raft-driver.ts";
@@ -74,7 +76,7 @@ export class SimNode {
   #kill: () => void = () => {};
   #clock: ProcessClock | undefined;
   /** `start` was called while the node was stopping, so a new process must start once it has stopped. */
-  #isWanted = false;
+  #isStartRequested = false;
   #groups: NodeGroups;
 
   constructor(id: NodeId, world: World) {
@@ -100,9 +102,14 @@ export class SimNode {
     return this.#clock !== undefined;
   }
 
+  /** The state of a group in the running process. */
+  group(group: number): Group | undefined {
+    return this.#process?.driver.core.group(group);
+  }
+
   /** Starts a process, which opens its data folder and its groups. */
   start(): void {
-    this.#isWanted = true;
+    this.#isStartRequested = true;
     if (this.isUp) return;
     const { timeline, plan } = this.#world;
     const disk = this.#disk.attach();
@@ -158,7 +165,7 @@ export class SimNode {
     }
     this.#world.trace?.(`--- ${this.id} stops`);
     const kill = this.#kill;
-    this.#isWanted = false;
+    this.#isStartRequested = false;
     this.#process = undefined;
     process.retention?.stop();
     process.driver.stop();
@@ -166,7 +173,7 @@ export class SimNode {
     await process.folder.close().catch((error: unknown) => this.#world.trace?.(`${this.id} stops: ${error}`));
     if (this.#kill !== kill) return;
     kill();
-    if (this.#isWanted) this.start();
+    if (this.#isStartRequested) this.start();
   }
 
   /** A copy of the disk. */
@@ -255,11 +262,7 @@ export class SimNode {
     return disk;
   }
 
-  async #open(
-    disk: Parameters<typeof openDataFolder>[0]["disk"],
-    clock: ProcessClock,
-    isAlive: () => boolean,
-  ): Promise<Process> {
+  async #open(disk: Disk, clock: ProcessClock, isAlive: () => boolean): Promise<Process> {
     const { hash, plan, invariants, network, groups } = this.#world;
     const random = this.#random.fork();
     const folder = await openDataFolder({ path: folderPath, disk, clock, hash, settings: plan.log, random });
@@ -267,7 +270,13 @@ export class SimNode {
     const diskId = hexOf(folder.diskId);
     const streams = new Map<number, SimStream>();
     const driver: RaftDriver = new RaftDriver({
-      ...{ node: this.id, disk: diskId, incarnation: this.#incarnation, folder, clock, hash, settings: plan.raft },
+      node: this.id,
+      disk: diskId,
+      incarnation: this.#incarnation,
+      folder,
+      clock,
+      hash,
+      settings: plan.raft,
       net: network.netOf(() => process),
       random: () => random.fraction(),
       broken: (error) => {
@@ -276,11 +285,10 @@ export class SimNode {
       stepped: (input, effects) => {
         try {
           for (const effect of effects) {
-            if (effect.kind === "event") {
-              count(this.#world, effect.event);
-              if (effect.event === "repaired") this.#world.corrupted.delete(effect.group);
-              this.#world.trace?.(`${this.id} group ${effect.group} term ${effect.term}: ${effect.event}`);
-            }
+            if (effect.kind !== "event") continue;
+            count(this.#world, effect.event);
+            if (effect.event === "repaired") this.#world.corrupted.delete(effect.group);
+            this.#world.trace?.(`${this.id} group ${effect.group} term ${effect.term}: ${effect.event}`);
           }
           invariants.stepped(this.id, input, effects, (group) => driver.core.group(group));
         } catch (error) {
@@ -289,7 +297,13 @@ export class SimNode {
       },
     });
     const process: Process = {
-      ...{ node: this.id, driver, clock, folder, streams, diskId, known: new Set<number>() },
+      node: this.id,
+      driver,
+      clock,
+      folder,
+      streams,
+      diskId,
+      known: new Set<number>(),
       retention:
         plan.retention &&
         new RetentionSchedule({ clock, intervalMs: plan.retention.intervalMs, streams: () => streams.values() }),

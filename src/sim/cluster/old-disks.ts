@@ -28,7 +28,7 @@ interface Promised {
 /** Whether a node may lose its disk: each group has a leader on another node, and a majority without this node. */
 export function mayWipe(world: World, nodes: readonly SimNode[], node: SimNode): boolean {
   return [...world.groups.keys()].every((group) => {
-    const leader = leadingAt(nodes, group);
+    const leader = leaderOf(nodes, group);
     return leader && nodeOf(leader.self) !== node.id && othersHaveMajority(world, nodes, node, group);
   });
 }
@@ -40,14 +40,14 @@ export function othersHaveMajority(
   node: SimNode,
   group: number,
 ): boolean {
-  const leader = leadingAt(nodes, group);
+  const leader = leaderOf(nodes, group);
   // The leader can't know yet that this node is gone, so it may be about to remove a voter that the majority would then
   // need.
   if (leader?.role.kind !== "leader" || leader.role.change !== undefined) return false;
   const { log } = leader;
   if (!log.votersAreCommitted) return false;
   // A lagging replica may hold a change of voters that was never committed, and would depend on exactly those voters.
-  if (nodes.some(({ id }) => groupAt(nodes, id, group)?.log.votersAreCommitted === false)) return false;
+  if (nodes.some((other) => other.group(group)?.log.votersAreCommitted === false)) return false;
   const whole = log.voters.filter((voter) => {
     const g = groupAt(nodes, nodeOf(voter), group);
     const isWhole = nodeOf(voter) !== node.id && g?.self === voter && corrupted.get(group) !== nodeOf(voter);
@@ -65,11 +65,11 @@ export function othersHaveMajority(
  */
 export function putBackLater(world: World, nodes: readonly SimNode[], node: SimNode, times: Times): void {
   if (!node.process) return;
-  const promised = promisesOf(world, nodes, node);
+  const promised = promisesOf(world, node);
   if (!promised) return;
   const image = node.image();
   times.after(2000, () => {
-    if (!node.process || !isUnchanged(world, nodes, node, promised)) return;
+    if (!node.process || !isUnchanged(world, node, promised)) return;
     node.kill();
     times.heal(2000, () => putBack(world, nodes, node, { image, promised }));
   });
@@ -89,10 +89,10 @@ function putBack(
 }
 
 /** The node's promises in each group. Undefined if some are not durable yet. */
-function promisesOf({ groups }: World, nodes: readonly SimNode[], node: SimNode): Map<number, Promised> | undefined {
+function promisesOf({ groups }: World, node: SimNode): Map<number, Promised> | undefined {
   const promised = new Map<number, Promised>();
   for (const group of groups.keys()) {
-    const g = groupAt(nodes, node.id, group);
+    const g = node.group(group);
     const vote = node.process?.folder.log(group)?.vote;
     if (!g || g.pendingSaves > 0 || vote?.term !== g.term || g.role.kind !== "follower") return undefined;
     promised.set(group, { self: g.self, term: g.term, votedFor: g.votedFor });
@@ -100,21 +100,19 @@ function promisesOf({ groups }: World, nodes: readonly SimNode[], node: SimNode)
   return promised;
 }
 
-function isUnchanged(
-  { groups }: World,
-  nodes: readonly SimNode[],
-  node: SimNode,
-  promised: ReadonlyMap<number, Promised>,
-): boolean {
+function isUnchanged({ groups }: World, node: SimNode, promised: ReadonlyMap<number, Promised>): boolean {
   return [...groups.keys()].every((group) => {
-    const g = groupAt(nodes, node.id, group);
+    const g = node.group(group);
     const old = promised.get(group);
     const isSame = g !== undefined && g.self === old?.self && g.term === old.term && g.votedFor === old.votedFor;
     return isSame && g.pendingSaves === 0;
   });
 }
 
-/** Whether the leader and its term are unchanged, all old sessions have ended, and all other voters have the node's batches. */
+/**
+ * Whether the leader and its term are unchanged, all old sessions have ended, and all other voters have the node's
+ * batches.
+ */
 function othersHold(
   { groups, invariants }: World,
   nodes: readonly SimNode[],
@@ -122,10 +120,10 @@ function othersHold(
   promised: ReadonlyMap<number, Promised>,
 ): boolean {
   return [...groups.keys()].every((group) => {
-    const leader = leadingAt(nodes, group);
+    const leader = leaderOf(nodes, group);
     const term = promised.get(group)?.term;
     if (!leader || leader.term !== term || !leader.log.votersAreCommitted) return false;
-    if ([...leader.pendingFetches.values()].some((feed) => feed.node === node.id)) return false;
+    if ([...leader.pendingFetches.values()].some((pending) => pending.node === node.id)) return false;
     const self = leader.log.voters.find((voter) => nodeOf(voter) === node.id);
     const needed = Math.max(invariants.committedEnd(group), self ? invariants.promisesOf(group).durableEnd(self) : 0);
     return leader.log.voters.every((voter) => {
@@ -139,21 +137,17 @@ function othersHold(
 /** The acknowledgements that leaders count for a node. */
 function countedOf({ groups }: World, nodes: readonly SimNode[], node: SimNode): Counted[] {
   return [...groups.keys()].flatMap((group) => {
-    const leader = leadingAt(nodes, group);
+    const leader = leaderOf(nodes, group);
     const replica = leader?.log.voters.find((voter) => nodeOf(voter) === node.id);
     if (leader?.role.kind !== "leader" || replica === undefined) return [];
     return [{ group, replica, term: leader.term, end: leader.role.progress.get(replica)?.durable ?? 0 }];
   });
 }
 
-function leadingAt(nodes: readonly SimNode[], group: number): Group | undefined {
-  for (const { process } of nodes) {
-    const g = process?.driver.core.group(group);
-    if (g?.role.kind === "leader") return g;
-  }
-  return undefined;
+function leaderOf(nodes: readonly SimNode[], group: number): Group | undefined {
+  return nodes.map((node) => node.group(group)).find((g) => g?.role.kind === "leader");
 }
 
 function groupAt(nodes: readonly SimNode[], node: NodeId, group: number): Group | undefined {
-  return nodes.find(({ id }) => id === node)?.process?.driver.core.group(group);
+  return nodes.find(({ id }) => id === node)?.group(group);
 }

@@ -9,30 +9,36 @@ import { SimRandom } from "../random.ts";
 import type { NetworkPlan } from "./network.ts";
 import { type ClusterProfile, profiles } from "./profiles.ts";
 
-export type FaultKind =
-  | "kill"
+/** The kinds of faults, with their relative frequencies in runs without a profile. */
+const usualWeights = {
+  kill: 4,
   /** The node is killed repeatedly, often during startup. */
-  | "crash loop"
-  | "clean stop"
-  | "power cut"
-  | "power cut of all"
-  | "pause"
-  | "clock jump"
-  | "cut off"
-  | "cut one way"
-  | "cut a link"
-  | "flapping link"
-  | "break sessions"
-  | "wipe"
+  "crash loop": 2,
+  "clean stop": 1,
+  "power cut": 3,
+  "power cut of all": 1,
+  pause: 3,
+  "clock jump": 1,
+  "cut off": 4,
+  "cut one way": 3,
+  "cut a link": 3,
+  "flapping link": 1,
+  "break sessions": 4,
+  wipe: 1,
   /** An old copy of the disk is restored. */
-  | "put back"
-  | "slow disk"
-  | "full disk"
-  | "bit flip"
-  | "change voters"
-  | "transfer"
-  | "create"
-  | "delete";
+  "put back": 1,
+  "slow disk": 1,
+  "full disk": 1,
+  "bit flip": 1,
+  "change voters": 3,
+  transfer: 2,
+  create: 1,
+  delete: 1,
+};
+
+export type FaultKind = keyof typeof usualWeights;
+
+export const faultKinds = Object.keys(usualWeights) as readonly FaultKind[];
 
 /** A scheduled fault. The run's seed and the fault's number determine the affected node or link. */
 export interface Fault {
@@ -41,8 +47,8 @@ export interface Fault {
   readonly kind: FaultKind;
 }
 
-/** Relative frequency of each fault. */
-export type FaultWeights = Readonly<Record<FaultKind, number>>;
+/** Relative frequency of each fault. Faults that aren't listed don't occur. */
+export type FaultWeights = Readonly<Partial<Record<FaultKind, number>>>;
 
 /** The plan of a run. Times are virtual milliseconds. */
 export interface ClusterPlan {
@@ -62,11 +68,13 @@ export interface ClusterPlan {
   readonly segmentBytes: number;
   /** Rates of the slowest and the fastest clock. */
   readonly clockRates: readonly [number, number];
+  /** Longest pause between two requests of a client. */
   readonly thinkMaxMs: number;
   /** Longest delay until a node learns of a created or deleted group. */
   readonly learnLateMs: number;
   /** Probability that a client asks a random node instead of its known leader, and so may reach a deposed leader. */
   readonly strayAsks: number;
+  /** Probability that a sync fails. */
   readonly syncFails: number;
   /** Retention of the streams. Undefined: only clients trim. */
   readonly retention?: RetentionPlan | undefined;
@@ -86,32 +94,15 @@ export interface PlanOptions {
   readonly profile?: ClusterProfile | undefined;
 }
 
-/** Common faults have a high weight. Faults that wipe a disk or delete a group have a low weight. */
-const usualWeights: FaultWeights = {
-  ...{ kill: 4, "crash loop": 2, "clean stop": 1, "power cut": 3, "power cut of all": 1, pause: 3, "clock jump": 1 },
-  ...{ "cut off": 4, "cut one way": 3, "cut a link": 3, "flapping link": 1, "break sessions": 4 },
-  ...{ wipe: 1, "put back": 1, "slow disk": 1, "full disk": 1, "bit flip": 1 },
-  ...{ "change voters": 3, transfer: 2, create: 1, delete: 1 },
-};
-
-const noWeights: FaultWeights = {
-  ...{ kill: 0, "crash loop": 0, "clean stop": 0, "power cut": 0, "power cut of all": 0, pause: 0, "clock jump": 0 },
-  ...{ "cut off": 0, "cut one way": 0, "cut a link": 0, "flapping link": 0, "break sessions": 0 },
-  ...{ wipe: 0, "put back": 0, "slow disk": 0, "full disk": 0, "bit flip": 0 },
-  ...{ "change voters": 0, transfer: 0, create: 0, delete: 0 },
-};
-
-export const faultKinds: readonly FaultKind[] = [
-  ...(["kill", "crash loop", "clean stop", "power cut", "power cut of all", "pause", "clock jump"] as const),
-  ...(["cut off", "cut one way", "cut a link", "flapping link", "break sessions"] as const),
-  ...(["wipe", "put back", "slow disk", "full disk", "bit flip"] as const),
-  ...(["change voters", "transfer", "create", "delete"] as const),
-];
-
 /** Raft settings with limits so low that even the few groups of a run must wait for each other. */
 function crowded(creditBytes: number, campaigningMaxGroups: number): ClusterPlan["raft"] {
-  const limits = { creditBytes, sessionCreditBytes: 2 * creditBytes, campaigningMaxGroups };
-  return { ...lanSettings, catchUpMaxBatches: 50, ...limits };
+  return {
+    ...lanSettings,
+    catchUpMaxBatches: 50,
+    creditBytes,
+    sessionCreditBytes: 2 * creditBytes,
+    campaigningMaxGroups,
+  };
 }
 
 /** Draws the plan of a run. */
@@ -149,8 +140,7 @@ export function planOf(seed: number, { nodes: wanted, profile }: PlanOptions = {
   };
   const steering = profile === undefined ? undefined : profiles[profile];
   const steered = { ...drawn, ...steering?.steer(random, { ...drawn, faults: [] }) };
-  const isOwn = steering !== undefined && Object.keys(steering.weights).length > 0;
-  const weights = isOwn ? { ...noWeights, ...steering.weights } : usualWeights;
+  const weights = steering?.weights ?? usualWeights;
   return { ...steered, faults: faultsOf(random, steered.busyMs, steering?.faultGapMs ?? 400, weights) };
 }
 
@@ -167,11 +157,14 @@ function retentionOf(random: SimRandom): RetentionPlan | undefined {
 
 /** Small journals and buffers, because many data folders are open at the same time. */
 const logOptions: LogOptions = {
-  ...{ journalFiles: 4, journalFileBytes: 256 * 1024, journalUnitBytes: 64 * 1024, arenaBytes: 256 * 1024 },
+  journalFiles: 4,
+  journalFileBytes: 256 * 1024,
+  journalUnitBytes: 64 * 1024,
+  arenaBytes: 256 * 1024,
 };
 
 function faultsOf(random: SimRandom, busyMs: number, gapMs: number, weights: FaultWeights): Fault[] {
-  const kinds = faultKinds.flatMap((kind) => Array.from({ length: weights[kind] }, () => kind));
+  const kinds = faultKinds.flatMap((kind) => Array.from({ length: weights[kind] ?? 0 }, () => kind));
   const count = random.between(0, Math.ceil(busyMs / gapMs));
   const faults = Array.from({ length: count }, (_, number) => ({
     number,

@@ -1,6 +1,6 @@
 /**
- * The clock of one simulated process. It may run faster or slower than others. While the process is paused, events wait until it
- * resumes.
+ * The clock of one simulated process. It may run faster or slower than others. While the process is paused, events
+ * wait until it resumes.
  * @module
  */
 import type { Clock, Timer } from "../../host/clock.ts";
@@ -48,10 +48,6 @@ export class ProcessClock implements Clock {
   /** Moves the wall clock forward or back. */
   jump(byMs: number): void {
     this.#wallOffsetMicros += byMs * 1000;
-  }
-
-  get isPaused(): boolean {
-    return this.#isPaused;
   }
 
   /** Runs work now, or when the process resumes. */

@@ -6,20 +6,23 @@ import type { SimRandom } from "../random.ts";
 import type { ClusterPlan, FaultWeights } from "./plan.ts";
 
 /** Each profile is named after the events that it makes frequent. */
-export type ClusterProfile =
-  | "partitions"
-  | "disks"
-  | "voters"
-  | "crashes"
-  | "slow"
-  | "copies"
-  | "streams"
-  | "calm"
-  | "long";
+export const profileNames = [
+  "partitions",
+  "disks",
+  "voters",
+  "crashes",
+  "slow",
+  "copies",
+  "streams",
+  "calm",
+  "long",
+] as const;
+
+export type ClusterProfile = (typeof profileNames)[number];
 
 interface Steering {
   /** Replaces the usual weights. */
-  readonly weights: Partial<FaultWeights>;
+  readonly weights?: FaultWeights;
   /** Average time between two faults, in milliseconds. */
   readonly faultGapMs: number;
   /** Returns overrides for the random plan. */
@@ -31,8 +34,15 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
   // again before the logs have converged.
   partitions: {
     weights: {
-      ...{ "cut off": 10, "cut one way": 10, "cut a link": 10, "flapping link": 6, "break sessions": 6, transfer: 4 },
-      ...{ pause: 3, kill: 1, "power cut": 1 },
+      "cut off": 10,
+      "cut one way": 10,
+      "cut a link": 10,
+      "flapping link": 6,
+      "break sessions": 6,
+      transfer: 4,
+      pause: 3,
+      kill: 1,
+      "power cut": 1,
     },
     faultGapMs: 250,
     steer: (random, { network }) => ({
@@ -45,17 +55,15 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
   // followers often restart from a checkpoint.
   disks: {
     weights: {
-      ...{
-        "power cut": 8,
-        "full disk": 8,
-        "slow disk": 6,
-        wipe: 4,
-        "put back": 6,
-        "crash loop": 3,
-        kill: 2,
-        "bit flip": 16,
-      },
-      ...{ "change voters": 4 },
+      "power cut": 8,
+      "full disk": 8,
+      "slow disk": 6,
+      wipe: 4,
+      "put back": 6,
+      "crash loop": 3,
+      kill: 2,
+      "bit flip": 16,
+      "change voters": 4,
     },
     faultGapMs: 350,
     steer: (random) => ({ syncFails: random.pick([0, 0.001, 0.003]), segmentBytes: random.pick([1200, 2000, 8000]) }),
@@ -64,17 +72,15 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
   // partitions in between.
   voters: {
     weights: {
-      ...{
-        "change voters": 16,
-        transfer: 6,
-        wipe: 6,
-        create: 2,
-        delete: 2,
-        "cut off": 4,
-        kill: 3,
-        "power cut": 2,
-        "clean stop": 2,
-      },
+      "change voters": 16,
+      transfer: 6,
+      wipe: 6,
+      create: 2,
+      delete: 2,
+      "cut off": 4,
+      kill: 3,
+      "power cut": 2,
+      "clean stop": 2,
     },
     faultGapMs: 250,
     steer: (random) => ({ segmentBytes: random.pick([1200, 8000, 1 << 20]) }),
@@ -82,20 +88,18 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
   // Nodes restart with both synced and unsynced votes, terms and batches. They also crash during startup.
   crashes: {
     weights: {
-      ...{
-        kill: 8,
-        "power cut": 8,
-        "power cut of all": 5,
-        "crash loop": 8,
-        "clean stop": 3,
-        "cut off": 2,
-        transfer: 2,
-      },
+      kill: 8,
+      "power cut": 8,
+      "power cut of all": 5,
+      "crash loop": 8,
+      "clean stop": 3,
+      "cut off": 2,
+      transfer: 2,
     },
     faultGapMs: 250,
     steer: (random) => ({ thinkMaxMs: random.pick([5, 20]) }),
   },
-  // Late answers: slow messages and disks, and processes that pause for seconds.
+  // Late responses: slow messages and disks, and processes that pause for seconds.
   slow: {
     weights: { pause: 12, "slow disk": 6, "clock jump": 4, "break sessions": 4, "cut a link": 4, kill: 1, transfer: 2 },
     faultGapMs: 400,
@@ -131,11 +135,7 @@ export const profiles: Readonly<Record<ClusterProfile, Steering>> = {
     }),
   },
   // No faults: leaders must not change, and slow or wasteful behavior becomes visible.
-  calm: { weights: {}, faultGapMs: Number.POSITIVE_INFINITY, steer: () => ({ syncFails: 0 }) },
+  calm: { faultGapMs: Number.POSITIVE_INFINITY, steer: () => ({ syncFails: 0 }) },
   // The usual faults, but runs are longer, so that segments fill up and checkpoints grow old.
-  long: { weights: {}, faultGapMs: 500, steer: (random) => ({ busyMs: random.between(8000, 30_000) }) },
+  long: { faultGapMs: 500, steer: (random) => ({ busyMs: random.between(8000, 30_000) }) },
 };
-
-export const profileNames: readonly ClusterProfile[] = [
-  ...(["partitions", "disks", "voters", "crashes", "slow", "copies", "streams", "calm", "long"] as const),
-];

@@ -57,7 +57,7 @@ export class PromiseWatch {
   }
 
   /** The replica truncated its log to `end`. */
-  cut(replica: ReplicaId, end: number, digest: string | undefined): void {
+  truncated(replica: ReplicaId, end: number, digest: string | undefined): void {
     const { durable } = this.#of(replica);
     if (durable && durable.end > end) durable.end = end;
     if (durable && durable.end === end) durable.digest = digest;

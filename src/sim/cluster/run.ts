@@ -27,7 +27,7 @@ import { othersHaveMajority } from "./old-disks.ts";
 import { type ClusterPlan, planOf } from "./plan.ts";
 import type { ClusterProfile } from "./profiles.ts";
 import { type RunScript, scripted, scriptOf } from "./run-script.ts";
-import { count, type World } from "./world.ts";
+import { count, sleep, type World } from "./world.ts";
 
 /** Longest wait, after all faults have ended, until the cluster can spare a node. Virtual milliseconds. */
 const spareMaxMs = 5000;
@@ -78,24 +78,20 @@ export async function runCluster(seed: number, options: ClusterRunOptions = {}):
   const counted = (what: string) => count({ tally }, what);
   const links = { timeline, random: SimRandom.of(seed, 3), plan: plan.network, trace: timedTrace, count: counted };
   const world: World = {
-    ...{
-      seed,
-      plan,
-      timeline,
-      network: new SimNetwork(links),
-      invariants: new Invariants(plan.raft, timeline),
-      hash: systemHash,
-    },
-    ...{
-      groups: new Map(),
-      corrupted: new Map(),
-      retains: true,
-      tally,
-      trace: timedTrace,
-      fail,
-      archive: new Archive(),
-      breakDisk,
-    },
+    seed,
+    plan,
+    timeline,
+    network: new SimNetwork(links),
+    invariants: new Invariants(plan.raft, timeline),
+    hash: systemHash,
+    groups: new Map(),
+    corrupted: new Map(),
+    retains: true,
+    tally,
+    trace: timedTrace,
+    fail,
+    archive: new Archive(),
+    breakDisk,
   };
   const cluster = new Cluster(world, options.direct);
   let failure: Error | undefined;
@@ -116,7 +112,7 @@ export async function runCluster(seed: number, options: ClusterRunOptions = {}):
 }
 
 class Cluster {
-  readonly histories: Histories;
+  readonly #histories: Histories;
   readonly #world: World;
   readonly #nodes: readonly SimNode[];
   readonly #direct: ClusterRunOptions["direct"];
@@ -124,7 +120,7 @@ class Cluster {
   constructor(world: World, direct: ClusterRunOptions["direct"]) {
     this.#world = world;
     this.#direct = direct;
-    this.histories = new Histories(world);
+    this.#histories = new Histories(world);
     this.#nodes = Array.from({ length: world.plan.nodes }, (_, i) => new SimNode(`n${i + 1}`, world));
   }
 
@@ -141,24 +137,24 @@ class Cluster {
     });
     const endMs = timeline.nowMs + plan.busyMs;
     const isOver = () => timeline.nowMs >= endMs;
-    const directed = this.#direct?.({ world: this.#world, nodes: this.#nodes, histories: this.histories }).then(() => {
+    const directed = this.#direct?.({ world: this.#world, nodes: this.#nodes, histories: this.#histories }).then(() => {
       // If `direct` finished after the fault phase, it may have caused new faults.
       if (isOver()) faults.healAll();
     });
     directed?.catch(this.#world.fail);
     const clients = Array.from(
       { length: plan.clients },
-      (_, i) => new SimClient(this.#world, this.#nodes, this.histories, i),
+      (_, i) => new SimClient(this.#world, this.#nodes, this.#histories, i),
     );
     const running = clients.map((client) => client.run(isOver));
-    for (const client of running) client.catch((error: unknown) => this.#world.fail(error));
+    for (const client of running) client.catch(this.#world.fail);
     await this.#until(isOver, plan.busyMs + 1000, "time does not pass");
     this.#world.trace?.("--- all faults end");
     faults.healAll();
     verifyCorrupted(this.#world, this.#nodes);
-    const away = await this.#leaveOneAway();
-    await this.#healed(clients.length);
-    away?.start();
+    const stopped = await this.#stopSpareNode();
+    await this.#checkProgress(clients.length);
+    stopped?.start();
     await Promise.all([...running, directed]);
     await this.#endRetention();
     await this.#agree();
@@ -179,7 +175,7 @@ class Cluster {
    * Sometimes stops one node, if every group has a majority without it. The other nodes must then make progress on
    * their own. Resolves with the stopped node.
    */
-  async #leaveOneAway(): Promise<SimNode | undefined> {
+  async #stopSpareNode(): Promise<SimNode | undefined> {
     const { seed, timeline, groups, invariants } = this.#world;
     const random = SimRandom.of(seed, 10);
     // If a node's disk was restored from an old copy, keep that node and the leaders running, so that a leader has to
@@ -196,7 +192,7 @@ class Cluster {
     const untilMs = timeline.nowMs + spareMaxMs;
     while (!isSpare()) {
       if (timeline.nowMs >= untilMs) return undefined;
-      await this.#sleep(10);
+      await sleep(this.#world, 10);
     }
     count(this.#world, "a node stayed down at the end");
     node.kill();
@@ -204,10 +200,10 @@ class Cluster {
   }
 
   /** Each group must accept an append within `progressMs`. */
-  async #healed(clients: number): Promise<void> {
+  async #checkProgress(clients: number): Promise<void> {
     const { timeline, plan, groups } = this.#world;
     const untilMs = timeline.nowMs + plan.progressMs;
-    const client = new SimClient(this.#world, this.#nodes, this.histories, clients);
+    const client = new SimClient(this.#world, this.#nodes, this.#histories, clients);
     for (const group of groups.keys()) {
       const isDone = await client.appendUntil(group, () => timeline.nowMs >= untilMs);
       must(
@@ -257,11 +253,11 @@ class Cluster {
    */
   async #compare(group: number): Promise<boolean> {
     const ends = () =>
-      this.#nodes.map(({ process }) => {
-        const g = process?.driver.core.group(group);
+      this.#nodes.map((node) => {
+        const g = node.group(group);
         if (!g || g.repairing || g.mismatch || g.role.kind === "stopped") return undefined;
         const { end, durable, commit } = g.log;
-        return durable === end && commit === end ? `${end}` : undefined;
+        return durable === end && commit === end ? end : undefined;
       });
     const agree = () => {
       const [first, ...rest] = ends();
@@ -306,14 +302,15 @@ class Cluster {
       }
       finalLogs.set(String(group), batches);
     }
-    const [first] = checkHistory(this.histories.operations, finalLogs);
+    const [first] = checkHistory(this.#histories.operations, finalLogs);
     if (first) throw new Broken(first.sentence);
   }
 
   #stateOf(group: number): string {
     return this.#nodes
-      .map(({ id, process }) => {
-        const g = process?.driver.core.group(group);
+      .map((node) => {
+        const { id } = node;
+        const g = node.group(group);
         if (!g) return `${id} has no open replica`;
         const { end, durable, commit, base, voters } = g.log;
         return `${id} ${g.role.kind} term ${g.term} end ${end} durable ${durable} commit ${commit} base ${base.index} voters ${voters.map(nodeOf).join()}`;
@@ -326,14 +323,8 @@ class Cluster {
     const untilMs = timeline.nowMs + withinMs;
     while (!holds()) {
       must(timeline.nowMs < untilMs, typeof otherwise === "string" ? otherwise : otherwise());
-      await this.#sleep(10);
+      await sleep(this.#world, 10);
     }
-  }
-
-  #sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#world.timeline.after(ms, resolve);
-    });
   }
 }
 
@@ -342,6 +333,6 @@ function openLog({ process }: SimNode, group: number): GroupLog | undefined {
   return process?.driver.group(group)?.log;
 }
 
-function leadsAny({ process }: SimNode): boolean {
-  return [...(process?.known ?? [])].some((group) => process?.driver.core.group(group)?.role.kind === "leader");
+function leadsAny(node: SimNode): boolean {
+  return [...(node.process?.known ?? [])].some((group) => node.group(group)?.role.kind === "leader");
 }

@@ -63,7 +63,7 @@ export class SimStream implements RetainedStream {
   readonly #group: ReplicaGroup;
   readonly #replica: Replica;
   readonly #stream: LogStream;
-  readonly #waiting = new Set<() => void>();
+  readonly #waiting: (() => void)[] = [];
   /** Whether retention is dropping records right now. */
   isRetaining = false;
 
@@ -177,28 +177,15 @@ export class SimStream implements RetainedStream {
 
   /** Ends the stream, and resolves when the end is committed. */
   async close(): Promise<void> {
-    try {
-      await this.#replica.end();
-    } catch (error) {
-      if (!(error instanceof ClosedError)) throw error;
-      await this.#until(() => this.#replica.commit.index >= error.end);
-    }
+    await this.#replica.end();
   }
 
   async #until(holds: () => boolean): Promise<void> {
-    while (!holds()) {
-      await new Promise<void>((resolve) => {
-        const wake = () => {
-          this.#waiting.delete(wake);
-          resolve();
-        };
-        this.#waiting.add(wake);
-      });
-    }
+    while (!holds()) await new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
 
   #wake(): void {
-    for (const wake of [...this.#waiting]) wake();
+    for (const wake of this.#waiting.splice(0)) wake();
   }
 }
 

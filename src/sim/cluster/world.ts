@@ -47,3 +47,8 @@ export interface World {
 export function count({ tally }: Pick<World, "tally">, what: string): void {
   tally.set(what, (tally.get(what) ?? 0) + 1);
 }
+
+/** Waits in virtual time. */
+export function sleep({ timeline }: World, ms: number): Promise<void> {
+  return new Promise((resolve) => timeline.after(ms, resolve));
+}

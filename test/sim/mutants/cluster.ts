@@ -51,7 +51,7 @@ export const cluster: Mutants = {
       runs: { seeds: 30, profile: "elections", says: /invariant (6|13): / },
     },
     {
-      broken: "a leader counts what a follower has before it compares the logs",
+      broken: "a leader counts a follower's batches before it compares the logs",
       rule: "count-after-check",
       before: "updateProgress(g, role, replica, fetch.durable, context);\nadvanceCommit(g, role, context);",
       fails: "src/raft/scripts.test.ts > 03-durable-of-unchecked-position",
@@ -127,7 +127,7 @@ export const cluster: Mutants = {
       runs: { seeds: 30, profile: "elections", says: /invariant 3: / },
     },
     {
-      broken: "a replica grants a pre-vote to one that lacks batches",
+      broken: "a replica grants a pre-vote to a candidate that lacks batches",
       rule: "pre-vote-for-complete-log",
       instead: 'if (!isAtFloor(g, last)) return "rejected a pre-vote: the log is behind";',
       fails: "src/raft/scripts.test.ts > vote-log-behind",
@@ -140,7 +140,7 @@ export const cluster: Mutants = {
       fails: "src/raft/scripts.test.ts > floor: A replica that discarded part of its log",
     },
     {
-      broken: "a replica answers for the one that was on its disk before",
+      broken: "a replica votes in place of its predecessor on the same node",
       rule: "vote-is-for-one-replica",
       instead: "",
       also: [{ rule: "voter-names-itself", instead: "const header = { group, term, from: request.to, to: from };" }],
@@ -161,7 +161,7 @@ export const cluster: Mutants = {
       runs: { seeds: 20, profile: "voters", says: /invariant (5|13): / },
     },
     {
-      broken: "a leader goes on in its term after a restart",
+      broken: "a leader continues its term after a restart",
       rule: "new-leader-new-term",
       before: "if (g.votedFor === g.self && g.lastFetchId === 0) return becomeLeader(g, context);",
       also: [
@@ -188,13 +188,13 @@ export const cluster: Mutants = {
       runs: { seeds: 10, profile: "removed voter", says: /invariant (1|3): / },
     },
     {
-      broken: "a replica that is no voter in its own log does not vote",
+      broken: "a replica that is not a voter in its own log does not vote",
       rule: "vote-is-for-one-replica",
       before: "if (!g.log.voters.includes(g.self)) return;",
       fails: "src/raft/scripts.test.ts > 19-observer-votes",
     },
     {
-      broken: "a candidate does not learn a higher term from answers",
+      broken: "a candidate does not learn a higher term from vote responses",
       rule: "learn-term-from-answers",
       instead: "",
       fails: "src/raft/scripts.test.ts > 21-longest-log-in-an-old-term",
@@ -213,7 +213,7 @@ export const cluster: Mutants = {
       fails: "src/raft/scripts.test.ts > pre-vote-live-leader",
     },
     {
-      broken: "hearing of a leader from others delays a campaign",
+      broken: "a hint about a leader delays a campaign",
       rule: "hearsay-resets-no-timer",
       before:
         'g.role = { kind: "follower", upstream: undefined, campaignAtMs: context.nowMs + electionTimeout(context) };',
@@ -278,7 +278,7 @@ export const cluster: Mutants = {
       fails: "src/raft/scripts.test.ts > disk-full-leader",
     },
     {
-      broken: "a leader that forgot batches of its own term goes on",
+      broken: "a leader that forgot batches of its own term keeps leading",
       rule: "forgetful-leader-stops",
       instead: "",
       fails: "src/raft/scripts.test.ts > leader-lost-data",
@@ -331,7 +331,7 @@ export const cluster: Mutants = {
       fails: "src/raft/scripts.test.ts > committed-is-not-truncated",
     },
     {
-      broken: "a follower takes the answer to an earlier fetch",
+      broken: "a follower accepts the response to an earlier fetch",
       rule: "follow-newest-fetch",
       instead: "",
       also: [{ rule: "batches-of-newest-fetch", instead: "if (!upstream.isAccepted) return;" }],
@@ -421,7 +421,7 @@ export const cluster: Mutants = {
       runs: { seeds: 10, profile: "leaving replica", says: /invariant 12: / },
     },
     {
-      broken: "a replica may be removed that is just becoming a voter",
+      broken: "a replica may be deleted while it is becoming a voter",
       rule: "leaving-replica-asks-leader",
       instead: "",
       fails: "src/raft/scripts.test.ts > leaving-waits-for-a-change",

@@ -49,7 +49,7 @@ export interface ForwardOptions {
 /** Limit for cached connections, because nodes come and go. The least recently used connection is closed first. */
 const connectionsMax = 256;
 /** Limit for a response: enough for a read of one 8 MiB batch and the other fields. */
-const answerMaxBytes = 16 << 20;
+const responseMaxBytes = 16 << 20;
 /** The header `grpc-timeout` has at most 8 digits. A longer deadline is not sent, so only this node enforces it. */
 const grpcTimeoutMaxMs = 99_999_999;
 
@@ -94,7 +94,7 @@ export class Forward implements Peers {
       signal,
       headers: this.#headersFor(client, span),
       clock,
-      answerMaxBytes,
+      responseMaxBytes,
     };
     try {
       const response = await unaryBytes(connection, path, message, options);

@@ -45,7 +45,7 @@ interface Unanswered {
 /** An idle call is ended after this time, to free the other node's resources. */
 const idleMaxMs = 1_000;
 /** Limit for a response. A receipt has less than 100 bytes. */
-const answerMaxBytes = 64 << 10;
+const responseMaxBytes = 64 << 10;
 
 export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
   readonly #options: ForwardedAppendStreamOptions;
@@ -85,7 +85,7 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
     });
     this.#isFirst = false;
     return new Promise((resolve, reject) => {
-      if (this.#unanswered.push({ resolve, reject }) === 1) this.#expectAnswer();
+      if (this.#unanswered.push({ resolve, reject }) === 1) this.#restartTimer();
       this.#unsent.push(enveloped(toBinary(AppendStreamRequestSchema, request)));
       this.#send();
     });
@@ -145,13 +145,13 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
 
   async #run(): Promise<void> {
     try {
-      for await (const message of new EnvelopedMessages(this.#received, answerMaxBytes)) {
+      for await (const message of new EnvelopedMessages(this.#received, responseMaxBytes)) {
         const { appended } = fromBinary(AppendStreamResponseSchema, message);
         const answer = appended && appendAnswer(appended);
         const next = this.#unanswered.shift();
         if (answer === undefined || next === undefined) throw new NoResponseError("a response matches no append");
         next.resolve(answer);
-        this.#expectAnswer();
+        this.#restartTimer();
       }
       throw this.#ending;
     } catch (error) {
@@ -160,8 +160,8 @@ export class ForwardedAppendStream implements PeerAppendStream, ResponseReader {
     }
   }
 
-  /** Restarts the timer: for the next response, or for ending the idle call. */
-  #expectAnswer(): void {
+  /** The timer limits the wait for the next response, or ends the call once it is idle. */
+  #restartTimer(): void {
     const { clock, answerMaxMs } = this.#options;
     this.#timer?.cancel();
     if (this.#unanswered.length > 0) this.#timer = clock.after(answerMaxMs, () => this.abandon());

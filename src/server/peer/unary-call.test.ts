@@ -13,7 +13,7 @@ import { ErrorDetailSchema, Reason } from "../../wire/gen/tailrace/v1/error_pb.t
 import { AppendRequestSchema, AppendResponseSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { unaryBytes } from "./unary-call.ts";
 
-const answerMaxBytes = 1_000;
+const responseMaxBytes = 1_000;
 
 describe("a unary call to another node", () => {
   const server = http2.createServer();
@@ -49,7 +49,7 @@ describe("a unary call to another node", () => {
         timeoutMs: 10_000,
         signal: new AbortController().signal,
         clock: systemClock,
-        answerMaxBytes,
+        responseMaxBytes,
         headers: { "tailrace-forwarded": "n1" },
         ...more,
       },
@@ -172,7 +172,7 @@ describe("a unary call to another node", () => {
   });
 
   test("rejects a response that is too large", async () => {
-    serve = (stream) => answered(stream, new Uint8Array(answerMaxBytes + 1));
+    serve = (stream) => answered(stream, new Uint8Array(responseMaxBytes + 1));
     await assert.rejects(call(), { code: Code.ResourceExhausted });
   });
 });

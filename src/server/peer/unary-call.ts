@@ -16,7 +16,7 @@ export interface UnaryCallOptions {
   readonly signal: AbortSignal;
   readonly headers: Readonly<Record<string, string>>;
   readonly clock: Clock;
-  readonly answerMaxBytes: number;
+  readonly responseMaxBytes: number;
 }
 
 const statusOk = 200;
@@ -41,20 +41,20 @@ export async function unaryBytes(
     ...Object.entries(options.headers),
   ];
   const ask = (reader: ResponseReader) => connection.request("POST", path, headers, reader, message);
-  const { status, bytes } = await answerOf(ask, options);
+  const { status, bytes } = await responseOf(ask, options);
   if (status === statusOk) return bytes;
   throw errorFromJsonBytes(bytes, undefined, new ConnectError(`HTTP status ${status}`, codeFromHttpStatus(status)));
 }
 
-interface Answer {
+interface WholeResponse {
   readonly status: number;
   readonly bytes: Uint8Array;
 }
 
-function answerOf(
+function responseOf(
   ask: (reader: ResponseReader) => ClientRequest,
-  { timeoutMs, signal, clock, answerMaxBytes }: Omit<UnaryCallOptions, "headers">,
-): Promise<Answer> {
+  { timeoutMs, signal, clock, responseMaxBytes }: Omit<UnaryCallOptions, "headers">,
+): Promise<WholeResponse> {
   return new Promise((resolve, reject) => {
     if (signal.aborted) {
       reject(canceled());
@@ -82,7 +82,7 @@ function answerOf(
       onData(bytes) {
         length += bytes.length;
         request.consumed(bytes.length);
-        if (length > answerMaxBytes) giveUp(new ConnectError("the response is too large", Code.ResourceExhausted));
+        if (length > responseMaxBytes) giveUp(new ConnectError("the response is too large", Code.ResourceExhausted));
         else chunks.push(bytes);
       },
       onEnd() {

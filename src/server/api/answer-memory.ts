@@ -21,7 +21,7 @@ interface Waiting {
 /**
  * Limits the memory of all responses that clients haven't received yet. A read reserves its bytes before it starts, and
  * releases them when its response is sent or its client is gone.
- * - Slow clients leave room for others: one client can hold at most three quarters of the memory, and a second client
+ * - Slow clients can't starve others: one client can hold at most three quarters of the memory, and a second client
  *   three quarters of the rest.
  * - Reads of one client start in order of arrival. Waiting clients take turns.
  */
@@ -30,11 +30,11 @@ export class AnswerMemory {
   readonly #clock: Clock;
   readonly #waitMaxMs: number | undefined;
   readonly #held = new WeakMap<Exchange, number>();
-  /** Waiting reads of each client in order of arrival. The client whose turn is next is the first. */
+  /** Waiting reads of each client in order of arrival. The first client has the next turn. */
   readonly #waiting = new Map<ClientUse | undefined, Set<Waiting>>();
   #bytes = 0;
 
-  /** @param waitMaxMs How long a response waits for room. If undefined, it waits for as long as its call lasts. */
+  /** @param waitMaxMs How long a response waits for memory. If undefined, it waits for as long as its call lasts. */
   constructor(maxBytes: number, clock: Clock, waitMaxMs: number | undefined) {
     this.#maxBytes = maxBytes;
     this.#clock = clock;
@@ -47,12 +47,12 @@ export class AnswerMemory {
   }
 
   /**
-   * Reserves `bytes` for the response to a request, as soon as there is room.
-   * @throws {TailraceError} `limit`: there was no room in time.
+   * Reserves `bytes` for the response to a request, as soon as enough memory is free.
+   * @throws {TailraceError} `limit`: no memory became free in time.
    */
   take(exchange: Exchange, bytes: number, call: Call): Promise<void> | undefined {
     if (call.ended !== undefined) throw call.ended;
-    if (this.#waiting.size > 0 || !this.#fits(exchange.client, bytes)) return this.#turn(exchange, bytes, call);
+    if (this.#waiting.size > 0 || !this.#fits(exchange.client, bytes)) return this.#wait(exchange, bytes, call);
     this.#hold(exchange, bytes);
     return undefined;
   }
@@ -87,7 +87,7 @@ export class AnswerMemory {
     if (held === undefined) exchange.whenClosed(() => this.correct(exchange, 0));
   }
 
-  /** Whether there is room for `bytes`. A client that holds no memory yet may take all the memory that is left. */
+  /** Whether `bytes` can be reserved. A client that holds no memory yet may take all the memory that is left. */
   #fits(client: ClientUse | undefined, bytes: number): boolean {
     // A single response always fits, even if it is larger than the limit.
     if (this.#bytes === 0) return true;
@@ -96,7 +96,7 @@ export class AnswerMemory {
     return freeBytes >= 0 && (heldBytes === 0 || heldBytes + bytes <= heldPerFreeByte * freeBytes);
   }
 
-  #turn(exchange: Exchange, bytes: number, call: Call): Promise<void> {
+  #wait(exchange: Exchange, bytes: number, call: Call): Promise<void> {
     const { client } = exchange;
     const reads = this.#waiting.get(client) ?? new Set();
     return new Promise((resolve, reject) => {
@@ -109,7 +109,7 @@ export class AnswerMemory {
       const fail = (reason: Error) => {
         leave();
         reject(reason);
-        // Others may have waited only because this read was too large.
+        // Other reads may have been waiting only behind this large one.
         this.#wake();
       };
       const begin = () => {
@@ -122,7 +122,7 @@ export class AnswerMemory {
       const stop = call.onEnd(fail);
       reads.add(waiting);
       this.#waiting.set(client, reads);
-      // There may be room for this client, although others wait because they hold too much.
+      // This read may fit at once: the other clients may be waiting only because they hold too much.
       this.#wake();
     });
   }
@@ -130,7 +130,7 @@ export class AnswerMemory {
   #wake(): void {
     for (const [client, reads] of this.#waiting) {
       const [first] = reads;
-      const { exchange, bytes, begin } = present(first, "a client that waits has a read");
+      const { exchange, bytes, begin } = present(first, "a waiting client has a read");
       if (this.#fits(client, bytes)) {
         // The client's next read waits until the other clients have had their turns.
         this.#waiting.delete(client);
@@ -147,7 +147,7 @@ export class AnswerMemory {
 
   #full(): TailraceError {
     const limit = { name: "answers_max_bytes", value: this.#maxBytes };
-    const todo = "Try again in a moment: clients are taking too many large answers at once";
+    const todo = "Try again in a moment: the node is sending too many large responses at once";
     return limitExceeded("Cannot read now", limit, todo, { retryAfterMs });
   }
 }

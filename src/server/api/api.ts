@@ -63,9 +63,7 @@ export interface ApiOptions {
   readonly tls?: PortOptions["tls"];
   /** Proxies that may connect without TLS and report their clients' addresses. */
   readonly proxies?: TrustedProxies | undefined;
-  /**
-   * By default, only administrators are authorized, unless the node is open (it has no authentication and no policy).
-   */
+  /** By default, only administrators are authorized, unless the node has no authentication and no policy. */
   readonly permissions?: Permissions;
   /**
    * Must use the same object as `permissions`. A cluster node passes its own instance, to exchange renewed tokens with
@@ -74,7 +72,7 @@ export interface ApiOptions {
   readonly openCalls?: OpenCalls;
   /** If absent, the node accepts no JWTs. */
   readonly tokens?: JwtVerifier | undefined;
-  /** Whether there may be an access policy that the node has not loaded yet during startup. Default: false. */
+  /** Whether the node may have an access policy that is not loaded yet during startup. Default: false. */
   readonly expectsPolicy?: boolean;
   /** If absent, calls are not audited. */
   readonly audit?: AuditLog;
@@ -97,10 +95,7 @@ export interface CloseOptions {
    * is still reading.
    */
   readonly closeMaxMs?: () => number;
-  /**
-   * Called if calls are still open after `drainMaxMs`. It must make those calls stop waiting, so that they get a
-   * response.
-   */
+  /** Called if calls are still open after `drainMaxMs`. It must end their waits, so that they get a response. */
   readonly giveUp?: () => void;
 }
 
@@ -123,9 +118,9 @@ export interface Api {
 }
 
 /** How long HTTP/2 clients may take to read responses that were sent before the port closes. */
-const lastAnswersMaxMs = 10_000;
+const lastResponsesMaxMs = 10_000;
 /** How long the host server may take to accept the last responses of the mounted app. */
-const mountedAnswersMaxMs = 2_500;
+const mountedResponsesMaxMs = 2_500;
 /** Lower limit of `answerMaxMs`. */
 const answerMinMs = 200;
 
@@ -187,7 +182,6 @@ export function createApi(options: ApiOptions): Api {
     answerMemory: new AnswerMemory(limits.answersMaxBytes, clock, readWaitMaxMs),
     tailMemory: new AnswerMemory(limits.answersMaxBytes, clock, undefined),
     turns: new EventLoopTurns(),
-    answerStallMaxMs: limits.answerStallMaxMs,
     nextCallId: callIds(clock),
     reports: new CallReports(logger, options.tracer),
   };
@@ -199,14 +193,13 @@ export function createApi(options: ApiOptions): Api {
   const isBehindProxies = options.proxies !== undefined && options.tls === undefined;
   const listener = createRequestListener({ api, app, rpcs, origins, isBehindProxies, logger });
   const mounted = createMountedApp(api, app, listener);
-  const onRejected = () => metrics.connectionRefused();
   const tlsFailures = new TlsFailures(registry, clock, logger);
   const port: Port = new Port({
     listener,
     settings,
     clock,
-    answerStallMaxMs: api.answerStallMaxMs,
-    onRejected,
+    answerStallMaxMs: limits.answerStallMaxMs,
+    onRejected: () => metrics.connectionRejected(),
     onTlsFailure: (...failure) => tlsFailures.add(...failure),
     connected: (address) => clients.connected(address),
     tls: options.tls,
@@ -237,8 +230,8 @@ export function createApi(options: ApiOptions): Api {
       }
       openCalls.accessTokens.close();
       const leftMs = closeMaxMs?.();
-      const mountedMaxMs = Math.min(leftMs ?? mountedAnswersMaxMs, mountedAnswersMaxMs);
-      await Promise.all([port.close(leftMs, lastAnswersMaxMs), mounted.close(mountedMaxMs)]);
+      const mountedMaxMs = Math.min(leftMs ?? mountedResponsesMaxMs, mountedResponsesMaxMs);
+      await Promise.all([port.close(leftMs, lastResponsesMaxMs), mounted.close(mountedMaxMs)]);
     },
   };
 }

@@ -5,19 +5,19 @@ import { type Context, Hono, type Next } from "hono";
 import { routePath } from "hono/route";
 import type { Logger } from "pino";
 import type { Registry } from "prom-client";
-import { type ClusterOperation, pageOperations } from "../../access/operations.ts";
+import { pageOperations } from "../../access/operations.ts";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { Cors } from "../auth/cors.ts";
 import { eventRejection } from "../rest/events.ts";
 import { restError, unsupportedMethod } from "../rest/problems.ts";
-import { rejectedFate } from "../rest/request.ts";
+import { rejectedOutcome } from "../rest/request.ts";
 import { addRest } from "../rest/routes.ts";
 import type { RpcServer } from "../rpc/rpc.ts";
 import { Call, traceIdOf } from "./call.ts";
 import { requestIdHeader } from "./call-reports.ts";
 import type { ApiContext } from "./context.ts";
-import { withDetail } from "./errors.ts";
+import { internalError, withDetail } from "./errors.ts";
 import { addPages, pagePaths } from "./pages.ts";
 
 export interface ApiEnv {
@@ -25,8 +25,9 @@ export interface ApiEnv {
 }
 
 export type ApiApp = Hono<ApiEnv>;
+export type RequestContext = Context<ApiEnv>;
 
-export interface AppOptions {
+interface AppOptions {
   readonly rpcs: RpcServer;
   readonly cors: Cors;
   readonly registry: Registry;
@@ -42,7 +43,10 @@ export function createApp(api: ApiContext, { rpcs, cors, registry, version, logg
   const app: ApiApp = new Hono();
   for (const path of rpcs.paths) {
     // The mounted app takes its paths from these routes. On the node's own port, RPCs bypass the app.
-    app.on(["POST", "GET"], path, (c) => handOver(c, rpcs));
+    app.on(["POST", "GET"], path, (c) => {
+      rpcs.serve(c.env.exchange);
+      return RESPONSE_ALREADY_SENT;
+    });
   }
   // Answer CORS preflights for unknown RPCs too. Otherwise a web page couldn't read the error that says the RPC is
   // unknown.
@@ -50,31 +54,32 @@ export function createApp(api: ApiContext, { rpcs, cors, registry, version, logg
   for (const path of [...pagePaths, "/v1/*"]) app.use(path, cors.middleware);
   app.use((c, next) => authenticate(c, next, api));
   for (const [path, operation] of pageOperations) {
-    if (operation !== "everybody") app.get(path, (c, next) => authorize(c, next, api, operation));
+    if (operation === "everybody") continue;
+    app.get(path, async (c, next) => {
+      const denial = api.permissions.whyNot({ caller: api.callers.of(c.env.exchange) }, operation, undefined);
+      return denial === undefined ? await next() : rejection(c, api, denial);
+    });
   }
   addPages(app, api, registry, version);
   addRest(app, api);
   app.notFound((c) => {
     const { path } = c.req;
-    if (rpcs.accepts(c.env.exchange)) return handOver(c, rpcs);
     const allowed = methodsAt(app, path);
     const requestId = api.nextCallId();
     if (allowed.length > 0) return unsupportedMethod(c.req, allowed, { requestId });
-    const message = `There is nothing at ${withoutTokenSecrets(path).slice(0, 200)}`;
+    const message = `There is no route for ${withoutTokenSecrets(path).slice(0, 200)}`;
     return restError(withDetail(Code.NotFound, message, { requestId, todo: "See /openapi.json for all paths" }));
   });
   app.onError((error, c) => {
     const id = api.nextCallId();
     logger.error({ err: error, requestId: id, traceId: traceIdOf(c.req), callId: id }, "Internal error in a request");
-    const detail = { requestId: id, todo: "Give the id of the call to the operator of the node" };
-    const message = `Internal error in call ${id}: see the log of the node`;
-    return restError(withDetail(Code.Internal, message, detail));
+    return restError(internalError({ callId: id, rpc: "rest" }));
   });
   return app;
 }
 
 /** Rejects unauthenticated callers, except on public pages: load balancers have no credentials. */
-async function authenticate(c: Context<ApiEnv>, next: Next, api: ApiContext): Promise<Response | undefined> {
+async function authenticate(c: RequestContext, next: Next, api: ApiContext): Promise<Response | undefined> {
   try {
     await new Promise<void>((resolve, reject) => api.clients.admit(c.env.exchange, resolve, reject));
   } catch (error) {
@@ -84,21 +89,8 @@ async function authenticate(c: Context<ApiEnv>, next: Next, api: ApiContext): Pr
   return undefined;
 }
 
-/** Rejects callers that lack permission for the operation. */
-async function authorize(
-  c: Context<ApiEnv>,
-  next: Next,
-  api: ApiContext,
-  operation: ClusterOperation,
-): Promise<Response | undefined> {
-  const why = api.permissions.whyNot({ caller: api.callers.of(c.env.exchange) }, operation, undefined);
-  if (why !== undefined) return rejection(c, api, why);
-  await next();
-  return undefined;
-}
-
-function rejection(c: Context<ApiEnv>, api: ApiContext, error: unknown): Response {
-  const fate = rejectedFate(c.req.method, c.req.path);
+function rejection(c: RequestContext, api: ApiContext, error: unknown): Response {
+  const fate = rejectedOutcome(c.req.method, c.req.path);
   const { exchange } = c.env;
   // Names the call by its route, because the path may contain secrets.
   const call = new Call(api.nextCallId(), routePath(c, -1), exchange, api.callers.identified(exchange));
@@ -116,9 +108,4 @@ function rejection(c: Context<ApiEnv>, api: ApiContext, error: unknown): Respons
 function methodsAt(app: ApiApp, path: string): readonly string[] {
   const routes = app.routes.filter((route) => route.path === path);
   return [...new Set(routes.map(({ method }) => method))].filter((method) => method !== "ALL").sort();
-}
-
-function handOver(c: Context<ApiEnv>, rpcs: RpcServer): Response {
-  rpcs.serve(c.env.exchange);
-  return RESPONSE_ALREADY_SENT;
 }

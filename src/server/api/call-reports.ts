@@ -13,11 +13,9 @@ import { detailOf } from "./errors.ts";
 
 export const requestIdHeader = "tailrace-request-id";
 /** Header of W3C Trace Context, level 2: the span of the call, in the format of `traceparent`. */
-export const traceResponseHeader = "traceresponse";
+const traceResponseHeader = "traceresponse";
 
-/**
- * Codes that mark a server span as failed, as in OpenTelemetry's conventions for gRPC. The others are client errors.
- */
+/** Codes that mark a server span as failed, as in OpenTelemetry's conventions for gRPC. The rest are client errors. */
 const serverFaults: ReadonlySet<Code> = new Set([
   Code.Unknown,
   Code.DeadlineExceeded,

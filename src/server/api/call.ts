@@ -7,6 +7,7 @@ import type { Clock, Timer } from "../../host/clock.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { Client, Routing } from "../../stream/types.ts";
 import { type Caller, encodeCaller } from "../auth/caller.ts";
+import type { ApiContext } from "./context.ts";
 import { CallEndedError, type ErrorContext } from "./errors.ts";
 
 /** The longest delay that the runtime's timers support. Deadlines that are further away are ignored. */
@@ -18,8 +19,8 @@ export const forwardedHeader = "tailrace-forwarded";
 export const forwardedForHeader = "tailrace-forwarded-for";
 
 /**
- * Header of a forwarded request: its caller, as `encodeCaller` writes it. Absent if the forwarding node is open (it has
- * no authentication and no policy).
+ * Header of a forwarded request: its caller, as `encodeCaller` writes it. Absent if the forwarding node has no
+ * authentication and no policy.
  */
 export const forwardedCallerHeader = "tailrace-forwarded-caller";
 
@@ -69,7 +70,7 @@ export class Call implements Client {
     this.#routing = exchange.isForwarded ? "forwarded" : "pass_on";
   }
 
-  /** Undefined if the node that the client called is open (it has no authentication and no policy). */
+  /** Undefined if the node that the client called has no authentication and no policy. */
   get caller(): Caller | undefined {
     return this.#caller;
   }
@@ -114,8 +115,8 @@ export class Call implements Client {
   /** The client's address, as `networkOf` returns it. */
   get address(): string {
     const { exchange } = this;
-    const behind = exchange.isForwarded ? exchange.header(forwardedForHeader) : undefined;
-    return behind ?? networkOf(exchange.clientAddress);
+    const forwardedFor = exchange.isForwarded ? exchange.header(forwardedForHeader) : undefined;
+    return forwardedFor ?? networkOf(exchange.clientAddress);
   }
 
   get subject(): string | undefined {
@@ -177,8 +178,8 @@ export class Call implements Client {
   }
 
   /**
-   * Resolves with the outcome of `work`, unless the deadline passes first. For work that continues without the client.
-   * Costs nothing if there is no deadline.
+   * Like `race`, but costs nothing if the call has no deadline. Use it for work that continues after the client has
+   * disconnected.
    */
   raceDeadline<T>(work: Promise<T>): Promise<T> {
     return this.#deadline === undefined && this.#ended === undefined ? work : this.race(work);
@@ -200,6 +201,19 @@ export class Call implements Client {
       );
     });
   }
+}
+
+/** Begins the call of an admitted request. A stopping node waits for the call until its exchange is closed. */
+export function beginCall(api: ApiContext, rpc: string, exchange: Exchange): Call {
+  const call = new Call(api.nextCallId(exchange), rpc, exchange, api.callers.of(exchange));
+  api.reports.begin(call);
+  api.drain.enter();
+  exchange.whenClosed((isComplete) => {
+    if (isComplete) call.finish();
+    else call.end("canceled");
+    api.drain.leave();
+  });
+  return call;
 }
 
 /** The trace id in the `traceparent` of a request. */

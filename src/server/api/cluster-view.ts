@@ -31,7 +31,7 @@ export interface ClusterStatus {
   readonly underReplicated?: Some<string>;
   /** All known nodes, ordered by id. */
   readonly servers: readonly ServerStatus[];
-  /** Whether the nodes can go back to the previous release. */
+  /** Whether the nodes can be downgraded to the previous release. */
   readonly downgrade?: Downgrade;
 }
 
@@ -45,7 +45,7 @@ export interface LeaderlessStream {
   readonly name: string;
   /** The stream's voters. */
   readonly voters: readonly string[];
-  /** Voters that came back with another disk, so their copy is lost. */
+  /** Voters that restarted with another disk, so their copy is lost. */
   readonly replaced: readonly string[];
 }
 
@@ -64,9 +64,7 @@ export interface ServerStatus extends Member {
   readonly health: ServerHealth | undefined;
   /** The member's largest lag among the streams that this node leads. Undefined if the member doesn't lag. */
   readonly lag: ServerLag | undefined;
-  /**
-   * Serial number of the member's certificate, if this node rejects that certificate as blocked by the access policy.
-   */
+  /** Serial number of the member's certificate, if this node rejects it because the access policy blocks it. */
   readonly blockedSerialNumber?: string | undefined;
 }
 
@@ -80,7 +78,7 @@ export interface SecurityReport {
   readonly takesClientCertificates?: boolean;
 }
 
-/** Health of a node. `why` is a sentence for people. */
+/** Health of a node. `why` is a human-readable sentence. */
 export type ServerHealth = SecurityReport &
   (
     | { readonly kind: "serving" }
@@ -133,7 +131,7 @@ export interface RecoveredStream {
   readonly endOffset: number;
   /** Nodes whose copies are lost. */
   readonly lost: readonly string[];
-  /** Nodes that hold other copies, but don't answer. The recovery waits for them. */
+  /** Nodes that hold other copies, but don't respond. The recovery waits for them. */
   readonly missing: readonly string[];
   /** The stream accepts appends again. */
   readonly isRecovered: boolean;

@@ -50,10 +50,7 @@ export interface ApiContext {
   readonly appendTimes: AppendTimes;
   readonly debug: DebugContext | undefined;
   readonly drain: Drain;
-  /**
-   * URL of another node that clients can use when this one stops, such as `http://10.0.0.2:8400`. Empty if none is
-   * known.
-   */
+  /** URL of another node that clients can use when this one stops. Empty if none is known. */
   readonly elsewhere: () => string;
   readonly mapError: ErrorMapper;
   readonly audit: CallAudit;
@@ -76,8 +73,6 @@ export interface ApiContext {
   /** Memory for the batches that tails are sending. Separate, so that slow tails can't block reads. */
   readonly tailMemory: AnswerMemory;
   readonly turns: EventLoopTurns;
-  /** A client that reads nothing of a complete response for this long is disconnected. */
-  readonly answerStallMaxMs: number;
   /** Returns a new call id. A forwarded request keeps its id. */
   readonly nextCallId: (exchange?: Exchange) => string;
   readonly reports: CallReports;
@@ -86,18 +81,12 @@ export interface ApiContext {
 /** How long a client should wait before it retries, while the node is starting or stopping. */
 const retryAfterMs = 1000;
 
-/**
- * The streams, if the node is serving.
- * @throws {TailraceError} `not_ready`.
- */
+/** @throws {TailraceError} `not_ready`: the node is not serving. */
 export function openStreams(api: ApiContext): Streams<ServedStream> {
   return serving(api).streams;
 }
 
-/**
- * The cluster, if the node is serving.
- * @throws {TailraceError} `not_ready`.
- */
+/** @throws {TailraceError} `not_ready`: the node is not serving. */
 export function openCluster(api: ApiContext): ClusterView {
   return serving(api).cluster;
 }
@@ -109,9 +98,9 @@ function serving({ state, drain }: ApiContext): Extract<NodeState, { kind: "serv
     case "serving":
       return now;
     case "recovering":
-      throw notReady(`the node is starting (${now.progress})`, "Try again when /readyz answers 200");
+      throw notReady(`the node is starting (${now.progress})`, "Try again when /readyz returns 200");
     case "failed":
-      throw notReady(now.why, "See the log of the node");
+      throw notReady(now.why, "See the node's log");
   }
 }
 

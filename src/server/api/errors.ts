@@ -16,7 +16,7 @@ import {
 } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { fromPosition } from "../../wire/position.ts";
 import { settingsMessage } from "../handlers/settings-message.ts";
-import { bodyTimeoutName } from "../rpc/message-body.ts";
+import { bodyTimeoutName, tooLarge } from "../rpc/message-body.ts";
 
 /** The call ended before its response: its deadline passed, or the client canceled it. */
 export class CallEndedError extends Error {
@@ -36,10 +36,7 @@ export interface ErrorContext {
   readonly rpc: string;
   /** The outcome of the failed append. Absent for other requests. */
   readonly fate?: "nothing_written" | "unknown" | undefined;
-  /**
-   * True if the error ended the whole call. Such an error says nothing about the append, so the client is given the
-   * outcome in this context's `fate` field.
-   */
+  /** True if the error ended the whole call. Such an error says nothing about the append, so `fate` is reported. */
   readonly endsCall?: boolean;
   /** The invalid field of the request, if the error doesn't name it. */
   readonly field?: string;
@@ -49,9 +46,7 @@ export interface ErrorContext {
   readonly requestMaxBytes?: number;
 }
 
-/**
- * Converts anything that a handler throws to the error for the client, with a detail. Internal errors are logged, once.
- */
+/** Converts anything that a handler throws to an error for the client. Logs each internal error once. */
 export type ErrorMapper = (error: unknown, context: ErrorContext) => ConnectError;
 
 /** @param requestMaxBytes The message limit of connect's handlers. */
@@ -62,18 +57,21 @@ export function errorMapper(logger: Logger, requestMaxBytes: number): ErrorMappe
       if (detail === undefined) return fromConnect(error, context, context.requestMaxBytes ?? requestMaxBytes);
       if (detail.requestId !== "" || error.code !== Code.InvalidArgument) return error;
       // The JSON decoder creates its errors without access to the call, so the id and outcome are added here.
-      const fate = fates[context.fate ?? "none"];
-      return withDetail(error.code, error.rawMessage, { ...detail, ...common(context), fate });
+      return withDetail(error.code, error.rawMessage, { ...detail, ...common(context) });
     }
     if (error instanceof TailraceError) return fromTailraceError(error, context);
     if (error instanceof CallEndedError) return fromCallEnded(error, context);
     if (error instanceof DiskError) return fromDiskError(context);
     const { callId, traceId, rpc } = context;
     logger.error({ err: error, requestId: callId, traceId, callId, rpc }, "Internal error in a call");
-    const message = `Internal error in call ${context.callId}: see the log of the node`;
-    const todo = "Give the id of the call to the operator of the node";
-    return withDetail(Code.Internal, message, { ...common(context), todo, fate: fates[context.fate ?? "none"] });
+    return internalError(context);
   };
+}
+
+/** The error for a bug. Its cause is only in the node's log, under the id of the call. */
+export function internalError(context: ErrorContext): ConnectError {
+  const message = `Internal error in call ${context.callId}: see the node's log`;
+  return withDetail(Code.Internal, message, { ...common(context), todo: "Report the call id to the node's operator" });
 }
 
 /** The detail of an error. Absent only if this server didn't create the error. */
@@ -143,31 +141,23 @@ export function reasonOf({ reason }: Pick<ErrorDetail, "reason">): Reason | unde
   return reasonsByNumber.get(reason);
 }
 
-const fates = { none: Fate.UNSPECIFIED, nothing_written: Fate.NOTHING_WRITTEN, unknown: Fate.UNKNOWN };
+const fates = { nothing_written: Fate.NOTHING_WRITTEN, unknown: Fate.UNKNOWN };
 
 /** Connect's handlers reject some requests without a detail, and report messages that they can't parse as INTERNAL. */
 function fromConnect({ code, rawMessage }: ConnectError, context: ErrorContext, requestMaxBytes: number): ConnectError {
-  const detail = { ...common(context), fate: fates[context.fate ?? "none"] };
   if (code === Code.ResourceExhausted) {
-    return withDetail(code, `Cannot accept the request: the limit request_max_bytes is ${requestMaxBytes}`, {
-      ...detail,
-      reason: WireReason.LIMIT,
-      todo: "Split the request into smaller ones",
-      limit: { name: "request_max_bytes", value: BigInt(requestMaxBytes) },
-    });
+    return fromTailraceError(tooLarge(requestMaxBytes), { ...context, endsCall: true });
   }
   const isUnparsed = code === Code.Internal && rawMessage.startsWith("parse binary");
   const isInvalid = isUnparsed || code === Code.InvalidArgument;
   return withDetail(isInvalid ? Code.InvalidArgument : code, rawMessage, {
-    ...detail,
+    ...common(context),
     reason: isInvalid ? WireReason.INVALID_FIELD : WireReason.UNSPECIFIED,
-    todo: "Check the request against tailrace/v1/*.proto, or let a protobuf or Connect library write it",
+    todo: "Check the request against tailrace/v1/*.proto, or build it with a protobuf or Connect library",
   });
 }
 
-/**
- * Converts an error without the context of a call, for example to send it to a peer that rethrows it as its own error.
- */
+/** Converts an error outside a call, for example for a peer that rethrows it as its own error. */
 export function rejectionOf(error: TailraceError): ConnectError {
   return fromTailraceError(error, { callId: "", rpc: "", fate: "unknown" });
 }
@@ -176,16 +166,14 @@ function fromTailraceError(error: TailraceError, context: ErrorContext): Connect
   const { facts } = error;
   // If a rejection doesn't state an outcome, the request had no effect. This overrides an unknown outcome in the
   // context.
-  const rejected = facts.fate ?? "nothing_written";
-  const fate = context.fate === undefined ? "none" : context.endsCall === true ? context.fate : rejected;
+  const fate = context.fate && (context.endsCall ? context.fate : (facts.fate ?? "nothing_written"));
   // A client that sends too slowly should get DEADLINE_EXCEEDED, because RESOURCE_EXHAUSTED would blame the node.
   const isTimeout = facts.limit?.name === bodyTimeoutName;
   return withDetail(isTimeout ? Code.DeadlineExceeded : codes[error.code], error.message, {
-    ...common(context),
+    ...common({ ...context, fate }),
     ...fromFacts(facts),
     reason: reasons[error.reason],
     todo: error.todo,
-    fate: fates[fate],
   });
 }
 
@@ -195,7 +183,7 @@ function fromCallEnded(error: CallEndedError, context: ErrorContext): ConnectErr
     context.fate === "unknown"
       ? "Read the stream to see whether it has the records before you send them again"
       : "Try again with a longer deadline";
-  return withDetail(code, error.message, { ...common(context), todo, fate: fates[context.fate ?? "none"] });
+  return withDetail(code, error.message, { ...common(context), todo });
 }
 
 /** Not logged here: the node logs a disk failure once, and stops. */
@@ -205,43 +193,39 @@ function fromDiskError(context: ErrorContext): ConnectError {
     ? "The disk of the node failed, and the append may or may not be stored"
     : "The disk of the node failed";
   const todo = isAppend
-    ? "When the node is back, read the stream to see whether it has the records before you send them again"
-    : "Try again when the node is back";
-  return withDetail(Code.Internal, message, { ...common(context), todo, fate: fates[context.fate ?? "none"] });
+    ? "When the node has restarted, read the stream to see whether it has the records before you send them again"
+    : "Try again when the node has restarted";
+  return withDetail(Code.Internal, message, { ...common(context), todo });
 }
 
-function common({ callId, field, requestNumber }: ErrorContext) {
+/** The fields of a detail that describe the call. */
+function common({ callId, fate, field, requestNumber }: ErrorContext) {
   return {
     requestId: callId,
+    fate: fate === undefined ? Fate.UNSPECIFIED : fates[fate],
     ...(field === undefined ? {} : { field }),
     ...(requestNumber === undefined ? {} : { requestNumber: BigInt(requestNumber) }),
   };
 }
 
 function fromFacts(facts: ErrorFacts) {
-  const { stream, streamId, logStart, nextOffset, field, limit, settings, producer, fence, retryAfterMs, leader } =
-    facts;
+  const { stream, field, limit, settings, producer } = facts;
   return {
     ...(stream === undefined ? {} : { stream: withoutTokenSecrets(stream) }),
-    ...(streamId === undefined ? {} : { streamId: fromPosition(streamId) }),
-    ...(logStart === undefined ? {} : { logStart: fromPosition(logStart) }),
-    ...(nextOffset === undefined ? {} : { nextOffset: fromPosition(nextOffset) }),
     ...(field === undefined ? {} : { field: withoutTokenSecrets(field) }),
-    ...(retryAfterMs === undefined ? {} : { retryAfterMs }),
-    ...(leader === undefined ? {} : { leader }),
-    ...(producer === undefined ? {} : { producer: { ...producer, sequence: fromPosition(producer.sequence) } }),
-    ...(fence === undefined ? {} : { fence }),
-    ...(settings === undefined
-      ? {}
-      : { settings: settingsMessage(settings), settingsVersion: fromPosition(settings.version) }),
-    ...(limit === undefined
-      ? {}
-      : {
-          limit: {
-            name: limit.name,
-            value: BigInt(limit.value),
-            ...(limit.actual === undefined ? {} : { actual: BigInt(limit.actual) }),
-          },
-        }),
+    streamId: uint64(facts.streamId),
+    logStart: uint64(facts.logStart),
+    nextOffset: uint64(facts.nextOffset),
+    retryAfterMs: facts.retryAfterMs,
+    leader: facts.leader,
+    fence: facts.fence,
+    producer: producer && { ...producer, sequence: fromPosition(producer.sequence) },
+    settings: settings && settingsMessage(settings),
+    settingsVersion: uint64(settings?.version),
+    limit: limit && { name: limit.name, value: BigInt(limit.value), actual: uint64(limit.actual) },
   };
+}
+
+function uint64(value: number | undefined): bigint | undefined {
+  return value === undefined ? undefined : BigInt(value);
 }

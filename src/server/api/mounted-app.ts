@@ -9,7 +9,7 @@ import { type Context, Hono } from "hono";
 import type { Exchange } from "../../http/exchange.ts";
 import { FetchExchange } from "../../http/fetch-exchange.ts";
 import { type Incoming, NodeExchange, type Outgoing } from "../../http/node-exchange.ts";
-import { setGrpcStatus } from "../rpc/grpc-status.ts";
+import { grpcTrailers } from "../rpc/grpc-status.ts";
 import type { ApiApp } from "./app.ts";
 import type { ApiContext } from "./context.ts";
 import { withDetail } from "./errors.ts";
@@ -25,7 +25,7 @@ interface ServerBindings {
   readonly remoteAddr?: { readonly hostname?: string };
 }
 
-export interface MountedApp {
+interface MountedApp {
   readonly app: Hono;
   /** Waits for the last responses, and aborts those that take longer than `maxMs`. */
   close(maxMs: number): Promise<void>;
@@ -82,8 +82,7 @@ function exchangeOf(c: Context, api: ApiContext, url: string): Exchange | undefi
   const isGrpc = /^application\/grpc($|[+;])/i.test(contentType) && !url.startsWith("/v1/");
   // A `Response` passes through the host's middleware, but has no trailers and can't stream in both directions.
   const needsSocket = isGrpc || (incoming?.httpVersionMajor === 2 && contentType.startsWith("application/connect+"));
-  const { clock, answerStallMaxMs, proxies } = api;
-  const options = { clock, answerStallMaxMs, proxies, url };
+  const options = { clock: api.clock, answerStallMaxMs: api.limits.answerStallMaxMs, proxies: api.proxies, url };
   if (needsSocket) return incoming && outgoing && new NodeExchange(incoming, outgoing, options);
   const remoteAddress =
     incoming?.socket?.remoteAddress ?? bindings.remoteAddr?.hostname ?? bindings.requestIP?.(c.req.raw)?.address ?? "";
@@ -96,7 +95,5 @@ function withoutTrailers(api: ApiContext): Response {
     requestId: api.nextCallId(),
     todo: "Use Connect or gRPC-Web, or call the node's own port",
   });
-  return new Response(null, {
-    headers: setGrpcStatus(new Headers({ "content-type": "application/grpc+proto" }), error),
-  });
+  return new Response(null, { headers: { "content-type": "application/grpc+proto", ...grpcTrailers(error) } });
 }

@@ -1,5 +1,5 @@
 /**
- * Pages for people, load balancers and Prometheus: liveness, readiness, version and metrics.
+ * Pages for operators, load balancers and Prometheus: liveness, readiness, version and metrics.
  * @module
  */
 import type { Registry } from "prom-client";

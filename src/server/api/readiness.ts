@@ -33,9 +33,7 @@ export function readinessOf({ state, drain }: Pick<ApiContext, "state" | "drain"
   }
 }
 
-/**
- * Readiness is polled, because it can change without an event, such as when the leader has been silent for too long.
- */
+/** Readiness is polled, because it can change without an event: the leader may have been silent for too long. */
 const pollIntervalMs = 200;
 
 /** Reports changes of readiness. All listeners share one timer, which runs only while there are listeners. */

@@ -11,7 +11,7 @@ import { isLoopback } from "../../base/loopback.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { PageOrigins } from "../auth/page-origins.ts";
 import { restError } from "../rest/problems.ts";
-import { rejectedFate } from "../rest/request.ts";
+import { rejectedOutcome } from "../rest/request.ts";
 import type { RpcServer } from "../rpc/rpc.ts";
 import type { ApiApp } from "./app.ts";
 import { traceIdOf } from "./call.ts";
@@ -25,7 +25,7 @@ const loggedOriginsMax = 20;
 /** The method name that audit entries use for a call that was rejected because of its origin. */
 const pageCall = "page of another origin";
 
-export interface ListenerOptions {
+interface ListenerOptions {
   readonly api: ApiContext;
   readonly app: ApiApp;
   readonly rpcs: RpcServer;
@@ -39,7 +39,7 @@ export function createRequestListener({ api, app, rpcs, origins, isBehindProxies
   const logged = new Set<string>();
   const reject = (exchange: Exchange, origin: string) => {
     const shown = origin.slice(0, 200);
-    const message = `Rejected a call from a web page of ${shown}: this node serves only pages of allowed origins`;
+    const message = `Rejected a call from a web page: the origin ${shown} is not allowed`;
     const todo = /^(null|file:.*)$/.test(shown)
       ? "Open the page from a web server: a local file has no origin that --cors-origins could allow"
       : `To allow it, start the node with --cors-origins ${shown.includes(" ") ? "ORIGIN" : shown}`;
@@ -55,10 +55,10 @@ export function createRequestListener({ api, app, rpcs, origins, isBehindProxies
     if (rpcs.accepts(exchange)) response.headers.set("content-type", "application/json");
     void exchange.respond(response);
   };
-  const isPastProxies = ({ isForwarded, remoteAddress }: Exchange) =>
+  const bypassesProxies = ({ isForwarded, remoteAddress }: Exchange) =>
     isBehindProxies && !isForwarded && !api.proxies?.has(remoteAddress) && !isLoopback(remoteAddress);
   return (exchange: Exchange): void => {
-    exchange.isPastProxies = isPastProxies(exchange);
+    exchange.isPastProxies = bypassesProxies(exchange);
     // The node that forwarded a request has checked its origin.
     const rejected = exchange.isForwarded ? undefined : origins.rejected(exchange);
     if (rejected !== undefined) reject(exchange, rejected);
@@ -72,7 +72,7 @@ async function serveByHono(api: ApiContext, app: ApiApp, exchange: Exchange): Pr
   try {
     request = webRequest(exchange);
   } catch (error) {
-    const fate = rejectedFate(exchange.method, exchange.url);
+    const fate = rejectedOutcome(exchange.method, exchange.url);
     return exchange.respond(restError(api.mapError(error, { callId: api.nextCallId(), rpc: "rest", fate })));
   }
   const response = await app.fetch(request, { exchange });

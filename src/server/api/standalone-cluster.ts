@@ -4,7 +4,7 @@ import type { Streams } from "../../stream/types.ts";
 import type { StoredPolicy, StoredToken } from "../../wire/catalogue.ts";
 import { downgradeOf } from "../../wire/downgrade.ts";
 import type { ClusterTokens } from "../auth/access-tokens.ts";
-import type { ClusterStatus, ClusterView, LeadershipMoved, RecoveredStream, ServerHealth } from "./cluster-view.ts";
+import type { ClusterStatus, ClusterView, ServerHealth, ServerStatus } from "./cluster-view.ts";
 
 export interface StandaloneNode {
   readonly id: string;
@@ -18,10 +18,7 @@ export interface StandaloneNode {
   readonly health: () => ServerHealth;
 }
 
-/**
- * The cluster of a standalone node, which has no peer port. The node is its only member, and the membership can't
- * change.
- */
+/** The cluster of a standalone node: the node has no peer port, so it always remains the only member. */
 export class StandaloneCluster implements ClusterView {
   readonly tokens: ClusterTokens;
   readonly #node: StandaloneNode;
@@ -41,18 +38,31 @@ export class StandaloneCluster implements ClusterView {
   async describe(namesMax: number): Promise<ClusterStatus> {
     const { id, clusterId, apiUrl, version, streams, health } = this.#node;
     const { streams: first } = streams.list({ prefix: "", limit: namesMax });
-    const leads = { count: streams.count, first: first.map(({ name }) => name) };
+    const self: ServerStatus = {
+      id,
+      apiUrl,
+      peerAddress: "",
+      region: "",
+      role: "voter",
+      version,
+      isSelf: true,
+      state: "alive",
+      stateSinceMicros: undefined,
+      leads: { count: streams.count, first: first.map(({ name }) => name) },
+      holds: streams.count,
+      health: health(),
+      lag: undefined,
+    };
     return {
-      ...{ id: clusterId, leader: id, term: 0, voters: [id], votersWanted: 1 },
-      ...{ streams: streams.count, leaderless: { count: 0, first: [] } },
+      id: clusterId,
+      leader: id,
+      term: 0,
+      voters: [id],
+      votersWanted: 1,
+      streams: streams.count,
+      leaderless: { count: 0, first: [] },
       downgrade: downgradeOf(streams),
-      servers: [
-        {
-          ...{ id, apiUrl, peerAddress: "", region: "", role: "voter", version, isSelf: true },
-          ...{ state: "alive", stateSinceMicros: undefined, leads, holds: streams.count },
-          ...{ health: health(), lag: undefined },
-        },
-      ],
+      servers: [self],
     };
   }
 
@@ -85,16 +95,16 @@ export class StandaloneCluster implements ClusterView {
     throw standaloneError(`Cannot remove node "${node}"`);
   }
 
-  async transferLeadership(): Promise<LeadershipMoved> {
+  async transferLeadership(): Promise<never> {
     throw standaloneError("Cannot transfer leadership");
   }
 
-  async recoverStreams(): Promise<readonly RecoveredStream[]> {
+  async recoverStreams(): Promise<never> {
     throw standaloneError("Cannot recover streams from other nodes' copies");
   }
 }
 
 function standaloneError(what: string): TailraceError {
-  const todo = "To form a cluster, start this node with --peer-listen, and others with its address in --seeds";
+  const todo = "To form a cluster, start this node with --peer-listen, and the other nodes with its address in --seeds";
   return new TailraceError("cluster_refused", { what, why: "this is a standalone node", todo });
 }

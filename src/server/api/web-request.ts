@@ -63,5 +63,5 @@ function hostIn(exchange: Exchange): string {
   if (URL.canParse(url) && !/[/?#@\\]/.test(host)) return new URL(url).host;
   if (exchange.isHttp2) return "localhost";
   const why = `${JSON.stringify(host.slice(0, 200))} is not a host name or an address`;
-  throw invalidField("host", why, "Send the name of the node, and its port if that is not 80 or 443");
+  throw invalidField("host", why, "Send the node's host name, with the port unless it is 80 or 443");
 }

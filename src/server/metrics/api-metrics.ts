@@ -1,10 +1,11 @@
-import { Counter, type Registry } from "prom-client";
+import type { Registry } from "prom-client";
 import type { AppendedRange } from "../../wire/append-response.ts";
 import type { Call } from "../api/call.ts";
-import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
+import type { RpcProtocol } from "../rpc/protocols.ts";
+import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
 /** Values of the label `protocol`. */
-export type Protocol = "grpc" | "grpc-web" | "connect" | "rest";
+export type Protocol = RpcProtocol | "rest";
 
 /** The port's open calls and connections, read at each scrape, and their limits. */
 export interface OpenCounts {
@@ -28,47 +29,32 @@ export class ApiMetrics {
   // Plain numbers, read at each scrape: a prom-client counter would cost an append more than all other metrics here.
   readonly #sums = { appendedBatches: 0, appendedRecords: 0, appendedBytes: 0, readRecords: 0, readBytes: 0 };
   #tails = 0;
-  #connectionsRefused = 0;
+  #connectionsRejected = 0;
 
   constructor(registry: Registry, open: OpenCounts) {
-    const scraped = new ScrapedMetrics(registry);
-    const calls = this.#calls;
-    new Counter({
-      name: "tailrace_calls_total",
-      help: "Completed calls by RPC or route, protocol and Connect code",
-      labelNames: ["rpc", "protocol", "code"],
-      registers: [registry],
-      collect() {
-        this.reset();
-        for (const { labels, count } of calls.values()) this.inc(labels, count);
-      },
-    });
+    const { counter, counters, gauge, histograms } = scrapedMetrics(registry);
+    const callsHelp = "Completed calls by RPC or route, protocol and Connect code";
+    counters("tailrace_calls_total", callsHelp, ["rpc", "protocol", "code"], () =>
+      [...this.#calls.values()].map(({ labels, count }) => [labels, count]),
+    );
     const secondsHelp = "Time from the first byte of a unary call to its response";
-    scraped.histogram("tailrace_call_seconds", secondsHelp, "rpc", this.#seconds);
+    histograms("tailrace_call_seconds", secondsHelp, "rpc", this.#seconds);
     const sums = this.#sums;
-    scraped.counter("tailrace_appended_batches_total", "Batches acknowledged to clients", () => sums.appendedBatches);
-    scraped.counter("tailrace_appended_records_total", "Records acknowledged to clients", () => sums.appendedRecords);
-    scraped.counter(
-      "tailrace_appended_bytes_total",
-      "Bytes of payloads acknowledged to clients",
-      () => sums.appendedBytes,
-    );
-    scraped.counter("tailrace_read_records_total", "Records sent to readers and tails", () => sums.readRecords);
-    scraped.counter(
-      "tailrace_read_bytes_total",
-      "Bytes of the batches sent to readers and tails",
-      () => sums.readBytes,
-    );
-    scraped.gauge("tailrace_tails", "Open tails", () => this.#tails);
-    scraped.gauge("tailrace_open_calls", "Open calls, tails included", open.calls);
-    scraped.gauge("tailrace_connections", "Open connections to the API port", open.connections);
-    scraped.gauge("tailrace_connections_max", "Limit connections_max", () => open.connectionsMax);
-    const busiestHelp = "Open connections of the client address that has the most";
-    scraped.gauge("tailrace_busiest_client_connections", busiestHelp, open.busiestClientConnections);
-    const clientHelp = "Limit client_connections_max; 0: no limit";
-    scraped.gauge("tailrace_client_connections_max", clientHelp, () => open.clientConnectionsMax);
-    const refusedHelp = "Connections rejected because of the limits connections_max and client_connections_max";
-    scraped.counter("tailrace_connections_refused_total", refusedHelp, () => this.#connectionsRefused);
+    counter("tailrace_appended_batches_total", "Batches acknowledged to clients", () => sums.appendedBatches);
+    counter("tailrace_appended_records_total", "Records acknowledged to clients", () => sums.appendedRecords);
+    counter("tailrace_appended_bytes_total", "Payload bytes acknowledged to clients", () => sums.appendedBytes);
+    counter("tailrace_read_records_total", "Records sent to readers and tails", () => sums.readRecords);
+    counter("tailrace_read_bytes_total", "Bytes of the batches sent to readers and tails", () => sums.readBytes);
+    gauge("tailrace_tails", "Open tails", () => this.#tails);
+    gauge("tailrace_open_calls", "Open calls, including tails", open.calls);
+    gauge("tailrace_connections", "Open connections to the API port", open.connections);
+    gauge("tailrace_connections_max", "The limit connections_max", () => open.connectionsMax);
+    const busiestHelp = "Highest number of open connections from one client address";
+    gauge("tailrace_busiest_client_connections", busiestHelp, open.busiestClientConnections);
+    const clientHelp = "The limit client_connections_max, or 0 if there is no limit";
+    gauge("tailrace_client_connections_max", clientHelp, () => open.clientConnectionsMax);
+    const rejectedHelp = "Connections rejected because of the limits connections_max and client_connections_max";
+    counter("tailrace_connections_refused_total", rejectedHelp, () => this.#connectionsRejected);
   }
 
   /** @param seconds Absent for streaming RPCs: their duration says nothing about the node. */
@@ -108,7 +94,7 @@ export class ApiMetrics {
     this.#tails--;
   }
 
-  connectionRefused(): void {
-    this.#connectionsRefused++;
+  connectionRejected(): void {
+    this.#connectionsRejected++;
   }
 }

@@ -3,9 +3,9 @@
  * streams in the worst state have series of their own.
  * @module
  */
-import { Counter, Gauge, type Registry } from "prom-client";
+import { Gauge, type Registry } from "prom-client";
 import { metaName } from "../../stream/meta-log.ts";
-import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
+import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
 /** The state of a group on this node. */
 export interface GroupMetrics {
@@ -82,34 +82,27 @@ export interface ClusterMetrics {
 }
 
 export function registerClusterMetrics(registry: Registry, facts: ClusterFacts): ClusterMetrics {
-  const scraped = new ScrapedMetrics(registry);
+  const { gauges, histograms } = scrapedMetrics(registry);
   const nodes = new BoundedNames(nodeSeriesMax);
   const roundTrips = new Map<string, Distribution>();
   const infoHelp = "Always 1. The label is the id of this node";
-  scraped.gauges("tailrace_node_info", infoHelp, ["node"], () => [[{ node: facts.self }, 1]]);
+  gauges("tailrace_node_info", infoHelp, ["node"], () => [[{ node: facts.self }, 1]]);
   // prom-client collects in order of registration, so this metric drops departed nodes before the others are read.
-  scraped.gauges("tailrace_node_state", "1 for the state of a node, as this node sees it", ["node", "state"], () => {
+  gauges("tailrace_node_state", "1 for the state of a node, as this node sees it", ["node", "state"], () => {
     const states = facts.nodes();
     for (const node of nodes.keepOnly(states)) roundTrips.delete(node);
     return [...states].map(([node, state]) => [{ node: nodes.labelOf(node), state }, 1]);
   });
   registerGroups(registry, facts, nodes);
   const lackingHelp = "Streams led by this node with fewer replicas than their replication factor";
-  scraped.gauges("tailrace_streams_under_replicated", lackingHelp, [], async () => [
-    [{}, await facts.underReplicated()],
-  ]);
+  gauges("tailrace_streams_under_replicated", lackingHelp, [], async () => [[{}, await facts.underReplicated()]]);
   registerCounts(registry, facts, nodes);
-  new Gauge({
-    name: "tailrace_gossip_members",
-    help: "Voters and nodes known by gossip, including this one, by state",
-    labelNames: ["state"],
-    registers: [registry],
-    collect() {
-      for (const [state, count] of Object.entries(facts.members())) this.set({ state }, count);
-    },
-  });
-  const roundTripHelp = "Time from a heartbeat of this node to the response, by follower";
-  scraped.histogram("tailrace_session_round_trip_seconds", roundTripHelp, "node", roundTrips);
+  const membersHelp = "Voters and nodes known by gossip, including this one, by state";
+  gauges("tailrace_gossip_members", membersHelp, ["state"], () =>
+    Object.entries(facts.members()).map(([state, count]) => [{ state }, count]),
+  );
+  const roundTripHelp = "Round-trip time of heartbeats, by follower";
+  histograms("tailrace_session_round_trip_seconds", roundTripHelp, "node", roundTrips);
   return {
     roundTrip(id, ms) {
       const node = nodes.labelOf(id);
@@ -140,9 +133,9 @@ function registerGroups(registry: Registry, facts: ClusterFacts, nodes: BoundedN
   const role = gauge("tailrace_group_role", "1 for the role of this node's replica in a group", "stream", "role");
   const applyHelp = "Committed batches that this node can't serve to readers yet";
   const apply = gauge("tailrace_group_apply_lag_batches", applyHelp, "stream");
-  const logHelp = "Batches of a group led by this node that a follower has not synced to disk";
+  const logHelp = "Batches that a follower has not synced to disk, in a group led by this node";
   const log = gauge("tailrace_follower_log_lag_batches", logHelp, "stream", "node");
-  const commitHelp = "Committed batches of a group led by this node that a follower has not synced to disk";
+  const commitHelp = "Committed batches that a follower has not synced to disk, in a group led by this node";
   const commit = gauge("tailrace_follower_commit_lag_batches", commitHelp, "stream", "node");
   const worstHelp = "Highest tailrace_follower_commit_lag_batches of a follower, over all groups led by this node";
   const worst = gauge("tailrace_follower_commit_lag_batches_max", worstHelp, "node");
@@ -206,44 +199,32 @@ function namedGroups(groups: readonly GroupMetrics[]): GroupMetrics[] {
 }
 
 function registerCounts(registry: Registry, facts: ClusterFacts, nodes: BoundedNames): void {
-  const registers = [registry];
-  const scraped = new ScrapedMetrics(registry);
-  const counter = (name: string, help: string, value: (counts: ClusterCounts) => number): void => {
-    scraped.counter(name, help, () => value(facts.counts()));
+  const scraped = scrapedMetrics(registry);
+  const counter = (name: string, help: string, count: Exclude<keyof ClusterCounts, "missed">): void => {
+    scraped.counter(name, help, () => facts.counts()[count]);
   };
-  counter(
-    "tailrace_elections_total",
-    "Elections in which replicas of this node were candidates",
-    (counts) => counts.elections,
-  );
-  counter("tailrace_elections_won_total", "Elections that replicas of this node won", (counts) => counts.electionsWon);
+  counter("tailrace_elections_total", "Elections in which replicas of this node were candidates", "elections");
+  counter("tailrace_elections_won_total", "Elections that replicas of this node won", "electionsWon");
   const leadersHelp = "Leader changes seen by replicas of this node: one for each group and term";
-  counter("tailrace_leader_changes_total", leadersHelp, (counts) => counts.leaders);
+  counter("tailrace_leader_changes_total", leadersHelp, "leaders");
   const reelectionsHelp =
     "Elections that replicas of this node won after a leader was lost, excluding first elections and transfers";
-  counter("tailrace_reelections_total", reelectionsHelp, (counts) => counts.reelections);
+  counter("tailrace_reelections_total", reelectionsHelp, "reelections");
   const restartedHelp = "Replicas of this node that lagged too far and restarted from the leader's first checkpoint";
-  counter("tailrace_replicas_restarted_total", restartedHelp, (counts) => counts.restarted);
+  counter("tailrace_replicas_restarted_total", restartedHelp, "restarted");
   const repairedHelp = "Replicas of this node whose corrupt bytes were repaired from another replica";
-  counter("tailrace_replicas_repaired_total", repairedHelp, (counts) => counts.repaired);
+  counter("tailrace_replicas_repaired_total", repairedHelp, "repaired");
   const renewedHelp = "Replicas of this node that were lost or beyond repair, and were rebuilt from other nodes";
-  counter("tailrace_replicas_renewed_total", renewedHelp, (counts) => counts.renewed);
+  counter("tailrace_replicas_renewed_total", renewedHelp, "renewed");
   const leftHelp = "Replicas removed from this node because their streams moved to other nodes";
-  counter("tailrace_replicas_left_total", leftHelp, (counts) => counts.left);
+  counter("tailrace_replicas_left_total", leftHelp, "left");
   const replacedHelp = "Voters of groups led by this node that were replaced because their node lost its data";
-  counter("tailrace_replicas_replaced_total", replacedHelp, (counts) => counts.replaced);
-  new Counter({
-    name: "tailrace_beats_missed_total",
-    help: "Heartbeats of this node without a response in time, by follower",
-    labelNames: ["node"],
-    registers,
-    collect() {
-      this.reset();
-      const { missed } = facts.counts();
-      for (const node of facts.nodes().keys()) {
-        if (node !== facts.self) this.inc({ node: nodes.labelOf(node) }, missed.get(node) ?? 0);
-      }
-    },
+  counter("tailrace_replicas_replaced_total", replacedHelp, "replaced");
+  const missedHelp = "Heartbeats that got no response in time, by follower";
+  scraped.counters("tailrace_beats_missed_total", missedHelp, ["node"], () => {
+    const { missed } = facts.counts();
+    const others = [...facts.nodes().keys()].filter((node) => node !== facts.self);
+    return others.map((node) => [{ node: nodes.labelOf(node) }, missed.get(node) ?? 0]);
   });
 }
 
@@ -252,8 +233,8 @@ class BoundedNames {
   readonly #known = new Set<string>();
   readonly #maxCount: number;
 
-  constructor(most: number) {
-    this.#maxCount = most;
+  constructor(maxCount: number) {
+    this.#maxCount = maxCount;
   }
 
   /** Drops the names that are not in `kept`, and returns them. */

@@ -19,7 +19,7 @@ import type { LocalStreams } from "../../stream/streams.ts";
 import type { Streams } from "../../stream/types.ts";
 import { describe } from "../forward/describe.ts";
 import type { ServedStream } from "../forward/served-stream.ts";
-import { ScrapedMetrics } from "./scraped-metrics.ts";
+import { scrapedMetrics } from "./scraped-metrics.ts";
 
 /**
  * Limit on the cursors that get series of their own. The same limit applies to groups. Those with the largest lag are
@@ -42,14 +42,14 @@ export interface ConsumerSources {
 }
 
 export function registerConsumerMetrics(registry: Registry, sources: ConsumerSources): void {
-  const scraped = new ScrapedMetrics(registry);
+  const { gauges } = scrapedMetrics(registry);
   const lags = new ConsumerLags(sources);
   const cursorHelp = "Records between a cursor and the end of its stream, for the cursors with the largest lag";
-  scraped.gauges("tailrace_cursor_lag_records", cursorHelp, ["stream", "cursor"], async () =>
+  gauges("tailrace_cursor_lag_records", cursorHelp, ["stream", "cursor"], async () =>
     (await lags.scrape()).cursors.map(({ stream, name, lag }) => [{ stream, cursor: name }, lag]),
   );
   const groupHelp = "Records that a consumer group has not acknowledged, for the groups with the largest lag";
-  scraped.gauges("tailrace_consumer_group_lag_records", groupHelp, ["stream", "group"], async () =>
+  gauges("tailrace_consumer_group_lag_records", groupHelp, ["stream", "group"], async () =>
     (await lags.scrape()).groups.map(({ stream, name, lag }) => [{ stream, group: name }, lag]),
   );
 }
@@ -111,7 +111,7 @@ class ConsumerLags {
     });
     await Promise.race([this.#refreshing, late]);
     timer?.cancel();
-    return { cursors: this.#worst(this.#cursors), groups: this.#worst(this.#groups) };
+    return { cursors: this.#largestLags(this.#cursors), groups: this.#largestLags(this.#groups) };
   }
 
   async #refresh(): Promise<void> {
@@ -147,11 +147,11 @@ class ConsumerLags {
       const { logStart, highWatermark } = await describe(served.get(names.get(id) ?? "", id));
       this.#remote.set(id, { logStart: Number(logStart), highWatermark: Number(highWatermark) });
     };
-    // A stream whose nodes don't answer keeps its last known log start and high watermark.
+    // A stream whose nodes don't respond keeps its last known log start and high watermark.
     await Promise.allSettled([...unknown, ...this.#remote.keys()].slice(0, remoteStreamsMax).map(ask));
   }
 
-  #worst(consumers: readonly Consumer[]): Lags["cursors"] {
+  #largestLags(consumers: readonly Consumer[]): Lags["cursors"] {
     const lags = consumers.flatMap((consumer) => {
       const ends = this.#endsOf(consumer.streamId);
       if (ends === undefined) return [];
@@ -161,7 +161,7 @@ class ConsumerLags {
     return lags.sort((a, b) => b.lag - a.lag).slice(0, consumerSeriesMax);
   }
 
-  /** Undefined if the stream was deleted, or no node has answered for it yet. */
+  /** Undefined if the stream was deleted, or no node has reported its offsets yet. */
   #endsOf(streamId: number): Ends | undefined {
     const log = this.#sources.local.byId(streamId)?.log;
     if (log === undefined) return undefined;

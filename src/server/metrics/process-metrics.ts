@@ -1,6 +1,6 @@
-import { collectDefaultMetrics, Gauge, type Registry } from "prom-client";
+import { collectDefaultMetrics, type Registry } from "prom-client";
 import type { Clock, Timer } from "../../host/clock.ts";
-import { Distribution, ScrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
+import { Distribution, scrapedMetrics, secondsBuckets } from "./scraped-metrics.ts";
 
 /** The metrics that prom-client has for every process. */
 export function registerDefaultMetrics(registry: Registry): void {
@@ -11,29 +11,24 @@ export function registerDefaultMetrics(registry: Registry): void {
   for (const part of ["total", "used", "available"] as const) {
     const name = `nodejs_heap_space_size_${part}_bytes`;
     registry.removeSingleMetric(name);
-    new Gauge({
-      name,
-      help: `Process heap space size ${part} from Node.js in bytes.`,
-      labelNames: ["space"],
-      registers: [registry],
-      collect() {
-        const { heapTotal: total, heapUsed: used } = process.memoryUsage();
-        this.set({ space: "old" }, { total, used, available: Math.max(0, total - used) }[part]);
-      },
+    const help = `Process heap space size ${part} from Node.js in bytes.`;
+    scrapedMetrics(registry).gauges(name, help, ["space"], () => {
+      const { heapTotal: total, heapUsed: used } = process.memoryUsage();
+      return [[{ space: "old" }, { total, used, available: Math.max(0, total - used) }[part]]];
     });
   }
 }
 
-/** @param isReady Whether `/readyz` answers 200. */
+/** @param isReady Whether `/readyz` returns 200. */
 export function registerReadinessMetric(registry: Registry, isReady: () => boolean): void {
-  const help = "1 if /readyz answers 200, otherwise 0";
-  new ScrapedMetrics(registry).gauge("tailrace_ready", help, () => (isReady() ? 1 : 0));
+  const help = "1 if /readyz returns 200; otherwise 0";
+  scrapedMetrics(registry).gauge("tailrace_ready", help, () => (isReady() ? 1 : 0));
 }
 
 /** @param count The number of ways in which the node is open to anyone who can reach its ports. */
 export function registerExposureMetric(registry: Registry, count: () => number): void {
-  const help = "Security exposures of this node to anyone who can reach its ports; its log lists them";
-  new ScrapedMetrics(registry).gauge("tailrace_exposures", help, count);
+  const help = "Security warnings about unauthenticated access to this node's ports; the node's log lists them";
+  scrapedMetrics(registry).gauge("tailrace_exposures", help, count);
 }
 
 /** @param certificates When each certificate in use expires, in milliseconds since 1970. */
@@ -41,16 +36,10 @@ export function registerCertificateMetric(
   registry: Registry,
   certificates: () => readonly { readonly name: string; readonly endMs: number }[],
 ): void {
-  new Gauge({
-    name: "tailrace_certificate_expiry_timestamp_seconds",
-    help: "When a certificate in use expires, in seconds since 1970, by the flag that names it",
-    labelNames: ["certificate"],
-    registers: [registry],
-    collect() {
-      this.reset();
-      for (const { name, endMs } of certificates()) this.set({ certificate: name }, endMs / 1_000);
-    },
-  });
+  const help = "Expiry time of each certificate in use, in seconds since 1970, by the flag that configures it";
+  scrapedMetrics(registry).gauges("tailrace_certificate_expiry_timestamp_seconds", help, ["certificate"], () =>
+    certificates().map(({ name, endMs }) => [{ certificate: name }, endMs / 1_000]),
+  );
 }
 
 /** @param status The status of the key set of --jwt-keys. */
@@ -58,22 +47,22 @@ export function registerKeySetMetrics(
   registry: Registry,
   status: () => { readonly failures: number; readonly failure: string | undefined },
 ): void {
-  const scraped = new ScrapedMetrics(registry);
+  const { counter, gauge } = scrapedMetrics(registry);
   const help = "Times that the key set of --jwt-keys could not be read or used";
-  scraped.counter("tailrace_jwt_key_set_failures_total", help, () => status().failures);
+  counter("tailrace_jwt_key_set_failures_total", help, () => status().failures);
   const failingHelp = "1 if the last read of the key set of --jwt-keys failed; otherwise 0";
-  scraped.gauge("tailrace_jwt_key_set_failing", failingHelp, () => Number(status().failure !== undefined));
+  gauge("tailrace_jwt_key_set_failing", failingHelp, () => Number(status().failure !== undefined));
 }
 
 /** @param dropped The number of entries that were not stored in the stream `_audit`. */
 export function registerAuditMetric(registry: Registry, dropped: () => number): void {
   const help = "Audit entries that are only in the node's log, because the stream _audit could not be written";
-  new ScrapedMetrics(registry).counter("tailrace_audit_entries_dropped_total", help, dropped);
+  scrapedMetrics(registry).counter("tailrace_audit_entries_dropped_total", help, dropped);
 }
 
 export function registerProcessMetrics(registry: Registry, lostLogLines: () => number): void {
-  const help = "Lines of the node's own log that could not be written: nobody reads its output, or the disk is full";
-  new ScrapedMetrics(registry).counter("tailrace_lost_log_lines_total", help, lostLogLines);
+  const help = "Lines of the node's own log that were dropped because its output was not read or the disk was full";
+  scrapedMetrics(registry).counter("tailrace_lost_log_lines_total", help, lostLogLines);
 }
 
 /** Interval of the timer whose delay is measured. A shorter stall may fall between two samples. */
@@ -85,11 +74,15 @@ const delaySampleMs = 50;
  * @returns A function that stops sampling.
  */
 export function registerRuntimeMetrics(registry: Registry, clock: Clock, memoryLimitBytes: () => number): () => void {
-  const scraped = new ScrapedMetrics(registry);
+  const { gauge, histogram } = scrapedMetrics(registry);
   const delays = new Distribution(secondsBuckets);
-  scraped.distribution("tailrace_event_loop_delay_seconds", `Delay of a timer of ${delaySampleMs} ms`, delays);
+  histogram(
+    "tailrace_event_loop_delay_seconds",
+    `Event loop delay, measured by how late a ${delaySampleMs} ms timer fires`,
+    delays,
+  );
   const limitHelp = "Memory that the process may use: the limit of its control group, or the machine's memory";
-  scraped.gauge("tailrace_memory_limit_bytes", limitHelp, memoryLimitBytes);
+  gauge("tailrace_memory_limit_bytes", limitHelp, memoryLimitBytes);
   let timer: Timer;
   const sample = () => {
     const dueMs = clock.monotonicMs() + delaySampleMs;

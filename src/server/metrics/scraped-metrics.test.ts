@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Histogram, Registry } from "prom-client";
-import { Distribution, ScrapedMetrics } from "./scraped-metrics.ts";
+import { Distribution, scrapedMetrics } from "./scraped-metrics.ts";
 
 test("a scraped histogram has the same output as prom-client's", async () => {
   const [name, help, buckets] = ["call_seconds", "Time of a call", [0.0005, 0.25, 1, 30]] as const;
   const [scraped, library] = [new Registry(), new Registry()];
   const distributions = new Map<string, Distribution>();
-  new ScrapedMetrics(scraped).histogram(name, help, "rpc", distributions);
+  scrapedMetrics(scraped).histograms(name, help, "rpc", distributions);
   const histogram = new Histogram({ name, help, labelNames: ["rpc"], buckets: [...buckets], registers: [library] });
   assert.equal(await scraped.metrics(), await library.metrics());
 

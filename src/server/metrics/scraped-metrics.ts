@@ -5,52 +5,52 @@ export const secondsBuckets: readonly number[] = [
   0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30,
 ];
 
-/** The labels of a series, and its value. */
-export type Series<Label extends string> = readonly [labels: Record<Label, string>, value: number];
+/** The series of a metric, each with its labels and its value. */
+export type Series<Label extends string> = readonly (readonly [labels: Record<Label, string>, value: number])[];
 
-/** Registers metrics that are read at each scrape, so that the hot path only updates a plain number. */
-export class ScrapedMetrics {
-  readonly #registry: Registry;
+/** Functions that register metrics whose values are read at each scrape. The hot path only updates a plain number. */
+export function scrapedMetrics(registry: Registry) {
+  const registers = [registry];
 
-  constructor(registry: Registry) {
-    this.#registry = registry;
+  function counter(name: string, help: string, value: () => number): void {
+    counters(name, help, [], () => [[{}, value()]]);
   }
 
-  counter(name: string, help: string, value: () => number): void {
+  function gauge(name: string, help: string, value: () => number): void {
+    gauges(name, help, [], () => [[{}, value()]]);
+  }
+
+  /** A counter with labels. Each scrape reports exactly the series that `series` returns at that time. */
+  function counters<Label extends string>(
+    name: string,
+    help: string,
+    labelNames: Label[],
+    series: () => Series<Label>,
+  ) {
     new Counter({
       name,
       help,
-      registers: [this.#registry],
+      labelNames,
+      registers,
       collect() {
         this.reset();
-        this.inc(value());
+        for (const [labels, value] of series()) this.inc(labels, value);
       },
     });
   }
 
-  gauge(name: string, help: string, value: () => number): void {
-    new Gauge({
-      name,
-      help,
-      registers: [this.#registry],
-      collect() {
-        this.set(value());
-      },
-    });
-  }
-
-  /** Registers a gauge with labels. Each scrape reports exactly the series that `series` returns at that time. */
-  gauges<Label extends string>(
+  /** Like `counters`, for a gauge. */
+  function gauges<Label extends string>(
     name: string,
     help: string,
-    labelNames: readonly Label[],
-    series: () => readonly Series<Label>[] | Promise<readonly Series<Label>[]>,
-  ): void {
+    labelNames: Label[],
+    series: () => Series<Label> | Promise<Series<Label>>,
+  ) {
     new Gauge({
       name,
       help,
       labelNames,
-      registers: [this.#registry],
+      registers,
       async collect() {
         const all = await series();
         this.reset();
@@ -59,26 +59,25 @@ export class ScrapedMetrics {
     });
   }
 
+  function histogram(name: string, help: string, values: Distribution): void {
+    registerHistogram(name, help, [], () => samplesOf(name, {}, values));
+  }
+
   /** @param values One distribution for each value of `label`. */
-  histogram(name: string, help: string, label: string, values: ReadonlyMap<string, Distribution>): void {
-    this.#histogram(name, help, [label], () =>
+  function histograms(name: string, help: string, label: string, values: ReadonlyMap<string, Distribution>): void {
+    registerHistogram(name, help, [label], () =>
       [...values].flatMap(([value, distribution]) => samplesOf(name, { [label]: value }, distribution)),
     );
   }
 
-  /** A histogram without labels. */
-  distribution(name: string, help: string, values: Distribution): void {
-    this.#histogram(name, help, [], () => samplesOf(name, {}, values));
-  }
-
-  #histogram(name: string, help: string, labelNames: string[], samples: () => ReturnType<typeof samplesOf>): void {
+  function registerHistogram(name: string, help: string, labelNames: string[], samples: () => object[]): void {
     const about = { name, help, type: "histogram", aggregator: "sum" };
     const get = async () => ({ ...about, values: samples() });
-    // prom-client's histogram can't be given bucket counts. This stand-in suffices, because the registry only calls
-    // `get`.
-    const histogram = { ...about, labelNames, get } as unknown as Histogram;
-    this.#registry.registerMetric(histogram);
+    // prom-client's histogram can't be given bucket counts. This stand-in suffices: the registry only calls `get`.
+    registry.registerMetric({ ...about, labelNames, get } as unknown as Histogram);
   }
+
+  return { counter, counters, gauge, gauges, histogram, histograms };
 }
 
 /** The buckets of a histogram: one for each upper bound, and one for larger values. */

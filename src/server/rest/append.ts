@@ -6,12 +6,11 @@
  * @module
  */
 import { fromBinary, type JsonObject, toJson } from "@bufbuild/protobuf";
-import type { Context } from "hono";
 import { invalidField } from "../../base/errors.ts";
 import { RecordFields } from "../../base/record-fields.ts";
 import { RecordsWriter } from "../../base/records-writer.ts";
 import { type AppendResponse, AppendResponseSchema, Routing } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import type { ApiEnv } from "../api/app.ts";
+import type { RequestContext } from "../api/app.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { append } from "../handlers/append.ts";
@@ -20,15 +19,15 @@ import { RequestBody } from "../rpc/request-body.ts";
 import { type BodyFormat, bodyBatches, type Pace, wholePayload } from "./body-batches.ts";
 import type { SplitFormat } from "./body-splitters.ts";
 import { BodyUpload, type UploadTarget } from "./body-upload.ts";
-import { conditionNames, conditionsIn, routingOf } from "./query.ts";
-import { allFields, bodyOf, idOf, json, queryOf, streamOf } from "./request.ts";
+import { conditionNames, conditionsIn, idOf, oneOf, type Query, queryOf, routingOf } from "./query.ts";
+import { allFields, bodyOf, json, streamOf } from "./request.ts";
 
 const parameters = ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames];
 
 /** Content types of newline-delimited JSON. */
 const jsonLinesType = /^application\/(x-)?(ndjson|jsonl|jsonlines|json-lines)$/;
 
-export async function appendBody(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+export async function appendBody(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
   call.fate = "nothing_written";
   const stream = streamOf(c);
   const query = queryOf(c, parameters);
@@ -41,38 +40,34 @@ export async function appendBody(c: Context<ApiEnv>, api: ApiContext, call: Call
   if (split !== undefined && options.producer === undefined) {
     const upload = await appendStreamed(c, api, call, target, { split, fields }, paceOf(c, api, query));
     const { receipt, recordCount, batchCount } = upload;
-    if (receipt === undefined) throw invalidField("body", "it holds no record", "Send 1 record or more");
-    return answer(receipt, { ...(batchCount > 1 && { recordCount, batchCount }), ...fields?.missing });
+    if (receipt === undefined) throw invalidField("body", "it holds no record", "Send at least one record");
+    return receiptResponse(receipt, { ...(batchCount > 1 && { recordCount, batchCount }), ...fields?.missing });
   }
   const body = await bodyOf(c, api, call);
   const payload = split === undefined ? oneRecord(body, fields) : wholePayload(body, { split, fields });
   const receipt = fromBinary(AppendResponseSchema, await append(api, () => ({ ...target, payload }), call));
-  return answer(receipt, { ...fields?.missing });
+  return receiptResponse(receipt, { ...fields?.missing });
 }
 
 /** How to split the body. Undefined if the body is one record. @throws {TailraceError} `invalid_field`. */
-function splitOf(c: Context<ApiEnv>, query: Map<string, string>): SplitFormat | undefined {
+function splitOf(c: RequestContext, query: Query): SplitFormat | undefined {
   const type = (c.req.header("content-type")?.split(";", 1)[0] ?? "").trim().toLowerCase();
-  const split = query.get("split");
-  if (split !== undefined && split !== "lines" && split !== "array") {
-    throw invalidField("split", `${JSON.stringify(split.slice(0, 40))} is not a known value`, "Use lines or array");
-  }
-  // This is the default content type of libcurl, and therefore of syslog-ng. Without `split`, the request probably
+  const split = query.has("split") ? oneOf(query, "split", { lines: "lines", array: "array" }) : undefined;
+  // A form is the default content type of libcurl, and therefore of syslog-ng. Without `split`, the request probably
   // comes from `curl -d`, which drops line breaks.
   const isForm = type === "application/x-www-form-urlencoded" && split === undefined;
   if (isForm || type.startsWith("multipart/")) {
-    const todo =
-      "Name the type of the record: with curl, add -H 'content-type: text/plain' and use --data-binary @FILE";
-    throw invalidField("content-type", `a form (${type.slice(0, 80)}) is not a record`, todo);
+    const todo = "Set the record's content type. With curl, use -H 'content-type: text/plain' --data-binary @FILE";
+    throw invalidField("content-type", `a form (${type.slice(0, 80)}) can't be stored as a record`, todo);
   }
   if (split !== "array" && jsonLinesType.test(type)) return "ndjson";
   const isCurlUpload = c.req.method === "PUT" && type === "";
   return split ?? (isCurlUpload ? "lines" : undefined);
 }
 
-function pathOf(query: Map<string, string>, name: string): string | undefined {
+function pathOf(query: Query, name: string): string | undefined {
   const path = query.get(name);
-  if (path === "") throw invalidField(name, "it is empty", "Name a field of the JSON, such as id or user.id");
+  if (path === "") throw invalidField(name, "it is empty", "Name a JSON field, such as id or user.id");
   return path;
 }
 
@@ -80,13 +75,13 @@ function pathOf(query: Map<string, string>, name: string): string | undefined {
  * A plain POST of NDJSON that fits into a batch is atomic even if it is chunked and slow. So a client must opt in to a
  * live upload, with PUT or `split=lines`.
  */
-function paceOf(c: Context<ApiEnv>, api: ApiContext, query: Map<string, string>): Pace {
+function paceOf(c: RequestContext, api: ApiContext, query: Query): Pace {
   if (Number(c.req.header("content-length")) <= api.limits.requestMaxBytes) return "sized";
   return c.req.method === "PUT" || query.get("split") === "lines" ? "live" : "patient";
 }
 
 async function appendStreamed(
-  c: Context<ApiEnv>,
+  c: RequestContext,
   api: ApiContext,
   call: Call,
   target: UploadTarget,
@@ -95,15 +90,9 @@ async function appendStreamed(
 ): Promise<BodyUpload> {
   const encodings = encodingsIn(c.req.header(encodingHeader));
   await api.openCalls.follow(call, "append", target.stream);
-  const received = new RequestBody(call.exchange, call, {
-    memory: api.bodyMemory,
-    framing: "none",
-    explain: (reason) => reason,
-  });
-  const chunks = decompressChunks(received, encodings, {
-    maxBytes: api.limits.requestMaxBytes,
-    memory: api.bodyMemory,
-  });
+  const memory = api.bodyMemory;
+  const received = new RequestBody(call.exchange, call, { memory, framing: "none" });
+  const chunks = decompressChunks(received, encodings, { maxBytes: api.limits.requestMaxBytes, memory });
   const upload = new BodyUpload(api, call, target);
   try {
     for await (const batch of bodyBatches(api, chunks, format, pace)) await upload.append(batch);
@@ -111,7 +100,7 @@ async function appendStreamed(
   } catch (error) {
     throw upload.explain(error);
   } finally {
-    // A decoder can't end while it waits for input.
+    // End the body first: a decoder can't end while it waits for input.
     for (const iterator of [received, chunks]) iterator.return?.().catch(() => {});
   }
 }
@@ -123,7 +112,7 @@ function oneRecord(value: Uint8Array, fields: RecordFields | undefined): Uint8Ar
 }
 
 /** Counts are strings of digits, like the offsets. */
-function answer(receipt: AppendResponse, counts: Readonly<Record<string, number>>): Response {
+function receiptResponse(receipt: AppendResponse, counts: Readonly<Record<string, number>>): Response {
   const body = toJson(AppendResponseSchema, receipt, allFields) as JsonObject;
   for (const [name, count] of Object.entries(counts)) body[name] = String(count);
   return json(JSON.stringify(body), {});

@@ -7,7 +7,7 @@
  */
 import type { RecordFields } from "../../base/record-fields.ts";
 import { RecordsWriter } from "../../base/records-writer.ts";
-import { type ApiContext, openStreams } from "../api/context.ts";
+import { type ApiContext, stopping } from "../api/context.ts";
 import { tooSlow } from "../rpc/message-body.ts";
 import { type OnValue, type SplitFormat, splitterFor } from "./body-splitters.ts";
 
@@ -34,9 +34,9 @@ export interface BodyFormat {
 }
 
 /**
- * When a partly filled batch is cut (ended and appended) if the body arrives slowly.
+ * When a partly filled batch is sealed and appended if the body arrives slowly.
  * - `sized`: never. The request fails after `body_timeout_ms`.
- * - `patient`: the first batch is cut after `body_timeout_ms`. From then on, the body is treated as `live`.
+ * - `patient`: the first batch is sealed after `body_timeout_ms`. From then on, the body is treated as `live`.
  * - `live`: after `lingerMs`.
  */
 export type Pace = "sized" | "patient" | "live";
@@ -73,19 +73,19 @@ export async function* bodyBatches(
     else bodyMemory.release(heldBytes - bytes);
     heldBytes = bytes;
   };
-  /** When the request times out, unless a batch is cut first. */
+  /** When the request times out, unless a batch is sealed first. */
   let timeoutAtMs = never;
   let next = chunks.next();
   try {
     for (;;) {
       const isLimited = pace === "sized" || splitter.partialBytes > idlePartialMaxBytes;
       timeoutAtMs = isLimited ? Math.min(timeoutAtMs, clock.monotonicMs() + bodyTimeoutMs) : never;
-      const cutAtMs = pace === "sized" ? never : batcher.firstRecordAtMs + waitMaxMs;
-      const chunk = await before(Math.min(cutAtMs, timeoutAtMs), next, api);
+      const sealAtMs = pace === "sized" ? never : batcher.firstRecordAtMs + waitMaxMs;
+      const chunk = await before(Math.min(sealAtMs, timeoutAtMs), next, api);
       if (chunk?.done) break;
       if (chunk !== undefined) splitter.add(chunk.value);
-      else if (cutAtMs === never) throw tooSlow(bodyTimeoutMs);
-      else batcher.cut(false);
+      else if (sealAtMs === never) throw tooSlow(bodyTimeoutMs);
+      else batcher.seal(false);
       reserve();
       for (const batch of batcher.takeAll()) {
         yield batch;
@@ -96,7 +96,7 @@ export async function* bodyBatches(
       if (chunk !== undefined) next = chunks.next();
     }
     splitter.finish();
-    batcher.cut(true);
+    batcher.seal(true);
     yield* batcher.takeAll();
   } catch (error) {
     // Full batches before an invalid line are stored, whether or not they came in the same chunk.
@@ -123,7 +123,7 @@ async function before<T>(endMs: number, work: Promise<T>, api: ApiContext): Prom
       const timer = api.clock.after(Math.max(0, endMs - api.clock.monotonicMs()), () => resolve(undefined));
       stops.push(() => timer.cancel());
     });
-    if (api.drain.isDraining) openStreams(api);
+    if (api.drain.isDraining) throw stopping();
     return outcome;
   } finally {
     for (const stop of stops) stop();
@@ -136,7 +136,7 @@ class Batcher {
   firstRecordAtMs = never;
   readonly #api: ApiContext;
   readonly #fields: RecordFields | undefined;
-  readonly #cut: BodyBatch[] = [];
+  readonly #sealed: BodyBatch[] = [];
   #writer = new RecordsWriter(writerStartBytes);
   #bodyEnds: number[] = [];
 
@@ -146,31 +146,31 @@ class Batcher {
   }
 
   get bytes(): number {
-    return this.#cut.reduce((sum, { payload }) => sum + payload.length, this.#writer.byteLength);
+    return this.#sealed.reduce((sum, { payload }) => sum + payload.length, this.#writer.byteLength);
   }
 
   readonly add: OnValue = (bytes, start, end, bodyBytes) => {
     const { batchMaxBytes, batchMaxRecords } = this.#api.limits;
     const fields = this.#fields?.encode(bytes.subarray(start, end));
     const batchBytes = this.#writer.byteLength + RecordsWriter.addedBytes(end - start, fields?.length ?? 0);
-    if (this.#writer.count === batchMaxRecords || batchBytes > batchMaxBytes) this.cut(false);
+    if (this.#writer.count === batchMaxRecords || batchBytes > batchMaxBytes) this.seal(false);
     if (this.#writer.count === 0) this.firstRecordAtMs = this.#api.clock.monotonicMs();
     this.#writer.add(bytes, start, end, fields);
     this.#bodyEnds.push(bodyBytes);
   };
 
   /** Ends the open batch, unless it is empty. */
-  cut(isLast: boolean): void {
+  seal(isLast: boolean): void {
     if (this.#writer.count === 0) return;
-    this.#cut.push({ payload: this.#writer.take(), bodyEnds: this.#bodyEnds, isLast });
+    this.#sealed.push({ payload: this.#writer.take(), bodyEnds: this.#bodyEnds, isLast });
     this.#bodyEnds = [];
     // An idle request must not keep a large buffer.
     this.#writer = new RecordsWriter(writerStartBytes);
     this.firstRecordAtMs = never;
   }
 
-  /** Yields the finished batches, oldest first. Each batch counts toward `bytes` until it is taken. */
+  /** Yields the sealed batches, oldest first. Each batch counts toward `bytes` until it is taken. */
   *takeAll(): Generator<BodyBatch, void> {
-    for (let batch = this.#cut.shift(); batch !== undefined; batch = this.#cut.shift()) yield batch;
+    for (let batch = this.#sealed.shift(); batch !== undefined; batch = this.#sealed.shift()) yield batch;
   }
 }

@@ -20,18 +20,24 @@ export type SplitFormat = "lines" | "ndjson" | "array";
  */
 export type OnValue = (bytes: Uint8Array, start: number, end: number, bodyBytes: number) => void;
 
-/** Both methods throw a `TailraceError` as soon as the body is known to be invalid. */
-export interface Splitter {
-  add(chunk: Uint8Array): void;
-  /** Call once the body is complete. */
-  finish(): void;
-  /** Size of the incomplete last value. */
-  readonly partialBytes: number;
+export function splitterFor(format: SplitFormat, valueMaxBytes: number, onValue: OnValue): Splitter {
+  if (format === "array") return new ArraySplitter("element", valueMaxBytes, withoutTrailingSpace(onValue));
+  return new LineSplitter("line", valueMaxBytes, format === "ndjson" ? asNdjson(onValue) : onValue);
 }
 
-export function splitterFor(format: SplitFormat, valueMaxBytes: number, onValue: OnValue): Splitter {
-  if (format === "array") return new ArraySplitter(new PartialValue("element", valueMaxBytes), onValue);
-  return new LineSplitter(new PartialValue("line", valueMaxBytes), onValue, format === "ndjson");
+function asNdjson(onValue: OnValue): OnValue {
+  return (bytes, start, end, bodyBytes) => {
+    const valueEnd = end > start && bytes[end - 1] === carriageReturn ? end - 1 : end;
+    if (valueEnd > start) onValue(bytes, start, valueEnd, bodyBytes);
+  };
+}
+
+function withoutTrailingSpace(onValue: OnValue): OnValue {
+  return (bytes, start, end, bodyBytes) => {
+    let valueEnd = end;
+    while (json.isJsonSpace(bytes[valueEnd - 1])) valueEnd--;
+    onValue(bytes, start, valueEnd, bodyBytes);
+  };
 }
 
 const newline = 0x0a;
@@ -40,37 +46,82 @@ const noBytes = new Uint8Array(0);
 /** This many leading bytes are enough to recognize UTF-16 and UTF-32. */
 const headBytes = 8;
 
-class LineSplitter implements Splitter {
-  readonly #partial: PartialValue;
+/** Joins the pieces of values that span chunks. `add` and `finish` throw as soon as the body is known to be invalid. */
+abstract class Splitter {
+  /** Size of the incomplete last value. */
+  partialBytes = 0;
+  readonly #noun: string;
+  readonly #maxBytes: number;
   readonly #onValue: OnValue;
-  readonly #isNdjson: boolean;
+  #partial: Uint8Array = noBytes;
+  /** The value's line or element number, counted from 1. */
+  #number = 1;
+
+  /** @param noun What errors call a value. */
+  constructor(noun: string, maxBytes: number, onValue: OnValue) {
+    this.#noun = noun;
+    this.#maxBytes = maxBytes;
+    this.#onValue = onValue;
+  }
+
+  abstract add(chunk: Uint8Array): void;
+
+  /** Call once the body is complete. */
+  abstract finish(): void;
+
+  /** Keeps a piece of a value that continues in the next chunk. */
+  protected keep(piece: Uint8Array): void {
+    const length = this.partialBytes + piece.length;
+    this.#checkLength(length);
+    if (length > this.#partial.length) {
+      const grown = new Uint8Array(Math.max(length, 2 * this.partialBytes));
+      grown.set(this.#partial.subarray(0, this.partialBytes));
+      this.#partial = grown;
+    }
+    this.#partial.set(piece, this.partialBytes);
+    this.partialBytes = length;
+  }
+
+  /** Passes on the value that ends with `chunk[start, end)`, and begins the next one. */
+  protected complete(chunk: Uint8Array, start: number, end: number, bodyBytes: number): void {
+    if (this.partialBytes === 0) {
+      this.#checkLength(end - start);
+      this.#onValue(chunk, start, end, bodyBytes);
+    } else {
+      this.keep(chunk.subarray(start, end));
+      this.#onValue(this.#partial, 0, this.partialBytes, bodyBytes);
+      this.#partial = noBytes;
+      this.partialBytes = 0;
+    }
+    this.#number++;
+  }
+
+  #checkLength(length: number): void {
+    if (length <= this.#maxBytes) return;
+    const limit = { name: "record_max_bytes", value: this.#maxBytes };
+    const what = `Cannot accept ${this.#noun} ${this.#number} of the body`;
+    throw limitExceeded(what, limit, "Make it smaller, or split it into several records", { field: "body" });
+  }
+}
+
+class LineSplitter extends Splitter {
   #head: Uint8Array = noBytes;
   /** Bytes of the body before the current chunk. */
   #position = 0;
-
-  constructor(partial: PartialValue, onValue: OnValue, isNdjson: boolean) {
-    this.#partial = partial;
-    this.#onValue = onValue;
-    this.#isNdjson = isNdjson;
-  }
-
-  get partialBytes(): number {
-    return this.#partial.length;
-  }
 
   add(chunk: Uint8Array): void {
     if (this.#position < headBytes) this.#checkEncoding(chunk);
     let start = 0;
     for (let end = chunk.indexOf(newline); end >= 0; end = chunk.indexOf(newline, start)) {
-      this.#partial.complete(chunk, start, end, this.#position + end + 1, this.#onLine);
+      this.complete(chunk, start, end, this.#position + end + 1);
       start = end + 1;
     }
-    this.#partial.add(chunk.subarray(start));
+    this.keep(chunk.subarray(start));
     this.#position += chunk.length;
   }
 
   finish(): void {
-    if (this.#partial.length > 0) this.#partial.complete(noBytes, 0, 0, this.#position, this.#onLine);
+    if (this.partialBytes > 0) this.complete(noBytes, 0, 0, this.#position);
   }
 
   /** Rejects UTF-16 and UTF-32, whose line breaks are longer than one byte. */
@@ -80,17 +131,10 @@ class LineSplitter implements Splitter {
     if (encoding) throw invalidField("body", `it is ${encoding} text`, "Send the lines as UTF-8");
     this.#head = head.slice(0, headBytes);
   }
-
-  readonly #onLine: OnValue = (bytes, start, end, bodyBytes) => {
-    const valueEnd = this.#isNdjson && end > start && bytes[end - 1] === carriageReturn ? end - 1 : end;
-    if (valueEnd > start || !this.#isNdjson) this.#onValue(bytes, start, valueEnd, bodyBytes);
-  };
 }
 
 /** Checks only what it needs to find the elements. Like a line, an element is stored even if it is not valid JSON. */
-class ArraySplitter implements Splitter {
-  readonly #partial: PartialValue;
-  readonly #onValue: OnValue;
+class ArraySplitter extends Splitter {
   #state: "before array" | "after bracket" | "after comma" | "in element" | "after array" = "before array";
   /** Open brackets and braces of the element. */
   #depth = 0;
@@ -98,15 +142,6 @@ class ArraySplitter implements Splitter {
   #isEscaped = false;
   /** Bytes of the body before the current chunk. */
   #position = 0;
-
-  constructor(partial: PartialValue, onValue: OnValue) {
-    this.#partial = partial;
-    this.#onValue = onValue;
-  }
-
-  get partialBytes(): number {
-    return this.#partial.length;
-  }
 
   add(chunk: Uint8Array): void {
     for (let at = 0; at < chunk.length; ) {
@@ -149,69 +184,15 @@ class ArraySplitter implements Splitter {
       else if (byte === json.closeBrace) throw notArray(`the } at byte ${this.#position + at} closes nothing`);
       else if (byte === json.comma || byte === json.closeBracket) {
         this.#state = byte === json.comma ? "after comma" : "after array";
-        this.#partial.complete(chunk, start, at, this.#position + at + 1, this.#onElement);
+        this.complete(chunk, start, at, this.#position + at + 1);
         return at + 1;
       }
     }
-    this.#partial.add(chunk.subarray(start));
+    this.keep(chunk.subarray(start));
     return chunk.length;
   }
-
-  readonly #onElement: OnValue = (bytes, start, end, bodyBytes) => {
-    let valueEnd = end;
-    while (json.isJsonSpace(bytes[valueEnd - 1])) valueEnd--;
-    this.#onValue(bytes, start, valueEnd, bodyBytes);
-  };
 }
 
 function notArray(why: string): TailraceError {
   return invalidField("body", `it is not a JSON array: ${why}`, "Send one JSON array, or use split=lines for lines");
-}
-
-/** The beginning of a value that continues in the next chunk. */
-class PartialValue {
-  length = 0;
-  readonly #noun: string;
-  readonly #maxBytes: number;
-  #bytes: Uint8Array = noBytes;
-  /** The value's line or element number, counted from 1. */
-  #number = 1;
-
-  constructor(noun: string, maxBytes: number) {
-    this.#noun = noun;
-    this.#maxBytes = maxBytes;
-  }
-
-  add(piece: Uint8Array): void {
-    const length = this.length + piece.length;
-    this.#checkLength(length);
-    if (length > this.#bytes.length) {
-      const grown = new Uint8Array(Math.max(length, 2 * this.length));
-      grown.set(this.#bytes.subarray(0, this.length));
-      this.#bytes = grown;
-    }
-    this.#bytes.set(piece, this.length);
-    this.length = length;
-  }
-
-  /** Passes on the value that ends with `chunk[start, end)`, and begins the next one. */
-  complete(chunk: Uint8Array, start: number, end: number, bodyBytes: number, onValue: OnValue): void {
-    if (this.length === 0) {
-      this.#checkLength(end - start);
-      onValue(chunk, start, end, bodyBytes);
-    } else {
-      this.add(chunk.subarray(start, end));
-      onValue(this.#bytes, 0, this.length, bodyBytes);
-      this.#bytes = noBytes;
-      this.length = 0;
-    }
-    this.#number++;
-  }
-
-  #checkLength(length: number): void {
-    if (length <= this.#maxBytes) return;
-    const limit = { name: "record_max_bytes", value: this.#maxBytes };
-    const what = `Cannot accept ${this.#noun} ${this.#number} of the body`;
-    throw limitExceeded(what, limit, "Shorten it, or send it in several records", { field: "body" });
-  }
 }

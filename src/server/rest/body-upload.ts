@@ -100,7 +100,7 @@ export class BodyUpload {
       } catch (error) {
         failure = error;
         const detail = detailOf(api.mapError(error, call.context));
-        // If the call ended meanwhile, the error is not the stream's answer.
+        // If the call ended meanwhile, the error doesn't come from the stream, so the outcome is unknown.
         const isAbandoned = call.ended !== undefined && call.fate === "unknown";
         if (detail?.fate !== Fate.NOTHING_WRITTEN || isAbandoned) this.#uncertain = batch;
         const waitMs = detail?.reason === Reason.LIMIT && !this.#uncertain ? detail.retryAfterMs : undefined;

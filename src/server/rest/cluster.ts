@@ -5,18 +5,18 @@
  * @module
  */
 import { create, toJsonString } from "@bufbuild/protobuf";
-import type { Context } from "hono";
 import { GetServersRequestSchema, GetServersResponseSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
-import type { ApiEnv } from "../api/app.ts";
+import type { RequestContext } from "../api/app.ts";
 import { noStore } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { getServers } from "../handlers/cluster.ts";
-import { allFields, json, numberOf, queryOf } from "./request.ts";
+import { numberOf, queryOf } from "./query.ts";
+import { allFields, json } from "./request.ts";
 
 /** Returns the status of all nodes. */
-export async function getCluster(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
-  const namesMax = numberOf(queryOf(c, ["names_max"]), "names_max") ?? 0;
+export async function getCluster(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
+  const namesMax = numberOf(queryOf(c, ["names_max"]), "names_max");
   const answer = await getServers(api, create(GetServersRequestSchema, { namesMax }), call);
   return json(toJsonString(GetServersResponseSchema, answer, allFields), { "cache-control": noStore });
 }

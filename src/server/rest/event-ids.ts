@@ -16,13 +16,13 @@ export type ReaderPosition = { readonly nextOffset: number; readonly streamId?: 
 export function parseEventId(id: string, count: number): ReaderPosition[] {
   if (id === "end") return Array.from({ length: count }, () => "end");
   const invalid = (why: string) => {
-    const todo = "Send the id of the last event that came from this URL, or leave it out";
+    const todo = "Send the id of the last event received from this URL, or omit it";
     return invalidField("last-event-id", `${JSON.stringify(id.slice(0, 40))} ${why}`, todo);
   };
   const positions = id.split(",").map((part): ReaderPosition => {
     if (part === "end") return part;
     const [, offset, streamId] = /^(-1|\d{1,15})(?:@(\d{1,15}))?$/.exec(part) ?? [];
-    if (offset === undefined) throw invalid("is not the id of an event");
+    if (offset === undefined) throw invalid("is not a valid event id");
     return { nextOffset: Number(offset) + 1, streamId: streamId === undefined ? undefined : Number(streamId) };
   });
   if (positions.length !== count) throw invalid(`has ${positions.length} positions, but the URL has ${count} streams`);

@@ -4,28 +4,27 @@
  * 200, and a permanent error is sent as an event.
  * @module
  */
-import { create } from "@bufbuild/protobuf";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, type ConnectError } from "@connectrpc/connect";
-import type { Context } from "hono";
 import { invalidField } from "../../base/errors.ts";
 import { checkStreamName } from "../../base/stream-name.ts";
 import { TailRequestSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import type { ApiEnv } from "../api/app.ts";
+import type { RequestContext } from "../api/app.ts";
 import { noStore } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { detailOf } from "../api/errors.ts";
-import { type TailedStream, type TailQuery, tailQuery } from "../handlers/requests.ts";
+import { type TailedStream, tailQuery } from "../handlers/requests.ts";
 import { type TailFrame, tail } from "../handlers/tail.ts";
 import { parseEventId, type ReaderPosition } from "./event-ids.ts";
 import { type EventStream, EventWriter } from "./event-writer.ts";
 import { acceptedFormat, eventsType } from "./format.ts";
 import { problemOf } from "./problems.ts";
-import { isFollowing, optional, startOf, valueFormOf } from "./query.ts";
-import { bigintOf, isHead, numberOf, queryOf, streamOf } from "./request.ts";
+import { bigintOf, isFollowing, numberOf, type Query, queryOf, startOf, valueFormOf } from "./query.ts";
+import { isHead, streamOf } from "./request.ts";
 
 /** A response whose body continues to stream. */
-export interface LiveAnswer {
+export interface LiveResponse {
   readonly response: Response;
   /** Resolves at the end of the response, with its error if it has one. */
   readonly ended: Promise<ConnectError | undefined>;
@@ -39,7 +38,7 @@ const commonNames = ["from", "values", "heartbeat_ms", "last_event_id"];
 const headers = { "content-type": `${eventsType}; charset=utf-8`, "cache-control": noStore, "x-accel-buffering": "no" };
 
 /** Whether a GET of a stream's records asks for events. */
-export function wantsEvents(c: Context<ApiEnv>): boolean {
+export function wantsEvents(c: RequestContext): boolean {
   if (isHead(c)) return false;
   const follow = c.req.query("follow");
   if (follow !== undefined) return follow === "true";
@@ -47,42 +46,40 @@ export function wantsEvents(c: Context<ApiEnv>): boolean {
 }
 
 /** Follows the stream in the path. */
-export async function followOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response | LiveAnswer> {
+export async function followOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response | LiveResponse> {
   const stream = streamOf(c);
   const query = queryOf(c, ["follow", "end", "stream_id", ...commonNames]);
+  // Called only to validate `follow`.
   isFollowing(query);
   const start = {
     stream,
-    start: startOf(query.get("from") ?? "earliest"),
-    ...optional("streamId", bigintOf(query, "stream_id")),
-    ...optional("endOffset", bigintOf(query, "end")),
+    start: startOf(query.get("from")),
+    streamId: bigintOf(query, "stream_id"),
+    endOffset: bigintOf(query, "end"),
   };
-  const request = create(TailRequestSchema, { streams: [start], heartbeatMs: numberOf(query, "heartbeat_ms") ?? 0 });
-  return await follow(c, api, call, tailQuery(request, api.limits), query);
+  return await follow(c, api, call, [start], query);
 }
 
 /** Follows the streams in the query. */
-export async function followSeveral(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response | LiveAnswer> {
+export async function followSeveral(c: RequestContext, api: ApiContext, call: Call): Promise<Response | LiveResponse> {
   const query = queryOf(c, ["stream", ...commonNames], ["stream", "from"]);
   const { searchParams } = new URL(c.req.url);
   const names = searchParams.getAll("stream").flatMap((list) => list.split(","));
   if (names.length === 0) throw invalidField("stream", "it is missing", "Name the streams: ?stream=NAME&stream=NAME");
   const positions = searchParams.getAll("from");
   if (positions.length > 1 && positions.length !== names.length) {
-    const why = `there are ${positions.length} of them for ${names.length} streams`;
-    throw invalidField("from", why, "Give one for all streams, or one for each");
+    const why = `it is given ${positions.length} times for ${names.length} streams`;
+    throw invalidField("from", why, "Give one position for all streams, or one for each stream");
   }
   const streams = names.map((stream, at) => {
     checkStreamName(stream, "stream");
-    return { stream, start: startOf(positions[at] ?? positions[0] ?? "earliest") };
+    return { stream, start: startOf(positions[at] ?? positions[0]) };
   });
-  const request = create(TailRequestSchema, { streams, heartbeatMs: numberOf(query, "heartbeat_ms") ?? 0 });
-  if (isHead(c)) return new Response(null, { status: 204, headers: { "cache-control": noStore } });
-  return await follow(c, api, call, tailQuery(request, api.limits), query);
+  return await follow(c, api, call, streams, query);
 }
 
 /** The response to a failed EventSource request. Undefined if the error should be sent with its own status. */
-export function eventRejection(c: Context<ApiEnv>, failure: ConnectError): Response | undefined {
+export function eventRejection(c: RequestContext, failure: ConnectError): Response | undefined {
   if (c.req.method !== "GET" || isHead(c) || acceptedFormat(c) !== "events") return undefined;
   if (isTemporary(failure)) {
     // The body has no empty line, because according to the standard that would reset the browser's last event id.
@@ -94,19 +91,22 @@ export function eventRejection(c: Context<ApiEnv>, failure: ConnectError): Respo
 }
 
 async function follow(
-  c: Context<ApiEnv>,
+  c: RequestContext,
   api: ApiContext,
   call: Call,
-  asked: TailQuery,
-  query: Map<string, string>,
-): Promise<Response | LiveAnswer> {
+  starts: NonNullable<MessageInitShape<typeof TailRequestSchema>["streams"]>,
+  query: Query,
+): Promise<Response | LiveResponse> {
+  const request = create(TailRequestSchema, { streams: starts, heartbeatMs: numberOf(query, "heartbeat_ms") });
+  if (isHead(c)) return noContent();
+  const asked = tailQuery(request, api.limits);
   const values = valueFormOf(query);
   // The header takes precedence: a browser that reconnects repeats the original URL, but sends its latest id here.
   const lastId = c.req.header("last-event-id") || query.get("last_event_id");
   const resumed = lastId ? parseEventId(lastId, asked.streams.length) : [];
   const followed = asked.streams.flatMap((stream, at) => continued(stream, resumed[at]) ?? []);
   // This status tells a browser not to reconnect.
-  if (followed.length === 0) return new Response(null, { status: 204, headers: { "cache-control": noStore } });
+  if (followed.length === 0) return noContent();
   const frames = tail(api, () => ({ ...asked, streams: followed }), call);
   const first: TailFrame[] = [];
   while (first.length < followed.length) first.push((await frames.next()).value);
@@ -175,6 +175,10 @@ function bodyOf(
     } else controller.enqueue(encoder.encode(value));
   };
   return { body: new ReadableStream({ pull, cancel }, { highWaterMark: 0 }), ended };
+}
+
+function noContent(): Response {
+  return new Response(null, { status: 204, headers: { "cache-control": noStore } });
 }
 
 function failureEvent(failure: ConnectError, writer: EventWriter): string {

@@ -2,9 +2,8 @@
  * Content negotiation: the format in which a REST client wants records.
  * @module
  */
-import type { Context } from "hono";
-import type { ApiEnv } from "../api/app.ts";
-import { oneOf } from "./query.ts";
+import type { RequestContext } from "../api/app.ts";
+import { oneOf, type Query } from "./query.ts";
 
 export type Format = "json" | "ndjson" | "text" | "bytes" | "events";
 
@@ -24,13 +23,13 @@ const formatsByType: ReadonlyMap<string, Format> = new Map([
 ]);
 
 /** The parameter `format`, or else the format that the header `accept` prefers. Defaults to JSON. */
-export function formatOf(c: Context<ApiEnv>, query: Map<string, string>): Format {
+export function formatOf(c: RequestContext, query: Query): Format {
   if (query.has("format"))
     return oneOf(query, "format", { json: "json", ndjson: "ndjson", text: "text", bytes: "bytes" });
   return acceptedFormat(c);
 }
 
-export function acceptedFormat(c: Context<ApiEnv>): Format {
+export function acceptedFormat(c: RequestContext): Format {
   const [format = "json"] = acceptedIn(c.req.header("accept")).flatMap((type) => formatsByType.get(type) ?? []);
   return format;
 }

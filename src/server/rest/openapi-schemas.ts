@@ -25,8 +25,12 @@ export function ref(name: string): Schema {
 }
 
 const messages = [
-  ...[ReadResponseSchema, ListStreamsResponseSchema, TrimStreamResponseSchema, DeleteStreamResponseSchema],
-  ...[GetServersResponseSchema, ErrorDetailSchema],
+  ReadResponseSchema,
+  ListStreamsResponseSchema,
+  TrimStreamResponseSchema,
+  DeleteStreamResponseSchema,
+  GetServersResponseSchema,
+  ErrorDetailSchema,
 ];
 
 /** All schemas, by their names. */
@@ -51,15 +55,15 @@ export function allSchemas(): Record<string, Schema> {
 
 const jsonRecord = object(
   {
-    stream: { ...text, description: "Only in events" },
+    stream: { ...text, description: "Present only in Server-Sent Events" },
     offset: digits,
     time: { ...time, description: "The record's own time, or else the time of its append" },
-    appendTime: { ...time, description: "Only if the record has its own time" },
+    appendTime: { ...time, description: "Present only if the record has its own time" },
     key: text,
-    keyBase64: { ...base64, description: "Instead of key, if that is not UTF-8" },
+    keyBase64: { ...base64, description: "Replaces key if the key is not UTF-8" },
     value: { description: "Text, JSON or Base64, depending on the parameter `values`" },
-    valueText: { ...text, description: "Instead of value, if JSON was requested but the value is other text" },
-    valueBase64: { ...base64, description: "Instead of value, if that is not UTF-8" },
+    valueText: { ...text, description: "Replaces value if JSON was requested but the value is not JSON" },
+    valueBase64: { ...base64, description: "Replaces value if the value is not UTF-8" },
     headers: { type: "array", items: object({ name: text, value: text, valueBase64: base64 }, ["name"]) },
   },
   ["offset", "time"],

@@ -6,6 +6,8 @@
 import { eventsType } from "./format.ts";
 import { allSchemas, digits, ref, type Schema, text } from "./openapi-schemas.ts";
 import { problemType } from "./problems.ts";
+import { conditionNames } from "./query.ts";
+import { readNames } from "./read.ts";
 
 const count: Schema = { type: "integer", minimum: 0 };
 const binary: Schema = { type: "string", format: "binary" };
@@ -18,28 +20,31 @@ const parameters = {
   max_records: [count, "Maximum number of records in the response"],
   max_bytes: [count, "Soft limit for the stored bytes in the response; 1 MiB by default"],
   wait_ms: [count, "Long polling: wait up to this time for a record"],
-  stream_id: [digits, "Only if the stream still has this id"],
+  stream_id: [digits, "Fail unless the stream still has this id"],
   consistency: [oneOf("local", "linearizable"), "How fresh the response must be, in a cluster"],
-  at_least_offset: [digits, "First wait, up to wait_ms, until the node has the records below this offset"],
+  at_least_offset: [digits, "Before reading, wait up to wait_ms until the node has all records below this offset"],
   format: [oneOf("json", "ndjson", "text", "bytes"), "The format of the response; overrides the Accept header"],
   values: [
     oneOf("text", "json", "base64"),
     "How values are encoded in JSON. If set, a JSON response is a list of records",
   ],
   follow: [{ type: "boolean" }, "Send Server-Sent Events"],
-  heartbeat_ms: [count, "Events: the heartbeat interval, 100 to 5000"],
-  last_event_id: [text, "Events: continue after this event, unless the header Last-Event-ID names another"],
+  heartbeat_ms: [count, "For Server-Sent Events: the heartbeat interval, 100 to 5000"],
+  last_event_id: [text, "For Server-Sent Events: continue after this event. The Last-Event-ID header takes precedence"],
   stream: [{ type: "array", items: text }, "The streams to follow"],
   split: [oneOf("lines", "array"), "Store a record for each line, or for each element of a JSON array"],
-  key_field: [text, "The field of each JSON record that is its key, such as user.id"],
-  time_field: [text, "The field of each JSON record that is its time"],
-  routing: [oneOf("pass_on", "refuse"), "If another node leads the stream: forward to it, or name it in an error"],
-  producer_id: [text, "Exactly once: a UUID, or 32 hexadecimal digits"],
-  producer_epoch: [count, "A higher epoch fences off lower ones"],
-  producer_sequence: [digits, "The number of this request, from 0"],
+  key_field: [text, "The JSON field to use as each record's key, such as user.id"],
+  time_field: [text, "The JSON field to use as each record's time"],
+  routing: [
+    oneOf("pass_on", "refuse"),
+    "If another node leads the stream, pass_on forwards the request, and refuse fails with an error that names the leader",
+  ],
+  producer_id: [text, "The producer of an exactly-once append: a UUID, or 32 hexadecimal digits"],
+  producer_epoch: [count, "The producer's epoch. A higher epoch fences off the lower ones"],
+  producer_sequence: [digits, "The sequence number of the producer's batch, starting at 0"],
   fence: [text, "The current fence token"],
   expected_offset: [digits, "Append only at this offset"],
-  expected_version: [digits, "Change only if the settings have this version"],
+  expected_version: [digits, "Fail unless the settings have this version"],
   before: [digits, "The first offset to keep"],
   prefix: [text, "Only names with this prefix"],
   page_size: [count, "Maximum number of streams in the page: 100 by default, at most 1000"],
@@ -78,12 +83,12 @@ function operation(operationId: string, { summary, query = [], headers = {}, bod
   };
 }
 
-function answer(description: string, schemasByType: Readonly<Record<string, Schema>>, headers?: Schema): Schema {
+function response(description: string, schemasByType: Readonly<Record<string, Schema>>, headers?: Schema): Schema {
   return { description, headers, content: contentOf(schemasByType) };
 }
 
-function jsonAnswer(description: string, name: string, headers?: Schema): Schema {
-  return answer(description, { "application/json": ref(name) }, headers);
+function jsonResponse(description: string, name: string, headers?: Schema): Schema {
+  return response(description, { "application/json": ref(name) }, headers);
 }
 
 function contentOf(schemasByType: Readonly<Record<string, Schema>>): Schema {
@@ -102,9 +107,9 @@ const readHeaders = {
   "Tailrace-High-Watermark": header("The offset after the stream's last record"),
   "Tailrace-Lag-Ms": header("How far this node may be behind the leader"),
   Link: header("The URL of the next read. Absent once the offset in `end` is reached", text),
-  ETag: header("Only for a complete range", text),
+  ETag: header("Present only if the response has the complete requested range", text),
 };
-const lastEventId = { "Last-Event-ID": "Events: continue after this event" };
+const lastEventId = { "Last-Event-ID": "For Server-Sent Events: continue after this event" };
 const events = {
   ...text,
   description: "Each message is a JsonRecord. Other events: heartbeat, gap, end, deleted, reconnect, failure",
@@ -121,10 +126,7 @@ const nameInPath = {
 
 const append: Operation = {
   summary: "Append one record of any type, or a record for each line or element",
-  query: [
-    ...(["split", "key_field", "time_field", "stream_id", "routing"] as const),
-    ...(["producer_id", "producer_epoch", "producer_sequence", "fence", "expected_offset"] as const),
-  ],
+  query: ["split", "key_field", "time_field", "stream_id", "routing", ...conditionNames],
   body: {
     content: contentOf({
       "text/plain": text,
@@ -133,18 +135,15 @@ const append: Operation = {
       "application/octet-stream": binary,
     }),
   },
-  responses: { 200: jsonAnswer("The records are durable", "Receipt") },
+  responses: { 200: jsonResponse("The records are durable", "Receipt") },
 };
 
 const read: Operation = {
   summary: "Read records, wait for them, or follow the stream",
-  query: [
-    ...(["from", "end", "max_records", "max_bytes", "wait_ms", "stream_id", "consistency", "at_least_offset"] as const),
-    ...(["format", "values", "follow", "heartbeat_ms", "last_event_id"] as const),
-  ],
+  query: [...readNames, "heartbeat_ms", "last_event_id"],
   headers: { "If-None-Match": "The ETag of an earlier response", ...lastEventId },
   responses: {
-    200: answer(
+    200: response(
       "The records",
       {
         "application/json": { anyOf: [ref("RecordList"), ref("ReadResponse")] },
@@ -155,26 +154,28 @@ const read: Operation = {
       },
       readHeaders,
     ),
-    204: { description: "format=bytes found no record, or the stream ended with the last event" },
-    304: { description: "The range is the one that If-None-Match names" },
+    204: { description: "format=bytes found no record, or the stream has ended according to the last event id" },
+    304: { description: "The ETag in If-None-Match is still valid" },
   },
 };
 
 const settings = { content: contentOf({ "application/json": ref("StreamSettings") }) };
 const describe: Operation = {
   summary: "Describe a stream",
-  responses: { 200: jsonAnswer("The stream", "Stream", streamHeaders) },
+  responses: { 200: jsonResponse("The stream", "Stream", streamHeaders) },
 };
 const configure: Operation = {
   summary: "Change the settings that are in the body",
   query: ["expected_version", "stream_id"],
   body: { ...settings, required: true },
-  responses: { 200: jsonAnswer("The changed stream", "Stream") },
+  responses: { 200: jsonResponse("The changed stream", "Stream") },
 };
 
 function page(operationId: string, summary: string, type: string, more: Operation["responses"] = {}): Schema {
   const schema = type === "application/json" ? { type: "object" } : text;
-  return { get: operation(operationId, { summary, responses: { 200: answer(summary, { [type]: schema }), ...more } }) };
+  return {
+    get: operation(operationId, { summary, responses: { 200: response(summary, { [type]: schema }), ...more } }),
+  };
 }
 
 const paths = {
@@ -183,13 +184,13 @@ const paths = {
     post: operation("appendRecords", append),
     put: operation("uploadRecords", {
       ...append,
-      summary: "Like POST, for curl -T. Without a type, each line is a record",
+      summary: "Like POST, for curl -T. Without a content type, each line is a record",
     }),
     get: operation("readRecords", read),
     delete: operation("trimStream", {
       summary: "Delete the records below an offset",
       query: ["before", "stream_id"],
-      responses: { 200: jsonAnswer("The trim is durable", "TrimStreamResponse") },
+      responses: { 200: jsonResponse("The trim is durable", "TrimStreamResponse") },
     }),
   },
   "/v1/events": {
@@ -198,8 +199,8 @@ const paths = {
       query: ["stream", "from", "values", "heartbeat_ms", "last_event_id"],
       headers: lastEventId,
       responses: {
-        200: answer("The events", { [eventsType]: events }),
-        204: { description: "The last event has ended all streams" },
+        200: response("The events", { [eventsType]: events }),
+        204: { description: "All streams have ended, according to the last event id" },
       },
     }),
   },
@@ -207,7 +208,7 @@ const paths = {
     get: operation("listStreams", {
       summary: "List streams in the order of their names",
       query: ["prefix", "page_size", "page_token"],
-      responses: { 200: jsonAnswer("A page of streams", "ListStreamsResponse") },
+      responses: { 200: jsonResponse("A page of streams", "ListStreamsResponse") },
     }),
   },
   "/v1/streams/{name}": {
@@ -216,8 +217,8 @@ const paths = {
       summary: "Create a stream",
       body: settings,
       responses: {
-        200: jsonAnswer("The stream existed with the same settings", "Stream"),
-        201: jsonAnswer("The new stream", "Stream"),
+        200: jsonResponse("The stream already exists with the same settings", "Stream"),
+        201: jsonResponse("The new stream", "Stream"),
       },
     }),
     get: operation("getStream", describe),
@@ -229,7 +230,7 @@ const paths = {
     delete: operation("deleteStream", {
       summary: "Delete a stream and its records",
       query: ["stream_id"],
-      responses: { 200: jsonAnswer("The stream is deleted", "DeleteStreamResponse") },
+      responses: { 200: jsonResponse("The stream is deleted", "DeleteStreamResponse") },
     }),
   },
   "/v1/streams/{name}/settings": {
@@ -241,7 +242,7 @@ const paths = {
     get: operation("getCluster", {
       summary: "Get the status of all nodes",
       query: ["names_max"],
-      responses: { 200: jsonAnswer("The nodes", "GetServersResponse") },
+      responses: { 200: jsonResponse("The nodes", "GetServersResponse") },
     }),
   },
   "/v1/session": {
@@ -257,7 +258,7 @@ const paths = {
   "/": page("getExamples", "Examples to try", "text/plain"),
   "/healthz": page("getLiveness", "The process is alive", "text/plain"),
   "/readyz": page("getReadiness", "The node is ready for clients", "application/json", {
-    503: answer("The node is not ready", { "application/json": { type: "object" } }),
+    503: response("The node is not ready", { "application/json": { type: "object" } }),
   }),
   "/version": page("getVersion", "The version of the node", "application/json"),
   "/metrics": page("getMetrics", "Metrics for Prometheus", "text/plain"),
@@ -279,7 +280,7 @@ export const openApiDocument: Schema = {
   paths,
   components: {
     schemas: allSchemas(),
-    responses: { Problem: answer("The request failed", { [problemType]: ref("Problem") }) },
+    responses: { Problem: response("The request failed", { [problemType]: ref("Problem") }) },
     securitySchemes: { token: { type: "http", scheme: "bearer" }, certificate: { type: "mutualTLS" } },
   },
 };

@@ -55,7 +55,7 @@ export function restError(error: ConnectError, status?: number): Response {
   const problem = problemOf(error, status);
   const headers = new Headers({ "content-type": problemType, "cache-control": noStore });
   if (detail?.retryAfterMs !== undefined) headers.set("retry-after", String(Math.ceil(detail.retryAfterMs / 1000)));
-  if (detail !== undefined && isUnsupportedEncoding(detail)) headers.set("accept-encoding", acceptedEncodings);
+  if (isUnsupportedEncoding(detail)) headers.set("accept-encoding", acceptedEncodings);
   return new Response(JSON.stringify(problem), { status: problem.status, headers });
 }
 
@@ -67,10 +67,8 @@ export function unsupportedMethod(
 ): Response {
   const allowed = methods.join(", ");
   const message = `${method.slice(0, 20)} is not supported at ${withoutTokenSecrets(path).slice(0, 200)}: use ${allowed}`;
-  const response = restError(
-    withDetail(Code.Unimplemented, message, { requestId, todo: todo ?? `Use ${allowed}` }),
-    405,
-  );
+  const error = withDetail(Code.Unimplemented, message, { requestId, todo: todo ?? `Use ${allowed}` });
+  const response = restError(error, 405);
   response.headers.set("allow", allowed);
   return response;
 }
@@ -97,7 +95,7 @@ const statusByLimit = new Map([
  * succeed.
  */
 function statusOf(code: Code, detail: ErrorDetail | undefined): number {
-  if (detail !== undefined && isUnsupportedEncoding(detail)) return 415;
+  if (isUnsupportedEncoding(detail)) return 415;
   const limit = detail?.reason === Reason.LIMIT ? detail.limit?.name : undefined;
   return statusByLimit.get(limit ?? "") ?? codeToHttpStatus(code);
 }

@@ -7,10 +7,51 @@ import { invalidField } from "../../base/errors.ts";
 import { parseWrittenTime } from "../../base/written-time.ts";
 import type { AppendOptions } from "../../stream/types.ts";
 import { AppendRequestSchema, Consistency, type PositionSchema, Routing } from "../../wire/gen/tailrace/v1/log_pb.ts";
+import { toPosition } from "../../wire/position.ts";
 import { fromMicros } from "../../wire/timestamp.ts";
+import type { RequestContext } from "../api/app.ts";
 import { conditionsOf } from "../handlers/requests.ts";
 import type { ValueForm } from "./record-json.ts";
-import { bigintOf, numberOf } from "./request.ts";
+
+export type Query = Map<string, string>;
+
+/** The query's parameters. Unknown ones are rejected: a read with a misspelled limit would return too much. */
+export function queryOf(c: RequestContext, known: readonly string[], repeatable: readonly string[] = []): Query {
+  const query: Query = new Map();
+  if (!c.req.url.includes("?")) return query;
+  for (const [name, value] of new URL(c.req.url).searchParams) {
+    if (!known.includes(name)) {
+      const todo = known.length === 0 ? "Leave it out" : `Use ${known.join(", ")}`;
+      throw invalidField(name.slice(0, 40), "there is no such parameter", todo);
+    }
+    if ((query.get(name) ?? value) !== value && !repeatable.includes(name)) {
+      throw invalidField(name, "it is given twice, with different values", "Give it once");
+    }
+    query.set(name, value);
+  }
+  return query;
+}
+
+/** An integer parameter. */
+export function bigintOf(query: Query, name: string): bigint | undefined {
+  const text = query.get(name);
+  if (text === undefined) return undefined;
+  if (!/^\d{1,20}$/.test(text)) throw invalidField(name, `${quoted(text)} is not a whole number`, "Use digits only");
+  return BigInt(text);
+}
+
+/** An integer parameter below 2^32. As in protobuf, the default is 0. */
+export function numberOf(query: Query, name: string): number {
+  const value = bigintOf(query, name) ?? 0n;
+  if (value >= 2n ** 32n) throw invalidField(name, `${value} is too large`, "Use a number below 2^32");
+  return Number(value);
+}
+
+/** The id that the stream must still have. */
+export function idOf(query: Query): { streamId?: number } {
+  const id = bigintOf(query, "stream_id");
+  return id === undefined ? {} : { streamId: toPosition(id, "stream_id") };
+}
 
 /** Query parameters for the conditions of an append. */
 export const conditionNames = [
@@ -22,29 +63,28 @@ export const conditionNames = [
 ] as const;
 
 /** The conditions of an append: the same fields as in an AppendRequest. */
-export function conditionsIn(query: Map<string, string>): AppendOptions {
+export function conditionsIn(query: Query): AppendOptions {
+  const fence = query.get("fence");
+  const request = create(AppendRequestSchema, {
+    producer: producerIn(query),
+    fence: fence === undefined ? undefined : new TextEncoder().encode(fence),
+    expectedOffset: bigintOf(query, "expected_offset"),
+  });
+  return conditionsOf(request);
+}
+
+function producerIn(query: Query) {
   const id = query.get("producer_id");
   const sequence = bigintOf(query, "producer_sequence");
   const epoch = numberOf(query, "producer_epoch");
-  if (id === undefined && (sequence !== undefined || epoch !== undefined)) {
-    throw invalidField(
-      "producer_id",
-      "it is missing",
-      "Add the id of the producer, or leave out its epoch and sequence",
-    );
+  if (id === undefined) {
+    if (sequence === undefined && !query.has("producer_epoch")) return undefined;
+    throw invalidField("producer_id", "it is missing", "Add producer_id, or omit producer_epoch and producer_sequence");
   }
-  if (id !== undefined && sequence === undefined) {
-    throw invalidField("producer_sequence", "it is missing", "Number the batches of the producer: 0, 1, 2 and so on");
+  if (sequence === undefined) {
+    throw invalidField("producer_sequence", "it is missing", "Number the producer's batches: 0, 1, 2 and so on");
   }
-  const fence = query.get("fence");
-  const producer =
-    id === undefined ? {} : { producer: { id: producerId(id), epoch: epoch ?? 0, sequence: sequence ?? 0n } };
-  const request = create(AppendRequestSchema, {
-    ...producer,
-    ...(fence === undefined ? {} : { fence: new TextEncoder().encode(fence) }),
-    ...optional("expectedOffset", bigintOf(query, "expected_offset")),
-  });
-  return conditionsOf(request);
+  return { id: producerId(id), epoch, sequence };
 }
 
 /** Parses 16 bytes in hexadecimal, with or without dashes, such as a UUID. */
@@ -53,17 +93,17 @@ function producerId(text: string): Uint8Array {
   if (!/^[0-9a-fA-F]{32}$/.test(digits)) {
     throw invalidField("producer_id", "it is not 16 bytes in hexadecimal", "Use 32 hexadecimal digits, or a UUID");
   }
-  return Uint8Array.from({ length: 16 }, (_, at) => Number.parseInt(digits.slice(2 * at, 2 * at + 2), 16));
+  return new Uint8Array(Buffer.from(digits, "hex"));
 }
 
 /** Where a read begins. */
-export function startOf(from: string): MessageInitShape<typeof PositionSchema> {
+export function startOf(from = "earliest"): MessageInitShape<typeof PositionSchema> {
   if (from === "earliest" || from === "latest") return { at: { case: from, value: true } };
   if (/^\d+$/.test(from)) return { at: { case: "offset", value: BigInt(from) } };
   if (/^-\d+$/.test(from)) return { at: { case: "beforeEnd", value: BigInt(from.slice(1)) } };
   // An unescaped + of a time zone offset arrives as a space.
   const time = parseWrittenTime(from.replace(/(\d[T ]\d\d:\d\d\S*) (\d\d(?::?\d\d)?)$/i, "$1+$2"));
-  const shown = JSON.stringify(from.slice(0, 40));
+  const shown = quoted(from);
   if (time === undefined) {
     const todo =
       "Use an offset, earliest, latest, -N for N records before the end, or a time such as 2026-01-31T12:00:00Z";
@@ -78,40 +118,33 @@ export function startOf(from: string): MessageInitShape<typeof PositionSchema> {
   return { at: { case: "appendTime", value: fromMicros(time.micros) } };
 }
 
-/** An object with the field `name`, or an empty object if `value` is undefined. */
-export function optional<Name extends string>(name: Name, value: bigint | undefined): { [key in Name]?: bigint } {
-  const fields: { [key in Name]?: bigint } = {};
-  if (value !== undefined) fields[name] = value;
-  return fields;
-}
-
-/** Query parameters for the consistency of a read. */
-export const freshnessNames = ["consistency", "at_least_offset"] as const;
-
-export function consistencyOf(query: Map<string, string>): Consistency {
+export function consistencyOf(query: Query): Consistency {
   return oneOf(query, "consistency", { local: Consistency.UNSPECIFIED, linearizable: Consistency.LINEARIZABLE });
 }
 
 /** How an append is routed if another node leads the stream. */
-export function routingOf(query: Map<string, string>): Routing {
+export function routingOf(query: Query): Routing {
   return oneOf(query, "routing", { pass_on: Routing.UNSPECIFIED, refuse: Routing.REFUSE });
 }
 
-export function valueFormOf(query: Map<string, string>): ValueForm {
+export function valueFormOf(query: Query): ValueForm {
   return oneOf(query, "values", { text: "text", json: "json", base64: "base64" });
 }
 
 /** Whether the query asks for Server-Sent Events. */
-export function isFollowing(query: Map<string, string>): boolean {
+export function isFollowing(query: Query): boolean {
   return oneOf(query, "follow", { false: false, true: true });
 }
 
 /** Looks up the parameter's value in `words`. If the parameter is absent, the first entry of `words` is the default. */
-export function oneOf<const T>(query: Map<string, string>, name: string, words: Readonly<Record<string, T>>): T {
-  const [first, ...rest] = Object.keys(words);
-  const word = query.get(name) ?? first ?? "";
+export function oneOf<const T>(query: Query, name: string, words: Readonly<Record<string, T>>): T {
+  const known = Object.keys(words);
+  const word = query.get(name) ?? known[0] ?? "";
   const meaning = Object.hasOwn(words, word) ? words[word] : undefined;
   if (meaning !== undefined) return meaning;
-  const todo = `Use ${[first, ...rest].join(" or ")}`;
-  throw invalidField(name, `${JSON.stringify(word.slice(0, 40))} is not a known value`, todo);
+  throw invalidField(name, `${quoted(word)} is not a known value`, `Use ${known.join(" or ")}`);
+}
+
+function quoted(value: string): string {
+  return JSON.stringify(value.slice(0, 40));
 }

@@ -5,7 +5,7 @@ import { BatchKind } from "../../base/batch.ts";
 import { EventLoopTurns } from "../../http/event-loop-turns.ts";
 import type { BatchSlice } from "../../stream/types.ts";
 import type { ReadAnswer } from "../handlers/read.ts";
-import { batchesBody, valuesOf } from "./read-body.ts";
+import { recordsResponse } from "./read-body.ts";
 
 const batches = 20;
 const recordsEach = 1_000;
@@ -47,7 +47,10 @@ async function turnsDuring(work: Promise<unknown>): Promise<number> {
 }
 
 test("other calls are served between the batches of a large response", async () => {
-  const options = { headers: {}, acceptsGzip: false };
-  assert.ok((await turnsDuring(batchesBody(answerOf(), new EventLoopTurns(), options))) >= batches, "as JSON");
-  assert.ok((await turnsDuring(valuesOf(answerOf(), new EventLoopTurns()))) >= batches, "as lines");
+  const respond = (format: "json" | "text") => {
+    const options = { turns: new EventLoopTurns(), headers: {}, acceptsGzip: false };
+    return recordsResponse(answerOf(), { format, values: undefined }, options);
+  };
+  assert.ok((await turnsDuring(respond("json"))) >= batches, "as JSON");
+  assert.ok((await turnsDuring(respond("text"))) >= batches, "as lines");
 });

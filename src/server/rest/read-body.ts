@@ -15,6 +15,7 @@ import { BatchSchema, type Record, RecordSchema } from "../../wire/gen/tailrace/
 import { answerCost } from "../handlers/answer-size.ts";
 import { readResponse } from "../handlers/answers.ts";
 import type { ReadAnswer } from "../handlers/read.ts";
+import type { Format } from "./format.ts";
 import { recordMembers, type ValueForm } from "./record-json.ts";
 import { allFields } from "./request.ts";
 
@@ -32,26 +33,57 @@ const notInRecordsForm = ["records", "payload", "header", "codec", "kind", "skip
 type HeaderFields = { readonly [name: string]: string };
 const none = new Uint8Array(0);
 
+/** The form of a response body. Without `values`, JSON is a ReadResponse. */
+export interface Representation {
+  readonly format: Exclude<Format, "events">;
+  readonly values: ValueForm | undefined;
+}
+
 interface BodyOptions {
+  readonly turns: EventLoopTurns;
   readonly headers: HeaderFields;
   /** Whether the client accepts compressed responses. */
   readonly acceptsGzip: boolean;
 }
 
-/** Values of records, each followed by a line feed. Empties `values` while the client reads. */
-export function linesBody(values: Uint8Array[], options: BodyOptions): Promise<Response> {
-  const length = values.reduce((sum, value) => sum + value.length + 1, 0);
-  return response(lineBuffers(values, length), length, "text/plain; charset=utf-8", options);
+/** A body of known length, whose parts are produced or released while the client reads. */
+interface Body {
+  readonly parts: Iterable<Uint8Array>;
+  readonly length: number;
+}
+
+export async function recordsResponse(
+  answer: ReadAnswer,
+  { format, values }: Representation,
+  options: BodyOptions,
+): Promise<Response> {
+  const slices = inTurns(answer, options.turns);
+  switch (format) {
+    case "json": {
+      const body = await (values ? recordsJson(answer, slices, values) : batchesJson(answer, slices));
+      return await response(body, "application/json", options);
+    }
+    case "ndjson":
+      return await response(await ndjson(slices, values ?? "text"), "application/x-ndjson", options);
+    case "text":
+      return await response(lines(await valuesOf(slices)), "text/plain; charset=utf-8", options);
+    case "bytes": {
+      const [value] = await valuesOf(slices);
+      if (value === undefined) return new Response(null, { status: 204, headers: options.headers });
+      const headers = { ...options.headers, "content-type": "application/octet-stream" };
+      return new Response(new Uint8Array(value), { headers });
+    }
+  }
 }
 
 /**
  * A ReadResponse as JSON, built record by record. Building it as one message and one string would take several times
  * the memory. Also, on Node the protobuf library is slow with large values.
  */
-export async function batchesBody(answer: ReadAnswer, turns: EventLoopTurns, options: BodyOptions): Promise<Response> {
+async function batchesJson(answer: ReadAnswer, slices: AsyncIterable<BatchSlice>): Promise<Body> {
   const text = new TextParts();
   text.add('{"batches":[');
-  for await (const slice of inTurns(answer, turns)) {
+  for await (const slice of slices) {
     if (slice !== answer.batches[0]) text.add(",");
     for (const batch of readResponse({ ...answer, batches: [slice] }, "records", "json").batches) {
       text.add('{"records":[');
@@ -64,53 +96,34 @@ export async function batchesBody(answer: ReadAnswer, turns: EventLoopTurns, opt
     }
   }
   text.add(`],${positions(answer)}`);
-  return await textResponse(text, "application/json", options);
+  return text.take();
 }
 
 /** A list of records, followed by the other fields of a ReadResponse. */
-export async function recordsBody(
-  answer: ReadAnswer,
-  form: ValueForm,
-  turns: EventLoopTurns,
-  options: BodyOptions,
-): Promise<Response> {
+async function recordsJson(answer: ReadAnswer, slices: AsyncIterable<BatchSlice>, form: ValueForm): Promise<Body> {
   const text = new TextParts();
   text.add('{"records":[');
   let comma = "";
-  for await (const slice of inTurns(answer, turns)) {
+  for await (const slice of slices) {
     for (const members of recordMembers(slice, form)) {
       text.add(`${comma}{${members}}`);
       comma = ",";
     }
   }
   text.add(`],${positions(answer)}`);
-  return await textResponse(text, "application/json", options);
+  return text.take();
 }
 
-/** A body with one JSON record per line. */
-export async function ndjsonBody(
-  answer: ReadAnswer,
-  form: ValueForm,
-  turns: EventLoopTurns,
-  options: BodyOptions,
-): Promise<Response> {
+async function ndjson(slices: AsyncIterable<BatchSlice>, form: ValueForm): Promise<Body> {
   const text = new TextParts();
-  for await (const slice of inTurns(answer, turns)) {
-    for (const members of recordMembers(slice, form)) text.add(`{${members}}\n`);
-  }
-  return await textResponse(text, "application/x-ndjson", options);
+  for await (const slice of slices) for (const members of recordMembers(slice, form)) text.add(`{${members}}\n`);
+  return text.take();
 }
 
 /** The fields of a ReadResponse that follow its batches, and the closing brace. */
 function positions(answer: ReadAnswer): string {
   const response = readResponse({ ...answer, batches: [] }, "records", "json");
   return end(toJson(ReadResponseSchema, response, allFields), ["batches"]);
-}
-
-function textResponse(text: TextParts, contentType: string, options: BodyOptions): Promise<Response> {
-  const parts = text.take();
-  const length = parts.reduce((sum, part) => sum + part.length, 0);
-  return response(taken(parts), length, contentType, options);
 }
 
 /** Most records have a value and nothing else. Headers are left out if there are none. */
@@ -144,9 +157,9 @@ class TextParts {
     if (this.#text.length >= bufferBytes) this.#encode();
   }
 
-  take(): Uint8Array[] {
+  take(): Body {
     this.#encode();
-    return this.#parts;
+    return { parts: released(this.#parts), length: this.#parts.reduce((sum, part) => sum + part.length, 0) };
   }
 
   #encode(): void {
@@ -156,9 +169,9 @@ class TextParts {
 }
 
 /** The values of a response's records, as views of its batches. */
-export async function valuesOf(answer: ReadAnswer, turns: EventLoopTurns): Promise<Uint8Array[]> {
+async function valuesOf(slices: AsyncIterable<BatchSlice>): Promise<Uint8Array[]> {
   const values: Uint8Array[] = [];
-  for await (const { batch, skip, take } of inTurns(answer, turns)) {
+  for await (const { batch, skip, take } of slices) {
     const payload = cutRecords(batch.payload, skip, take);
     eachRecord(payload, (start, end) => values.push(recordValue(payload, start, end)));
   }
@@ -171,6 +184,12 @@ async function* inTurns({ batches }: ReadAnswer, turns: EventLoopTurns): AsyncGe
     if (turn !== undefined) await turn;
     yield slice;
   }
+}
+
+/** The values, each followed by a line feed. Empties `values` while the client reads. */
+function lines(values: Uint8Array[]): Body {
+  const length = values.reduce((sum, value) => sum + value.length + 1, 0);
+  return { parts: lineBuffers(values, length), length };
 }
 
 function* lineBuffers(values: Uint8Array[], length: number): Generator<Uint8Array> {
@@ -198,28 +217,24 @@ function* lineBuffers(values: Uint8Array[], length: number): Generator<Uint8Arra
   }
 }
 
-function* taken(parts: Uint8Array[]): Generator<Uint8Array> {
+/** Yields the parts, and drops each from the array so that its memory can be freed. */
+function* released(parts: Uint8Array[]): Generator<Uint8Array> {
   for (const [number, part] of parts.entries()) {
     parts[number] = none;
     yield part;
   }
 }
 
-/** The response, compressed if the client wants that and it saves time. */
-async function response(
-  parts: Iterable<Uint8Array>,
-  length: number,
-  contentType: string,
-  { headers, acceptsGzip }: BodyOptions,
-): Promise<Response> {
+/** The response, compressed if the client accepts gzip and the body is large enough. */
+async function response(body: Body, contentType: string, { headers, acceptsGzip }: BodyOptions): Promise<Response> {
   const complete = { ...headers, "content-type": contentType };
-  if (!acceptsGzip || length < gzipMinBytes) return streamed(parts, length, complete);
-  const packed = await buffer(Readable.from(parts).pipe(createGzip({ level: gzipLevel })));
-  return streamed([packed], packed.length, { ...complete, "content-encoding": "gzip" });
+  if (!acceptsGzip || body.length < gzipMinBytes) return streamed(body, complete);
+  const packed = await buffer(Readable.from(body.parts).pipe(createGzip({ level: gzipLevel })));
+  return streamed({ parts: [packed], length: packed.length }, { ...complete, "content-encoding": "gzip" });
 }
 
 /** A response whose body is produced while the client reads it. */
-function streamed(parts: Iterable<Uint8Array>, length: number, headers: HeaderFields): Response {
+function streamed({ parts, length }: Body, headers: HeaderFields): Response {
   const iterator = parts[Symbol.iterator]();
   const body = new ReadableStream<Uint8Array>(
     {

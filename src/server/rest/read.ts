@@ -4,43 +4,46 @@
  * @module
  */
 import { create } from "@bufbuild/protobuf";
-import type { Context } from "hono";
 import { ReadRequestSchema } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import type { ApiEnv } from "../api/app.ts";
+import type { RequestContext } from "../api/app.ts";
 import { cacheControl, entityTag, matchesTag } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { type ReadAnswer, read } from "../handlers/read.ts";
 import { jsonMaxRecords, readQuery } from "../handlers/requests.ts";
-import { acceptedIn, type Format, formatOf } from "./format.ts";
-import { consistencyOf, freshnessNames, isFollowing, optional, startOf, valueFormOf } from "./query.ts";
-import { batchesBody, linesBody, ndjsonBody, recordsBody, valuesOf } from "./read-body.ts";
-import type { ValueForm } from "./record-json.ts";
-import { bigintOf, idOf, numberOf, queryOf, streamOf } from "./request.ts";
+import { acceptedIn, formatOf } from "./format.ts";
+import {
+  bigintOf,
+  consistencyOf,
+  idOf,
+  isFollowing,
+  numberOf,
+  type Query,
+  queryOf,
+  startOf,
+  valueFormOf,
+} from "./query.ts";
+import { type Representation, recordsResponse } from "./read-body.ts";
+import { streamOf } from "./request.ts";
 
-const rangeNames = ["from", "end", "max_records", "max_bytes", "wait_ms", "stream_id"];
-const parameterNames = [...rangeNames, ...freshnessNames, "format", "values", "follow"];
+const rangeNames = ["from", "end", "max_records", "max_bytes", "wait_ms", "stream_id"] as const;
+/** The query parameters of a read. */
+export const readNames = [...rangeNames, "consistency", "at_least_offset", "format", "values", "follow"] as const;
 
-/** The form of a response body. Without `values`, JSON is a ReadResponse. */
-interface Representation {
-  readonly format: Exclude<Format, "events">;
-  readonly values: ValueForm | undefined;
-}
-
-export async function readRecords(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+export async function readRecords(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
   const stream = streamOf(c);
-  const query = queryOf(c, parameterNames);
+  const query = queryOf(c, readNames);
   const representation = representationOf(c, query);
   const { streamId } = idOf(query);
   const request = create(ReadRequestSchema, {
     stream,
-    start: startOf(query.get("from") ?? "earliest"),
-    maxRecords: maxRecordsOf(representation, numberOf(query, "max_records") ?? 0),
-    maxBytes: numberOf(query, "max_bytes") ?? 0,
-    waitMs: numberOf(query, "wait_ms") ?? 0,
-    ...optional("streamId", bigintOf(query, "stream_id")),
-    ...optional("endOffset", bigintOf(query, "end")),
-    ...optional("atLeastOffset", bigintOf(query, "at_least_offset")),
+    start: startOf(query.get("from")),
+    maxRecords: maxRecordsOf(representation, numberOf(query, "max_records")),
+    maxBytes: numberOf(query, "max_bytes"),
+    waitMs: numberOf(query, "wait_ms"),
+    streamId: bigintOf(query, "stream_id"),
+    endOffset: bigintOf(query, "end"),
+    atLeastOffset: bigintOf(query, "at_least_offset"),
     consistency: consistencyOf(query),
   });
   const answer = await read(api, () => readQuery(request, api.limits), call);
@@ -56,10 +59,10 @@ export async function readRecords(c: Context<ApiEnv>, api: ApiContext, call: Cal
     if (matchesTag(c.req.header("if-none-match"), tag)) return new Response(null, { status: 304, headers });
   }
   const acceptsGzip = acceptedIn(c.req.header("accept-encoding")).includes("gzip");
-  return await respond(api, answer, representation, { headers, acceptsGzip });
+  return await recordsResponse(answer, representation, { turns: api.turns, headers, acceptsGzip });
 }
 
-function representationOf(c: Context<ApiEnv>, query: Map<string, string>): Representation {
+function representationOf(c: RequestContext, query: Query): Representation {
   // Called only to validate `follow`. Only a HEAD request gets here with `follow=true`.
   isFollowing(query);
   const format = formatOf(c, query);
@@ -77,7 +80,7 @@ function maxRecordsOf({ format, values }: Representation, asked: number): number
   return Math.min(asked === 0 ? jsonMaxRecords : asked, jsonMaxRecords);
 }
 
-function positionHeaders(answer: ReadAnswer, query: Map<string, string>): Record<string, string> {
+function positionHeaders(answer: ReadAnswer, query: Query): Record<string, string> {
   const { streamId, logStart, nextOffset, highWatermark, lagMs } = answer;
   const headers: Record<string, string> = {
     "tailrace-stream-id": String(streamId),
@@ -93,26 +96,4 @@ function positionHeaders(answer: ReadAnswer, query: Map<string, string>): Record
     headers["link"] = `<?${next}>; rel="next"`;
   }
   return headers;
-}
-
-async function respond(
-  { turns }: ApiContext,
-  answer: ReadAnswer,
-  { format, values }: Representation,
-  options: { readonly headers: Record<string, string>; readonly acceptsGzip: boolean },
-): Promise<Response> {
-  switch (format) {
-    case "json":
-      return await (values ? recordsBody(answer, values, turns, options) : batchesBody(answer, turns, options));
-    case "ndjson":
-      return await ndjsonBody(answer, values ?? "text", turns, options);
-    case "text":
-      return await linesBody(await valuesOf(answer, turns), options);
-    case "bytes": {
-      const [value] = await valuesOf(answer, turns);
-      if (value === undefined) return new Response(null, { status: 204, headers: options.headers });
-      const headers = { ...options.headers, "content-type": "application/octet-stream" };
-      return new Response(new Uint8Array(value), { headers });
-    }
-  }
 }

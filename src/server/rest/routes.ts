@@ -4,14 +4,13 @@
  */
 import type { ConnectError } from "@connectrpc/connect";
 import { codeToString } from "@connectrpc/connect/protocol-connect";
-import type { Context } from "hono";
-import type { ApiApp, ApiEnv } from "../api/app.ts";
-import { Call } from "../api/call.ts";
+import type { ApiApp, RequestContext } from "../api/app.ts";
+import { beginCall, type Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { beginSession, endSession } from "../auth/browser-session.ts";
 import { appendBody } from "./append.ts";
 import { getCluster } from "./cluster.ts";
-import { eventRejection, followOne, followSeveral, type LiveAnswer, wantsEvents } from "./events.ts";
+import { eventRejection, followOne, followSeveral, type LiveResponse, wantsEvents } from "./events.ts";
 import { restError, unsupportedMethod } from "./problems.ts";
 import { readRecords } from "./read.ts";
 import { partOf, type RestPart, restPrefix } from "./request.ts";
@@ -20,7 +19,7 @@ import { changeSettings, createOne, deleteOne, describeOne, listAll, trimOne } f
 interface Route {
   /** The route's name in metrics and in the audit log. */
   readonly name: string;
-  readonly serve: (c: Context<ApiEnv>, api: ApiContext, call: Call) => Promise<Response | LiveAnswer>;
+  readonly serve: (c: RequestContext, api: ApiContext, call: Call) => Promise<Response | LiveResponse>;
 }
 
 type Routes = Readonly<Record<string, Route>>;
@@ -31,9 +30,7 @@ const follow: Route = { name: "rest/follow", serve: followOne };
 const describe: Route = { name: "rest/get_stream", serve: describeOne };
 const update: Route = { name: "rest/update_stream", serve: changeSettings };
 
-/**
- * Routes below /v1/streams/NAME, by method. A stream name may contain slashes, so Hono can't tell these routes apart.
- */
+/** Routes below /v1/streams/NAME, by method. A name may contain slashes, so Hono can't tell these routes apart. */
 export const streamRoutes: Readonly<Record<RestPart, Routes>> = {
   stream: {
     GET: describe,
@@ -62,7 +59,7 @@ export function addRest(app: ApiApp, api: ApiContext): void {
   app.all(`${restPrefix}*`, (c) => dispatch(c, api, streamRoutes[partOf(c)]));
 }
 
-function dispatch(c: Context<ApiEnv>, api: ApiContext, routes: Routes): Promise<Response> | Response {
+function dispatch(c: RequestContext, api: ApiContext, routes: Routes): Promise<Response> | Response {
   const { method } = c.req;
   const route = Object.hasOwn(routes, method) ? routes[method] : undefined;
   if (route === undefined) {
@@ -74,17 +71,14 @@ function dispatch(c: Context<ApiEnv>, api: ApiContext, routes: Routes): Promise<
 }
 
 /** Serves one call, from its first byte to the end of its response. */
-async function serve(c: Context<ApiEnv>, api: ApiContext, route: Route): Promise<Response> {
+async function serve(c: RequestContext, api: ApiContext, route: Route): Promise<Response> {
   const { exchange } = c.env;
-  const call = new Call(api.nextCallId(exchange), route.name, exchange, api.callers.of(exchange));
-  api.reports.begin(call);
-  const identified = (response: Response) => withHeaders(response, api.reports.headersOf(call));
+  const call = beginCall(api, route.name, exchange);
+  const withIds = (response: Response) => {
+    for (const [name, value] of Object.entries(api.reports.headersOf(call))) response.headers.set(name, value);
+    return response;
+  };
   const startMs = api.clock.monotonicMs();
-  api.drain.enter();
-  exchange.whenClosed((isComplete) => {
-    if (!isComplete) call.end("canceled");
-    api.drain.leave();
-  });
   const end = (failure?: ConnectError) => {
     call.failure = failure;
     call.finish();
@@ -95,24 +89,19 @@ async function serve(c: Context<ApiEnv>, api: ApiContext, route: Route): Promise
     api.audit.ended(call, code);
   };
   try {
-    const answer = await route.serve(c, api, call);
-    if ("response" in answer) {
-      void answer.ended.then(end);
-      return identified(answer.response);
+    const result = await route.serve(c, api, call);
+    if ("response" in result) {
+      void result.ended.then(end);
+      return withIds(result.response);
     }
     end();
-    return identified(answer);
+    return withIds(result);
   } catch (error) {
     const failure = api.mapError(error, call.context);
     end(failure);
     const response = eventRejection(c, failure) ?? restError(failure);
     const isBodyLeft = !exchange.isHttp2 && !exchange.isReceived;
     if (isBodyLeft) response.headers.set("connection", "close");
-    return identified(response);
+    return withIds(response);
   }
-}
-
-function withHeaders(response: Response, headers: Readonly<Record<string, string>>): Response {
-  for (const [name, value] of Object.entries(headers)) response.headers.set(name, value);
-  return response;
 }

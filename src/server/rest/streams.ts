@@ -3,7 +3,6 @@
  * @module
  */
 import { create, fromJson, type JsonValue, toJson, toJsonString } from "@bufbuild/protobuf";
-import type { Context } from "hono";
 import { invalidField } from "../../base/errors.ts";
 import {
   CreateStreamRequestSchema,
@@ -19,21 +18,21 @@ import {
   TrimStreamResponseSchema,
   UpdateStreamRequestSchema,
 } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import type { ApiEnv } from "../api/app.ts";
+import type { RequestContext } from "../api/app.ts";
 import { noStore } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { createStream, deleteStream, getStream, listStreams, trimStream, updateStream } from "../handlers/catalogue.ts";
-import { optional } from "./query.ts";
-import { allFields, bigintOf, bodyOf, json, numberOf, queryOf, streamOf } from "./request.ts";
+import { bigintOf, numberOf, type Query, queryOf } from "./query.ts";
+import { allFields, bodyOf, json, streamOf } from "./request.ts";
 
 const uncached = { "cache-control": noStore };
 
-export async function listAll(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+export async function listAll(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
   const query = queryOf(c, ["prefix", "page_size", "page_token"]);
   const request = create(ListStreamsRequestSchema, {
     prefix: query.get("prefix") ?? "",
-    pageSize: numberOf(query, "page_size") ?? 0,
+    pageSize: numberOf(query, "page_size"),
     pageToken: query.get("page_token") ?? "",
   });
   const { streams, nextPageToken } = await listStreams(api, request, call);
@@ -45,59 +44,55 @@ export async function listAll(c: Context<ApiEnv>, api: ApiContext, call: Call): 
 }
 
 /** Creates the stream with the settings in the body, if there is one. */
-export async function createOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+export async function createOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
   const name = streamOf(c);
   queryOf(c, []);
   const body = await bodyOf(c, api, call);
-  const request = create(
-    CreateStreamRequestSchema,
-    body.length === 0 ? { name } : { name, settings: settingsIn(body) },
-  );
+  const request = create(CreateStreamRequestSchema, {
+    name,
+    settings: body.length === 0 ? undefined : settingsIn(body),
+  });
   const { stream, created } = await createStream(api, request, call);
-  return streamAnswer(stream, created ? 201 : 200);
+  return streamResponse(stream, created ? 201 : 200);
 }
 
-export async function describeOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+export async function describeOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
   const name = streamOf(c);
   queryOf(c, []);
   const { stream } = await getStream(api, create(GetStreamRequestSchema, { name }), call);
-  return streamAnswer(stream);
+  return streamResponse(stream);
 }
 
 /** Changes the settings that are in the body. */
-export async function changeSettings(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+export async function changeSettings(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
   const name = streamOf(c);
   const query = conditionalQuery(c, ["expected_version", "stream_id"]);
   const request = create(UpdateStreamRequestSchema, {
     name,
-    ...optional("streamId", bigintOf(query, "stream_id")),
-    ...optional("expectedSettingsVersion", bigintOf(query, "expected_version")),
+    streamId: bigintOf(query, "stream_id"),
+    expectedSettingsVersion: bigintOf(query, "expected_version"),
     settings: settingsIn(await bodyOf(c, api, call)),
   });
   const { stream } = await updateStream(api, request, call);
-  return streamAnswer(stream);
+  return streamResponse(stream);
 }
 
-export async function trimOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+export async function trimOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
   const name = streamOf(c);
   const query = conditionalQuery(c, ["before", "stream_id"]);
   const logStart = bigintOf(query, "before");
   if (logStart === undefined) {
-    const todo = "Add ?before=OFFSET to delete the records below it. To delete the stream, leave /records out";
+    const todo = "Add ?before=OFFSET to delete the records below that offset. To delete the stream, omit /records";
     throw invalidField("before", "it is missing", todo);
   }
-  const request = create(TrimStreamRequestSchema, {
-    name,
-    logStart,
-    ...optional("streamId", bigintOf(query, "stream_id")),
-  });
+  const request = create(TrimStreamRequestSchema, { name, logStart, streamId: bigintOf(query, "stream_id") });
   return json(toJsonString(TrimStreamResponseSchema, await trimStream(api, request, call), allFields), uncached);
 }
 
-export async function deleteOne(c: Context<ApiEnv>, api: ApiContext, call: Call): Promise<Response> {
+export async function deleteOne(c: RequestContext, api: ApiContext, call: Call): Promise<Response> {
   const name = streamOf(c);
   const streamId = bigintOf(conditionalQuery(c, ["stream_id"]), "stream_id");
-  const request = create(DeleteStreamRequestSchema, { name, ...optional("streamId", streamId) });
+  const request = create(DeleteStreamRequestSchema, { name, streamId });
   return json(toJsonString(DeleteStreamResponseSchema, await deleteStream(api, request, call), allFields), uncached);
 }
 
@@ -105,7 +100,7 @@ export async function deleteOne(c: Context<ApiEnv>, api: ApiContext, call: Call)
  * Parses the query of a request that changes a stream. Conditional headers are rejected, because ignoring them would
  * mislead the client.
  */
-function conditionalQuery(c: Context<ApiEnv>, known: readonly string[]): Map<string, string> {
+function conditionalQuery(c: RequestContext, known: readonly string[]): Query {
   const header = ["if-match", "if-unmodified-since"].find((name) => (c.req.header(name) ?? "*") !== "*");
   if (header === undefined) return queryOf(c, known);
   throw invalidField(header, "streams have no entity tags or dates", "Use the parameter stream_id as the condition");
@@ -124,7 +119,7 @@ function settingsIn(body: Uint8Array): StreamSettings {
   }
 }
 
-function streamAnswer(stream: Stream = create(StreamSchema), status = 200): Response {
+function streamResponse(stream: Stream = create(StreamSchema), status = 200): Response {
   // For a caller without read permission, hidden fields are omitted instead of shown as zeros.
   if (stream.settingsVersion === 0n) return json(toJsonString(StreamSchema, stream), uncached, status);
   const headers = {

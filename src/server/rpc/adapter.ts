@@ -25,12 +25,14 @@ import { PlainBody } from "./message-body.ts";
 import type { RequestKind } from "./protocols.ts";
 import { RequestBody } from "./request-body.ts";
 import { callKey } from "./services.ts";
-import { connectTimeout, connectTimeoutHeader, grpcTimeout, grpcTimeoutHeader } from "./timeouts.ts";
+import { parseTimeout, timeoutFormats } from "./timeouts.ts";
 
 /** The parts of the API context that a call needs. */
 export type AdapterContext = Pick<ApiContext, "bodyMemory" | "bodyTimeoutMs" | "clock" | "limits" | "mapError"> & {
   readonly openCalls: Pick<OpenCalls, "requireCaller">;
 };
+
+type Chunks = AsyncIterable<Uint8Array>;
 
 /**
  * Serves one call, from its first byte to its response.
@@ -56,19 +58,24 @@ export async function serveByConnect(
   const body = new RequestBody(exchange, call, {
     memory: api.bodyMemory,
     framing: isOneMessage ? "one message" : "prefixed",
-    timeout: { clock: api.clock, timeoutMs: api.bodyTimeoutMs },
+    timeout: api,
     explain,
   });
   try {
     const header = handlerHeaders(api, exchange, kind, call);
-    let request = methodKind === "unary" ? checkedRequest(api, body, call, explain) : body;
+    let request = methodKind === "unary" ? checkedRequest(api, body, call) : body;
     if (isText) {
       header.set("content-type", binaryTypeOf(header.get("content-type") ?? ""));
       request = decodedText(request, explain);
     }
-    if (isHalfDuplex) request = wholeRequest(api, request, explain);
-    const isCompressed = !kind.isEnveloped && header.has(encodingHeader);
-    const message = isCompressed ? decompressedMessage(api, request, header, explain) : request;
+    // A proxy stops sending the request once the response begins, so the request is received first.
+    if (isHalfDuplex) request = wholeRequest(api, request);
+    // A unary Connect call may have any HTTP content encoding. Connect's handler gets the decoded body.
+    if (!kind.isEnveloped && header.has(encodingHeader)) {
+      request = wholeRequest(api, request, header.get(encodingHeader), header.get("content-length"));
+      header.delete(encodingHeader);
+      header.delete("content-length");
+    }
     if (methodKind === "server_streaming") exchange.mayPause = () => true;
     const response = await handler({
       // Connect's handlers reject all bidirectional calls over HTTP/1.1.
@@ -76,7 +83,7 @@ export async function serveByConnect(
       method: exchange.method,
       url: `http://localhost${exchange.url}`,
       header,
-      body: message,
+      body: request === body ? body : explained(request, explain),
       signal: abort.signal,
       contextValues: createContextValues().set(callKey, call),
     });
@@ -85,19 +92,20 @@ export async function serveByConnect(
       return call.failure;
     });
     if (completed.status === 405) completed.header.set("allow", handler.allowedMethods.join(", "));
+    const outcome = () => (call.failure === undefined ? "ok" : codeToString(call.failure.code));
     const headers = Object.fromEntries(completed.header);
-    const answer = isText && completed.status === 200 ? encodedText(completed.body) : completed.body;
+    const responseBody = isText && completed.status === 200 ? encodedText(completed.body) : completed.body;
     if (isText) headers["content-type"] = textTypeOf(headers["content-type"] ?? "");
     if (methodKind === "unary" && kind.protocol !== "grpc") {
       const chunks: Uint8Array[] = [];
-      for await (const chunk of answer) chunks.push(chunk);
+      for await (const chunk of responseBody) chunks.push(chunk);
       await exchange.send(completed.status, headers, chunks);
-      return completed.outcome.code;
+      return outcome();
     }
     // Without this header, nginx holds back a tail's frames until its buffer is full.
     if (methodKind !== "unary") headers["x-accel-buffering"] = "no";
-    const isSent = await exchange.stream(completed.status, headers, answer, completed.trailer);
-    return isSent ? completed.outcome.code : "canceled";
+    const isSent = await exchange.stream(completed.status, headers, responseBody, completed.trailer);
+    return isSent ? outcome() : "canceled";
   } catch (error) {
     // Connect's handlers turn our errors into responses. So an error here is a bug, unless the client has disconnected.
     if (exchange.isClosed) return "canceled";
@@ -109,66 +117,35 @@ export async function serveByConnect(
 }
 
 /** Yields the body, then checks that the caller's credential is still valid. */
-async function* checkedRequest(
-  api: AdapterContext,
-  body: AsyncIterable<Uint8Array>,
-  call: Call,
-  explain: (reason: unknown) => ConnectError,
-): AsyncGenerator<Uint8Array> {
+async function* checkedRequest(api: AdapterContext, body: Chunks, call: Call): Chunks {
   yield* body;
-  try {
-    api.openCalls.requireCaller(call);
-  } catch (reason) {
-    throw explain(reason);
-  }
+  api.openCalls.requireCaller(call);
 }
 
-/** Buffers the whole request, because a proxy stops sending it once the response begins. */
+/** Yields the whole body as one chunk, decompressed. */
 async function* wholeRequest(
   api: AdapterContext,
-  body: AsyncIterable<Uint8Array>,
-  explain: (reason: unknown) => ConnectError,
-): AsyncGenerator<Uint8Array> {
-  const whole = new PlainBody(api.limits.requestMaxBytes, undefined);
-  try {
-    for await (const chunk of body) whole.add(chunk);
-  } catch (reason) {
-    throw explain(reason);
-  }
-  yield whole.finish();
+  body: Chunks,
+  encoding?: string | null,
+  length?: string | null,
+): Chunks {
+  const { requestMaxBytes: maxBytes } = api.limits;
+  const encodings = encodingsIn(encoding ?? undefined);
+  const whole = new PlainBody(maxBytes, length ?? undefined);
+  for await (const chunk of body) whole.add(chunk);
+  const bytes = whole.finish();
+  yield bytes.length === 0 ? bytes : await decompress(bytes, encodings, { maxBytes, memory: api.bodyMemory });
 }
 
-/**
- * Decodes the message of a unary Connect call, which may have any HTTP content encoding. Removes the encoding from the
- * headers, because connect's handler gets the decoded body.
- */
-function decompressedMessage(
-  api: AdapterContext,
-  body: AsyncIterable<Uint8Array>,
-  header: Headers,
-  explain: (reason: unknown) => ConnectError,
-): AsyncIterable<Uint8Array> {
-  const encoding = header.get(encodingHeader) ?? "";
-  const length = header.get("content-length") ?? undefined;
-  header.delete(encodingHeader);
-  header.delete("content-length");
-  const { requestMaxBytes: maxBytes } = api.limits;
-  async function* message() {
-    try {
-      const names = encodingsIn(encoding);
-      const compressed = new PlainBody(maxBytes, length);
-      for await (const chunk of body) compressed.add(chunk);
-      const bytes = compressed.finish();
-      yield bytes.length === 0 ? bytes : await decompress(bytes, names, { maxBytes, memory: api.bodyMemory });
-    } catch (reason) {
-      const error = explain(reason);
-      const detail = detailOf(error);
-      if (detail !== undefined && isUnsupportedEncoding(detail))
-        error.metadata.set("accept-encoding", acceptedEncodings);
-      throw error;
-    }
+/** Converts the errors of a body. Connect's handlers would report anything but a ConnectError as INTERNAL. */
+async function* explained(body: Chunks, explain: (reason: unknown) => ConnectError): Chunks {
+  try {
+    yield* body;
+  } catch (reason) {
+    const error = explain(reason);
+    if (isUnsupportedEncoding(detailOf(error))) error.metadata.set("accept-encoding", acceptedEncodings);
+    throw error;
   }
-  return message();
 }
 
 /**
@@ -193,13 +170,12 @@ function handlerHeaders(api: AdapterContext, exchange: Exchange, { protocol }: R
     headers.set(name, encoding);
     if (encoding === "identity") headers.delete(accepted);
   }
-  const name = protocol === "connect" ? connectTimeoutHeader : grpcTimeoutHeader;
-  const header = headers.get(name);
-  if (header === null) return headers;
-  const { timeoutMs } = protocol === "connect" ? connectTimeout(header) : grpcTimeout(header);
+  const { header } = timeoutFormats[protocol];
+  const value = headers.get(header);
+  const timeout = value === null ? undefined : parseTimeout(protocol, value);
   // A malformed deadline stays, so that connect's handler rejects it.
-  if (timeoutMs === undefined) return headers;
-  headers.delete(name);
-  call.endAfter(timeoutMs, api.clock);
+  if (typeof timeout !== "number") return headers;
+  headers.delete(header);
+  call.endAfter(timeout, api.clock);
   return headers;
 }

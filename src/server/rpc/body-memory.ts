@@ -38,7 +38,7 @@ export class BodyMemory {
 
   #full(bytes: number): TailraceError {
     const limit = { name: "request_bodies_max_bytes", value: this.#maxBytes, actual: this.#bytes + bytes };
-    const todo = "Try again in a moment: the node is receiving too much at once";
+    const todo = "Try again in a moment: the node is receiving too many large requests at once";
     return limitExceeded("Cannot accept the request", limit, todo, { retryAfterMs, fate: "nothing_written" });
   }
 }

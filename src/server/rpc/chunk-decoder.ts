@@ -12,9 +12,7 @@ export type Decoder = Transform & zlib.Zlib;
 /** Node.js before 20.17 decompresses all of a write, even if nothing is read. */
 const writeMaxBytes = 16 << 10;
 
-/**
- * Decodes one compressed stream: a gzip member, a zstd frame, or several in a row if the runtime's decoder joins them.
- */
+/** Decodes one compressed stream: a gzip member or a zstd frame, or several if the runtime's decoder joins them. */
 export class ChunkDecoder {
   /** Bytes that were written but not consumed, because the compressed stream had ended. */
   unusedBytes = 0;
@@ -54,9 +52,7 @@ export class ChunkDecoder {
     this.unusedBytes = endBytes - this.#decoder.bytesWritten;
   }
 
-  /**
-   * Ends the input with `last`, and yields the rest of the output. @throws {Error} The input is corrupt or truncated.
-   */
+  /** Ends the input with `last`, and yields the remaining output. @throws {Error} The input is corrupt or truncated. */
   async *end(last: Uint8Array): AsyncGenerator<Uint8Array, void> {
     this.#decoder.end(last);
     yield* this.#output(() => false);

@@ -45,11 +45,15 @@ async function answer({ method, message }: typeof unary | typeof stream, content
     })(),
     signal: new AbortController().signal,
   });
-  const complete = ({ rawMessage, metadata }: ConnectError) =>
-    new ConnectError(`completed ${rawMessage}`, Code.Aborted, metadata);
+  const seenCodes: Code[] = [];
+  const complete = ({ code, rawMessage, metadata }: ConnectError) => {
+    seenCodes.push(code);
+    return new ConnectError(`completed ${rawMessage}`, Code.Aborted, metadata);
+  };
   const completed = await completeErrors(response, requestKind("POST", contentType, ""), complete);
   const chunks: Uint8Array[] = [];
   for await (const chunk of completed.body) chunks.push(chunk);
+  assert.deepEqual(seenCodes, [Code.NotFound]);
   return { ...completed, bytes: Buffer.concat(chunks) };
 }
 
@@ -59,34 +63,35 @@ for (const [length, text] of [
 ] as const) {
   describe(`a ${length} error of a client that accepts gzip is completed, and has each header once`, () => {
     test("in a unary call of Connect", async () => {
-      const { status, header, bytes, outcome } = await answer(unary, "application/proto", text);
+      const { status, header, bytes } = await answer(unary, "application/proto", text);
       const error = errorFromJsonBytes(bytes, undefined, new ConnectError("no error"));
       assert.deepEqual(
-        [status, header.get("content-encoding"), header.get("content-length"), header.get("x-shard"), outcome.code],
-        [409, null, String(bytes.length), "7", "aborted"],
+        [status, header.get("content-encoding"), header.get("content-length"), header.get("x-shard"), error.code],
+        [409, null, String(bytes.length), "7", Code.Aborted],
       );
       assert.equal(error.rawMessage, `completed ${text}`);
     });
 
     test("in a stream of Connect", async () => {
-      const { bytes, outcome } = await answer(stream, "application/connect+proto", text);
+      const { bytes } = await answer(stream, "application/connect+proto", text);
       const { error, metadata } = createEndStreamSerialization(undefined).parse(bytes.subarray(5));
-      assert.deepEqual([bytes[0], error?.rawMessage, outcome.code], [2, `completed ${text}`, "aborted"]);
+      assert.deepEqual([bytes[0], error?.rawMessage, error?.code], [2, `completed ${text}`, Code.Aborted]);
       assert.equal(metadata.get("x-shard"), "7");
     });
 
     test("in gRPC-Web", async () => {
-      const { bytes, outcome } = await answer(stream, "application/grpc-web+proto", text);
+      const { bytes } = await answer(stream, "application/grpc-web+proto", text);
       const trailers = trailerParse(bytes.subarray(5));
-      const message = findTrailerError(trailers)?.rawMessage;
-      assert.deepEqual([bytes[0], message, outcome.code], [128, `completed ${text}`, "aborted"]);
+      const error = findTrailerError(trailers);
+      assert.deepEqual([bytes[0], error?.rawMessage, error?.code], [128, `completed ${text}`, Code.Aborted]);
       assert.equal(trailers.get("x-shard"), "7");
     });
 
     test("in gRPC", async () => {
-      const { trailer, outcome } = await answer(stream, "application/grpc+proto", text);
+      const { trailer } = await answer(stream, "application/grpc+proto", text);
       assert.ok(trailer !== undefined);
-      assert.deepEqual([findTrailerError(trailer)?.rawMessage, outcome.code], [`completed ${text}`, "aborted"]);
+      const error = findTrailerError(trailer);
+      assert.deepEqual([error?.rawMessage, error?.code], [`completed ${text}`, Code.Aborted]);
       assert.equal(trailer.get("x-shard"), "7");
     });
   });

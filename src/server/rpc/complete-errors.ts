@@ -8,7 +8,6 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { encodeEnvelope, type UniversalServerResponse } from "@connectrpc/connect/protocol";
 import {
   codeToHttpStatus,
-  codeToString,
   createEndStreamSerialization,
   endStreamFlag,
   errorFromJsonBytes,
@@ -16,30 +15,28 @@ import {
 } from "@connectrpc/connect/protocol-connect";
 import { findTrailerError } from "@connectrpc/connect/protocol-grpc";
 import { trailerFlag, trailerParse, trailerSerialize } from "@connectrpc/connect/protocol-grpc-web";
-import type { Protocol } from "../metrics/api-metrics.ts";
 import { decompress, encodingHeader, encodingsIn } from "./compression.ts";
 import { setGrpcStatus } from "./grpc-status.ts";
-import type { RequestKind } from "./protocols.ts";
+import { joined, prefixBytes } from "./message-body.ts";
+import type { RequestKind, RpcProtocol } from "./protocols.ts";
 
-/** A response with a completed error. `code` is the call's status, known once the whole body has been read. */
-export interface CompletedResponse {
+interface CompletedResponse {
   readonly status: number;
   readonly header: Headers;
   readonly body: AsyncIterable<Uint8Array>;
   readonly trailer: Headers | undefined;
-  readonly outcome: { code: string };
 }
 
 const endStream = createEndStreamSerialization(undefined);
-const envelopeBytes = 5;
 /** Flag of an envelope with a compressed message. */
 const compressedFlag = 1;
 /** Upper bound for an error, which may quote a part of the request. */
 const errorMaxBytes = 1 << 30;
 
 /** Adds a detail to an error that has none. */
-export type Complete = (error: ConnectError) => ConnectError;
+type Complete = (error: ConnectError) => ConnectError;
 
+/** Calls `complete` with the response's error, if it has one, at the latest when the body has been read. */
 export async function completeErrors(
   response: UniversalServerResponse,
   kind: RequestKind,
@@ -47,53 +44,50 @@ export async function completeErrors(
 ): Promise<CompletedResponse> {
   const { status, trailer } = response;
   const header = response.header ?? new Headers();
-  const body = response.body ?? none();
-  const outcome = { code: "ok" };
+  const body = response.body ?? chunksOf();
   if (status !== 200) {
     const bytes = await decompressOwn(await collect(body), header.get(encodingHeader));
     header.delete(encodingHeader);
     return completeUnary(status, header, bytes, complete);
   }
-  if (!kind.isEnveloped) return { status, header, body, trailer, outcome };
+  if (!kind.isEnveloped) return { status, header, body, trailer };
   const encoding = header.get(kind.protocol === "connect" ? "connect-content-encoding" : "grpc-encoding");
-  const frames = completeFrames(body, trailer, { protocol: kind.protocol, encoding }, complete, outcome);
-  return { status, header, body: frames, trailer, outcome };
+  const frames = completeFrames(body, trailer, { protocol: kind.protocol, encoding }, complete);
+  return { status, header, body: frames, trailer };
 }
 
 async function* completeFrames(
   body: AsyncIterable<Uint8Array>,
   trailer: Headers | undefined,
-  { protocol, encoding }: { readonly protocol: Protocol; readonly encoding: string | null },
+  { protocol, encoding }: { readonly protocol: RpcProtocol; readonly encoding: string | null },
   complete: Complete,
-  outcome: { code: string },
 ): AsyncGenerator<Uint8Array> {
   for await (const frame of body) {
     // Each chunk is one envelope: its flags come first, then its length.
     const flags = frame[0] ?? 0;
     const kind = flags & ~compressedFlag;
-    const message = () => decompressOwn(frame.subarray(envelopeBytes), flags === kind ? null : encoding);
+    const message = () => decompressOwn(frame.subarray(prefixBytes), flags === kind ? null : encoding);
     if (protocol === "grpc-web" && kind === trailerFlag) {
       const trailers = trailerParse(await message());
-      const isChanged = completeTrailers(trailers, complete, outcome);
+      const isChanged = completeTrailers(trailers, complete);
       yield isChanged ? encodeEnvelope(trailerFlag, trailerSerialize(trailers)) : frame;
     } else if (protocol === "connect" && kind === endStreamFlag) {
       const end = endStream.parse(await message());
-      const error = end.error && completeError(end.error, complete, outcome);
-      const isChanged = error !== undefined && error !== end.error;
-      if (isChanged) {
+      const error = end.error && complete(end.error);
+      if (error !== undefined && error !== end.error) {
         const metadata = withoutMetadataOf(error, end.metadata);
         yield encodeEnvelope(endStreamFlag, endStream.serialize({ metadata, error }));
       } else yield frame;
     } else yield frame;
   }
-  if (trailer !== undefined) completeTrailers(trailer, complete, outcome);
+  if (trailer !== undefined) completeTrailers(trailer, complete);
 }
 
 /** Completes the status in trailers. False if there is no error to complete. */
-function completeTrailers(trailers: Headers, complete: Complete, outcome: { code: string }): boolean {
+function completeTrailers(trailers: Headers, complete: Complete): boolean {
   const error = findTrailerError(trailers);
   if (error === undefined) return false;
-  const completed = completeError(error, complete, outcome);
+  const completed = complete(error);
   setGrpcStatus(withoutMetadataOf(completed, trailers), completed);
   return true;
 }
@@ -120,16 +114,15 @@ async function decompressOwn(bytes: Uint8Array, encoding: string | null): Promis
  * content type.
  */
 function completeUnary(status: number, header: Headers, body: Uint8Array, complete: Complete): CompletedResponse {
-  const outcome = { code: "unknown" };
   const isHttpError = body.length === 0;
   const error = isHttpError ? httpError(status) : errorFromJsonBytes(body, undefined, httpError(status));
-  const completed = completeError(error, complete, outcome);
+  const completed = complete(error);
   const bytes = errorToJsonBytes(completed, undefined);
   header.set("content-type", "application/json");
   header.set("content-length", String(bytes.length));
   // HTTP errors keep their status, because proxies and browsers understand 405 and 415.
   const finalStatus = isHttpError ? status : codeToHttpStatus(completed.code);
-  return { status: finalStatus, header, body: only(bytes), trailer: undefined, outcome };
+  return { status: finalStatus, header, body: chunksOf(bytes), trailer: undefined };
 }
 
 function httpError(status: number): ConnectError {
@@ -149,21 +142,12 @@ function httpError(status: number): ConnectError {
   }
 }
 
-/** Adds a detail if there is none, and sets the outcome to the error's code. */
-function completeError(error: ConnectError, complete: Complete, outcome: { code: string }): ConnectError {
-  const completed = complete(error);
-  outcome.code = codeToString(completed.code);
-  return completed;
-}
-
 async function collect(body: AsyncIterable<Uint8Array>): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   for await (const chunk of body) chunks.push(chunk);
-  return chunks.length === 1 ? (chunks[0] ?? new Uint8Array(0)) : Buffer.concat(chunks);
+  return joined(chunks);
 }
 
-async function* only(chunk: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield chunk;
+async function* chunksOf(...chunks: Uint8Array[]): AsyncGenerator<Uint8Array> {
+  yield* chunks;
 }
-
-async function* none(): AsyncGenerator<Uint8Array> {}

@@ -54,6 +54,7 @@ interface Output {
 }
 
 const options: zlib.ZlibOptions = { chunkSize: 64 << 10 };
+const zlibWindowBytes = 32 << 10;
 
 /**
  * Responses are compressed at the fastest level. Brotli's default level takes seconds per MiB, on the threads that also
@@ -66,16 +67,13 @@ const encodings: Encoding[] = [
   {
     name: "gzip",
     isRepeatable: true,
-    ...decodedBy(() => zlib.createGunzip(options), 32 << 10),
+    ...decodedBy(() => zlib.createGunzip(options), zlibWindowBytes),
     compress: (bytes, done) => zlib.gzip(bytes, fastest, done),
   },
   {
     name: "deflate",
     isRepeatable: false,
-    ...decodedBy(
-      (head) => (hasZlibHeader(head) ? zlib.createInflate(options) : zlib.createInflateRaw(options)),
-      32 << 10,
-    ),
+    ...decodedBy(createInflate, zlibWindowBytes),
     compress: (bytes, done) => zlib.deflate(bytes, fastest, done),
   },
   {
@@ -112,13 +110,13 @@ if (zstdDecompressSync !== undefined && zstdCompress !== undefined && createZstd
     async decompress(compressed, output) {
       const bytes = zstdFrameBytes(compressed);
       if (bytes === undefined) throw new Error("it is truncated, or not a zstd frame");
-      output.add(
-        withinLimit(
-          () => zstdDecompressSync(compressed.subarray(0, bytes), { maxOutputLength: output.maxBytes }),
-          output,
-        ),
-      );
-      return bytes;
+      try {
+        output.add(zstdDecompressSync(compressed.subarray(0, bytes), { maxOutputLength: output.maxBytes }));
+        return bytes;
+      } catch (error) {
+        const isTooLarge = error instanceof Error && "code" in error && error.code === "ERR_BUFFER_TOO_LARGE";
+        throw isTooLarge ? tooLarge(output.maxBytes) : error;
+      }
     },
     compress: zstdCompress,
   });
@@ -141,15 +139,6 @@ async function isBetweenFrames(decoder: ChunkDecoder): Promise<boolean> {
     isFound = true;
   }
   return isFound;
-}
-
-function withinLimit(decompress: () => Uint8Array, { maxBytes }: Output): Uint8Array {
-  try {
-    return decompress();
-  } catch (error) {
-    const isTooLarge = error instanceof Error && "code" in error && error.code === "ERR_BUFFER_TOO_LARGE";
-    throw isTooLarge ? tooLarge(maxBytes) : error;
-  }
 }
 
 /** The value of `accept-encoding` for clients. */
@@ -191,8 +180,9 @@ function decodedBy(create: Streaming["create"], windowBytes: number): Pick<Encod
 }
 
 /** Some clients send `deflate` without the header that the standard requires. */
-function hasZlibHeader([first = 0, second = 0]: Uint8Array): boolean {
-  return (first & 0x0f) === 8 && first >> 4 <= 7 && ((first << 8) | second) % 31 === 0;
+function createInflate([first = 0, second = 0]: Uint8Array): Decoder {
+  const hasHeader = (first & 0x0f) === 8 && first >> 4 <= 7 && ((first << 8) | second) % 31 === 0;
+  return hasHeader ? zlib.createInflate(options) : zlib.createInflateRaw(options);
 }
 
 /** The standard name of an encoding, in lower case: `x-gzip` is an old name of `gzip`. */
@@ -228,8 +218,8 @@ function encodingOf(name: string): Encoding {
 }
 
 /** Whether the error rejects the request's encoding. The response then needs `accept-encoding`. */
-export function isUnsupportedEncoding({ reason, field }: ErrorDetail): boolean {
-  return reason === Reason.NOT_BUILT && field === encodingHeader;
+export function isUnsupportedEncoding(detail: ErrorDetail | undefined): boolean {
+  return detail?.reason === Reason.NOT_BUILT && detail.field === encodingHeader;
 }
 
 /**
@@ -267,10 +257,10 @@ async function decompressOnce(
   try {
     let at = 0;
     for (let parts = 0; parts === 0 || (isRepeatable && at < compressed.length); parts++) {
-      if (parts === partsMax) throw new Error(`it has more than ${partsMax} parts`);
+      if (parts === partsMax) throw new Error(`it has more than ${partsMax} concatenated parts`);
       at += await decompress(compressed.subarray(at), { maxBytes, add });
     }
-    if (at < compressed.length) throw new Error(`it ends at byte ${at} of ${compressed.length}`);
+    if (at < compressed.length) throw new Error(`the compressed data ends at byte ${at} of ${compressed.length}`);
     return plainBytes(Buffer.concat(chunks, bytes));
   } catch (error) {
     throw corrupt(name, error);
@@ -281,7 +271,7 @@ async function decompressOnce(
 
 function corrupt(name: string, error: unknown): TailraceError {
   if (error instanceof TailraceError) return error;
-  const todo = "Send the whole output of the compressor, or leave out the header content-encoding";
+  const todo = "Send the complete compressed body, or omit the Content-Encoding header";
   const why = error instanceof Error ? error.message : String(error);
   return invalidField("body", `it is not valid ${name}: ${why}`, todo);
 }
@@ -382,7 +372,7 @@ export const compressions: readonly Compression[] = encodings.map(({ name, compr
     try {
       return new Uint8Array(await decompress(bytes, [name], { maxBytes }));
     } catch (error) {
-      // This error has no `ErrorDetail` yet. The detail is added when the call is answered.
+      // This error has no `ErrorDetail` yet. `completeErrors` adds it to the response.
       const isTooLarge = error instanceof TailraceError && error.reason === "limit";
       const message = error instanceof Error ? error.message : String(error);
       throw new ConnectError(message, isTooLarge ? Code.ResourceExhausted : Code.InvalidArgument);

@@ -14,6 +14,11 @@ export function setGrpcStatus(trailers: Headers, error: ConnectError): Headers {
   return trailers;
 }
 
+/** The trailers of a gRPC call that failed. */
+export function grpcTrailers(error: ConnectError): Record<string, string> {
+  return Object.fromEntries(setGrpcStatus(new Headers(), error));
+}
+
 function percentEncoded(text: string): string {
   const hex = (byte: number) => `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
   return Array.from(new TextEncoder().encode(text), hex).join("");

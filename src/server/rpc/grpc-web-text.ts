@@ -57,7 +57,11 @@ function isBase64(part: string): boolean {
 }
 
 function notBase64(): Error {
-  return invalidField("body", "it is not Base64 with padding", `Encode it, or send it as ${binaryType}`);
+  return invalidField(
+    "body",
+    "it is not Base64 with padding",
+    `Encode the body as Base64, or send it as ${binaryType}`,
+  );
 }
 
 function bufferOf(bytes: Uint8Array): Buffer {

@@ -30,8 +30,8 @@ export type HotHandler = (request: Uint8Array, call: Call) => Promise<HotRespons
 
 /** Yields the serialized responses to one request, or to a stream of requests. Fails with a ConnectError. */
 export type HotStreamHandler =
-  | { readonly takes: "one"; answers(request: Uint8Array, call: Call): AsyncIterable<HotResponse> }
-  | { readonly takes: "many"; answers(requests: AsyncIterable<Uint8Array>, call: Call): AsyncIterable<HotResponse> };
+  | { readonly takes: "one"; responses(request: Uint8Array, call: Call): AsyncIterable<HotResponse> }
+  | { readonly takes: "many"; responses(requests: AsyncIterable<Uint8Array>, call: Call): AsyncIterable<HotResponse> };
 
 export function hotAppend(api: ApiContext): HotHandler {
   return (request, call) => append(api, () => decodeAppend(request), call);
@@ -63,7 +63,7 @@ function shortAscii(bytes: Uint8Array): string | undefined {
 export function hotAppendStream(api: ApiContext): HotStreamHandler {
   return {
     takes: "many",
-    async *answers(requests, call) {
+    async *responses(requests, call) {
       for await (const answer of appendStream(api, commandsOf(requests), call)) {
         yield encodeAppendStreamResponse(appendResponseBytes(answer));
       }
@@ -99,7 +99,7 @@ export function hotRead(api: ApiContext): HotHandler {
 export function hotTail(api: ApiContext): HotStreamHandler {
   return {
     takes: "one",
-    async *answers(request, call) {
+    async *responses(request, call) {
       let form: AnswerForm = "records";
       const query = () => {
         const checked = tailQuery(parse(TailRequestSchema, request), api.limits);

@@ -10,7 +10,7 @@ import type { Exchange } from "../../http/exchange.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { EnvelopedMessages } from "./enveloped-messages.ts";
-import { setGrpcStatus } from "./grpc-status.ts";
+import { grpcTrailers } from "./grpc-status.ts";
 import type { HotResponse, HotStreamHandler } from "./hot-handlers.ts";
 import {
   envelopedParts,
@@ -21,9 +21,8 @@ import {
   isIdentity,
   startDeadline,
 } from "./hot-unary.ts";
-import { EnvelopedBody } from "./message-body.ts";
+import { EnvelopedBody, wholeBody } from "./message-body.ts";
 import { RequestBody } from "./request-body.ts";
-import { wholeBody } from "./whole-body.ts";
 
 /** Without this header, nginx holds back a tail's frames until it has filled a buffer. */
 const unbuffered = { "x-accel-buffering": "no" };
@@ -41,59 +40,55 @@ export function hotStreamProtocol(exchange: Exchange, { takes }: HotStreamHandle
 }
 
 /**
- * Serves one call, from its first request to its last answer.
+ * Serves one call, from its first request to its last response.
  * @returns The outcome's code. Never rejects.
  */
 export async function serveHotStream(
   api: ApiContext,
-  exchange: Exchange,
+  call: Call,
   protocol: HotProtocol,
   handler: HotStreamHandler,
-  call: Call,
 ): Promise<string> {
+  const { exchange } = call;
   const headers = protocol === "grpc" ? grpcStreamHeaders : connectHeaders;
   const { requestMaxBytes } = api.limits;
   let body: RequestBody | undefined;
   try {
-    startDeadline(api, exchange, protocol, call);
-    let answers: AsyncIterable<HotResponse>;
+    startDeadline(api, call, protocol);
+    let responses: AsyncIterable<HotResponse>;
     if (handler.takes === "one") {
-      answers = handler.answers(await wholeBody(api, exchange, call, new EnvelopedBody(requestMaxBytes)), call);
+      responses = handler.responses(await wholeBody(api, call, new EnvelopedBody(requestMaxBytes)), call);
     } else {
-      body = new RequestBody(exchange, call, {
-        memory: api.bodyMemory,
-        framing: "prefixed",
-        timeout: { clock: api.clock, timeoutMs: api.bodyTimeoutMs },
-        explain: (reason) => reason,
-      });
-      answers = handler.answers(new EnvelopedMessages(body, requestMaxBytes), call);
+      body = new RequestBody(exchange, call, { memory: api.bodyMemory, framing: "prefixed", timeout: api });
+      responses = handler.responses(new EnvelopedMessages(body, requestMaxBytes), call);
     }
     exchange.startStream(200, headers);
-    for await (const answer of answers) {
-      for (const part of envelopedParts(answer)) {
-        const room = exchange.write(part);
-        if (room !== undefined) await room;
+    for await (const response of responses) {
+      for (const part of envelopedParts(response)) {
+        const drained = exchange.write(part);
+        if (drained !== undefined) await drained;
       }
       if (exchange.isClosed) return "canceled";
     }
     end(exchange, protocol);
     return "ok";
   } catch (error) {
-    const mapped = api.mapError(error, call.context);
-    call.failure = mapped;
+    const failure = api.mapError(error, call.context);
+    call.failure = failure;
     exchange.writeHead(200, headers);
-    end(exchange, protocol, mapped);
-    return codeToString(mapped.code);
+    end(exchange, protocol, failure);
+    return codeToString(failure.code);
   } finally {
     void body?.return();
   }
 }
 
 function end(exchange: Exchange, protocol: HotProtocol, error?: ConnectError): void {
-  if (protocol === "grpc")
-    exchange.end(undefined, error ? Object.fromEntries(setGrpcStatus(new Headers(), error)) : grpcOk);
-  else
-    exchange.end(
-      encodeEnvelope(endStreamFlag, endStream.serialize({ metadata: new Headers(), ...(error && { error }) })),
-    );
+  if (protocol === "grpc") exchange.end(undefined, error ? grpcTrailers(error) : grpcOk);
+  else exchange.end(endStreamFrame(error));
+}
+
+/** The last frame of a Connect stream. */
+export function endStreamFrame(error: ConnectError | undefined): Uint8Array {
+  return encodeEnvelope(endStreamFlag, endStream.serialize({ metadata: new Headers(), ...(error && { error }) }));
 }

@@ -6,15 +6,15 @@
  */
 import type { ConnectError } from "@connectrpc/connect";
 import { codeToHttpStatus, codeToString, errorToJsonBytes } from "@connectrpc/connect/protocol-connect";
+import { writeUint32 } from "../../base/big-endian.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import type { Exchange } from "../../http/exchange.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
-import { setGrpcStatus } from "./grpc-status.ts";
+import { grpcTrailers } from "./grpc-status.ts";
 import type { HotHandler, HotResponse } from "./hot-handlers.ts";
-import { EnvelopedBody, type MessageBody, PlainBody, prefixBytes } from "./message-body.ts";
-import { connectTimeout, connectTimeoutHeader, grpcTimeout, grpcTimeoutHeader } from "./timeouts.ts";
-import { wholeBody } from "./whole-body.ts";
+import { EnvelopedBody, PlainBody, prefixBytes, wholeBody } from "./message-body.ts";
+import { parseTimeout, timeoutFormats } from "./timeouts.ts";
 
 /** The protocols that are served here. */
 export type HotProtocol = "grpc" | "connect";
@@ -43,44 +43,38 @@ export function isIdentity(encoding: string | undefined): boolean {
  */
 export async function serveHot(
   api: ApiContext,
-  exchange: Exchange,
+  call: Call,
   protocol: HotProtocol,
   handler: HotHandler,
-  call: Call,
 ): Promise<string> {
-  const answer = protocol === "grpc" ? grpcAnswer : connectAnswer;
+  const { exchange } = call;
+  const maxBytes = api.limits.requestMaxBytes;
+  const isGrpc = protocol === "grpc";
   try {
-    startDeadline(api, exchange, protocol, call);
-    const request = await wholeBody(api, exchange, call, bodyOf(api, exchange, protocol));
+    startDeadline(api, call, protocol);
+    const body = isGrpc ? new EnvelopedBody(maxBytes) : new PlainBody(maxBytes, exchange.header("content-length"));
+    const request = await wholeBody(api, call, body);
     api.openCalls.requireCaller(call);
-    answer.message(exchange, await handler(request, call));
+    const response = await handler(request, call);
+    if (isGrpc) sendGrpc(exchange, response);
+    else sendConnect(exchange, response);
     return "ok";
   } catch (error) {
-    const mapped = api.mapError(error, call.context);
-    call.failure = mapped;
-    answer.error(exchange, mapped);
-    return codeToString(mapped.code);
+    const failure = api.mapError(error, call.context);
+    call.failure = failure;
+    if (isGrpc) sendGrpcError(exchange, failure);
+    else sendConnectError(exchange, failure);
+    return codeToString(failure.code);
   }
 }
 
 /** Ends the call at the deadline in its headers. */
-export function startDeadline(api: ApiContext, exchange: Exchange, protocol: HotProtocol, call: Call): void {
-  const header = exchange.header(protocol === "grpc" ? grpcTimeoutHeader : connectTimeoutHeader);
+export function startDeadline(api: ApiContext, call: Call, protocol: HotProtocol): void {
+  const header = call.exchange.header(timeoutFormats[protocol].header);
   if (header === undefined) return;
-  const { timeoutMs, error } = protocol === "grpc" ? grpcTimeout(header) : connectTimeout(header);
-  if (error !== undefined) throw error;
-  if (timeoutMs !== undefined) call.endAfter(timeoutMs, api.clock);
-}
-
-function bodyOf(api: ApiContext, exchange: Exchange, protocol: HotProtocol): MessageBody {
-  const maxBytes = api.limits.requestMaxBytes;
-  if (protocol === "grpc") return new EnvelopedBody(maxBytes);
-  return new PlainBody(maxBytes, exchange.header("content-length"));
-}
-
-interface Answer {
-  message(exchange: Exchange, message: HotResponse): void;
-  error(exchange: Exchange, error: ConnectError): void;
+  const timeout = parseTimeout(protocol, header);
+  if (typeof timeout !== "number") throw timeout;
+  call.endAfter(timeout, api.clock);
 }
 
 /** Up to this size, a message is copied into one buffer with its prefix. A larger one is written separately. */
@@ -89,18 +83,31 @@ const copyMaxBytes = 2 << 10;
 export const grpcHeaders = Object.freeze({ "content-type": "application/grpc+proto" });
 export const grpcOk = Object.freeze({ "grpc-status": "0" });
 
-const grpcAnswer: Answer = {
-  message(exchange, message) {
-    exchange.writeHead(200, grpcHeaders);
-    if (isWhole(message) && message.length <= copyMaxBytes) exchange.end(enveloped(message), grpcOk);
-    else void exchange.finish(envelopedParts(message), grpcOk);
-  },
-  error(exchange, error) {
-    // The protocol also allows an error in the headers alone, but some clients don't find its details there.
-    exchange.writeHead(200, grpcHeaders);
-    exchange.end(undefined, Object.fromEntries(setGrpcStatus(new Headers(), error)));
-  },
-};
+function sendGrpc(exchange: Exchange, message: HotResponse): void {
+  exchange.writeHead(200, grpcHeaders);
+  if (isWhole(message) && message.length <= copyMaxBytes) exchange.end(enveloped(message), grpcOk);
+  else void exchange.finish(envelopedParts(message), grpcOk);
+}
+
+export function sendGrpcError(exchange: Exchange, error: ConnectError): void {
+  // The protocol also allows an error in the headers alone, but some clients don't find its details there.
+  exchange.writeHead(200, grpcHeaders);
+  exchange.end(undefined, grpcTrailers(error));
+}
+
+function sendConnect(exchange: Exchange, message: HotResponse): void {
+  if (isWhole(message)) sendWhole(exchange, 200, "application/proto", message);
+  else void exchange.send(200, { "content-type": "application/proto" }, message);
+}
+
+function sendConnectError(exchange: Exchange, error: ConnectError): void {
+  sendWhole(exchange, codeToHttpStatus(error.code), "application/json", errorToJsonBytes(error, undefined));
+}
+
+function sendWhole(exchange: Exchange, status: number, contentType: string, body: Uint8Array): void {
+  exchange.writeHead(status, { "content-type": contentType, "content-length": String(body.length) });
+  exchange.end(body);
+}
 
 /** Returns a message with its prefix. */
 export function enveloped(message: Uint8Array): Uint8Array {
@@ -124,25 +131,9 @@ function isWhole(message: HotResponse): message is Uint8Array {
   return !Array.isArray(message);
 }
 
-/** A buffer with the prefix for a message of `length` bytes, followed by `roomBytes` of space for the message. */
-function envelope(length: number, roomBytes: number): Uint8Array {
-  const bytes = new Uint8Array(prefixBytes + roomBytes);
-  for (let at = prefixBytes - 1, rest = length; rest > 0; at--, rest >>>= 8) bytes[at] = rest;
+/** A buffer with the prefix for a message of `length` bytes, followed by `spareBytes` of space for the message. */
+function envelope(length: number, spareBytes: number): Uint8Array {
+  const bytes = new Uint8Array(prefixBytes + spareBytes);
+  writeUint32(bytes, 1, length);
   return bytes;
 }
-
-const connectAnswer: Answer = {
-  message(exchange, message) {
-    if (!isWhole(message)) return void exchange.send(200, { "content-type": "application/proto" }, message);
-    exchange.writeHead(200, { "content-type": "application/proto", "content-length": String(message.length) });
-    exchange.end(message);
-  },
-  error(exchange, error) {
-    const body = errorToJsonBytes(error, undefined);
-    exchange.writeHead(codeToHttpStatus(error.code), {
-      "content-type": "application/json",
-      "content-length": String(body.length),
-    });
-    exchange.end(body);
-  },
-};

@@ -72,7 +72,7 @@ function textOf(bytes: Uint8Array | undefined): string {
   try {
     return utf8.decode(bytes);
   } catch {
-    throw invalidField("body", "it is not UTF-8", "Send JSON in UTF-8, and fields of bytes in Base64");
+    throw invalidField("body", "it is not UTF-8", "Encode the JSON as UTF-8, and the values of bytes fields as Base64");
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Assembles the message of a unary request from its chunks.
+ * Receives the message of a unary request, within limits of size, memory and time.
  * @module
  */
 
@@ -7,6 +7,57 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { readUint32 } from "../../base/big-endian.ts";
 import { joinBytes } from "../../base/bytes.ts";
 import { limitExceeded, type TailraceError } from "../../base/errors.ts";
+import type { Timer } from "../../host/clock.ts";
+import type { Call } from "../api/call.ts";
+import type { ApiContext } from "../api/context.ts";
+
+/**
+ * Resolves with the message that `body` has assembled, once the whole request has arrived.
+ * @throws {TailraceError | ConnectError} The body is invalid or too slow, or the call ended.
+ */
+export function wholeBody(api: ApiContext, call: Call, body: MessageBody): Promise<Uint8Array> {
+  return new Promise((resolve, reject) => {
+    let heldBytes = 0;
+    let isOver = false;
+    let timer: Timer | undefined;
+    let stop = () => {};
+    const settle = () => {
+      isOver = true;
+      timer?.cancel();
+      stop();
+      api.bodyMemory.release(heldBytes);
+    };
+    const fail = (error: unknown) => {
+      settle();
+      reject(error);
+    };
+    call.exchange.read({
+      data(chunk) {
+        if (isOver) return;
+        try {
+          api.bodyMemory.reserve(chunk.length);
+          heldBytes += chunk.length;
+          body.add(chunk);
+        } catch (error) {
+          fail(error);
+        }
+      },
+      end() {
+        if (isOver) return;
+        settle();
+        try {
+          resolve(body.finish());
+        } catch (error) {
+          reject(error);
+        }
+      },
+    });
+    // A short request may have arrived already.
+    if (isOver) return;
+    timer = api.clock.after(api.bodyTimeoutMs, () => fail(tooSlow(api.bodyTimeoutMs)));
+    stop = call.onEnd(fail);
+  });
+}
 
 /** Collects a body. Both methods throw as soon as the body is known to be invalid. */
 export interface MessageBody {
@@ -41,9 +92,7 @@ export class EnvelopedBody implements MessageBody {
 
   finish(): Uint8Array {
     if (this.#bytes === 0) throw new ConnectError("The request has no message", Code.Unimplemented);
-    if (this.#bytes !== prefixBytes + this.#length) {
-      throw messageTruncated();
-    }
+    if (this.#bytes !== prefixBytes + this.#length) throw messageTruncated();
     return joined(this.#chunks).subarray(prefixBytes);
   }
 
@@ -71,7 +120,7 @@ export function messageLength(start: Uint8Array, maxBytes: number, endFlag = 0):
   return length;
 }
 
-/** Rejects a request that ended within a message. */
+/** The error for a request that ended in the middle of a message. */
 export function messageTruncated(): ConnectError {
   return new ConnectError("The request message is truncated", Code.InvalidArgument);
 }
@@ -99,26 +148,21 @@ export class PlainBody implements MessageBody {
   }
 }
 
-/** Rejects a request that exceeds the limit, compressed or decompressed. */
+/** The error for a request that exceeds the limit, compressed or decompressed. */
 export function tooLarge(maxBytes: number, actual?: number): TailraceError {
   const limit = { name: "request_max_bytes", value: maxBytes, ...(actual === undefined ? {} : { actual }) };
-  return limitExceeded("Cannot accept the request", limit, "Split the request into smaller ones", {
-    fate: "nothing_written",
-  });
+  const todo = "Split the request into smaller ones";
+  return limitExceeded("Cannot accept the request", limit, todo, { fate: "nothing_written" });
 }
 
 /** Name of the limit on how long a request message may take to arrive. */
 export const bodyTimeoutName = "body_timeout_ms";
 
-/** Rejects a unary request whose body didn't arrive in time. */
+/** The error for a request whose body didn't arrive in time. */
 export function tooSlow(timeoutMs: number): TailraceError {
   const limit = { name: bodyTimeoutName, value: timeoutMs };
-  return limitExceeded(
-    "Cannot wait any longer for the request body",
-    limit,
-    "Send the body faster, or in smaller requests",
-    { fate: "nothing_written" },
-  );
+  const todo = "Send the body faster, or in smaller requests";
+  return limitExceeded("Cannot wait any longer for the request body", limit, todo, { fate: "nothing_written" });
 }
 
 /** Like `joinBytes`, but returns a single chunk without a copy. */

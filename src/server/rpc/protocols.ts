@@ -1,14 +1,14 @@
-import type { Protocol } from "../metrics/api-metrics.ts";
+export type RpcProtocol = "grpc" | "grpc-web" | "connect";
 
 /** The protocol and encoding of a request, from its method and content type. */
 export interface RequestKind {
-  readonly protocol: Protocol;
+  readonly protocol: RpcProtocol;
   readonly isJson: boolean;
   /** Whether each message has a length prefix. True except for Connect's unary calls. */
   readonly isEnveloped: boolean;
 }
 
-const enveloped: [prefix: string, protocol: Protocol][] = [
+const enveloped: [prefix: string, protocol: RpcProtocol][] = [
   ["application/grpc-web", "grpc-web"],
   ["application/grpc", "grpc"],
   ["application/connect", "connect"],

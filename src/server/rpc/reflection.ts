@@ -15,10 +15,10 @@ import { apiServices, standardServices } from "./public-services.ts";
 import type { SchemaFile } from "./schema-files.ts";
 
 type Schema = typeof import("./schema-files.ts");
-type Answer = NonNullable<MessageInitShape<typeof ServerReflectionResponseSchema>["messageResponse"]>;
+type MessageResponse = NonNullable<MessageInitShape<typeof ServerReflectionResponseSchema>["messageResponse"]>;
 
 /** How long a stopping node waits for a client that doesn't read its responses. */
-const lastAnswersMaxMs = 1_000;
+const lastResponsesMaxMs = 1_000;
 
 /** Answers requests in order. A failed request gets an error response, and the call continues. */
 export async function* reflect(
@@ -28,7 +28,7 @@ export async function* reflect(
 ): AsyncGenerator<ServerReflectionResponse> {
   // Tools keep this call open for as long as they run.
   const stop = api.drain.onDrain(() => {
-    call.exchange.hurry(lastAnswersMaxMs);
+    call.exchange.hurry(lastResponsesMaxMs);
     call.end(stopping());
   });
   try {
@@ -41,7 +41,7 @@ export async function* reflect(
       yield create(ServerReflectionResponseSchema, {
         validHost: request.host,
         originalRequest: request,
-        messageResponse: answer(schema, request, sent),
+        messageResponse: responseTo(schema, request, sent),
       });
     }
   } catch (error) {
@@ -51,7 +51,11 @@ export async function* reflect(
   }
 }
 
-function answer(schema: Schema, { messageRequest: asked }: ServerReflectionRequest, sent: Set<SchemaFile>): Answer {
+function responseTo(
+  schema: Schema,
+  { messageRequest: asked }: ServerReflectionRequest,
+  sent: Set<SchemaFile>,
+): MessageResponse {
   switch (asked.case) {
     case "listServices": {
       const service = [...apiServices, ...standardServices].map(({ typeName }) => ({ name: typeName }));
@@ -77,7 +81,7 @@ function answer(schema: Schema, { messageRequest: asked }: ServerReflectionReque
 }
 
 /** A file, followed by those of its transitive imports that this call has not sent yet. */
-function withImports(file: SchemaFile, sent: Set<SchemaFile>): Answer {
+function withImports(file: SchemaFile, sent: Set<SchemaFile>): MessageResponse {
   const files = new Set([file]);
   // The loop also visits the files that it adds.
   for (const one of files) {
@@ -88,10 +92,10 @@ function withImports(file: SchemaFile, sent: Set<SchemaFile>): Answer {
   return { case: "fileDescriptorResponse", value: { fileDescriptorProto } };
 }
 
-function notFound(kind: string, name: string): Answer {
+function notFound(kind: string, name: string): MessageResponse {
   return failure(Code.NotFound, `The API has no ${kind} ${JSON.stringify(name)}`);
 }
 
-function failure(errorCode: Code, errorMessage: string): Answer {
+function failure(errorCode: Code, errorMessage: string): MessageResponse {
   return { case: "errorResponse", value: { errorCode, errorMessage } };
 }

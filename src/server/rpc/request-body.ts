@@ -8,15 +8,15 @@ import { prefixBytes, tooSlow } from "./message-body.ts";
  * How a body is divided: one message, or a stream of length-prefixed messages. With `none`, the reader reserves its own
  * memory and enforces its own timeout.
  */
-export type Framing = "one message" | "prefixed" | "none";
+type Framing = "one message" | "prefixed" | "none";
 
-export interface RequestBodyOptions {
+interface RequestBodyOptions {
   readonly memory: BodyMemory;
   readonly framing: Framing;
   /** Time limit for receiving a message, once it has begun to arrive. If absent, there is no limit. */
-  readonly timeout?: { readonly clock: Clock; readonly timeoutMs: number };
-  /** Converts a failure to the error that the reader gets. */
-  readonly explain: (reason: unknown) => unknown;
+  readonly timeout?: { readonly clock: Clock; readonly bodyTimeoutMs: number };
+  /** Converts a failure to the error that the reader gets. By default, the reader gets the failure itself. */
+  readonly explain?: (reason: unknown) => unknown;
 }
 
 /**
@@ -45,7 +45,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
     this.#memory = options.memory;
     this.#timeout = options.timeout;
     this.#message = new IncompleteMessage(options.framing);
-    this.#explain = options.explain;
+    this.#explain = options.explain ?? ((reason) => reason);
     this.#stop = call.onEnd((reason) => this.fail(reason));
     // `read` delivers data that has already arrived synchronously.
     exchange.read({ isPaced: true, data: (chunk) => this.#push(chunk), end: () => this.#end() });
@@ -146,7 +146,7 @@ export class RequestBody implements AsyncIterableIterator<Uint8Array> {
   /** Fails the body if the incomplete message doesn't arrive in time. */
   #limitTime(): void {
     if (this.#timeout === undefined) return;
-    const { clock, timeoutMs } = this.#timeout;
+    const { clock, bodyTimeoutMs: timeoutMs } = this.#timeout;
     this.#message.sinceMs ??= clock.monotonicMs();
     // One timer is reused, because a timer per message would cost more.
     this.#timer ??= clock.after(timeoutMs, () => this.#checkTime(clock, timeoutMs));

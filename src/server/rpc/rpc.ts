@@ -3,33 +3,24 @@
  * @module
  */
 import type { DescService } from "@bufbuild/protobuf";
-import { Code, type ConnectError, createConnectRouter } from "@connectrpc/connect";
+import { Code, type ConnectError, type ConnectRouter, createConnectRouter } from "@connectrpc/connect";
 import type { UniversalHandler } from "@connectrpc/connect/protocol";
-import {
-  codeToHttpStatus,
-  codeToString,
-  endStreamFlag,
-  endStreamToJson,
-  errorToJsonBytes,
-} from "@connectrpc/connect/protocol-connect";
+import { codeToHttpStatus, codeToString, errorToJsonBytes } from "@connectrpc/connect/protocol-connect";
 import { withoutTokenSecrets } from "../../base/token-secrets.ts";
 import type { Exchange, ResponseHeaders } from "../../http/exchange.ts";
 import { Health } from "../../wire/gen/health/v1/health_pb.ts";
 import { LeaseService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { Fate } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { noStore } from "../api/caching.ts";
-import { Call } from "../api/call.ts";
+import { beginCall, Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
 import { withDetail } from "../api/errors.ts";
-import { ReadinessWatch } from "../api/readiness.ts";
 import { changes } from "../audit/audited-calls.ts";
 import type { Cors } from "../auth/cors.ts";
-import type { Encoding } from "../handlers/answers.ts";
-import type { Protocol } from "../metrics/api-metrics.ts";
 import { restPrefix } from "../rest/request.ts";
 import { type AdapterContext, serveByConnect } from "./adapter.ts";
 import { compressions } from "./compression.ts";
-import { setGrpcStatus } from "./grpc-status.ts";
+import { grpcTrailers } from "./grpc-status.ts";
 import { isWebText, textTypeOf } from "./grpc-web-text.ts";
 import {
   type HotHandler,
@@ -39,10 +30,10 @@ import {
   hotRead,
   hotTail,
 } from "./hot-handlers.ts";
-import { hotStreamProtocol, serveHotStream } from "./hot-stream.ts";
-import { enveloped, hotProtocol, serveHot } from "./hot-unary.ts";
+import { endStreamFrame, hotStreamProtocol, serveHotStream } from "./hot-stream.ts";
+import { grpcHeaders, hotProtocol, sendGrpcError, serveHot } from "./hot-unary.ts";
 import { jsonTextDecoder } from "./json-text.ts";
-import { type RequestKind, requestKind } from "./protocols.ts";
+import { type RequestKind, type RpcProtocol, requestKind } from "./protocols.ts";
 import { apiServices, standardServices } from "./public-services.ts";
 import { addServices, addStandardServices } from "./services.ts";
 
@@ -105,63 +96,68 @@ export function createRpcServer(api: ApiContext, cors: Cors): RpcServer {
     },
     serve(exchange) {
       exchange.extraHeaders = extraHeaders(cors, exchange);
-      const path = pathOf(exchange);
-      const query = exchange.url.slice(path.length + 1);
-      const serve = () => serveAdmitted(exchange, path, query);
-      const fail = (error: unknown) => {
-        const { protocol } = kindOf(exchange, query);
-        const name = rpcs.get(path)?.name ?? "unknown";
-        const call = new Call(api.nextCallId(exchange), name, exchange, api.callers.identified(exchange));
-        if (appends.includes(path)) call.fate = "nothing_written";
-        call.failure = api.mapError(error, call.context);
-        exchange.extraHeaders = { ...exchange.extraHeaders, ...api.reports.headersOf(call) };
-        reject(exchange, protocol, call.failure);
-        const code = codeToString(call.failure.code);
-        api.metrics.called(name, protocol, code, undefined);
-        api.audit.ended(call, code);
-        api.reports.ended(call, protocol, code, 0);
-      };
-      if (rpcs.get(path)?.isPublic) api.clients.admitAnonymous(exchange, serve, fail);
+      const rpc = rpcs.get(pathOf(exchange));
+      const serve = () => serveAdmitted(exchange, rpc);
+      const fail = (error: unknown) => rejectUnadmitted(api, exchange, rpc, error);
+      if (rpc?.isPublic) api.clients.admitAnonymous(exchange, serve, fail);
       else api.clients.admit(exchange, serve, fail);
     },
   };
 
-  function serveAdmitted(exchange: Exchange, path: string, query: string): void {
-    const rpc = rpcs.get(path);
+  function serveAdmitted(exchange: Exchange, rpc: Rpc | undefined): void {
     if (rpc === undefined || (rpc.isPeerOnly && !exchange.isForwarded)) {
-      reject(exchange, kindOf(exchange, query).protocol, unknownRpc(path, api.nextCallId()));
+      reject(exchange, kindOf(exchange).protocol, unknownRpc(pathOf(exchange), api.nextCallId()));
       return;
     }
-    const hot = hotProtocol(exchange);
-    const call = beginCall(api, exchange, rpc);
+    const call = beginCall(api, rpc.name, exchange);
+    if (rpc.isAppend) call.fate = "nothing_written";
+    const hot = rpc.hot && hotProtocol(exchange);
     // A header that differs per call defeats header compression. Hot RPCs therefore omit the request id, unless the id
     // also appears in a span or log line.
-    if (hot === undefined || rpc.hot === undefined || api.reports.isReported(call)) {
-      exchange.extraHeaders = { ...exchange.extraHeaders, ...api.reports.headersOf(call) };
+    if (hot === undefined || api.reports.isReported(call)) addIdHeaders(api, call);
+    const hotStream = rpc.hotStream && hotStreamProtocol(exchange, rpc.hotStream);
+    if (rpc.hot && hot) {
+      reportWhenDone(api, call, rpc, hot, serveHot(api, call, hot, rpc.hot));
+    } else if (rpc.hotStream && hotStream) {
+      reportWhenDone(api, call, rpc, hotStream, serveHotStream(api, call, hotStream, rpc.hotStream));
+    } else {
+      const kind = kindOf(exchange);
+      reportWhenDone(api, call, rpc, kind.protocol, serveOther(call, rpc, kind));
     }
-    if (hot !== undefined && rpc.hot !== undefined) {
-      reportWhenDone(api, call, rpc, hot, serveHot(api, exchange, hot, rpc.hot, call));
-      return;
-    }
-    const streamed = rpc.hotStream && hotStreamProtocol(exchange, rpc.hotStream);
-    if (rpc.hotStream !== undefined && streamed !== undefined) {
-      reportWhenDone(api, call, rpc, streamed, serveHotStream(api, exchange, streamed, rpc.hotStream, call));
-      return;
-    }
-    const kind = kindOf(exchange, query);
+  }
+
+  /** Serves a call that has no hot path. Resolves with the outcome's code. */
+  function serveOther(call: Call, rpc: Rpc, kind: RequestKind): Promise<string> {
+    const { exchange } = call;
     // Reflection also serves clients that can't stream: they send all their requests first.
     const canStream = kind.protocol === "grpc" || (exchange.isHttp2 && !isWebText(exchange.header("content-type")));
     const isHalfDuplex = rpc.streamsRequests && rpc.isStandard && !canStream;
     if (rpc.streamsRequests && !exchange.isHttp2 && kind.isEnveloped && !isHalfDuplex) {
       call.failure = needsHttp2(call);
       reject(exchange, kind.protocol, call.failure);
-      reportWhenDone(api, call, rpc, kind.protocol, Promise.resolve(codeToString(call.failure.code)));
-      return;
+      return Promise.resolve(codeToString(call.failure.code));
     }
     const handler = kind.isJson ? rpc.json : rpc.protobuf;
-    const served = serveByConnect(rpc.isStandard ? standardApi : api, exchange, kind, handler, call, isHalfDuplex);
-    reportWhenDone(api, call, rpc, kind.protocol, served);
+    return serveByConnect(rpc.isStandard ? standardApi : api, exchange, kind, handler, call, isHalfDuplex);
   }
+}
+
+/** Rejects a request that failed authentication or exceeded a limit of its client. */
+function rejectUnadmitted(api: ApiContext, exchange: Exchange, rpc: Rpc | undefined, error: unknown): void {
+  const { protocol } = kindOf(exchange);
+  const call = new Call(api.nextCallId(exchange), rpc?.name ?? "unknown", exchange, api.callers.identified(exchange));
+  if (rpc?.isAppend) call.fate = "nothing_written";
+  call.failure = api.mapError(error, call.context);
+  addIdHeaders(api, call);
+  reject(exchange, protocol, call.failure);
+  const code = codeToString(call.failure.code);
+  api.metrics.called(call.rpc, protocol, code);
+  api.audit.ended(call, code);
+  api.reports.ended(call, protocol, code, 0);
+}
+
+function addIdHeaders(api: ApiContext, call: Call): void {
+  call.exchange.extraHeaders = { ...call.exchange.extraHeaders, ...api.reports.headersOf(call) };
 }
 
 function pathOf({ url }: Exchange): string {
@@ -169,7 +165,8 @@ function pathOf({ url }: Exchange): string {
   return queryAt < 0 ? url : url.slice(0, queryAt);
 }
 
-function kindOf(exchange: Exchange, query: string): RequestKind {
+function kindOf(exchange: Exchange): RequestKind {
+  const query = exchange.url.slice(pathOf(exchange).length + 1);
   return requestKind(exchange.method, exchange.header("content-type"), query);
 }
 
@@ -181,25 +178,12 @@ function extraHeaders(cors: Cors, exchange: Exchange): ResponseHeaders | undefin
   return { ...exposed, "cache-control": noStore, vary };
 }
 
-function beginCall(api: ApiContext, exchange: Exchange, { name, isAppend }: Rpc): Call {
-  const call = new Call(api.nextCallId(exchange), name, exchange, api.callers.of(exchange));
-  api.reports.begin(call);
-  if (isAppend) call.fate = "nothing_written";
-  api.drain.enter();
-  exchange.whenClosed((isComplete) => {
-    if (isComplete) call.finish();
-    else call.end("canceled");
-    api.drain.leave();
-  });
-  return call;
-}
-
 /** Reports a call to the metrics, the log and the audit when it ends. */
 function reportWhenDone(
   api: ApiContext,
   call: Call,
   { name, isStream, isChange }: Rpc,
-  protocol: Protocol,
+  protocol: RpcProtocol,
   served: Promise<string>,
 ): void {
   const startMs = api.clock.monotonicMs();
@@ -212,79 +196,58 @@ function reportWhenDone(
   });
 }
 
-const appends = ["/tailrace.v1.LogService/Append", "/tailrace.v1.LogService/AppendStream"];
-
+/** All RPCs, by path. */
 function methods(api: ApiContext): Map<string, Rpc> {
-  const standard = standardHandlers(api);
-  const json = byPath([...handlers(api, "json"), ...standard]);
-  const protobuf = byPath([...handlers(api, "protobuf"), ...standard]);
-  const hot = new Map([
-    ["/tailrace.v1.LogService/Append", hotAppend(api)],
-    ["/tailrace.v1.LogService/Read", hotRead(api)],
-  ]);
-  const hotStreams = new Map([
-    ["/tailrace.v1.LogService/AppendStream", hotAppendStream(api)],
-    ["/tailrace.v1.LogService/Tail", hotTail(api)],
-  ]);
-  const found = new Map<string, Rpc>();
-  for (const [path, handler] of json) {
-    const other = protobuf.get(path);
-    if (other === undefined) continue;
-    const name = `${handler.service.name}/${handler.method.name}`;
-    found.set(path, {
+  const { requestMaxBytes } = api.limits;
+  const json = handlers(requestMaxBytes, apiServices, (router) => addServices(router, api, "json"));
+  const protobuf = handlers(requestMaxBytes, [], (router) => addServices(router, api, "protobuf"));
+  const standard = handlers(standardRequestMaxBytes, standardServices, (router) => addStandardServices(router, api));
+  const hot: Record<string, HotHandler> = { "LogService/Append": hotAppend(api), "LogService/Read": hotRead(api) };
+  const hotStreams: Record<string, HotStreamHandler> = {
+    "LogService/AppendStream": hotAppendStream(api),
+    "LogService/Tail": hotTail(api),
+  };
+  const rpcs = new Map<string, Rpc>();
+  for (const [path, handler] of [...json, ...standard]) {
+    const { service, method } = handler;
+    const name = `${service.name}/${method.name}`;
+    rpcs.set(path, {
       name,
-      isStream: handler.method.methodKind !== "unary",
-      streamsRequests: handler.method.methodKind === "bidi_streaming",
-      isAppend: appends.includes(path),
+      isStream: method.methodKind !== "unary",
+      streamsRequests: method.methodKind === "bidi_streaming",
+      isAppend: name === "LogService/Append" || name === "LogService/AppendStream",
       isChange: changes.has(name),
-      isPeerOnly: handler.service.typeName === LeaseService.typeName,
-      isStandard: standard.includes(handler),
-      isPublic: handler.service.typeName === Health.typeName,
+      isPeerOnly: service.typeName === LeaseService.typeName,
+      isStandard: standard.has(path),
+      isPublic: service.typeName === Health.typeName,
       json: handler,
-      protobuf: other,
-      hot: hot.get(path),
-      hotStream: hotStreams.get(path),
+      protobuf: protobuf.get(path) ?? handler,
+      hot: hot[name],
+      hotStream: hotStreams[name],
     });
   }
-  return found;
+  return rpcs;
 }
 
-function handlers(api: ApiContext, encoding: Encoding): UniversalHandler[] {
-  const { requestMaxBytes } = api.limits;
-  const router = createConnectRouter({
-    acceptCompression: [...compressions],
-    readMaxBytes: requestMaxBytes,
-    jsonOptions: encoding === "json" ? jsonOptions(apiServices) : {},
-  });
-  addServices(router, api, encoding);
-  return router.handlers;
-}
-
-function standardHandlers(api: ApiContext): UniversalHandler[] {
-  const router = createConnectRouter({
-    acceptCompression: [...compressions],
-    readMaxBytes: standardRequestMaxBytes,
-    jsonOptions: jsonOptions(standardServices),
-  });
-  addStandardServices(router, api, new ReadinessWatch(api));
-  return router.handlers;
-}
-
-/** Connect's serialization accepts `textDecoder`, although the router's option type doesn't declare it. */
-function jsonOptions(services: readonly DescService[]) {
-  return { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(services) };
-}
-
-function byPath(all: readonly UniversalHandler[]): Map<string, UniversalHandler> {
-  return new Map(all.map((handler) => [handler.requestPath, handler]));
+/**
+ * Connect's handlers for the RPCs that `add` registers, by path.
+ * @param jsonServices The services whose JSON requests are checked.
+ */
+function handlers(
+  readMaxBytes: number,
+  jsonServices: readonly DescService[],
+  add: (router: ConnectRouter) => void,
+): Map<string, UniversalHandler> {
+  // Connect's serialization accepts `textDecoder`, although the router's option type doesn't declare it.
+  const jsonOptions = { ignoreUnknownFields: true, textDecoder: jsonTextDecoder(jsonServices) };
+  const router = createConnectRouter({ acceptCompression: [...compressions], readMaxBytes, jsonOptions });
+  add(router);
+  return new Map(router.handlers.map((handler) => [handler.requestPath, handler]));
 }
 
 function unknownRpc(path: string, requestId: string): ConnectError {
-  const todo = "See tailrace/v1/*.proto for all RPCs";
-  return withDetail(Code.Unimplemented, `There is no RPC ${withoutTokenSecrets(path).slice(0, 200)}`, {
-    requestId,
-    todo,
-  });
+  const message = `There is no RPC ${withoutTokenSecrets(path).slice(0, 200)}`;
+  return withDetail(Code.Unimplemented, message, { requestId, todo: "See tailrace/v1/*.proto for all RPCs" });
 }
 
 /** Connect's handlers would send a bare status 505, which its clients can't turn into a useful error. */
@@ -292,36 +255,28 @@ function needsHttp2({ id, fate }: Call): ConnectError {
   return withDetail(Code.Unimplemented, "Request streaming needs HTTP/2", {
     requestId: id,
     fate: fate === undefined ? Fate.UNSPECIFIED : Fate.NOTHING_WRITTEN,
-    todo: "Use HTTP/2 up to the node. A proxy must forward it too: in nginx, use grpc_pass instead of proxy_pass",
+    todo: "Use HTTP/2 all the way to the node, including proxies: in nginx, use grpc_pass instead of proxy_pass",
   });
 }
 
-const encoder = new TextEncoder();
-
 /** Sends an error in the request's protocol, without calling a handler. */
-function reject(exchange: Exchange, protocol: Protocol, error: ConnectError): void {
-  const status = () => Object.fromEntries(setGrpcStatus(new Headers(), error));
+function reject(exchange: Exchange, protocol: RpcProtocol, error: ConnectError): void {
   const contentType = exchange.header("content-type") ?? "";
   switch (protocol) {
     case "grpc":
-      if (exchange.isHttp2) {
-        exchange.writeHead(200, { "content-type": "application/grpc+proto" });
-        exchange.end(undefined, status());
-      } else {
-        // A proxy between HTTP/2 and HTTP/1.1 drops trailers.
-        void exchange.send(200, { "content-type": "application/grpc+proto", ...status() }, []);
-      }
+      if (exchange.isHttp2) sendGrpcError(exchange, error);
+      // A proxy between HTTP/2 and HTTP/1.1 drops trailers.
+      else void exchange.send(200, { ...grpcHeaders, ...grpcTrailers(error) }, []);
       break;
     case "grpc-web": {
-      const type = "application/grpc-web+proto";
-      void exchange.send(200, { "content-type": isWebText(contentType) ? textTypeOf(type) : type, ...status() }, []);
+      const binaryType = "application/grpc-web+proto";
+      const type = isWebText(contentType) ? textTypeOf(binaryType) : binaryType;
+      void exchange.send(200, { "content-type": type, ...grpcTrailers(error) }, []);
       break;
     }
-    default:
+    case "connect":
       if (contentType.startsWith("application/connect+")) {
-        const last = enveloped(encoder.encode(JSON.stringify(endStreamToJson(new Headers(), error, undefined))));
-        last[0] = endStreamFlag;
-        void exchange.send(200, { "content-type": contentType }, [last]);
+        void exchange.send(200, { "content-type": contentType }, [endStreamFrame(error)]);
       } else {
         // The Connect protocol requires 404 for unknown methods.
         const status = error.code === Code.Unimplemented ? 404 : codeToHttpStatus(error.code);

@@ -16,24 +16,21 @@ export interface SchemaFile {
   readonly imports: readonly SchemaFile[];
 }
 
-const byName = new Map<string, SchemaFile>();
-const bySymbol = new Map<string, SchemaFile>();
-
 /** The files by path, such as `tailrace/v1/log.proto`. */
-export const filesByName: ReadonlyMap<string, SchemaFile> = byName;
+export const filesByName = new Map<string, SchemaFile>();
 /** The files by the full name of each symbol that they declare, such as `tailrace.v1.LogService.Append`. */
-export const filesBySymbol: ReadonlyMap<string, SchemaFile> = bySymbol;
+export const filesBySymbol = new Map<string, SchemaFile>();
 
 for (const { file } of [...apiServices, ...standardServices]) add(file);
 // No service imports this file, but tools need it to show the details of errors.
 add(file_tailrace_v1_error);
 
 function add(file: DescFile): SchemaFile {
-  const known = byName.get(file.proto.name);
+  const known = filesByName.get(file.proto.name);
   if (known !== undefined) return known;
   const added = { descriptor: descriptorOf(file), imports: file.dependencies.map(add) };
-  byName.set(file.proto.name, added);
-  for (const symbol of symbolsOf(file)) bySymbol.set(symbol, added);
+  filesByName.set(file.proto.name, added);
+  for (const symbol of symbolsOf(file)) filesBySymbol.set(symbol, added);
   return added;
 }
 

@@ -4,7 +4,7 @@
  */
 import { create, fromBinary, isMessage, type Message, toBinary } from "@bufbuild/protobuf";
 import { type ConnectRouter, createContextKey, type HandlerContext } from "@connectrpc/connect";
-import { present } from "../../base/assert.ts";
+import { assert, present } from "../../base/assert.ts";
 import { ServerReflection } from "../../wire/gen/grpc/reflection/v1/reflection_pb.ts";
 import { ServerReflection as AlphaReflection } from "../../wire/gen/grpc/reflection/v1alpha/reflection_pb.ts";
 import { Health } from "../../wire/gen/health/v1/health_pb.ts";
@@ -17,7 +17,6 @@ import {
   AppendRequestSchema,
   AppendResponseSchema,
   AppendStreamRequestSchema,
-  type AppendStreamResponse,
   AppendStreamResponseSchema,
   LogService,
   type ReadRequest,
@@ -31,7 +30,7 @@ import { appendMethod, appendStreamMethod, undecodedRecords } from "../../wire/u
 import { cacheControl } from "../api/caching.ts";
 import type { Call } from "../api/call.ts";
 import type { ApiContext } from "../api/context.ts";
-import type { ReadinessWatch } from "../api/readiness.ts";
+import { ReadinessWatch } from "../api/readiness.ts";
 import { checkAccess, getPolicy, setPolicy } from "../handlers/access.ts";
 import { answerCost } from "../handlers/answer-size.ts";
 import { appendResponse, type Encoding, readResponse, tailResponse } from "../handlers/answers.ts";
@@ -81,14 +80,7 @@ export const callKey = createContextKey<Call | undefined>(undefined, { descripti
 
 /** Adds the RPCs of tailrace to a router whose requests have only one encoding. */
 export function addServices(router: ConnectRouter, api: ApiContext, encoding: Encoding): void {
-  switch (encoding) {
-    case "json":
-      addJsonAppends(router, api);
-      break;
-    case "protobuf":
-      addProtobufAppends(router, api);
-      break;
-  }
+  addAppends(router, api, encoding);
   router.rpc(LogService.method.read, (request, context) => readOnce(api, request, context, encoding));
   router.rpc(LogService.method.tail, (request, context) => tailFrames(api, request, context, encoding));
   router.rpc(LogService.method.fence, unary(api, fence));
@@ -117,9 +109,7 @@ export function addServices(router: ConnectRouter, api: ApiContext, encoding: En
     listGroups: unary(api, listGroups),
     deleteGroup: unary(api, deleteGroup),
   });
-  router.service(LeaseService, {
-    leaseRecords: unary(api, leaseRecords),
-  });
+  router.service(LeaseService, { leaseRecords: unary(api, leaseRecords) });
   router.service(ClusterService, {
     getServers: unary(api, getServers),
     watchServers: (request, context) => watchServers(api, request, callOf(context)),
@@ -147,7 +137,8 @@ export function addServices(router: ConnectRouter, api: ApiContext, encoding: En
 }
 
 /** Adds health and reflection. */
-export function addStandardServices(router: ConnectRouter, api: ApiContext, readiness: ReadinessWatch): void {
+export function addStandardServices(router: ConnectRouter, api: ApiContext): void {
+  const readiness = new ReadinessWatch(api);
   router.service(Health, {
     check: ({ service }, context) => checkHealth(api, service, callOf(context)),
     list: () => listHealth(api),
@@ -160,41 +151,28 @@ export function addStandardServices(router: ConnectRouter, api: ApiContext, read
   }
 }
 
-/** Adds the append RPCs for JSON requests. This is the only case in which the server must encode the records. */
-function addJsonAppends(router: ConnectRouter, api: ApiContext): void {
-  router.rpc(LogService.method.append, async (request, context) => {
-    const command = () => appendCommand(request, encoded(request.records));
-    return fromBinary(AppendResponseSchema, await append(api, command, callOf(context)));
-  });
-  router.rpc(LogService.method.appendStream, (requests, context) => {
-    const commands = mapEach(requests, (request) => appendCommand(request, encoded(request.records)));
-    return appendResponses(api, commands, context);
-  });
-}
-
-/** Adds the append RPCs for protobuf requests. The records are stored as the client serialized them. */
-function addProtobufAppends(router: ConnectRouter, api: ApiContext): void {
-  const command = (request: Message) => {
+/** Records in protobuf requests are stored as the client serialized them. Only those in JSON must be encoded. */
+function addAppends(router: ConnectRouter, api: ApiContext, encoding: Encoding): void {
+  const isJson = encoding === "json";
+  // Validation is deferred, so that an invalid request of a stream fails only after the requests before it.
+  const commandOf = (request: Message) => (): AppendCommand => {
     const isAppend = isMessage(request, AppendRequestSchema) || isMessage(request, AppendStreamRequestSchema);
-    const known = present(isAppend ? request : undefined, "the request is an append");
-    return appendCommand(known, undecodedRecords(request));
+    assert(isAppend, "the request is an append");
+    return appendCommand(request, isJson ? encoded(request.records) : undecodedRecords(request));
   };
-  router.rpc(appendMethod, async (request: Message, context: HandlerContext) =>
-    fromBinary(AppendResponseSchema, await append(api, () => command(request), callOf(context))),
-  );
-  router.rpc(appendStreamMethod, (requests: AsyncIterable<Message>, context: HandlerContext) =>
-    appendResponses(api, mapEach(requests, command), context),
-  );
-}
-
-async function* appendResponses(
-  api: ApiContext,
-  commands: AsyncIterable<() => AppendCommand>,
-  context: HandlerContext,
-): AsyncGenerator<AppendStreamResponse> {
-  for await (const receipt of appendStream(api, commands, callOf(context))) {
-    yield create(AppendStreamResponseSchema, { appended: appendResponse(receipt) });
+  async function* commandsOf(requests: AsyncIterable<Message>) {
+    for await (const request of requests) yield commandOf(request);
   }
+  const single: typeof appendMethod = isJson ? LogService.method.append : appendMethod;
+  router.rpc(single, async (request: Message, context: HandlerContext) =>
+    fromBinary(AppendResponseSchema, await append(api, commandOf(request), callOf(context))),
+  );
+  const streamed: typeof appendStreamMethod = isJson ? LogService.method.appendStream : appendStreamMethod;
+  router.rpc(streamed, async function* (requests: AsyncIterable<Message>, context: HandlerContext) {
+    for await (const receipt of appendStream(api, commandsOf(requests), callOf(context))) {
+      yield create(AppendStreamResponseSchema, { appended: appendResponse(receipt) });
+    }
+  });
 }
 
 async function readOnce(
@@ -203,7 +181,6 @@ async function readOnce(
   context: HandlerContext,
   encoding: Encoding,
 ): Promise<ReadResponse> {
-  const isGet = context.requestMethod === "GET";
   const query = () => {
     const checked = readQuery(request, api.limits);
     if (encoding !== "json" || checked.form !== "records") return checked;
@@ -211,7 +188,7 @@ async function readOnce(
   };
   const answer = await read(api, query, callOf(context));
   if (encoding === "json") await api.turns.take(answerCost(answer.batches));
-  if (isGet) {
+  if (context.requestMethod === "GET") {
     const { streamId } = streamIdOf(request.streamId, "stream_id");
     context.responseHeader.set("cache-control", cacheControl(api, answer, { stream: request.stream, streamId }));
   }
@@ -250,15 +227,4 @@ function callOf(context: HandlerContext): Call {
 
 function encoded(records: Record[]): Uint8Array {
   return records.length === 0 ? new Uint8Array(0) : toBinary(RecordsSchema, create(RecordsSchema, { records }));
-}
-
-/**
- * Turns each request into a function that returns its command. Validation is deferred so that an invalid request fails
- * in its turn, after the requests before it.
- */
-async function* mapEach<T>(
-  requests: AsyncIterable<T>,
-  command: (request: T) => AppendCommand,
-): AsyncGenerator<() => AppendCommand> {
-  for await (const request of requests) yield () => command(request);
 }

@@ -5,33 +5,25 @@
 import { parseTimeout as parseConnectTimeout } from "@connectrpc/connect/protocol-connect";
 import { parseTimeout as parseGrpcTimeout } from "@connectrpc/connect/protocol-grpc";
 import { invalidField, type TailraceError } from "../../base/errors.ts";
+import type { RpcProtocol } from "./protocols.ts";
 
-/** Header of gRPC and gRPC-Web: at most 8 digits and a unit. */
 export const grpcTimeoutHeader = "grpc-timeout";
-/** Header of Connect: at most 10 digits, milliseconds. */
-export const connectTimeoutHeader = "connect-timeout-ms";
 
-/** A deadline in milliseconds from now, or the error in its header. */
-export interface Timeout {
-  readonly timeoutMs?: number | undefined;
-  readonly error?: TailraceError;
-}
+const grpc = {
+  header: grpcTimeoutHeader,
+  parse: parseGrpcTimeout,
+  hint: "Use up to 8 digits and a unit: H, M, S, m, u or n",
+};
+const connect = { header: "connect-timeout-ms", parse: parseConnectTimeout, hint: "Use milliseconds, up to 10 digits" };
 
-/** A deadline is never rejected for being too long. A deadline beyond the range of timers is ignored instead. */
-const longest = Number.MAX_SAFE_INTEGER;
+/** How each protocol states a deadline. */
+export const timeoutFormats = { grpc, "grpc-web": grpc, connect };
 
-export function grpcTimeout(header: string): Timeout {
-  const { timeoutMs, error } = parseGrpcTimeout(header, longest);
-  if (error === undefined) return { timeoutMs };
-  return { error: malformed(grpcTimeoutHeader, header, "Use up to 8 digits and a unit: H, M, S, m, u or n") };
-}
-
-export function connectTimeout(header: string): Timeout {
-  const { timeoutMs, error } = parseConnectTimeout(header, longest);
-  if (error === undefined) return { timeoutMs };
-  return { error: malformed(connectTimeoutHeader, header, "Use milliseconds, up to 10 digits") };
-}
-
-function malformed(field: string, header: string, todo: string): TailraceError {
-  return invalidField(field, `${JSON.stringify(header.slice(0, 40))} is not a deadline`, todo);
+/** The milliseconds until a deadline, or the error if the header's value is malformed. */
+export function parseTimeout(protocol: RpcProtocol, value: string): number | TailraceError {
+  const { header, parse, hint } = timeoutFormats[protocol];
+  // No deadline is rejected for being too long: `Call` ignores those beyond the range of timers.
+  const { timeoutMs, error } = parse(value, Number.MAX_SAFE_INTEGER);
+  if (error === undefined && timeoutMs !== undefined) return timeoutMs;
+  return invalidField(header, `${JSON.stringify(value.slice(0, 40))} is not a valid timeout`, hint);
 }

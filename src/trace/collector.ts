@@ -1,6 +1,6 @@
 /**
  * Exports spans by OTLP/HTTP. After a failed export the collector counts as down: spans are dropped, the node records
- * no new spans, and an empty export probes the collector until it answers.
+ * no new spans, and an empty export probes the collector until it responds.
  * @module
  */
 import { type ExportResult, ExportResultCode } from "@opentelemetry/core";
@@ -63,7 +63,7 @@ export class Collector implements SpanExporter {
     if (!this.isDown) await this.#exporter.shutdown();
   }
 
-  /** Ends the probes and the logging. */
+  /** Stops probing the collector and logging its state. */
   stop(): void {
     this.#isStopped = true;
     this.#probe?.cancel();
@@ -83,8 +83,8 @@ export class Collector implements SpanExporter {
     this.#isOutageLogged = true;
     this.#logger.warn(
       { url: this.#shownUrl },
-      `Cannot send traces to ${this.#shownUrl}: ${whyOf(error)}. Tracing pauses until the collector answers. ` +
-        "Check that it runs, and that this is its OTLP/HTTP port",
+      `Cannot send traces to ${this.#shownUrl}: ${whyOf(error)}. Tracing is paused until the collector responds. ` +
+        "Check that the collector is running, and that the URL has its OTLP/HTTP port",
     );
   }
 
@@ -112,5 +112,5 @@ function otlpExporter(url: string, headers: Record<string, string>): SpanExporte
 
 function whyOf(error: (Error & { code?: unknown }) | undefined): string {
   if (typeof error?.code === "number") return `HTTP status ${error.code}`;
-  return error?.message || String(error?.code ?? "no answer");
+  return error?.message || String(error?.code ?? "no response");
 }

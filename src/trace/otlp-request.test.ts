@@ -12,11 +12,11 @@ import { Recorder } from "./span.ts";
 test("spans are serialized to the same bytes as by the SDK", () => {
   const spans: ReadableSpan[] = [];
   const recorder = new Recorder({ clock: systemClock, isPaused: () => false, onWriting: undefined });
-  recorder.start({
+  recorder.output = {
     processor: Object.assign(new NoopSpanProcessor(), { onEnd: (span: ReadableSpan) => spans.push(span) }),
     resource: resourceFromAttributes({ "service.name": "tailrace", région: "zürich" }),
     instrumentationScope: { name: "tailrace", version: "1.2.3" },
-  });
+  };
   const caller = { traceId: "0af7651916cd43dd8448eb211c80319c", spanId: "b7ad6b7169203331", traceFlags: 1 };
   const remote = { ...caller, isRemote: true, traceState: new TraceState("vendor=value") };
   // Each length at which a varint of a nested message grows.

@@ -7,6 +7,7 @@
 import * as otel from "@opentelemetry/api";
 import { millisToHrTime } from "@opentelemetry/core";
 import { RandomIdGenerator, type ReadableSpan, type SpanProcessor } from "@opentelemetry/sdk-trace";
+import { present } from "../base/assert.ts";
 import { TokenBucket } from "../base/token-bucket.ts";
 import type { Attributes, Span, TracedPosition } from "../base/trace.ts";
 import type { Traceparent } from "../base/traceparent.ts";
@@ -45,7 +46,8 @@ export interface RecorderOptions {
 export class Recorder {
   readonly options: RecorderOptions;
   readonly streamedAppends: TokenBucket;
-  #output: SpanOutput | undefined;
+  /** Undefined until recording starts. */
+  output: SpanOutput | undefined;
   #originMs = performance.timeOrigin;
 
   constructor(options: RecorderOptions) {
@@ -53,14 +55,10 @@ export class Recorder {
     this.streamedAppends = new TokenBucket(streamedAppendsMaxPerS, options.clock.monotonicMs());
   }
 
-  start(output: SpanOutput): void {
-    this.#output = output;
-  }
-
   /** Starts a span with a remote parent, or a new trace. Undefined while recording is off or paused. */
   begin(name: string, kind: otel.SpanKind, parent: otel.SpanContext | undefined): RecordedSpan | undefined {
-    if (this.#output === undefined || this.options.isPaused()) return undefined;
-    return new RecordedSpan({ recorder: this, output: this.#output }, name, kind, parent);
+    if (this.output === undefined || this.options.isPaused()) return undefined;
+    return new RecordedSpan(this, name, kind, parent);
   }
 
   /** Wall time with sub-millisecond precision: most spans are shorter than a millisecond. */
@@ -79,13 +77,8 @@ export function remoteParent({ traceId, spanId }: Traceparent): otel.SpanContext
   return { traceId, spanId, traceFlags: otel.TraceFlags.SAMPLED, isRemote: true };
 }
 
-interface SpanDependencies {
-  readonly recorder: Recorder;
-  readonly output: SpanOutput;
-}
-
 export class RecordedSpan implements Span {
-  readonly #dependencies: SpanDependencies;
+  readonly #recorder: Recorder;
   readonly #name: string;
   readonly #kind: otel.SpanKind;
   readonly #parent: otel.SpanContext | undefined;
@@ -97,13 +90,13 @@ export class RecordedSpan implements Span {
   #step: RecordedSpan | undefined;
 
   constructor(
-    dependencies: SpanDependencies,
+    recorder: Recorder,
     name: string,
     kind: otel.SpanKind,
     parent: otel.SpanContext | undefined,
-    startMs = dependencies.recorder.nowMs(),
+    startMs = recorder.nowMs(),
   ) {
-    this.#dependencies = dependencies;
+    this.#recorder = recorder;
     this.#name = name;
     this.#kind = kind;
     this.#parent = parent;
@@ -137,7 +130,7 @@ export class RecordedSpan implements Span {
   }
 
   nextAppend(): Span | undefined {
-    const { streamedAppends, options } = this.#dependencies.recorder;
+    const { streamedAppends, options } = this.#recorder;
     if (options.isPaused() || streamedAppends.take(1, options.clock.monotonicMs()) > 0) return undefined;
     return this.#child("append");
   }
@@ -148,7 +141,7 @@ export class RecordedSpan implements Span {
 
   writing(group: number, position: TracedPosition): void {
     this.beginWrite(position);
-    this.#dependencies.recorder.options.onWriting?.(group, position, this.#context);
+    this.#recorder.options.onWriting?.(group, position, this.#context);
   }
 
   syncing(): void {
@@ -156,7 +149,7 @@ export class RecordedSpan implements Span {
   }
 
   durable(): void {
-    this.#nextStep(this.#dependencies.recorder.options.onWriting && "replica.commit");
+    this.#nextStep(this.#recorder.options.onWriting && "replica.commit");
   }
 
   appended({ startOffset, nextOffset }: Parameters<Span["appended"]>[0]): void {
@@ -165,7 +158,7 @@ export class RecordedSpan implements Span {
   }
 
   end(error?: unknown): void {
-    this.#endAt(this.#dependencies.recorder.nowMs(), error);
+    this.#endAt(this.#recorder.nowMs(), error);
   }
 
   #endAt(nowMs: number, error?: unknown): void {
@@ -173,7 +166,7 @@ export class RecordedSpan implements Span {
     this.#step = undefined;
     if (this.#hasEnded) return;
     this.#hasEnded = true;
-    const { output } = this.#dependencies;
+    const output = present(this.#recorder.output, "a span begins only after recording has started");
     const endMs = Math.max(this.#startMs, nowMs);
     const span: ReadableSpan = {
       name: this.#name,
@@ -202,14 +195,14 @@ export class RecordedSpan implements Span {
 
   /** Ends the current step, and starts the next step if `name` is given. */
   #nextStep(name: string | undefined): RecordedSpan | undefined {
-    const nowMs = this.#dependencies.recorder.nowMs();
+    const nowMs = this.#recorder.nowMs();
     if (this.#step !== undefined) this.#step.#endAt(nowMs);
     this.#step = name === undefined ? undefined : this.#child(name, otel.SpanKind.INTERNAL, nowMs);
     return this.#step;
   }
 
   #child(name: string, kind = otel.SpanKind.INTERNAL, startMs?: number): RecordedSpan {
-    return new RecordedSpan(this.#dependencies, name, kind, this.#context, startMs);
+    return new RecordedSpan(this.#recorder, name, kind, this.#context, startMs);
   }
 }
 

@@ -40,7 +40,6 @@ export class NodeTracer implements Tracer {
   readonly #callerBudget: TokenBucket | undefined;
   readonly #collector: Collector;
   readonly #recorder: Recorder;
-  #processor: BatchSpanProcessor | undefined;
 
   constructor(options: NodeTracerOptions) {
     const { clock, isInCluster, sampleRatio = 0.01, callerMaxPerS = 100 } = options;
@@ -67,8 +66,7 @@ export class NodeTracer implements Tracer {
       scheduledDelayMillis: exportDelayMs,
     });
     const resource = defaultResource().merge(resourceFromAttributes(own)).merge(fromEnvironment);
-    this.#processor = processor;
-    this.#recorder.start({ processor, resource, instrumentationScope: { name: "tailrace", version } });
+    this.#recorder.output = { processor, resource, instrumentationScope: { name: "tailrace", version } };
   }
 
   call(name: string, request: TracedRequest, isSampled: boolean | undefined): Span | undefined {
@@ -88,7 +86,7 @@ export class NodeTracer implements Tracer {
         resolve();
       };
       // `Collector` has already logged any failure.
-      (this.#processor?.shutdown() ?? Promise.resolve()).then(done, done);
+      (this.#recorder.output?.processor.shutdown() ?? Promise.resolve()).then(done, done);
     });
     this.#collector.stop();
   }

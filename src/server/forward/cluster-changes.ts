@@ -10,10 +10,11 @@ import { AccessService } from "../../wire/gen/tailrace/v1/access_pb.ts";
 import { ClusterService, type TransferLeadershipRequestSchema } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import type { ClusterChanges, LeadershipRequest } from "../api/cluster-view.ts";
+import { withinDeadline } from "./leader-route.ts";
 import { callPeer, type Peers, type UnaryMethod } from "./peers.ts";
 
 /** The leader responds when the change is complete, which may take seconds. */
-const answerMaxMs = 15_000;
+const changeMaxMs = 15_000;
 /** Recovering streams gets more time, because it makes several changes. */
 const recoveryMaxMs = 60_000;
 
@@ -23,9 +24,9 @@ export function clusterAt(peers: Peers, node: string): ClusterChanges {
     client: Client,
     method: UnaryMethod<I, O>,
     request: MessageInitShape<I>,
-    maxMs = answerMaxMs,
+    maxMs = changeMaxMs,
   ): Promise<MessageShape<O>> => {
-    const timeoutMs = Math.min(maxMs, client.remainingMs ?? Number.POSITIVE_INFINITY);
+    const timeoutMs = withinDeadline(client, maxMs);
     return callPeer(peers, node, method, request, { client, timeoutMs, signal: new AbortController().signal });
   };
   const changeTokens = async (client: Client, change: MetaChange) => {

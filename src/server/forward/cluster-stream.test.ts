@@ -17,7 +17,6 @@ import { Usage } from "../../stream/usage.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe as describeStream } from "./describe.ts";
 import { UnreachableError } from "./peers.ts";
-import { RemoteView } from "./remote-view.ts";
 import { atLeader } from "./served-stream.ts";
 import { type AskedRead, routeContext, ScriptedGroup, type ScriptedNodes } from "./testdata/scripted-route.ts";
 
@@ -53,7 +52,7 @@ function streamOf(
     },
   };
   const usage = new Usage({ maxBytes: 0, nearLimit: () => {} });
-  const streamHome = {
+  const streamContext = {
     logs,
     limits: defaultLimits,
     usage,
@@ -67,26 +66,12 @@ function streamOf(
   const log = new StreamLog(
     stored,
     { ...emptyState, name: "s", settings: { ...builtInSettings, version: 1 } },
-    streamHome,
+    streamContext,
   );
   if (group.replica) log.attach(group.replica);
-  const home = routeContext(peers, holders);
+  const context = routeContext(peers, holders);
   const local = new LogStream(log);
-  const view = new RemoteView(
-    home,
-    { id: group.id, replica: undefined, gone: () => group.gone() },
-    { name: "s", id: group.id },
-  );
-  let existingView: RemoteView | undefined;
-  const parts = {
-    ...{ context: home, local, client },
-    view: () => {
-      existingView = view;
-      return view;
-    },
-    existingView: () => existingView,
-  };
-  return { stream: new ClusterStream(parts), log };
+  return { stream: new ClusterStream({ context, local, views: new WeakMap(), client }), log };
 }
 
 const readFrom = (startOffset: number) => ({ startOffset, maxBytes: 1, controlBatches: false });
@@ -130,7 +115,7 @@ describe("a read on a follower", () => {
     const { stream } = streamOf(group, { confirm: async () => 6 });
     await assertRejectsWith(stream.confirm(), {
       reason: "not_ready",
-      message: /not yet batch 5/,
+      message: /doesn't have batch 5 yet/,
       facts: { nextOffset: 2 },
     });
   });

@@ -17,37 +17,35 @@ import type { AppendAnswer, AppendOptions, Client, PipelineState, Receipt, Start
 import { PeerService } from "../../wire/gen/tailrace/peer/v1/peer_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { appendMessage, appendPath, readAppendResponse, withStreamId } from "./append-messages.ts";
-import { groupOf, LeaderRoute, type RouteContext } from "./leader-route.ts";
+import { groupOf, LeaderRoute, type RouteContext, withinDeadline } from "./leader-route.ts";
 import { callPeer, type PeerCallOptions, type ServedRead, type ServedReadResult } from "./peers.ts";
 import { PipelinedAppends } from "./pipelined-appends.ts";
 import { forwardedPipeline, localPipeline } from "./pipelines.ts";
-import { noHolder, noLeader, notHereYet, type RequestLabel } from "./rejections.ts";
-import type { RemoteView } from "./remote-view.ts";
+import { hasReason, noHolder, noLeader, notHereYet, type RequestLabel } from "./rejections.ts";
+import { RemoteView } from "./remote-view.ts";
 import type { ForwardedRequest, LeaderRequest, StreamRequest } from "./served-stream.ts";
 
 export interface ClusterStreamOptions {
   readonly context: RouteContext;
   /** The stream as this node knows it. */
   readonly local: LogStream;
-  /** Returns the view of the stream's copies on other nodes. Creates the view if necessary. */
-  readonly view: () => RemoteView;
-  /** Returns that view only if it exists. */
-  readonly existingView: () => RemoteView | undefined;
+  /** This node's views of the copies on other nodes. A stream gets one when it is first read there. */
+  readonly views: WeakMap<LogStream, RemoteView>;
   readonly client: Client;
 }
 
 export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" | "describe" | "extent" | "readLog"> {
   readonly #context: RouteContext;
   readonly #local: LogStream;
-  readonly #parts: Pick<ClusterStreamOptions, "view" | "existingView">;
+  readonly #views: WeakMap<LogStream, RemoteView>;
   readonly #client: Client;
   readonly #route: LeaderRoute;
   #pipelined: { readonly of: PipelineState; readonly appends: PipelinedAppends } | undefined;
 
-  constructor({ context, local, view, existingView, client }: ClusterStreamOptions) {
+  constructor({ context, local, views, client }: ClusterStreamOptions) {
     this.#context = context;
     this.#local = local;
-    this.#parts = { view, existingView };
+    this.#views = views;
     this.#client = client;
     this.#route = new LeaderRoute(context, groupOf(local), client);
   }
@@ -112,29 +110,28 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
       },
       there: async (node, callOptions) => {
         replica = this.#replica;
-        if (replica !== undefined) return await this.#confirmedAt(node, callOptions);
+        if (replica !== undefined) return await this.#readIndexAt(node, callOptions);
         await this.#view().confirmAt(node, callOptions);
         return 0;
       },
       repeats: true,
     });
-    if (replica === undefined || (await this.#reach(replica, index, label))) return;
+    if (replica === undefined || (await this.#untilCommitted(replica, index, label))) return;
     await this.confirm(label);
   }
 
   /**
-   * Asks `node` for the read index. A node that lacks the stream's log answers `not_ready` without saying why. In that
+   * Asks `node` for the read index. A node that lacks the stream's log responds `not_ready` without saying why. In that
    * case, a read by name finds out whether the stream was deleted.
    */
-  async #confirmedAt(node: string, callOptions: PeerCallOptions): Promise<number> {
+  async #readIndexAt(node: string, callOptions: PeerCallOptions): Promise<number> {
     try {
       const { peers } = this.#context;
       const request = { clusterId: peers.clusterId, group: fromPosition(this.id) };
       const { index } = await callPeer(peers, node, PeerService.method.confirm, request, callOptions);
       return toPosition(index, "index");
     } catch (error) {
-      if (error instanceof TailraceError && error.reason === "not_ready")
-        await this.#view().confirmAt(node, callOptions);
+      if (hasReason(error, "not_ready")) await this.#view().confirmAt(node, callOptions);
       throw error;
     }
   }
@@ -148,10 +145,7 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
         await this.#checkStart(startOffset);
         return await this.#local.read(request);
       },
-      () => {
-        const read = { start: { at: "offset", offset: startOffset } as const, ...rest };
-        return this.#view().read(label, read, this.#client);
-      },
+      () => this.#view().read(label, { start: { at: "offset", offset: startOffset }, ...rest }, this.#client),
     );
   }
 
@@ -258,16 +252,16 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   }
 
   /** Waits until this node has committed everything below `index`. False if its log was moved away. */
-  async #reach(replica: Replica, index: number, label: RequestLabel): Promise<boolean> {
+  async #untilCommitted(replica: Replica, index: number, label: RequestLabel): Promise<boolean> {
     const { clock, limits } = this.#context;
     const isOver = () => replica.commit.index >= index || this.#local.log.replica !== replica;
     if (!isOver()) {
-      const maxMs = Math.min(limits.leaderMaxWaitMs, this.#client.remainingMs ?? Number.POSITIVE_INFINITY);
+      const maxMs = withinDeadline(this.#client, limits.leaderMaxWaitMs);
       await new Promise<void>((resolve, reject) => {
         const nextOffset = this.highWatermark;
         const timer = clock.after(maxMs, () => {
           stop();
-          reject(notHereYet(label, `batch ${index - 1}`, { nextOffset }));
+          reject(notHereYet(label, index - 1, nextOffset));
         });
         const stop = this.#local.watch(() => {
           if (!isOver()) return;
@@ -340,7 +334,8 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   #explain(label: RequestLabel, error: unknown): unknown {
     if (error instanceof TailraceError && error.reason === "damaged") {
       const todo =
-        'Try again, or use another node: this one repairs its copy from the others. "tailrace cluster status" lists what it can\'t repair';
+        "Try again, or use another node while this one repairs its replica. " +
+        '"tailrace cluster status" lists the replicas that cannot be repaired';
       return new TailraceError("damaged", { what: label.what, why: error.why, todo }, error.facts);
     }
     const isLeaderless = error instanceof NotLeaderError || error instanceof RejectedError;
@@ -351,10 +346,8 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
   get #replica(): Replica | undefined {
     const { replica, isCatalogue } = this.#local.log;
     if (replica === undefined || isCatalogue) return replica;
-    const seenOffset = Math.max(
-      this.#parts.existingView()?.highWatermark ?? 0,
-      this.#local.log.lastOffsets.highWatermark,
-    );
+    const remoteOffset = this.#views.get(this.#local)?.highWatermark ?? 0;
+    const seenOffset = Math.max(remoteOffset, this.#local.log.lastOffsets.highWatermark);
     return replica.isIncomplete || replica.commit.offset < seenOffset ? undefined : replica;
   }
 
@@ -363,8 +356,9 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
    * must have at least as much.
    */
   #view(): RemoteView {
-    const view = this.#parts.view();
-    view.saw(this.#local.log.lastOffsets);
+    const view = this.#views.get(this.#local) ?? new RemoteView(this.#context, { name: this.name, id: this.id });
+    this.#views.set(this.#local, view);
+    view.advance(this.#local.log.lastOffsets);
     return view;
   }
 
@@ -375,6 +369,5 @@ export class ClusterStream implements Omit<Stream, "fence" | "trim" | "update" |
 
 /** Whether an error means that no node could serve the request. */
 function isUnavailable(error: unknown): boolean {
-  if (!(error instanceof TailraceError)) return false;
-  return error.reason === "not_ready" || error.reason === "not_leader" || error.reason === "fate_unknown";
+  return hasReason(error, "not_ready", "not_leader", "fate_unknown");
 }

@@ -4,11 +4,10 @@
  * See `cluster-stream.ts` for a single stream.
  * @module
  */
+import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
 import type { ProducerStamp } from "../../base/batch.ts";
 import { TailraceError } from "../../base/errors.ts";
-import type { Limits } from "../../base/limits.ts";
 import type { StreamSettings, VersionedSettings } from "../../base/stream-settings.ts";
-import type { Clock } from "../../host/clock.ts";
 import type { Replica } from "../../replica/replica.ts";
 import { NotLeaderError } from "../../replica/replica-errors.ts";
 import { auditName } from "../../stream/audit-settings.ts";
@@ -25,13 +24,13 @@ import { givenSettingsMessage } from "../handlers/settings-message.ts";
 import { ClusterStream } from "./cluster-stream.ts";
 import { describe, settingsIn } from "./describe.ts";
 import { groupOf, LeaderRoute, type LeaderWork, type RouteContext } from "./leader-route.ts";
-import { callPeer, itself, type Peers } from "./peers.ts";
-import { notKnownYet, type RequestLabel } from "./rejections.ts";
-import { RemoteView } from "./remote-view.ts";
+import { callPeer, itself, type PeerCallOptions, type UnaryMethod } from "./peers.ts";
+import { hasReason, notKnownYet } from "./rejections.ts";
+import type { RemoteView } from "./remote-view.ts";
 import type { ServedStream } from "./served-stream.ts";
-import { type Events, Waits } from "./waits.ts";
+import { Waits } from "./waits.ts";
 
-/** This node's streams, kept in step with the catalogue. */
+/** This node's streams, which follow the catalogue. */
 export interface KnownStreams extends Streams<LogStream> {
   create: LocalStreams["create"];
   audit: LocalStreams["audit"];
@@ -39,17 +38,8 @@ export interface KnownStreams extends Streams<LogStream> {
   caughtUp(): Promise<void>;
 }
 
-export interface ClusterStreamsOptions {
+export interface ClusterStreamsOptions extends Omit<RouteContext, "waits" | "leaders"> {
   readonly local: KnownStreams;
-  readonly peers: Peers;
-  readonly clock: Clock;
-  readonly limits: Limits;
-  /** Nodes that hold a group, in the order in which to ask them. This node may be among them. */
-  readonly holders: (group: number) => readonly string[];
-  /** Whether gossip considers another node alive. */
-  readonly isAlive: (node: string) => boolean;
-  /** Fires when `isAlive` may have changed. */
-  readonly onMembers: Events;
   /** Whether an append creates a stream that doesn't exist. */
   readonly createOnAppend: boolean;
 }
@@ -98,11 +88,12 @@ export class ClusterStreams implements Streams<ServedStream> {
     if (!this.#createOnAppend || streamId !== undefined || this.#isKnown(name)) {
       return await this.find(name, streamId, client);
     }
+    const here = async () => ({ stream: await this.#local.getForAppend(name, undefined, client), created: true });
     try {
-      return (await this.#create(name, client, () => this.#createdByAppend(name, client))).stream;
+      return (await this.#create(name, client, here)).stream;
     } catch (error) {
       // Another client created it with other settings. The append goes to any stream of that name.
-      if (!(error instanceof TailraceError && error.reason === "stream_exists")) throw error;
+      if (!hasReason(error, "stream_exists")) throw error;
       return await this.find(name, undefined, client);
     }
   }
@@ -112,7 +103,7 @@ export class ClusterStreams implements Streams<ServedStream> {
     settings: Partial<StreamSettings>,
     client: Client = itself,
   ): Promise<{ stream: ServedStream; created: boolean }> {
-    const current = (there: LogStream) => this.#currentSettings(there, client);
+    const current = (existing: LogStream) => this.#currentSettings(existing, client);
     return await this.#create(name, client, () => this.#local.create(name, settings, client, current), settings);
   }
 
@@ -168,27 +159,19 @@ export class ClusterStreams implements Streams<ServedStream> {
 
   /** Closes a log permanently, on whichever node leads it. @param replica The local replica, if any. */
   async endLog(group: number, replica: Replica | undefined): Promise<void> {
-    const { peers } = this.#context;
+    const { clusterId } = this.#context.peers;
     const gone = () => streamNotFound(`with id ${group}`);
-    const route = new LeaderRoute(this.#context, { id: group, replica, gone }, itself);
-    await route.lead({
+    await new LeaderRoute(this.#context, { id: group, replica, gone }, itself).lead<unknown>({
       label: { what: `Cannot close the log of the stream with id ${group}`, stream: "" },
       here: () => replica?.end() ?? Promise.reject(new NotLeaderError(group, null)),
-      there: async (node, callOptions) => {
-        const request = { clusterId: peers.clusterId, group: fromPosition(group) };
-        await callPeer(peers, node, PeerService.method.close, request, callOptions);
-      },
+      there: this.#rpc(PeerService.method.close, { clusterId, group: fromPosition(group) }),
       repeats: true,
     });
   }
 
   async cursors(client: Client = itself): Promise<ClusterStream> {
-    const { peers } = this.#context;
-    const { clusterId } = peers;
-    await this.#createSystem(consumersName, {
-      here: () => this.#local.cursors(),
-      there: (node, callOptions) => callPeer(peers, node, PeerService.method.createCursors, { clusterId }, callOptions),
-    });
+    const there = this.#rpc(PeerService.method.createCursors, { clusterId: this.#context.peers.clusterId });
+    await this.#createSystem(consumersName, { here: () => this.#local.cursors(), there });
     return this.get(consumersName, undefined, client);
   }
 
@@ -196,23 +179,17 @@ export class ClusterStreams implements Streams<ServedStream> {
     return this.#local.isDeleted(id);
   }
 
-  /**
-   * Appends entries to `_audit`, and creates it if necessary. A retry with the same producer sequence is stored once.
-   */
+  /** Appends entries to `_audit`, and creates it if necessary. A retry with the same sequence is stored once. */
   async appendToAudit(payload: Uint8Array, producer: ProducerStamp): Promise<void> {
-    const { peers } = this.#context;
-    const { clusterId } = peers;
-    const label = { what: `Cannot append to stream "${auditName}"`, stream: auditName };
-    await this.#createSystem(auditName, {
-      here: () => this.#local.audit(),
-      there: (node, callOptions) => callPeer(peers, node, PeerService.method.createAudit, { clusterId }, callOptions),
-    });
+    const { clusterId } = this.#context.peers;
+    const there = this.#rpc(PeerService.method.createAudit, { clusterId });
+    await this.#createSystem(auditName, { here: () => this.#local.audit(), there });
     const stream = this.#local.get(auditName);
     const request = { clusterId, records: payload, producerId: producer.id, sequence: fromPosition(producer.sequence) };
     await new LeaderRoute(this.#context, groupOf(stream), itself).lead<unknown>({
-      label,
+      label: { what: `Cannot append to stream "${auditName}"`, stream: auditName },
       here: () => stream.append(payload, { producer, bySystem: true }),
-      there: (node, callOptions) => callPeer(peers, node, PeerService.method.appendAudit, request, callOptions),
+      there: this.#rpc(PeerService.method.appendAudit, request),
       repeats: true,
     });
   }
@@ -227,17 +204,16 @@ export class ClusterStreams implements Streams<ServedStream> {
 
   /** Deletes the stream with this id. Retries are safe: they don't affect a later stream of the same name. */
   async #delete(name: string, id: number, client: Client): Promise<number> {
-    const { peers } = this.#context;
     try {
       await this.#metaRoute(client).lead<unknown>({
         label: { what: `Cannot delete stream "${name}"`, stream: name },
         here: () => this.#local.delete(name, id, client),
-        there: (node, callOptions) =>
-          callPeer(peers, node, StreamService.method.deleteStream, { name, streamId: fromPosition(id) }, callOptions),
+        there: this.#rpc(StreamService.method.deleteStream, { name, streamId: fromPosition(id) }),
         repeats: true,
       });
     } catch (error) {
-      if (!isNotFound(error) || !hasUnknownOutcome(error)) throw error;
+      // An earlier attempt with an unknown outcome may have deleted the stream.
+      if (!isNotFound(error) || error.facts.fate !== "unknown") throw error;
     }
     await this.#untilChanged(() => !this.#isKnown(name, id));
     return id;
@@ -266,32 +242,21 @@ export class ClusterStreams implements Streams<ServedStream> {
       // A retry finds the stream with the same settings, and succeeds.
       repeats: true,
     });
-    return { stream: await this.#known(name, id, label, client), created };
-  }
-
-  async #createdByAppend(name: string, client: Client): Promise<{ stream: LogStream; created: boolean }> {
-    return { stream: await this.#local.getForAppend(name, undefined, client), created: true };
-  }
-
-  /** Waits until this node knows a stream that the leader of `_meta` created. */
-  async #known(name: string, id: number, label: RequestLabel, client: Client): Promise<ServedStream> {
-    const isHere = await this.#untilChanged(() => this.#isKnown(name, id));
-    if (!isHere) throw notKnownYet(label, this.#context.limits);
-    // A node that forwarded the create request needs only the stream's id. Don't make it wait while this node asks a
-    // third node to describe the stream.
-    return client.routing === "forwarded" ? this.#local.get(name, id) : this.get(name, id, client);
+    if (!(await this.#untilChanged(() => this.#isKnown(name, id)))) throw notKnownYet(label, this.#context.limits);
+    // A node that forwarded the request needs only the stream's id. Don't make it wait while this node asks a third
+    // node to describe the stream.
+    return { stream: client.routing === "forwarded" ? this.#local.get(name, id) : this.get(name, id, client), created };
   }
 
   /** Settings of a stream as its leader has them. */
-  async #currentSettings(there: LogStream, client: Client): Promise<StreamSettings> {
-    const stream = this.#served(there, asItself(client));
+  async #currentSettings(local: LogStream, client: Client): Promise<StreamSettings> {
+    const stream = this.#served(local, asItself(client));
     try {
       await stream.confirm();
       return settingsIn(await describe(stream));
     } catch (error) {
       // Without a leader the settings can't change, so the local ones are used.
-      const isUnavailable = error instanceof TailraceError && ["not_ready", "fate_unknown"].includes(error.reason);
-      if (isUnavailable) return there.settings;
+      if (hasReason(error, "not_ready", "fate_unknown")) return local.settings;
       throw error;
     }
   }
@@ -316,22 +281,13 @@ export class ClusterStreams implements Streams<ServedStream> {
   }
 
   #served(local: LogStream, client: Client): ClusterStream {
-    const parts = {
-      context: this.#context,
-      local,
-      view: () => this.#viewOf(local),
-      existingView: () => this.#views.get(local),
-    };
-    return new ClusterStream({ ...parts, client });
+    return new ClusterStream({ context: this.#context, local, views: this.#views, client });
   }
 
-  #viewOf(stream: LogStream): RemoteView {
-    const { name, id } = stream;
-    const known = this.#views.get(stream);
-    if (known !== undefined) return known;
-    const view = new RemoteView(this.#context, groupOf(stream), { name, id });
-    this.#views.set(stream, view);
-    return view;
+  /** Returns a function that sends `request` to a node. */
+  #rpc<I extends DescMessage>(method: UnaryMethod<I, DescMessage>, request: MessageInitShape<I>) {
+    return (node: string, callOptions: PeerCallOptions) =>
+      callPeer(this.#context.peers, node, method, request, callOptions);
   }
 }
 
@@ -345,9 +301,4 @@ function asItself({ address, trace, remainingMs }: Client): Client {
 
 function isNotFound(error: unknown): error is TailraceError {
   return error instanceof TailraceError && error.code === "not_found";
-}
-
-/** Whether an earlier attempt may have succeeded. */
-function hasUnknownOutcome({ facts }: TailraceError): boolean {
-  return facts.fate === "unknown";
 }

@@ -30,12 +30,12 @@ interface Way {
 function wayOf(holders: readonly string[] = [], isHeld = true): Way {
   const group = new ScriptedGroup(isHeld);
   const answers = new Answers();
-  const home = routeContext({}, holders);
+  const context = routeContext({}, holders);
   const notHere = () => Promise.reject(new NotLeaderError(7, null));
   return {
     ...{ group, answers },
     lead: ({ repeats = true, isRead = false, routing = "pass_on", here = notHere } = {}) =>
-      new LeaderRoute(home, group, { address: "", routing }).lead({
+      new LeaderRoute(context, group, { address: "", routing }).lead({
         ...{ label: { ...label, isRead }, here, there: answers.ask, repeats },
       }),
   };
@@ -79,13 +79,13 @@ describe("a request for a leader", () => {
   });
 
   test("caches the leaders of at most streams_max streams", { timeout }, async () => {
-    const home = routeContext({}, ["a"], { ...quickLimits, streamsMax: 2 });
+    const context = routeContext({}, ["a"], { ...quickLimits, streamsMax: 2 });
     for (const id of [1, 2, 1, 3]) {
       const group = { id, replica: undefined, gone: () => streamNotFound("s") };
-      const route = new LeaderRoute(home, group, { address: "" });
+      const route = new LeaderRoute(context, group, { address: "" });
       await route.lead({ label, here: fail(new NotLeaderError(id, null)), there: say("done"), repeats: true });
     }
-    assert.deepEqual([...home.leaders.keys()], [1, 3]);
+    assert.deepEqual([...context.leaders.keys()], [1, 3]);
   });
 
   test("that is rejected locally follows the hint", { timeout }, async () => {
@@ -137,7 +137,7 @@ describe("a request for a leader", () => {
     const beginMs = performance.now();
     await assertRejectsWith(lead(), {
       reason: "not_ready",
-      message: /the stream had no leader for 300 ms, the limit leader_max_wait_ms/,
+      message: /the stream had no leader for 300 ms \(the limit leader_max_wait_ms\)/,
       facts: { fate: "nothing_written", stream: "s", retryAfterMs: 200 },
     });
     assert.ok(performance.now() - beginMs >= 290);
@@ -229,7 +229,7 @@ describe("a lost response", () => {
   test("is not awaited once another node leads", { timeout }, async () => {
     const { group, answers } = wayOf();
     group.follow("a");
-    const home = routeContext({});
+    const context = routeContext({});
     answers.of("b", say("done by b"));
     const there = (node: string, { signal }: { signal: AbortSignal }) => {
       if (node !== "a") return answers.ask(node);
@@ -238,7 +238,7 @@ describe("a lost response", () => {
         group.follow("b");
       });
     };
-    const route = new LeaderRoute(home, group, { address: "" });
+    const route = new LeaderRoute(context, group, { address: "" });
     const here = say("here");
     assert.equal(await route.lead({ label, here, there, repeats: true }), "done by b");
     assert.deepEqual(answers.asked, ["b"]);
@@ -247,13 +247,13 @@ describe("a lost response", () => {
   test("is not awaited by a node that stops", { timeout }, async () => {
     const { group } = wayOf();
     group.follow("a");
-    const home = routeContext({});
+    const context = routeContext({});
     const there = (_: string, { signal }: { signal: AbortSignal }) =>
       new Promise<string>((_resolve, reject) => {
         signal.addEventListener("abort", () => reject(new NoResponseError("given up")));
-        home.waits.end();
+        context.waits.end();
       });
-    const route = new LeaderRoute(home, group, { address: "" });
+    const route = new LeaderRoute(context, group, { address: "" });
     const led = route.lead({ label, here: say("here"), there, repeats: false });
     await assertRejectsWith(led, { reason: "fate_unknown", facts: { fate: "unknown" } });
     group.follow(undefined);
@@ -294,8 +294,8 @@ describe("a leader that stops responding", () => {
   /** A node without the stream, which has cached `a` as the leader. Then `a` never responds, and `b` leads. */
   const scene = () => {
     const members = new ScriptedMembers();
-    const home = routeContext({}, ["a", "b"], quickLimits, members);
-    home.leaders.set(7, "a");
+    const context = routeContext({}, ["a", "b"], quickLimits, members);
+    context.leaders.set(7, "a");
     const asked: string[] = [];
     const there = (node: string, { signal }: { signal: AbortSignal }) => {
       asked.push(node);
@@ -304,7 +304,7 @@ describe("a leader that stops responding", () => {
         signal.addEventListener("abort", () => reject(new NoResponseError("cut"))),
       );
     };
-    const route = new LeaderRoute(home, new ScriptedGroup(false), { address: "" });
+    const route = new LeaderRoute(context, new ScriptedGroup(false), { address: "" });
     return { members, asked, lead: () => route.lead({ label: request, here: say("here"), there, repeats: true }) };
   };
   const request = label;
@@ -360,7 +360,7 @@ describe("a request that must not be forwarded", () => {
     for (const routing of ["refuse", "forwarded"] as const) {
       await assertRejectsWith(lead({ routing }), {
         reason: "not_leader",
-        message: /this node is not the leader, a is/,
+        message: /this node is not the leader\. The leader is a$/,
         facts: { fate: "nothing_written", leader: { nodeId: "a", url: "http://a:8400" } },
       });
     }
@@ -427,6 +427,6 @@ describe("a request at an observer", () => {
   });
 
   test("that must not be forwarded is rejected at once, naming a voter", { timeout }, async () => {
-    await assert.rejects(observer().lead("refuse"), { todo: /^Ask a at / });
+    await assert.rejects(observer().lead("refuse"), { todo: /^Send the request to a at / });
   });
 });

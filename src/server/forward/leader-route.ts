@@ -5,7 +5,7 @@
  * - The leader is found through the local replica, through the hint in another node's error, or by trying the nodes
  *   that hold the stream. Without a voting replica, this node caches the node that last responded, and relies on gossip
  *   to learn when that node is down.
- * - Every wait ends with an event: a new leader, the time limit, or the shutdown of this node.
+ * - Every wait ends when there is a new leader, the time limit passes, or this node stops.
  * @module
  */
 import { TailraceError } from "../../base/errors.ts";
@@ -63,8 +63,8 @@ export type Failure =
 
 /** A follower that learns of no leader within this time tries the other nodes. */
 const askOthersAfterMs = 200;
-const firstPauseMs = 10;
-const lastPauseMs = 200;
+const backoffMinMs = 10;
+const backoffMaxMs = 200;
 
 export class LeaderRoute {
   readonly #context: RouteContext;
@@ -92,7 +92,7 @@ export class LeaderRoute {
   /** Calls `listener` whenever the leader may have changed. Returns a function that unsubscribes. */
   readonly onLeadership = (listener: () => void): (() => void) => {
     const stopReplica = this.#group.replica?.onLeadership(listener);
-    if (stopReplica !== undefined && this.#hearsOfLeaders) return stopReplica;
+    if (stopReplica !== undefined && this.#hasVotingReplica) return stopReplica;
     const stopMembers = this.#context.onMembers(listener);
     return () => {
       stopReplica?.();
@@ -103,7 +103,7 @@ export class LeaderRoute {
   /** Whether requests for the leader should no longer go to `node`. */
   hasLeft(node: string): boolean {
     const known = this.#known();
-    return known === undefined ? this.#isSilent(node) : known !== node;
+    return known === undefined ? this.#isDown(node) : known !== node;
   }
 
   /** Runs the work at the leader. @throws {TailraceError} */
@@ -113,7 +113,7 @@ export class LeaderRoute {
         return await this.#hereOnly(work);
       case "refuse":
         // Without a voting replica there is nothing to wait for: the client is redirected to a node that has one.
-        if (this.#hearsOfLeaders) await this.#untilKnown(this.#leaderWaitMs);
+        if (this.#hasVotingReplica) await this.#untilKnown(this.#leaderWaitMs);
         return await this.#hereOnly(work);
       case "pass_on":
         return await this.#anywhere(work);
@@ -121,9 +121,9 @@ export class LeaderRoute {
   }
 
   /** Runs the work on this node. `explain` converts its errors for the client. */
-  async here<T>({ here }: Pick<LeaderWork<T>, "here">): Promise<T> {
+  async here<T>(work: () => Promise<T>): Promise<T> {
     try {
-      return await this.#unlessDeposed(here());
+      return await this.#unlessDeposed(work());
     } catch (error) {
       if (!(error instanceof ClosedError)) throw error;
       // Report the stream as deleted only once the batch that closed its log is committed. Until then, that batch may
@@ -149,7 +149,7 @@ export class LeaderRoute {
   async #hereOnly<T>(work: LeaderWork<T>): Promise<T> {
     if (!this.isHere) throw this.#notLeader(work.label, undefined);
     try {
-      return await this.here(work);
+      return await this.here(work.here);
     } catch (error) {
       throw this.explain(work.label, error);
     }
@@ -159,13 +159,13 @@ export class LeaderRoute {
     const { clock, limits, peers, waits } = this.#context;
     const endMs = clock.monotonicMs() + this.#leaderWaitMs;
     let mayBeDone = false;
-    let named: string | undefined;
+    let hinted: string | undefined;
     for (let attempt = 0; ; attempt++) {
-      const node = named ?? this.#known() ?? (await this.#find(endMs, attempt));
-      named = undefined;
+      const node = hinted ?? this.#known() ?? (await this.#find(endMs, attempt));
+      hinted = undefined;
       if (node === undefined) break;
       try {
-        return await (node === peers.self ? this.here(work) : this.#there(node, work));
+        return await (node === peers.self ? this.here(work.here) : this.#there(node, work));
       } catch (error) {
         const failure = node === peers.self ? failureHere(error) : failureThere(error);
         if (failure.kind === "rejected") throw mayBeDone ? afterUnknownOutcome(work.label, error) : error;
@@ -175,13 +175,13 @@ export class LeaderRoute {
         } else if (failure.leader !== node) {
           // A hint that names this node is stale if this node has no replica.
           const isStale = failure.leader === peers.self && this.#group.replica === undefined;
-          named = isStale || this.#isSilent(failure.leader) ? undefined : failure.leader;
+          hinted = isStale || this.#isDown(failure.leader) ? undefined : failure.leader;
         }
       }
       if (clock.monotonicMs() >= endMs || waits.isEnded) break;
       // Follow the first leader hint at once, but pause before later attempts: nodes that point to each other don't
       // know the leader yet.
-      if (named === undefined || attempt > 0) await this.#pause(node, attempt);
+      if (hinted === undefined || attempt > 0) await this.#backOff(node, attempt);
     }
     throw mayBeDone ? outcomeUnknown(work.label) : noLeader(work.label, limits);
   }
@@ -194,10 +194,10 @@ export class LeaderRoute {
     const leftMs = () => Math.max(endMs - clock.monotonicMs(), 0);
     const found = this.#known() ?? this.#remembered;
     if (found !== undefined) return found;
-    if (this.#hearsOfLeaders) await this.#untilKnown(Math.min(leftMs(), askOthersAfterMs));
+    if (this.#hasVotingReplica) await this.#untilKnown(Math.min(leftMs(), askOthersAfterMs));
     const known = this.#known();
     if (known !== undefined || waits.isEnded) return known;
-    const others = othersWith(this.#context, this.#group);
+    const others = otherHolders(this.#context, this.#group.id);
     const alive = others.filter(isAlive);
     const candidates = alive.length > 0 ? alive : others;
     const next = candidates[attempt % Math.max(candidates.length, 1)];
@@ -214,7 +214,7 @@ export class LeaderRoute {
     const { clock, waits, limits } = this.#context;
     return new Promise((resolve, reject) => {
       let timer: Timer | undefined;
-      const giveUp = () => reject(new OutcomeUnknownError("no leader knows the outcome"));
+      const giveUp = () => reject(new OutcomeUnknownError("this node was deposed or is stopping"));
       const check = () => {
         if (!this.isHere) timer ??= clock.after(limits.leaderMaxWaitMs, giveUp);
         else if (timer !== undefined) {
@@ -246,17 +246,13 @@ export class LeaderRoute {
   async #there<T>(node: string, { there, repeats }: LeaderWork<T>): Promise<T> {
     const { limits, leaders, waits } = this.#context;
     const { id } = this.#group;
-    const timeoutMs = Math.min(limits.forwardMaxMs, this.#client.remainingMs ?? Number.POSITIVE_INFINITY);
+    const timeoutMs = withinDeadline(this.#client, limits.forwardMaxMs);
     // An idempotent request doesn't wait for a response that may never come: it is retried at the next leader.
     const abort = repeats && !this.hasLeft(node) ? this.#abortedByChange(node) : undefined;
     const signal = abort?.signal ?? waits.ended;
     try {
-      const answer = await there(node, {
-        client: this.#client,
-        timeoutMs,
-        signal,
-      });
-      if (!this.#hearsOfLeaders) this.#remember(node);
+      const answer = await there(node, { client: this.#client, timeoutMs, signal });
+      if (!this.#hasVotingReplica) this.#remember(node);
       return answer;
     } catch (error) {
       if (leaders.get(id) === node) leaders.delete(id);
@@ -295,31 +291,34 @@ export class LeaderRoute {
   }
 
   /** Backs off before the next attempt. Ends early if a node other than `last` becomes the leader. */
-  async #pause(last: string, attempt: number): Promise<void> {
-    const pauseMs = Math.min(firstPauseMs * 2 ** attempt, lastPauseMs);
-    await this.#context.waits.until(() => this.#isOther(last), this.onLeadership, pauseMs);
+  async #backOff(last: string, attempt: number): Promise<void> {
+    const pauseMs = Math.min(backoffMinMs * 2 ** attempt, backoffMaxMs);
+    const hasNewLeader = () => (this.#known() ?? last) !== last;
+    await this.#context.waits.until(hasNewLeader, this.onLeadership, pauseMs);
   }
 
-  #notLeader(label: RequestLabel, named: string | undefined): TailraceError {
+  #notLeader(label: RequestLabel, hinted: string | undefined): TailraceError {
     const { peers, limits } = this.#context;
     const { replica } = this.#group;
     replica?.requestLeader();
-    const likely = this.#hearsOfLeaders ? undefined : (this.#remembered ?? othersWith(this.#context, this.#group)[0]);
-    const known = this.#known() ?? named ?? likely;
+    const likely = this.#hasVotingReplica
+      ? undefined
+      : (this.#remembered ?? otherHolders(this.#context, this.#group.id)[0]);
+    const known = this.#known() ?? hinted ?? likely;
     if (known !== undefined && known !== peers.self) return notLeader(label, peers.addressOf(known));
     return this.#client.routing === "refuse" ? noLeader(label, limits) : notLeader(label, undefined);
   }
 
   get #leaderWaitMs(): number {
-    return Math.min(this.#context.limits.leaderMaxWaitMs, this.#client.remainingMs ?? Number.POSITIVE_INFINITY);
+    return withinDeadline(this.#client, this.#context.limits.leaderMaxWaitMs);
   }
 
   get #leadership(): Leadership {
     return this.#group.replica?.leadership ?? { kind: "unknown" };
   }
 
-  /** Whether this node's replica learns of each new leader. */
-  get #hearsOfLeaders(): boolean {
+  /** Whether this node has a voting replica, which learns of each new leader. */
+  get #hasVotingReplica(): boolean {
     return this.#group.replica !== undefined && this.#leadership.kind !== "observing";
   }
 
@@ -329,23 +328,17 @@ export class LeaderRoute {
 
   /** The leader that responded last, unless it is down. */
   get #remembered(): string | undefined {
-    if (this.#hearsOfLeaders) return undefined;
+    if (this.#hasVotingReplica) return undefined;
     const node = this.#context.leaders.get(this.#group.id);
-    return node === undefined || this.#isSilent(node) ? undefined : node;
+    return node === undefined || this.#isDown(node) ? undefined : node;
   }
 
   /**
    * Whether a node is down. Always false if this node has a voting replica, because that replica learns of a new leader
    * by itself.
    */
-  #isSilent(node: string | undefined): boolean {
-    return node !== undefined && !this.#hearsOfLeaders && isSilent(this.#context, this.#group, node);
-  }
-
-  /** Whether a node other than `node` is known to lead. */
-  #isOther(node: string): boolean {
-    const known = this.#known();
-    return known !== undefined && known !== node;
+  #isDown(node: string | undefined): boolean {
+    return node !== undefined && !this.#hasVotingReplica && isDown(this.#context, this.#group.id, node);
   }
 
   /** The leader, as this node's replica knows it. */
@@ -375,14 +368,19 @@ export function groupOf({ id, log }: LogStream): RoutedGroup {
 }
 
 /** The other nodes that hold a group, in the order in which to ask them. */
-export function othersWith({ peers, holders }: RouteContext, { id }: RoutedGroup): readonly string[] {
-  return holders(id).filter((node) => node !== peers.self);
+export function otherHolders({ peers, holders }: RouteContext, group: number): readonly string[] {
+  return holders(group).filter((node) => node !== peers.self);
 }
 
 /** Whether gossip considers a node down while another node that holds the group is alive. */
-export function isSilent(context: RouteContext, group: RoutedGroup, node: string): boolean {
+export function isDown(context: RouteContext, group: number, node: string): boolean {
   const { isAlive, peers } = context;
-  return node !== peers.self && !isAlive(node) && othersWith(context, group).some(isAlive);
+  return node !== peers.self && !isAlive(node) && otherHolders(context, group).some(isAlive);
+}
+
+/** The shorter of `maxMs` and the time until the client's deadline. */
+export function withinDeadline({ remainingMs }: Client, maxMs: number): number {
+  return Math.min(maxMs, remainingMs ?? maxMs);
 }
 
 /** Classifies the error of an attempt on this node. */

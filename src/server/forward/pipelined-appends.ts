@@ -6,20 +6,18 @@
  *   follow through a new pipeline. So no append overtakes an earlier append that may still be stored.
  * @module
  */
-import { TailraceError } from "../../base/errors.ts";
 import { pipelineBroken } from "../../stream/stream-errors.ts";
 import type { AppendAnswer, AppendOptions, PipelineState } from "../../stream/types.ts";
-import { afterUnknownOutcome, type RequestLabel } from "./rejections.ts";
-
-/** The outcome of an append that failed. */
-export type FailureKind = "no effect" | "unknown" | "rejected";
+import type { Failure } from "./leader-route.ts";
+import { afterUnknownOutcome, hasReason, type RequestLabel } from "./rejections.ts";
 
 /** Sends appends to one leader, in order. After a rejected append it accepts no more. */
 export interface Pipeline {
   /** Whether its node is still the leader. */
   readonly isCurrent: boolean;
   append(payload: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
-  failure(error: unknown): FailureKind;
+  /** Classifies the error of an append. */
+  failure(error: unknown): Failure["kind"];
   /** Converts an error for the client. */
   explain(error: unknown): unknown;
   /** Ends the pipeline once all appends are answered. */
@@ -80,7 +78,7 @@ export class PipelinedAppends {
    */
   #start(entry: Entry, isFirst: boolean): void {
     if (this.#pipeline?.isCurrent !== true && isFirst) this.#reopen();
-    if (this.#pipeline?.isCurrent === true) this.#try(entry, this.#pipeline);
+    if (this.#pipeline?.isCurrent === true) this.#send(entry, this.#pipeline);
     else this.#isRetrying = true;
   }
 
@@ -89,7 +87,7 @@ export class PipelinedAppends {
     this.#pipeline = this.#options.open();
   }
 
-  #try(entry: Entry, pipeline: Pipeline): void {
+  #send(entry: Entry, pipeline: Pipeline): void {
     const outcome = pipeline.append(entry.payload, entry.options);
     // The outcome is handled when all earlier appends are answered.
     outcome.catch(() => {});
@@ -100,7 +98,7 @@ export class PipelinedAppends {
     this.#isRunning = true;
     for (let entry = this.#waiting[0]; entry !== undefined; entry = this.#waiting[0]) {
       try {
-        entry.resolve(await this.#answer(entry));
+        entry.resolve(await this.#outcomeOf(entry));
       } catch (error) {
         this.#state.isBroken = true;
         entry.reject(entry.mayBeDone ? afterUnknownOutcome(this.#options.label, error) : error);
@@ -112,7 +110,7 @@ export class PipelinedAppends {
     if (this.#isEnded) this.#pipeline?.end();
   }
 
-  async #answer(entry: Entry): Promise<AppendAnswer> {
+  async #outcomeOf(entry: Entry): Promise<AppendAnswer> {
     const { payload, options, attempt } = entry;
     if (attempt !== undefined) {
       try {
@@ -142,7 +140,7 @@ export class PipelinedAppends {
     }
     this.#reopen();
     if (this.#pipeline === undefined && this.#waiting.length > 0) return;
-    for (const entry of this.#waiting) if (!done.has(entry) && this.#pipeline) this.#try(entry, this.#pipeline);
+    for (const entry of this.#waiting) if (!done.has(entry) && this.#pipeline) this.#send(entry, this.#pipeline);
     this.#isRetrying = false;
   }
 
@@ -155,11 +153,8 @@ export class PipelinedAppends {
         entry.mayBeDone = entry.options.producer !== undefined;
         return entry.mayBeDone;
       case "rejected":
-        // An append is also rejected if an earlier append in its pipeline has lost its leader. It can then be retried
-        // too.
-        return (
-          (this.#isRetrying || this.#state.isBroken) && error instanceof TailraceError && error.reason === "not_ready"
-        );
+        // An append that was rejected only because an earlier one lost its leader can be retried too.
+        return (this.#isRetrying || this.#state.isBroken) && hasReason(error, "not_ready");
     }
   }
 }

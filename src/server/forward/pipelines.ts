@@ -4,7 +4,7 @@
  */
 import { TailraceError } from "../../base/errors.ts";
 import type { LogStream } from "../../stream/log-stream.ts";
-import type { AppendOptions, Client, PipelineState } from "../../stream/types.ts";
+import type { Client, PipelineState } from "../../stream/types.ts";
 import { failureHere, failureThere, type LeaderRoute, type RouteContext } from "./leader-route.ts";
 import { NoResponseError, UnreachableError } from "./peers.ts";
 import type { Pipeline } from "./pipelined-appends.ts";
@@ -16,14 +16,14 @@ export function localPipeline(local: LogStream, route: LeaderRoute, label: Reque
     get isCurrent() {
       return route.isHere && !pipeline.isBroken;
     },
-    append: (payload, options) => route.here({ here: () => local.append(payload, { ...options, pipeline }) }),
+    append: (payload, options) => route.here(() => local.append(payload, { ...options, pipeline })),
     failure: (error) => failureHere(error).kind,
     explain: (error) => route.explain(label, error),
     end() {},
   };
 }
 
-export interface ForwardedPipelineOptions {
+interface ForwardedPipelineOptions {
   readonly context: RouteContext;
   readonly node: string;
   readonly local: LogStream;
@@ -47,7 +47,7 @@ export function forwardedPipeline(options: ForwardedPipelineOptions): Pipeline {
     get isCurrent() {
       return call.isOpen && route.elsewhere === node;
     },
-    async append(payload: Uint8Array, options: AppendOptions) {
+    async append(payload, options) {
       const isRepeatable = options.producer !== undefined;
       if (unanswered === 0) stops = [route.onLeadership(check), context.waits.onEnd(() => call.abandon())];
       unanswered += 1;

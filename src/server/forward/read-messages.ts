@@ -83,7 +83,13 @@ function sliceOf(message: Batch, group: number): BatchSlice {
   if (appendTime === undefined) throw invalidField("append_time", "it is missing", "Use another node");
   const batch = {
     kind: kindOf(kind),
-    ...{ codec, payloadBytes: payload.length, group, recordCount, digest, header, payload },
+    codec,
+    payloadBytes: payload.length,
+    group,
+    recordCount,
+    digest,
+    header,
+    payload,
     index: toPosition(message.index, "index"),
     baseOffset: toPosition(message.startOffset, "start_offset"),
     term: toPosition(message.term, "term"),
@@ -95,6 +101,7 @@ function sliceOf(message: Batch, group: number): BatchSlice {
 /** @throws {TailraceError} if the kind was added by a later version. */
 function kindOf(number: number): BatchKind {
   const kind = Object.values(BatchKind).find((known) => known === number);
-  if (kind === undefined) throw invalidField("kind", `${number} is unknown to this version`, "Use another node");
+  if (kind === undefined)
+    throw invalidField("kind", `this version of tailrace doesn't know batch kind ${number}`, "Use another node");
   return kind;
 }

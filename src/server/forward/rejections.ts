@@ -2,7 +2,7 @@
  * Errors of requests that need the leader of a stream, or another node with a copy.
  * @module
  */
-import { type ErrorFacts, type NodeAddress, TailraceError } from "../../base/errors.ts";
+import { type NodeAddress, type Reason, TailraceError } from "../../base/errors.ts";
 import { type Limits, limitName } from "../../base/limits.ts";
 import { withUnknownOutcome } from "../../stream/stream-errors.ts";
 
@@ -17,75 +17,78 @@ export interface RequestLabel {
   readonly isLookup?: boolean;
 }
 
-/** Elections are short. */
+/** How long a client should wait before it retries: about as long as an election takes. */
 const retryAfterMs = 200;
 
 /** Another node leads, and the request must not be forwarded. */
 export function notLeader({ what, stream }: RequestLabel, leader: NodeAddress | undefined): TailraceError {
-  const who = leader === undefined ? "and doesn't know which node is" : `${leader.nodeId} is`;
-  const at = leader === undefined || leader.url === "" ? "Ask another node" : `Ask ${leader.nodeId} at ${leader.url}`;
-  const words = {
-    what,
-    why: `this node is not the leader, ${who}`,
-    todo: `${at}, or allow this node to forward the request`,
-  };
+  const why = leader
+    ? `this node is not the leader. The leader is ${leader.nodeId}`
+    : "this node is not the leader, and doesn't know the current leader";
+  const target = leader?.url ? `${leader.nodeId} at ${leader.url}` : "another node";
+  const todo = `Send the request to ${target}, or allow this node to forward it`;
   const facts = { stream, fate: "nothing_written", ...(leader ? { leader } : { retryAfterMs }) } as const;
-  return new TailraceError("not_leader", words, facts);
+  return new TailraceError("not_leader", { what, why, todo }, facts);
 }
 
 /** No leader was found in time. */
-export function noLeader({ what, stream, isLookup = false }: RequestLabel, limits: Limits): TailraceError {
-  const led = isLookup ? "cluster" : "stream";
-  const why = `the ${led} had no leader for ${limits.leaderMaxWaitMs} ms, the limit ${limitName("leaderMaxWaitMs")}`;
+export function noLeader(label: RequestLabel, limits: Limits): TailraceError {
+  const led = label.isLookup ? "cluster" : "stream";
   const todo = `Try again. If that doesn't help, check that a majority of the ${led}'s voters is running`;
-  return new TailraceError("not_ready", { what, why, todo }, { stream, retryAfterMs, fate: "nothing_written" });
+  return notReady(label, `the ${led} had no leader for ${leaderWait(limits)}`, todo);
 }
 
 /** No node with a copy responded. */
-export function noHolder({ what, stream }: RequestLabel): TailraceError {
-  const why = "this node has no copy of the stream, and no node that has one answers";
-  const todo = "Try again. If that doesn't help, check that the stream's nodes are running";
-  return new TailraceError("not_ready", { what, why, todo }, { stream, retryAfterMs, fate: "nothing_written" });
+export function noHolder(label: RequestLabel): TailraceError {
+  const why = "this node has no replica of the stream, and no node with a replica is responding";
+  return notReady(label, why, "Try again. If that doesn't help, check that the stream's nodes are running");
 }
 
 /** The stream was created, but this node didn't learn of it in time. */
-export function notKnownYet({ what, stream }: RequestLabel, limits: Limits): TailraceError {
-  const why = `it was created, but this node did not learn of it within ${limits.leaderMaxWaitMs} ms, the limit ${limitName("leaderMaxWaitMs")}`;
-  const todo = "Try again: the stream is not created twice";
-  return new TailraceError("not_ready", { what, why, todo }, { stream, retryAfterMs, fate: "nothing_written" });
+export function notKnownYet(label: RequestLabel, limits: Limits): TailraceError {
+  const why = `the stream was created, but this node did not learn of it within ${leaderWait(limits)}`;
+  return notReady(label, why, "Try again: a retry doesn't create the stream twice");
 }
 
 /** The node that was asked doesn't know the stream yet. */
 export function behindCatalogue(stream: string): TailraceError {
-  const why = "the node that holds it has not learned of its creation yet";
-  const words = { what: `Cannot describe stream "${stream}"`, why, todo: "Try again" };
-  return new TailraceError("not_ready", words, { stream, retryAfterMs, fate: "nothing_written" });
+  const why = "the stream is new, and the node with its replica doesn't know it yet";
+  return notReady({ what: `Cannot describe stream "${stream}"`, stream }, why, "Try again");
 }
 
 /** The request may have been served, or may still be. */
-export function outcomeUnknown({ what, stream, isRead = false }: RequestLabel): TailraceError {
-  if (isRead) {
-    const words = { what, why: "the stream's leader did not answer", todo: "Try again" };
-    return new TailraceError("not_ready", words, { stream, retryAfterMs, fate: "nothing_written" });
-  }
+export function outcomeUnknown(label: RequestLabel): TailraceError {
+  if (label.isRead) return notReady(label, "the stream's leader did not respond", "Try again");
   const words = {
-    what,
+    what: label.what,
     why: "the node that received the request did not respond, so the outcome is unknown",
-    todo: "An append with a producer is safe to retry. Otherwise read the stream first to see whether it was stored",
+    todo: "An append with a producer is safe to retry. Otherwise read the stream first to see whether it has the records",
   };
-  return new TailraceError("fate_unknown", words, { stream, fate: "unknown" });
+  return new TailraceError("fate_unknown", words, { stream: label.stream, fate: "unknown" });
 }
 
 /** The error for a request that failed after an earlier attempt with an unknown outcome. */
 export function afterUnknownOutcome(label: RequestLabel, error: unknown): TailraceError {
-  const isLeaderless =
-    error instanceof TailraceError && (error.reason === "not_leader" || error.reason === "not_ready");
+  const isLeaderless = hasReason(error, "not_leader", "not_ready");
   return error instanceof TailraceError && !isLeaderless ? withUnknownOutcome(error) : outcomeUnknown(label);
 }
 
-/** This node lags, and doesn't have what is requested yet. */
-export function notHereYet({ what, stream }: RequestLabel, wanted: string, facts: ErrorFacts): TailraceError {
-  const why = `this node has the stream up to offset ${facts.nextOffset ?? 0}, and not yet ${wanted}`;
-  const todo = "Try again, wait longer, or ask the stream's leader";
-  return new TailraceError("not_ready", { what, why, todo }, { stream, retryAfterMs, ...facts });
+/** This node lags, and hasn't committed the batch at `index` yet. */
+export function notHereYet({ what, stream }: RequestLabel, index: number, nextOffset: number): TailraceError {
+  const why = `this node has the stream only up to offset ${nextOffset}, and doesn't have batch ${index} yet`;
+  const todo = "Try again, wait longer, or send the request to the stream's leader";
+  return new TailraceError("not_ready", { what, why, todo }, { stream, retryAfterMs, nextOffset });
+}
+
+/** Whether `error` is a rejection for one of these reasons. */
+export function hasReason(error: unknown, ...reasons: Reason[]): boolean {
+  return error instanceof TailraceError && reasons.includes(error.reason);
+}
+
+function notReady({ what, stream }: RequestLabel, why: string, todo: string): TailraceError {
+  return new TailraceError("not_ready", { what, why, todo }, { stream, retryAfterMs, fate: "nothing_written" });
+}
+
+function leaderWait({ leaderMaxWaitMs }: Limits): string {
+  return `${leaderMaxWaitMs} ms (the limit ${limitName("leaderMaxWaitMs")})`;
 }

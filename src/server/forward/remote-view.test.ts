@@ -14,7 +14,7 @@ import {
 } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { NoResponseError, type PeerCallOptions } from "./peers.ts";
 import { RemoteView } from "./remote-view.ts";
-import { quickLimits, routeContext, ScriptedGroup, ScriptedMembers } from "./testdata/scripted-route.ts";
+import { quickLimits, routeContext, ScriptedMembers } from "./testdata/scripted-route.ts";
 
 const label = { what: 'Cannot read stream "s"', stream: "s" };
 /** A field of a later version. */
@@ -28,14 +28,13 @@ const stored = {
 /** A view of a stream on one other node, which answers with `responses` in turn. */
 function viewOf(...responses: Uint8Array[]) {
   const requests: ReadRequest[] = [];
-  const home = routeContext({}, ["a"]);
+  const scripted = routeContext({}, ["a"]);
   const call = async (_node: string, path: string, message: Uint8Array) => {
     assert.equal(path, "/tailrace.v1.LogService/Read");
     requests.push(fromBinary(ReadRequestSchema, message));
     return responses.shift() ?? assert.fail("too many requests");
   };
-  const group = new ScriptedGroup(false);
-  return { requests, view: new RemoteView({ ...home, peers: { ...home.peers, call } }, group, { name: "s", id: 7 }) };
+  return { requests, view: new RemoteView({ ...scripted, peers: { ...scripted.peers, call } }, { name: "s", id: 7 }) };
 }
 
 function responseWith(logStart: number): Uint8Array {
@@ -49,7 +48,7 @@ function responseWith(logStart: number): Uint8Array {
 
 test("a read goes to the next node when the last one stops responding", async () => {
   const members = new ScriptedMembers();
-  const home = routeContext({}, ["a", "b"], quickLimits, members);
+  const scripted = routeContext({}, ["a", "b"], quickLimits, members);
   const asked: string[] = [];
   let isSilent = false;
   const call = (node: string, _path: string, _message: Uint8Array, { signal }: PeerCallOptions) => {
@@ -59,8 +58,8 @@ test("a read goes to the next node when the last one stops responding", async ()
       signal.addEventListener("abort", () => reject(new NoResponseError("cut"))),
     );
   };
-  const context = { ...home, peers: { ...home.peers, call } };
-  const view = new RemoteView(context, new ScriptedGroup(false), { name: "s", id: 7 });
+  const context = { ...scripted, peers: { ...scripted.peers, call } };
+  const view = new RemoteView(context, { name: "s", id: 7 });
   const read = { start: { at: "offset", offset: 5 }, maxBytes: 1000, controlBatches: false } as const;
   await view.read({ what: "Cannot read", stream: "s" }, read, { address: "" });
   isSilent = true;
@@ -84,7 +83,7 @@ describe("a read whose response can go to the client unchanged", () => {
   test("forwards the client's request, and returns the response unchanged", async () => {
     const response = responseWith(2);
     const { view, requests } = viewOf(response);
-    view.saw({ logStart: 0, highWatermark: 8 });
+    view.advance({ logStart: 0, highWatermark: 8 });
     assert.deepEqual(await view.read(label, { ...read, forClient }, client), { batches: [], response, ...ends });
     assert.deepEqual([view.logStart, view.highWatermark, view.lagMs], [2, 9, 5]);
     const forwarded = create(ReadRequestSchema, {
@@ -101,7 +100,7 @@ describe("a read whose response can go to the client unchanged", () => {
   ]) {
     test(`decodes a response that ${why}`, async () => {
       const { view } = viewOf(responseWith(2));
-      view.saw({ logStart: shownLogStart, highWatermark: 8 });
+      view.advance({ logStart: shownLogStart, highWatermark: 8 });
       const given = await view.read(label, { ...read, forClient: { request: message, responseMaxBytes } }, client);
       const records = payloadOf("b", "c");
       const batch = { ...stored, baseOffset: 5, recordCount: 2, payloadBytes: records.length, payload: records };

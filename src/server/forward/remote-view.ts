@@ -6,7 +6,7 @@
 import { TailraceError } from "../../base/errors.ts";
 import type { Client } from "../../stream/types.ts";
 import { LogService } from "../../wire/gen/tailrace/v1/log_pb.ts";
-import { isSilent, othersWith, type RouteContext, type RoutedGroup } from "./leader-route.ts";
+import { isDown, otherHolders, type RouteContext, withinDeadline } from "./leader-route.ts";
 import {
   itself,
   NoResponseError,
@@ -18,21 +18,20 @@ import {
   UnreachableError,
 } from "./peers.ts";
 import { readBatches, readEnds, readRequest } from "./read-messages.ts";
-import { noHolder, type RequestLabel } from "./rejections.ts";
+import { hasReason, noHolder, type RequestLabel } from "./rejections.ts";
 
 const readPath = pathOf(LogService.method.read);
 /** A read that returns no records, only where the stream starts and ends. */
-const nothing = { start: { at: "earliest" }, endOffset: 0, maxBytes: 1, controlBatches: false } as const;
+const boundsOnly = { start: { at: "earliest" }, endOffset: 0, maxBytes: 1, controlBatches: false } as const;
 /** How long another node may take to catch up with what this node has already served. */
 const seenMaxWaitMs = 1_000;
 /** Soft limit for the records that a long poll returns. */
 const newestMaxBytes = 64 << 10;
 /** Pause after a long poll that failed. */
-const watchAgainMs = 500;
+const pollRetryMs = 500;
 
 export class RemoteView {
   readonly #context: RouteContext;
-  readonly #group: RoutedGroup;
   readonly #stream: StreamRef;
   readonly #listeners = new Set<() => void>();
   /** The node that responded last. It is asked first. */
@@ -46,9 +45,8 @@ export class RemoteView {
   /** The result of the last long poll. All readers that follow the stream need these records next. */
   #newest: { readonly startOffset: number; readonly answer: PeerReadAnswer } | undefined;
 
-  constructor(context: RouteContext, group: RoutedGroup, stream: StreamRef) {
+  constructor(context: RouteContext, stream: StreamRef) {
     this.#context = context;
-    this.#group = group;
     this.#stream = stream;
   }
 
@@ -76,8 +74,8 @@ export class RemoteView {
     return this.#isKnown;
   }
 
-  /** Records the positions that this node served while it had the log. */
-  saw({ logStart, highWatermark }: { readonly logStart: number; readonly highWatermark: number }): void {
+  /** Records positions that clients may have seen. The view never falls behind them. */
+  advance({ logStart, highWatermark }: { readonly logStart: number; readonly highWatermark: number }): void {
     this.#logStart = Math.max(this.#logStart, logStart);
     this.#highWatermark = Math.max(this.#highWatermark, highWatermark);
   }
@@ -110,8 +108,7 @@ export class RemoteView {
     const response = await this.#context.peers.call(node, readPath, readRequest(this.#stream, read), callOptions);
     const ends = readEnds(response);
     this.#node = node;
-    this.#logStart = Math.max(this.#logStart, ends.logStart);
-    this.#highWatermark = Math.max(this.#highWatermark, ends.highWatermark);
+    this.advance(ends);
     this.#lagMs = ends.lagMs;
     // The other node only had to catch up to an offset, so its log start may be older than the log start that this node
     // has already reported. Such a response can't be passed on unchanged.
@@ -124,7 +121,7 @@ export class RemoteView {
   /** Gets the end of the stream from its leader. That end includes everything that was acknowledged before the call. */
   async confirmAt(node: string, callOptions: PeerCallOptions): Promise<void> {
     try {
-      await this.readAt(node, { ...nothing, linearizable: true }, callOptions);
+      await this.readAt(node, { ...boundsOnly, linearizable: true }, callOptions);
       this.#isKnown = true;
     } catch (error) {
       this.#checkDeleted(error);
@@ -140,18 +137,16 @@ export class RemoteView {
   ): Promise<T> {
     const { limits, isAlive, onMembers } = this.#context;
     if (client.routing === "forwarded") throw noHolder(label);
-    const holders = othersWith(this.#context, this.#group);
-    const nodes = new Set([
-      ...(this.#node !== undefined && holders.includes(this.#node) && isAlive(this.#node) ? [this.#node] : []),
-      ...holders,
-    ]);
+    const holders = otherHolders(this.#context, this.#stream.id);
+    const preferred = holders.filter((node) => node === this.#node && isAlive(node));
+    const nodes = new Set([...preferred, ...holders]);
     let last: unknown = noHolder(label);
     for (const node of nodes) {
-      const timeoutMs = Math.min(limits.forwardMaxMs, client.remainingMs ?? Number.POSITIVE_INFINITY);
+      const timeoutMs = withinDeadline(client, limits.forwardMaxMs);
       const abort = new AbortController();
       const wasAlive = isAlive(node);
       const stop = onMembers(() => {
-        if (wasAlive && isSilent(this.#context, this.#group, node)) abort.abort();
+        if (wasAlive && isDown(this.#context, this.#stream.id, node)) abort.abort();
       });
       try {
         return await ask(node, { client, timeoutMs, signal: abort.signal });
@@ -184,7 +179,7 @@ export class RemoteView {
     while (this.#listeners.size > 0 && !this.#isDeleted) {
       const before = this.#highWatermark;
       const end = { start: { at: "offset", offset: before }, maxBytes: newestMaxBytes, controlBatches: false } as const;
-      const next = { ...(isReadable ? end : nothing), atLeastOffset: before + 1, waitMs };
+      const next = { ...(isReadable ? end : boundsOnly), atLeastOffset: before + 1, waitMs };
       try {
         const answer = await this.ask(label, (node, callOptions) => this.readAt(node, next, callOptions), itself);
         this.#newest = isReadable ? { startOffset: before, answer } : undefined;
@@ -194,7 +189,7 @@ export class RemoteView {
         const isQuiet =
           error instanceof TailraceError && error.reason === "not_ready" && error.facts.nextOffset !== undefined;
         isReadable &&= isQuiet;
-        if (!isQuiet && !this.#isDeleted) await new Promise<void>((resolve) => clock.after(watchAgainMs, resolve));
+        if (!isQuiet && !this.#isDeleted) await new Promise<void>((resolve) => clock.after(pollRetryMs, resolve));
       }
       if (this.#highWatermark > before || this.#isDeleted) for (const listener of [...this.#listeners]) listener();
     }
@@ -220,5 +215,5 @@ function isAnsweredBy(
 /** Whether another node might succeed. */
 function isWorthAnotherNode(error: unknown): boolean {
   if (error instanceof UnreachableError || error instanceof NoResponseError) return true;
-  return error instanceof TailraceError && (error.reason === "not_ready" || error.reason === "not_leader");
+  return hasReason(error, "not_ready", "not_leader");
 }

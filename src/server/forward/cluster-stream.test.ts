@@ -33,23 +33,19 @@ function streamOf(
     throw new Error("no test asks for it");
   };
   const logs: Replicas = {
-    ...{
-      isStandalone: false,
-      groups: () => [],
-      isHere: () => false,
-      prepare: never,
-      open: never,
-      describeNew: never,
-      holds: () => false,
-    },
-    ...{
-      create: never,
-      close: never,
-      remove: async () => {},
-      leave: async () => {},
-      known: never,
-      forceSoleVoter: never,
-    },
+    isStandalone: false,
+    groups: () => [],
+    isHere: () => false,
+    prepare: never,
+    open: never,
+    describeNew: never,
+    holds: () => false,
+    create: never,
+    close: never,
+    remove: async () => {},
+    leave: async () => {},
+    known: never,
+    forceSoleVoter: never,
   };
   const usage = new Usage({ maxBytes: 0, nearLimit: () => {} });
   const streamContext = {

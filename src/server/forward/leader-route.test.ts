@@ -33,10 +33,14 @@ function wayOf(holders: readonly string[] = [], isHeld = true): Way {
   const context = routeContext({}, holders);
   const notHere = () => Promise.reject(new NotLeaderError(7, null));
   return {
-    ...{ group, answers },
+    group,
+    answers,
     lead: ({ repeats = true, isRead = false, routing = "pass_on", here = notHere } = {}) =>
       new LeaderRoute(context, group, { address: "", routing }).lead({
-        ...{ label: { ...label, isRead }, here, there: answers.ask, repeats },
+        label: { ...label, isRead },
+        here,
+        there: answers.ask,
+        repeats,
       }),
   };
 }

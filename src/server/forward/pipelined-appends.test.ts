@@ -12,7 +12,11 @@ import { notLeader } from "./rejections.ts";
 
 const timeout = 60_000;
 const answerAt = (startOffset: number): AppendAnswer => ({
-  ...{ streamId: 1, startOffset, nextOffset: startOffset + 1, index: startOffset, appendTimeMicros: 0 },
+  streamId: 1,
+  startOffset,
+  nextOffset: startOffset + 1,
+  index: startOffset,
+  appendTimeMicros: 0,
   digest: new Uint8Array(32),
 });
 

@@ -21,8 +21,18 @@ const label = { what: 'Cannot read stream "s"', stream: "s" };
 const later = [{ no: 100, wireType: WireType.Varint, data: Uint8Array.of(7) }];
 const payload = payloadOf("a", "b", "c");
 const stored = {
-  ...{ kind: BatchKind.records, codec: 0, group: 7, term: 1, index: 3, baseOffset: 4, appendTimeMicros: 1 },
-  ...{ recordCount: 3, payloadBytes: payload.length, digest: new Uint8Array(32), header: new Uint8Array(0), payload },
+  kind: BatchKind.records,
+  codec: 0,
+  group: 7,
+  term: 1,
+  index: 3,
+  baseOffset: 4,
+  appendTimeMicros: 1,
+  recordCount: 3,
+  payloadBytes: payload.length,
+  digest: new Uint8Array(32),
+  header: new Uint8Array(0),
+  payload,
 };
 
 /** A view of a stream on one other node, which answers with `responses` in turn. */
@@ -71,8 +81,12 @@ test("a read goes to the next node when the last one stops responding", async ()
 
 describe("a read whose response can go to the client unchanged", () => {
   const message = create(ReadRequestSchema, {
-    ...{ stream: "s", start: { at: { case: "beforeEnd", value: 4n } }, maxRecords: 2, waitMs: 9_000 },
-    ...{ consistency: Consistency.LINEARIZABLE, atLeastOffset: 1n },
+    stream: "s",
+    start: { at: { case: "beforeEnd", value: 4n } },
+    maxRecords: 2,
+    waitMs: 9_000,
+    consistency: Consistency.LINEARIZABLE,
+    atLeastOffset: 1n,
   });
   message.$unknown = later;
   const read = { start: { at: "offset", offset: 5 }, maxRecords: 2, maxBytes: 1000, controlBatches: false } as const;
@@ -87,8 +101,14 @@ describe("a read whose response can go to the client unchanged", () => {
     assert.deepEqual(await view.read(label, { ...read, forClient }, client), { batches: [], response, ...ends });
     assert.deepEqual([view.logStart, view.highWatermark, view.lagMs], [2, 9, 5]);
     const forwarded = create(ReadRequestSchema, {
-      ...{ stream: "s", streamId: 7n, start: { at: { case: "offset", value: 5n } }, maxRecords: 2, maxBytes: 1000 },
-      ...{ form: Form.UNSPECIFIED, atLeastOffset: 8n, waitMs: 1000 },
+      stream: "s",
+      streamId: 7n,
+      start: { at: { case: "offset", value: 5n } },
+      maxRecords: 2,
+      maxBytes: 1000,
+      form: Form.UNSPECIFIED,
+      atLeastOffset: 8n,
+      waitMs: 1000,
     });
     forwarded.$unknown = later;
     assert.deepEqual(requests, [forwarded]);

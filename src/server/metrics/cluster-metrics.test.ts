@@ -16,7 +16,12 @@ const nothing = {
   missed: new Map(),
 };
 const group = (name: string, more: Partial<GroupMetrics> = {}): GroupMetrics => ({
-  ...{ name, term: 1, role: "follower", hasLeader: true, applyLag: 0, followers: [] },
+  name,
+  term: 1,
+  role: "follower",
+  hasLeader: true,
+  applyLag: 0,
+  followers: [],
   ...more,
 });
 
@@ -64,7 +69,8 @@ describe("metrics of a cluster", () => {
   test("report the term, role and lags of a stream, and drop stale series", async () => {
     let groups = [
       group("_meta", {
-        ...{ role: "leader", term: 7 },
+        role: "leader",
+        term: 7,
         followers: [
           { node: "b", logLag: 5, commitLag: 3 },
           { node: "c", logLag: undefined, commitLag: undefined },

@@ -15,8 +15,18 @@ function answerOf(): ReadAnswer {
   const payload = payloadOf(...new Array<string>(recordsEach).fill("x"));
   const none = new Uint8Array(0);
   const batch = {
-    ...{ kind: BatchKind.records, codec: 0, group: 1, term: 1, index: 1, baseOffset: 0, appendTimeMicros: 0 },
-    ...{ recordCount: recordsEach, payload, payloadBytes: payload.length, digest: none, header: none },
+    kind: BatchKind.records,
+    codec: 0,
+    group: 1,
+    term: 1,
+    index: 1,
+    baseOffset: 0,
+    appendTimeMicros: 0,
+    recordCount: recordsEach,
+    payload,
+    payloadBytes: payload.length,
+    digest: none,
+    header: none,
   };
   const slices = Array.from({ length: batches }, (): BatchSlice => ({ batch, skip: 0, take: recordsEach }));
   const nextOffset = batches * recordsEach;

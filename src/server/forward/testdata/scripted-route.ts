@@ -57,7 +57,8 @@ export interface AskedRead {
 /** Peers that serve only the RPCs that the test has scripted. */
 function peersOf(nodes: ScriptedNodes): Peers {
   return {
-    ...{ self: "here", clusterId: "test" },
+    self: "here",
+    clusterId: "test",
     addressOf: (nodeId) => ({ nodeId, url: `http://${nodeId}:8400` }),
     openAppendStream: () => {
       throw new Error("the test does not expect this call");
@@ -143,7 +144,8 @@ export function routeContext(
     limits,
     waits: new Waits(systemClock),
     holders: () => holders,
-    ...{ isAlive, onMembers },
+    isAlive,
+    onMembers,
     leaders: new Map(),
   };
 }
@@ -195,7 +197,11 @@ export class ScriptedGroup {
       get isIncomplete() {
         return isIncomplete();
       },
-      ...{ lagMs: 0, storedBytes: 0, isCorrupt: false, isLoaded: true, base: { index: 0, offset: 0 } },
+      lagMs: 0,
+      storedBytes: 0,
+      isCorrupt: false,
+      isLoaded: true,
+      base: { index: 0, offset: 0 },
       whenCommitted: async (index) => {
         this.awaitedIndex = index;
       },
@@ -213,9 +219,19 @@ export class ScriptedGroup {
         return () => this.#listeners.delete(listener);
       },
       append: () => this.appending ?? never(),
-      ...{ commitPosition: never, findTime: never, end: never },
-      ...{ admit: never, apply: never, truncate: never, committed: never, snapshot: never, roleChanged: never },
-      ...{ baseIndexFor: never, segmentSizes: never, truncatePrefix: never, lastCheckpoint: never },
+      commitPosition: never,
+      findTime: never,
+      end: never,
+      admit: never,
+      apply: never,
+      truncate: never,
+      committed: never,
+      snapshot: never,
+      roleChanged: never,
+      baseIndexFor: never,
+      segmentSizes: never,
+      truncatePrefix: never,
+      lastCheckpoint: never,
     };
     this.replica = isHeld ? (replica as Replica) : undefined;
   }

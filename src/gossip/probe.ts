@@ -171,7 +171,7 @@ function failProbe(g: Gossip, { target, asked, nacks }: Probe & { kind: "indirec
   if (!member) return;
   const { info, incarnation } = member;
   suspect(g, { id: target, instance: info.instance, incarnation }, g.self.id);
-  // rule doubt-lone-failures: one lost message may have caused the failure, and the next ping can be a round away
+  // rule sync-after-unconfirmed-failure: a single lost message may be the cause, and the next ping can be a round away
   if (nacks.size === 0) g.doubted = target;
 }
 

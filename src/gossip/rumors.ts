@@ -81,7 +81,7 @@ function applyAlive(g: Gossip, claim: AliveClaim, shouldBroadcast: boolean): voi
     return;
   }
   const member = g.view.members.get(info.id);
-  // rule old-news-revives-nobody
+  // rule old-rumor-revives-no-member
   const known = member ?? g.view.tombstones.get(info.id);
   if (known && incarnation <= known.incarnation) return;
   if (isTooLarge(g, info)) return;

@@ -18,7 +18,7 @@ export function bury(
 ): void {
   const { info, incarnation, how } = tombstone;
   const member = g.view.members.get(info.id);
-  // rule bury-the-gone
+  // rule record-tombstone
   g.view.bury(tombstone);
   if (member)
     g.effects.push({

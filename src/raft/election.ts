@@ -120,7 +120,7 @@ export function onVoteResponse(g: Group, response: VoteResponse, context: StepCo
   const { leader } = response;
   if (leader === null || nodeOf(leader) === nodeOf(g.self)) return;
   if (role.kind === "prospective" && role.upstream === undefined) {
-    // rule hearsay-resets-no-timer: the hint may be wrong, so keep campaigning until a leader accepts the fetch
+    // rule hint-resets-no-timer: the hint may be wrong, so keep campaigning until a leader accepts the fetch
     fetchFrom(g, leader, context);
   }
 }

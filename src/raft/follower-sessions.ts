@@ -16,7 +16,8 @@ interface FollowerSession {
   readonly hello: Hello;
   /** Groups with a pending fetch. Updated in the order of the session's messages. */
   readonly groups: Set<number>;
-  heardAtMs: number;
+  /** When the last message arrived. */
+  contactAtMs: number;
   /** Number of the latest heartbeat that the follower has acknowledged. */
   lastAcked: number;
   /** No message has arrived for an election timeout. */
@@ -75,7 +76,7 @@ export class FollowerSessions {
   addInFlight(node: NodeId, bytes: number): void {
     const session = this.#sessions.get(node);
     session?.flowControl.addInFlight(bytes);
-    // rule resume-when-room
+    // rule resume-when-window-opens
     if (session?.flowControl.canResume) this.#resumable.add(session);
   }
 
@@ -96,8 +97,8 @@ export class FollowerSessions {
   }
 
   /** Returns when the node's last message arrived. Undefined without a session. */
-  heardAtMs(node: NodeId): number | undefined {
-    return this.#sessions.get(node)?.heardAtMs;
+  contactAtMs(node: NodeId): number | undefined {
+    return this.#sessions.get(node)?.contactAtMs;
   }
 
   /** Sends a new heartbeat to all followers at the end of this step, and returns its number. */
@@ -124,11 +125,11 @@ export class FollowerSessions {
       this.#remove(known);
       this.#node.effect({ kind: "endSession", hello: known.hello });
     }
-    const heardAtMs = this.#node.nowMs;
+    const contactAtMs = this.#node.nowMs;
     const flowControl = new FlowControl(this.#node.settings.sessionCreditBytes);
     // rule new-session-has-no-fetches
     const groups = new Set<number>();
-    const session = { hello, groups, heardAtMs, lastAcked: 0, isSilent: false, flowControl, queue: [] };
+    const session = { hello, groups, contactAtMs, lastAcked: 0, isSilent: false, flowControl, queue: [] };
     this.#sessions.set(hello.from, session);
   }
 
@@ -142,11 +143,11 @@ export class FollowerSessions {
     const session = this.#sessions.get(hello.from);
     // A newer session has replaced this one.
     if (!session || !isSameSession(session.hello, hello)) return;
-    session.heardAtMs = this.#node.nowMs;
+    session.contactAtMs = this.#node.nowMs;
     if (session.isSilent) {
       session.isSilent = false;
       this.#updateNextMs(session);
-      this.#quorumChanged(session, session.heardAtMs);
+      this.#quorumChanged(session, session.contactAtMs);
     }
     for (const message of messages) {
       if (message.kind === "echo") this.#heartbeatAcked(session, message.n);
@@ -158,9 +159,9 @@ export class FollowerSessions {
     const { nowMs, settings } = this.#node;
     if (nowMs < this.#nextMs) return;
     for (const session of this.#sessions.values()) {
-      if (session.groups.size > 0 && !session.isSilent && nowMs >= session.heardAtMs + settings.electionMaxMs) {
+      if (session.groups.size > 0 && !session.isSilent && nowMs >= session.contactAtMs + settings.electionMaxMs) {
         session.isSilent = true;
-        this.#quorumChanged(session, session.heardAtMs);
+        this.#quorumChanged(session, session.contactAtMs);
       }
     }
     this.#nextMs = Number.POSITIVE_INFINITY;
@@ -224,7 +225,7 @@ export class FollowerSessions {
   #heartbeatAcked(session: FollowerSession, n: number): void {
     session.lastAcked = Math.max(session.lastAcked, n);
     for (const group of [...this.#node.readers]) {
-      // rule echo-needs-fetch
+      // rule heartbeat-response-needs-fetch
       if (!session.groups.has(group)) continue;
       this.#node.inGroup(group, (found) => onHeartbeatResponse(found, session.hello.from, n, this.#node));
     }
@@ -238,9 +239,9 @@ export class FollowerSessions {
     }
   }
 
-  #updateNextMs({ groups, isSilent, heardAtMs }: FollowerSession): void {
+  #updateNextMs({ groups, isSilent, contactAtMs }: FollowerSession): void {
     if (isSilent || groups.size === 0) return;
-    this.#nextMs = Math.min(this.#nextMs, heardAtMs + this.#node.settings.electionMaxMs);
+    this.#nextMs = Math.min(this.#nextMs, contactAtMs + this.#node.settings.electionMaxMs);
   }
 }
 

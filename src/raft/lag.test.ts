@@ -68,7 +68,7 @@ class Follower {
   }
 }
 
-test("a follower is as far behind as the time since it last heard its upstream", () => {
+test("a follower's lag is the time since the last message from its upstream", () => {
   const follower = new Follower();
   assert.equal(follower.lagMs, undefined);
   follower.follow();
@@ -81,7 +81,7 @@ test("a follower is as far behind as the time since it last heard its upstream",
   assert.equal(follower.lagMs, undefined);
 });
 
-test("a follower that lacks committed batches is behind since it learned of them", () => {
+test("a follower that lacks committed batches lags from the time it learned of them", () => {
   const follower = new Follower();
   follower.follow();
   follower.nowMs = 10;
@@ -126,7 +126,7 @@ function helloOf(replica: ReplicaId): Hello {
   return { from: nodeOf(replica), disk: "a", incarnation: 1, number: 1 };
 }
 
-test("a leader is as far behind as the time since it heard a majority, or since its election", () => {
+test("a leader's lag is the time since its last contact with a majority, or since its election", () => {
   const elected = new Leader();
   assert.equal(elected.lagMs, 0);
   elected.nowMs = 50;
@@ -143,7 +143,7 @@ test("a leader is as far behind as the time since it heard a majority, or since 
   assert.equal(elected.lagMs, 700, "both are silent");
 });
 
-test("a leader without sessions is behind since it lost the majority", () => {
+test("a leader without sessions lags from the time it lost the majority", () => {
   const elected = new Leader();
   elected.accept(third);
   elected.nowMs = 300;

@@ -142,20 +142,20 @@ export function checkQuorum(g: Group, role: LeaderRole, context: StepContext, si
 /**
  * Returns when the leader last heard from a majority that includes itself. Up to that time there was no other leader,
  * and this leader had all committed batches.
- * @param heardAtMs Returns when a node's last message arrived, or undefined without a session.
+ * @param contactAtMs Returns when a node's last message arrived, or undefined without a session.
  */
-export function quorumHeardAtMs(
+export function quorumContactAtMs(
   g: Group,
   role: LeaderRole,
   nowMs: number,
-  heardAtMs: (node: NodeId) => number | undefined,
+  contactAtMs: (node: NodeId) => number | undefined,
 ): number {
-  const lastContactMs = (voter: ReplicaId) => {
+  const contactOf = (voter: ReplicaId) => {
     if (voter === g.self) return nowMs;
     const counts = countsForQuorum(g, role, voter) && g.pendingFetches.has(voter);
-    return (counts ? heardAtMs(nodeOf(voter)) : undefined) ?? Number.NEGATIVE_INFINITY;
+    return (counts ? contactAtMs(nodeOf(voter)) : undefined) ?? Number.NEGATIVE_INFINITY;
   };
-  const atMs = majorityValue(g.log.voters, lastContactMs);
+  const atMs = majorityValue(g.log.voters, contactOf);
   // Without sessions to a majority, the only known time is when the majority was lost.
   return Number.isFinite(atMs) ? atMs : (role.quorumLostAtMs ?? nowMs);
 }

@@ -8,7 +8,7 @@ import type { Effect } from "./effects.ts";
 import { FollowerSessions } from "./follower-sessions.ts";
 import { type Group, isCampaigning, openGroup, upstreamOf } from "./group.ts";
 import type { Input } from "./inputs.ts";
-import { quorumHeardAtMs, stepDownForDisk } from "./leader.ts";
+import { quorumContactAtMs, stepDownForDisk } from "./leader.ts";
 import { deadlineOf, stepCall, stepInput, stepTime } from "./step.ts";
 import { electionTimeout, type NodeContext } from "./step-context.ts";
 import { stop } from "./step-down.ts";
@@ -56,14 +56,14 @@ export class RaftNode implements NodeContext {
   lagMs(group: number, nowMs: number): number | undefined {
     const found = this.#groups.get(group);
     if (found?.role.kind === "leader") {
-      const atMs = quorumHeardAtMs(found, found.role, nowMs, (node) => this.followers.heardAtMs(node));
+      const atMs = quorumContactAtMs(found, found.role, nowMs, (node) => this.followers.contactAtMs(node));
       return Math.max(nowMs - atMs, 0);
     }
     const upstream = found && upstreamOf(found);
     if (!upstream?.isAccepted) return undefined;
-    const heardAtMs = this.upstreams.heardAtMs(upstream.node);
-    if (heardAtMs === undefined) return undefined;
-    return Math.max(nowMs - Math.min(heardAtMs, upstream.behindSinceMs ?? heardAtMs), 0);
+    const contactAtMs = this.upstreams.contactAtMs(upstream.node);
+    if (contactAtMs === undefined) return undefined;
+    return Math.max(nowMs - Math.min(contactAtMs, upstream.behindSinceMs ?? contactAtMs), 0);
   }
 
   /** Applies one input. The driver executes the returned effects in order. */

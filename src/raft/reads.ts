@@ -22,7 +22,7 @@ export function onLinearize(g: Group, read: number, context: StepContext): void 
     rejectRead(g, read, `too many linearizable reads are pending: the limit reads_max is ${readsMax}`, context);
     return;
   }
-  // rule read-needs-later-beat
+  // rule read-needs-later-heartbeat
   role.reads.push({ read, index: undefined, heartbeat: isOnlyVoter(g) ? 0 : context.followers.nextHeartbeat() });
   answerReads(g, role, context);
 }
@@ -30,7 +30,7 @@ export function onLinearize(g: Group, read: number, context: StepContext): void 
 /** A node acknowledged a heartbeat. This counts for the group if the node has a pending fetch. */
 export function onHeartbeatResponse(g: Group, node: NodeId, n: number, context: StepContext): void {
   const { role } = g;
-  // rule echo-of-follower
+  // rule heartbeat-response-of-follower
   const found = pendingFetchOf(g, node);
   if (role.kind !== "leader" || !found) return;
   const progress = progressOf(role, found.replica);

@@ -1,5 +1,5 @@
 /**
- * Makes a replica give up its role: for a higher term, to become a follower in the same term, or to stop.
+ * Ends a replica's role when the replica moves to a higher term, steps down within its term, or stops.
  * A leader first sends `notLeader` to its followers. They wouldn't notice otherwise, because the heartbeats of its node
  * continue for other groups.
  * @module

@@ -16,7 +16,8 @@ interface UpstreamSession {
   state: "closed" | "opening" | "open";
   /** Groups that follow the node. */
   readonly groups: Set<number>;
-  heardAtMs: number;
+  /** When the last message arrived. */
+  contactAtMs: number;
   /** After this time without a message, the groups look for other leaders. */
   timeoutMs: number;
   /** When to open the session again. */
@@ -58,7 +59,7 @@ export class UpstreamSessions {
     if (!known) this.#sessions.set(node, session);
     if (session.groups.size === 0) {
       // The session was unused, so nothing has been missed. Its timeouts begin now.
-      session.heardAtMs = nowMs;
+      session.contactAtMs = nowMs;
       session.lastAckedAtMs = nowMs;
     }
     session.groups.add(group);
@@ -81,9 +82,9 @@ export class UpstreamSessions {
   }
 
   /** Returns when the node's last message arrived. Undefined if the session isn't open. */
-  heardAtMs(node: NodeId): number | undefined {
+  contactAtMs(node: NodeId): number | undefined {
     const session = this.#sessions.get(node);
-    return session?.state === "open" ? session.heardAtMs : undefined;
+    return session?.state === "open" ? session.contactAtMs : undefined;
   }
 
   opened(node: NodeId, number: number): void {
@@ -92,7 +93,7 @@ export class UpstreamSessions {
     const { nowMs } = this.#node;
     session.state = "open";
     session.failures = 0;
-    session.heardAtMs = nowMs;
+    session.contactAtMs = nowMs;
     session.lastAcked = 0;
     session.lastAckedAtMs = nowMs;
     for (const group of [...session.groups]) {
@@ -112,7 +113,7 @@ export class UpstreamSessions {
     const session = this.#sessions.get(node);
     if (session?.number !== number || session.state !== "open") return;
     const { nowMs } = this.#node;
-    session.heardAtMs = nowMs;
+    session.contactAtMs = nowMs;
     for (const message of messages) {
       if (message.kind !== "beat") {
         this.#node.inGroup(message.group, (found) => stepLeaderMessage(found, message, node, this.#node));
@@ -153,7 +154,7 @@ export class UpstreamSessions {
   #passTimeOf(session: UpstreamSession): void {
     if (session.groups.size === 0) return;
     const { nowMs, settings } = this.#node;
-    const isSilent = nowMs >= session.heardAtMs + session.timeoutMs;
+    const isSilent = nowMs >= session.contactAtMs + session.timeoutMs;
     const isUnconfirmed = nowMs >= session.lastAckedAtMs + settings.electionMaxMs + session.timeoutMs;
     if (session.state === "open" && (isSilent || isUnconfirmed)) {
       // Messages are lost in at least one direction. A new connection may help.
@@ -181,7 +182,7 @@ export class UpstreamSessions {
   }
 
   #upstreamLost(session: UpstreamSession, delayMs: number): void {
-    session.heardAtMs = this.#node.nowMs;
+    session.contactAtMs = this.#node.nowMs;
     session.timeoutMs = electionTimeout(this.#node);
     for (const group of [...session.groups]) {
       this.#node.inGroup(group, (found) => upstreamLost(found, delayMs, this.#node));
@@ -199,7 +200,7 @@ function newSession(node: NodeId, nowMs: number, timeoutMs: number): UpstreamSes
     number: 0,
     state: "closed",
     groups: new Set(),
-    heardAtMs: nowMs,
+    contactAtMs: nowMs,
     timeoutMs,
     reopenAtMs: nowMs,
     failures: 0,
@@ -220,9 +221,9 @@ function reopenDelayMs(failures: number, settings: RaftSettings): number {
 
 /** Returns when the session's next timer is due. */
 function dueMs(session: UpstreamSession, { electionMaxMs }: RaftSettings): number {
-  const { groups, state, heardAtMs, timeoutMs, reopenAtMs, lastAckedAtMs } = session;
+  const { groups, state, contactAtMs, timeoutMs, reopenAtMs, lastAckedAtMs } = session;
   if (groups.size === 0) return Number.POSITIVE_INFINITY;
-  const silentAtMs = heardAtMs + timeoutMs;
+  const silentAtMs = contactAtMs + timeoutMs;
   switch (state) {
     case "closed":
       return Math.min(silentAtMs, reopenAtMs);

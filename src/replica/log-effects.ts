@@ -9,6 +9,7 @@ import { TailraceError } from "../base/errors.ts";
 import type { Hash } from "../host/hash.ts";
 import { checkpointPrefix, digestFollows, readBatch } from "../log/batch-reader.ts";
 import { BatchRejectedError, verifyStored } from "../log/stored-batch.ts";
+import type { GroupLog } from "../log/types.ts";
 import type { Effect } from "../raft/effects.ts";
 import { type LogFloor, upstreamOf } from "../raft/group.ts";
 import type { GroupInput } from "../raft/inputs.ts";
@@ -112,6 +113,10 @@ function save(replica: ReplicaGroup, promised: PromisedState): void {
   );
 }
 
+async function saveFloor(log: GroupLog, floor: LogFloor | undefined): Promise<void> {
+  if (floor && isAbove(floor, log.floor)) await log.save({ floor });
+}
+
 function isAbove(a: LogFloor, b: LogFloor): boolean {
   return a.term > b.term || (a.term === b.term && a.index > b.index);
 }
@@ -179,10 +184,9 @@ function change(replica: ReplicaGroup, work: () => Promise<void>): void {
 /** Replaces the log by a checkpoint. */
 async function install(replica: ReplicaGroup, checkpoint: Batch): Promise<void> {
   const { log } = replica;
-  const floor = replica.state?.floor;
   // The floor records how far the discarded log reached. Without it, this replica could vote for a candidate that lacks
   // those batches.
-  if (floor && isAbove(floor, log.floor)) await log.save({ floor });
+  await saveFloor(log, replica.state?.floor);
   await log.install(checkpoint.bytes);
   await log.save({ note: encodeVoters((checkpoint.voters ?? []).map(replicaOf)) });
 }

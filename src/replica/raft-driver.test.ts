@@ -260,7 +260,7 @@ describe("RaftDriver", () => {
     node.driver.stop();
   });
 
-  test("a replica whose truncation waits for room on the disk doesn't lead", async () => {
+  test("a replica whose truncation waits for disk space doesn't lead", async () => {
     let isFull = false;
     const node = await ReplicaNode.make((log) => ({
       truncateSuffix: (index, note) =>

@@ -24,7 +24,7 @@ describe("the process that should have a name", () => {
 });
 
 describe("a healthy member in a healthy network", () => {
-  test("is declared dead by no process that has its name", () => {
+  test("is not declared dead by any process that holds its own name", () => {
     const { world, older } = healthyCluster();
     assert.throws(() => hearDeath(world, older), /n1 declares n2 dead, although/);
   });

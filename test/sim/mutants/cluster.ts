@@ -214,7 +214,7 @@ export const cluster: Mutants = {
     },
     {
       broken: "a hint about a leader delays a campaign",
-      rule: "hearsay-resets-no-timer",
+      rule: "hint-resets-no-timer",
       before:
         'g.role = { kind: "follower", upstream: undefined, campaignAtMs: context.nowMs + electionTimeout(context) };',
       fails: "src/raft/scripts.test.ts > 21-removed-node",
@@ -357,7 +357,7 @@ export const cluster: Mutants = {
     },
     {
       broken: "a group that waited for the common limit is forgotten",
-      rule: "resume-when-room",
+      rule: "resume-when-window-opens",
       instead: "",
       fails: "src/raft/scripts.test.ts > flow-control",
     },
@@ -455,11 +455,11 @@ export const cluster: Mutants = {
     },
     {
       broken: "a heartbeat response counts for groups that the node does not fetch",
-      rule: "echo-needs-fetch",
+      rule: "heartbeat-response-needs-fetch",
       instead: "",
       also: [
         {
-          rule: "echo-of-follower",
+          rule: "heartbeat-response-of-follower",
           instead:
             "const replica = g.log.voters.find((voter) => voter.startsWith(node));\nconst found = replica && { replica };",
         },
@@ -468,7 +468,7 @@ export const cluster: Mutants = {
     },
     {
       broken: "a read counts responses to earlier heartbeats",
-      rule: "read-needs-later-beat",
+      rule: "read-needs-later-heartbeat",
       instead: "role.reads.push({ read, index: undefined, heartbeat: 0 });",
       fails: "src/raft/scripts.test.ts > C061-paused-leader",
       runs: { seeds: 30, profile: "cut-off leader", says: /invariant 8: / },

@@ -15,7 +15,7 @@ export const gossip: Mutants = {
     },
     {
       broken: "an old alive message revives a dead member",
-      rule: "old-news-revives-nobody",
+      rule: "old-rumor-revives-no-member",
       instead: "const known = member;",
       fails: "src/gossip/scripts.test.ts > C079: a late alive message does not revive a member that is known dead",
       runs: { seeds: 100 },
@@ -47,7 +47,7 @@ export const gossip: Mutants = {
     },
     {
       broken: "a member that is gone leaves no tombstone",
-      rule: "bury-the-gone",
+      rule: "record-tombstone",
       instead: "g.view.forget(info.id);",
       fails: "src/gossip/scripts.test.ts > C079: a late alive message does not revive a member that is known dead",
       runs: { seeds: 100 },
@@ -194,7 +194,7 @@ export const gossip: Mutants = {
     },
     {
       broken: "a member that no helper could probe learns of the suspicion only with the next ping",
-      rule: "doubt-lone-failures",
+      rule: "sync-after-unconfirmed-failure",
       instead: "",
       fails: "src/gossip/scripts.test.ts > a suspect that no helper could probe gets a sync request with the suspicion",
     },

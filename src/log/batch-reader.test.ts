@@ -25,9 +25,19 @@ describe("the batch reader", () => {
   test("returns all header fields", () => {
     const bytes = batchWith();
     assert.deepEqual(readBatch(bytes, group, systemHash), {
-      ...{ kind: BatchKind.records, codec: 0, payloadBytes: 40, group, index: 4, baseOffset: 90, recordCount: 3 },
-      ...{ term: 2, appendTimeMicros: 77, digest: bytes.slice(96, 128), producer: undefined },
-      ...{ header: bytes.slice(0, 128), payload: bytes.slice(128) },
+      kind: BatchKind.records,
+      codec: 0,
+      payloadBytes: 40,
+      group,
+      index: 4,
+      baseOffset: 90,
+      recordCount: 3,
+      term: 2,
+      appendTimeMicros: 77,
+      digest: bytes.slice(96, 128),
+      producer: undefined,
+      header: bytes.slice(0, 128),
+      payload: bytes.slice(128),
     });
   });
 

@@ -1,11 +1,6 @@
-/**
- * Reads and verifies batches. The bytes may be anything: a torn write, a batch of another log, or a batch from a newer
- * version.
- * @module
- */
 import { present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind, type ProducerStamp, type StoredBatch } from "../base/batch.ts";
-import { getU64, readU16, readU32, readU64, sameBytes, viewOf } from "../base/bytes.ts";
+import { readU16, readU32, readU64, sameBytes, viewOf } from "../base/bytes.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { Hash } from "../host/hash.ts";
 import {
@@ -137,7 +132,7 @@ export function withPayload(bytes: Uint8Array, header: BatchHeader, hash: Hash):
 /** Describes why `readHeader` found no header of `group`. */
 export function whyNoHeader(bytes: Uint8Array, group: number, hash: Hash): string {
   if (bytes.length < at.bytes) return `the file ends after ${bytes.length} bytes of a header`;
-  if (viewOf(bytes).getUint16(at.magicAt, true) !== at.magic) return "no batch begins here";
+  if (readU16(bytes, at.magicAt) !== at.magic) return "no batch begins here";
   const found = identityIn(bytes, hash);
   if (!found) return "the header of the batch does not match its checksum";
   return found.group === group
@@ -181,12 +176,9 @@ function identityIn(
   bytes: Uint8Array,
   hash: Hash,
 ): { group: number; index: number; isCheckpoint: boolean } | undefined {
-  if (bytes.length < at.bytes) return undefined;
-  const view = viewOf(bytes);
-  if (view.getUint16(at.magicAt, true) !== at.magic) return undefined;
-  if (view.getUint32(at.crcAt, true) !== hash.crc32(bytes.subarray(at.magicAt, at.bytes))) return undefined;
-  const isCheckpoint = view.getUint8(at.kindAt) === BatchKind.checkpoint;
-  return { group: getU64(view, at.groupAt), index: getU64(view, at.indexAt), isCheckpoint };
+  if (!hasValidHeader(bytes, 0, hash)) return undefined;
+  const isCheckpoint = bytes[at.kindAt] === BatchKind.checkpoint;
+  return { group: readU64(bytes, at.groupAt), index: readU64(bytes, at.indexAt), isCheckpoint };
 }
 
 /** Whether the batch's digest continues the chain after `previousDigest`. */
@@ -219,7 +211,7 @@ export function digestInFrameFollows(
 /** Term and digest of the batch before a checkpoint, from its payload; `undefined` if the payload is too short. */
 export function checkpointPrefix(payload: Uint8Array): { term: number; digest: Uint8Array } | undefined {
   if (payload.length < checkpointPrefixBytes) return undefined;
-  return { term: getU64(viewOf(payload), 0), digest: payload.subarray(8, checkpointPrefixBytes) };
+  return { term: readU64(payload, 0), digest: payload.subarray(8, checkpointPrefixBytes) };
 }
 
 /** Length of a batch, header included. */

@@ -2,8 +2,9 @@
  * Writes batch headers (docs/format.md, "Batch").
  * @module
  */
-import type { BatchKind, ProducerStamp } from "../base/batch.ts";
-import { putU16, putU32, putU64 } from "../base/bytes.ts";
+
+import { BatchKind, type ProducerStamp } from "../base/batch.ts";
+import { joinBytes, putU16, putU32, putU64 } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { batchHeader as at, checkpointPrefixBytes, digestBytes, formatVersion } from "./format.ts";
 
@@ -64,4 +65,17 @@ export function checkpointPayload(term: number, digest: Uint8Array, state: Uint8
   payload.set(digest.subarray(0, digestBytes), 8);
   payload.set(state, checkpointPrefixBytes);
   return payload;
+}
+
+/** Encodes a checkpoint that begins a log without predecessor: header and payload in one array. */
+export function firstCheckpoint(
+  fields: Omit<BatchFields, "kind" | "recordCount">,
+  state: Uint8Array,
+  hash: Hash,
+): Uint8Array {
+  const noDigest = new Uint8Array(digestBytes);
+  const payload = checkpointPayload(fields.term, noDigest, state);
+  const batch = joinBytes([new Uint8Array(at.bytes), payload]);
+  writeBatchHeader(batch, payload, { ...fields, kind: BatchKind.checkpoint, recordCount: 0 }, noDigest, hash, batch);
+  return batch;
 }

@@ -3,9 +3,9 @@ import type { StoredBatch } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { type ChainEnd, predecessorOf, whyNotAfter } from "./batch-chain.ts";
 import type { LogContext } from "./context.ts";
+import { isCorruption } from "./corruption-errors.ts";
 import type { LogReader } from "./log-reader.ts";
 import type { LogState } from "./log-state.ts";
-import { isCorruption } from "./segment.ts";
 import { positionAfter } from "./stored-batch.ts";
 
 /** Bytes that are read at once. */

@@ -3,10 +3,11 @@
  * read sees the log before or after a change, never a mix of both.
  * @module
  */
+
 import { DiskError } from "../base/disk-errors.ts";
 import type { TailraceError } from "../base/errors.ts";
 import type { LogContext } from "./context.ts";
-import { isCorruption } from "./segment.ts";
+import { isCorruption } from "./corruption-errors.ts";
 import type { WriteQueue } from "./write-queue.ts";
 
 /** The lock of one log. */

@@ -22,8 +22,11 @@ let folders = 0;
 async function logOf30(work: (log: GroupLog, folder: DataFolder) => Promise<void>): Promise<void> {
   folders += 1;
   const folder = await openDataFolder({
-    ...{ path: path.join(root, `${folders}`), disk: nodeDisk(), clock: systemClock },
-    ...{ hash: systemHash, random: systemRandom },
+    path: path.join(root, `${folders}`),
+    disk: nodeDisk(),
+    clock: systemClock,
+    hash: systemHash,
+    random: systemRandom,
     settings: { journalFileBytes: 1 << 20, journalFiles: 2, unflushedMaxBytes: 1500 },
   });
   const batch0 = { checkpointState: new Uint8Array(5), startOffset: 100, appendTimeMicros: 1, note: new Uint8Array(0) };

@@ -1,7 +1,7 @@
 import type { NoRoomError } from "../base/disk-errors.ts";
 import type { Slots } from "../base/slots.ts";
 import type { Clock } from "../host/clock.ts";
-import type { FrameBuilder } from "./frame-writer.ts";
+import type { FlushedPositions } from "./flushed-positions.ts";
 import type { Journal } from "./journal.ts";
 import type { WriterContext } from "./segment-writer.ts";
 import type { LogSettings } from "./settings.ts";
@@ -26,23 +26,17 @@ export interface LogContext extends WriterContext {
   /** Limits concurrent flushes. Runtimes have few I/O threads, and more flushes would delay journal syncs. */
   readonly flushSlots: Slots;
   readonly journal: Journal;
+  readonly flushedPositions: FlushedPositions;
   readonly counters: LogCounters;
   /**
    * The error that rejects an append now; `undefined` accepts it.
    * @param reserveUsable Fraction of the reserved disk space that the append may use, from 0 to 1.
    */
   rejection(reserveUsable: number): Error | undefined;
-  /** The disk had no room for appends that `rejection` had accepted. */
+  /** The disk had no space for appends that `rejection` had accepted. */
   rejected(error: NoRoomError): void;
   /** A flushed position has advanced. It is written with one of the next frames. */
   flushedPositionMoved(group: number): void;
-  /** Discards a group's unwritten flushed position, which has become obsolete. */
-  dropFlushedPosition(group: number): void;
-  /**
-   * Adds a log's flushed position to a frame if it is not written yet. Returns false if it doesn't fit. In the journal,
-   * the position must precede the batches that continue from it.
-   */
-  writeFlushedPosition(group: number, frame: FrameBuilder): boolean;
   /** The log's part of the snapshot grew, or shrank if `bytes` is negative. */
   snapshotGrew(bytes: number): void;
   /** A read found that a log is corrupt. */

@@ -51,7 +51,11 @@ describe("control batches", () => {
     let data = temporaryFolder();
     let folder = await openFolder(data);
     const made = folder.create({
-      ...{ group, checkpointState: state(), startOffset: 0, appendTimeMicros: 1, note: new Uint8Array(0) },
+      group,
+      checkpointState: state(),
+      startOffset: 0,
+      appendTimeMicros: 1,
+      note: new Uint8Array(0),
     });
     await made.made;
     let log = logIn(folder);
@@ -99,7 +103,11 @@ describe("control batches", () => {
     const data = temporaryFolder();
     let folder = await openFolder(data);
     const { log } = folder.create({
-      ...{ group, checkpointState: state(), startOffset: 0, appendTimeMicros: 1, note: new Uint8Array(0) },
+      group,
+      checkpointState: state(),
+      startOffset: 0,
+      appendTimeMicros: 1,
+      note: new Uint8Array(0),
     });
     endSegments(log, { maxBytes: 1 << 30, maxAgeMicros: 1e16 }, state);
     for (let batch = 0; batch < 4; batch++) {

@@ -31,7 +31,11 @@ function newPath(): string {
 
 function open(data: string, settings: LogOptions = {}, disk: Disk = nodeDisk()): Promise<DataFolder> {
   return openDataFolder({
-    ...{ path: data, disk, clock: systemClock, hash: systemHash, random: systemRandom },
+    path: data,
+    disk,
+    clock: systemClock,
+    hash: systemHash,
+    random: systemRandom,
     settings: { journalFileBytes: 1 << 20, journalFiles: 2, arenaBytes: 1 << 20, ...settings },
   });
 }
@@ -41,7 +45,11 @@ const flushedAtOnce: LogOptions = { unflushedMaxBytes: 1 };
 
 function make(folder: DataFolder, segmentMaxBytes = 1 << 20): GroupLog {
   const { log } = folder.create({
-    ...{ group, checkpointState: new Uint8Array(5), startOffset: 0, appendTimeMicros: 1, note: new Uint8Array(0) },
+    group,
+    checkpointState: new Uint8Array(5),
+    startOffset: 0,
+    appendTimeMicros: 1,
+    note: new Uint8Array(0),
   });
   endSegments(log, { maxBytes: segmentMaxBytes, maxAgeMicros: 1e16 }, () => new Uint8Array(20));
   return log;
@@ -203,7 +211,10 @@ describe("a data folder", () => {
   test("rejects a batch that must be journaled and doesn't fit into a frame", async () => {
     const folder = await open(newPath());
     const { made } = folder.create({
-      ...{ group, checkpointState: new Uint8Array(300_000), startOffset: 0, appendTimeMicros: 1 },
+      group,
+      checkpointState: new Uint8Array(300_000),
+      startOffset: 0,
+      appendTimeMicros: 1,
       note: new Uint8Array(0),
     });
     await assert.rejects(
@@ -508,13 +519,11 @@ describe("a log that ends below its flushed position", () => {
       const folder = await open(data, flushedAtOnce);
       await append(make(folder), 5);
       const other = folder.create({
-        ...{
-          group: 8,
-          checkpointState: new Uint8Array(0),
-          startOffset: 0,
-          appendTimeMicros: 1,
-          note: new Uint8Array(0),
-        },
+        group: 8,
+        checkpointState: new Uint8Array(0),
+        startOffset: 0,
+        appendTimeMicros: 1,
+        note: new Uint8Array(0),
       });
       await other.made;
       await until(() => folder.metrics.unflushedBytes === 0);

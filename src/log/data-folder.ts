@@ -24,22 +24,23 @@ import { FolderSyncs, noSyncs } from "./folder-syncs.ts";
 import { digestBytes, frameHeader, noteMaxBytes, RecordKind } from "./format.ts";
 import { type FrameBuilder, recordBytes } from "./frame-writer.ts";
 import { JournaledLog } from "./group-log.ts";
-import { logBeginning, noFloor, type SegmentPosition, stateBytes, writeState } from "./group-state.ts";
+import { newGroupState, type SegmentPosition, stateBytes, writeState } from "./group-state.ts";
 import { IndexMemory } from "./index-memory.ts";
 import { Journal, type JournalHost } from "./journal.ts";
 import { findCorruptFrame } from "./journal-check.ts";
 import { removeJournalIndex, type StoppedJournal, writeJournalIndex } from "./journal-index.ts";
 import { JournalReclamation } from "./journal-reclamation.ts";
 import { removeGroup, removeLeftovers, removeLog } from "./leftovers.ts";
+import { addRecords, writeUrgent } from "./log-records.ts";
 import { groupStateOf, isFlushed, type LogState, logStateOf } from "./log-state.ts";
-import { RebuiltLog } from "./rebuilt-log.ts";
+import { writeRebuiltLog } from "./rebuilt-log.ts";
 import { recoverLogs } from "./recovery.ts";
 import { type OpenedRing, openRing } from "./ring-open.ts";
-import { RoomWatch } from "./room-watch.ts";
+import { FreeSpaceWatch } from "./room-watch.ts";
 import { Segments } from "./segments.ts";
 import type { LogOptions } from "./settings.ts";
 import { StartRecords } from "./start-records.ts";
-import type { DataFolder, GroupLog, LogMetrics, NewGroup, RecoveryReport } from "./types.ts";
+import type { DataFolder, GroupLog, LogMetrics, NewGroup, RecoveryReport, SegmentSize } from "./types.ts";
 import { UnflushedBatches } from "./unflushed.ts";
 
 /** Dependencies and settings of a data folder. */
@@ -110,7 +111,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   readonly #journal: Journal;
   readonly #context: LogContext;
   readonly #logs = new Map<number, JournaledLog>();
-  readonly #roomWatch: RoomWatch;
+  readonly #freeSpace: FreeSpaceWatch;
   #unflushedAtCheck = { bytes: 0, appendedBytes: 0 };
   readonly #reclamation: JournalReclamation;
   readonly flushedPositions = new FlushedPositions((group) => this.#logs.get(group)?.state);
@@ -135,49 +136,59 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const { syncs } = counters;
     this.#journal = new Journal(
       {
-        ...{ folder: `${path}/journal`, diskId: id.diskId, crcKey: id.crcKey },
-        ...{ disk, clock, hash, settings, syncs, host: this, failed },
+        ...ring.place,
+        disk,
+        clock,
+        settings,
+        syncs,
+        host: this,
+        failed,
       },
       ring.ring,
     );
-    this.#reclamation = new JournalReclamation({
-      ...{ journal: this.#journal, clock, hash, settings, failed },
-      writeFlushedPosition: (group, frame) => this.flushedPositions.writeOne(group, frame),
-      logs: () => this.#logs.values(),
-    });
-    this.#roomWatch = new RoomWatch(disk, clock, path, settings.freeSpaceReserve, failed);
+    this.#freeSpace = new FreeSpaceWatch(disk, clock, path, settings.freeSpaceReserve, failed);
     // The unflushed bytes are summed only at each check, because there may be thousands of logs.
-    this.#roomWatch.onCheck = () => {
+    this.#freeSpace.onCheck = () => {
       this.#unflushedAtCheck = { bytes: this.#sumUnflushedBytes(), appendedBytes: counters.appendedBytes };
     };
     this.#context = {
-      ...{ disk, clock, hash, settings, counters, failed },
+      disk,
+      clock,
+      hash,
+      settings,
+      counters,
+      failed,
       handles: new FileHandles(disk, settings.segmentHandles),
       indexes: new IndexMemory(settings.indexMemoryBytes),
       // rule flushes-at-once: at most two flushes sync concurrently, however many are waiting
       flushSlots: new Slots(2),
       folderSyncs: new FolderSyncs(disk, syncs),
       journal: this.#journal,
+      flushedPositions: this.flushedPositions,
       groupsFolder: `${path}/groups`,
       failure: () => this.#failure,
       rejection: (reserveUsable) =>
         this.#failure ??
         (this.#closing ? stopping() : undefined) ??
-        (reserveUsable === 1 ? undefined : this.#roomWatch.rejection(this.#unflushedBytes(), reserveUsable)),
-      rejected: (error) => this.#roomWatch.rejected(error),
+        (reserveUsable === 1 ? undefined : this.#freeSpace.rejection(this.#unflushedBytes(), reserveUsable)),
+      rejected: (error) => this.#freeSpace.rejected(error),
       flushedPositionMoved: (group) => {
         this.flushedPositions.add(group);
         this.#journal.writeFlushedPositionsSoon();
       },
-      writeFlushedPosition: (group, frame) => this.flushedPositions.writeOne(group, frame),
       snapshotGrew: (bytes) => {
         this.#snapshotBytes += bytes;
       },
-      dropFlushedPosition: (group) => this.flushedPositions.drop(group),
       corrupted: (group, why) => options.onCorruption?.(group, why),
     };
+    this.#reclamation = new JournalReclamation(this.#context, this.#logs);
     this.report = {
-      ...{ kind: ring.kind, groups: 0, unflushedBatches: 0, keptBytes: 0, truncatedBytes: 0, droppedBatches: 0 },
+      kind: ring.kind,
+      groups: 0,
+      unflushedBatches: 0,
+      keptBytes: 0,
+      truncatedBytes: 0,
+      droppedBatches: 0,
       isIndexed: ring.isIndexed,
       durationMs: 0,
     };
@@ -187,16 +198,19 @@ class OpenFolder implements RepairableFolder, JournalHost {
     const startMs = options.clock.monotonicMs();
     const syncs = noSyncs();
     const counters: LogCounters = {
-      ...{ syncs, flushes: 0, flushBytes: 0, directBytes: 0 },
-      ...{ appendedBatches: 0, appendedBytes: 0, queuedBytes: 0 },
+      syncs,
+      flushes: 0,
+      flushBytes: 0,
+      directBytes: 0,
+      appendedBatches: 0,
+      appendedBytes: 0,
+      queuedBytes: 0,
     };
-    const { path, disk, hash, random, settings = {}, nodeId } = options;
-    const name = nodeId === undefined ? {} : { nodeId };
-    const ring = await openRing({ path, disk, hash, random, options: settings, syncs, ...name });
+    const ring = await openRing({ ...options, syncs });
     const folder = new OpenFolder(options, lock, ring, counters);
     try {
       if (ring.kind !== "created") await folder.#recover();
-      await folder.#roomWatch.check();
+      await folder.#freeSpace.check();
     } catch (error) {
       await folder.#closeFiles();
       throw error;
@@ -217,12 +231,12 @@ class OpenFolder implements RepairableFolder, JournalHost {
       ringWaits: this.#journal.timesWaited,
       corruptLogs: this.#countCorruptLogs(),
       isFull: this.noRoom !== undefined,
-      ...this.#roomWatch.room(this.#unflushedBytes()),
+      ...this.#freeSpace.usage(this.#unflushedBytes()),
     };
   }
 
   get noRoom(): NoRoomError | undefined {
-    return this.#roomWatch.lack(this.#unflushedBytes());
+    return this.#freeSpace.lack(this.#unflushedBytes());
   }
 
   groups(): Iterable<number> {
@@ -236,13 +250,7 @@ class OpenFolder implements RepairableFolder, JournalHost {
   create(group: NewGroup): { log: GroupLog; made: Promise<void> } {
     assert(!this.#logs.has(group.group), `group ${group.group} exists already`);
     assert(group.note.length <= noteMaxBytes, `the note of group ${group.group} is too long`);
-    const start = logBeginning(group.startOffset);
-    const flushed = { end: start, segment: 0, position: 0, commitIndex: 0 };
-    const base = { index: 0, offset: group.startOffset };
-    const groupState = {
-      ...{ vote: { term: 0 }, life: 0, floor: noFloor, base, hasFiles: false, flushed },
-      ...{ end: start, note: group.note, openTruncation: undefined },
-    };
+    const groupState = newGroupState(group.startOffset, group.note);
     this.#checkSnapshotLimit(recordBytes(stateBytes(groupState)));
     const state = logStateOf(group.group, firstLogNumber, groupState, new UnflushedBatches(0));
     const log = this.#add(state, []);
@@ -259,8 +267,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   async remove(group: number): Promise<void> {
-    const log = present(this.#logs.get(group), `group ${group} does not exist`);
-    const what = `The stream with id ${group}`;
+    const log = this.#existing(group);
+    const what = `Cannot use the stream with id ${group}`;
     const why = "it was deleted";
     const todo = "Create it again if you still need it";
     try {
@@ -272,41 +280,37 @@ class OpenFolder implements RepairableFolder, JournalHost {
       throw error;
     }
     const folder = `${this.#context.groupsFolder}/${group}`;
-    await this.#context.handles.closeBelow(folder);
-    await removeGroup(this.#options.disk, this.#options.path, group);
-    // A read may have reopened a file during the removal, and its handle would pin the disk space.
-    await this.#context.handles.closeBelow(folder);
+    await this.#context.handles.removeFolder(folder, () => removeGroup(this.#options.disk, this.#options.path, group));
   }
 
   async rebuild(group: NewGroup, why = "it was lost on this node and is being rebuilt"): Promise<GroupLog> {
-    const old = present(this.#logs.get(group.group), `group ${group.group} does not exist`);
-    const what = `The log of the stream with id ${group.group}`;
+    const old = this.#existing(group.group);
+    const what = `Cannot use the log of the stream with id ${group.group}`;
     const words = { what, why, todo: "Try again" };
     let log: GroupLog;
     try {
       await old.close(new TailraceError("not_ready", words, { fate: "nothing_written" }));
-      log = await this.#writeRebuiltLog(old, group);
+      log = await writeRebuiltLog(this.#context, old.state, group, (state) => {
+        // The log is replaced before any other code runs, or the next snapshot would contain the old one.
+        this.#drop(old);
+        return this.#add(state, []);
+      });
     } catch (error) {
       old.reopen();
       throw error;
     }
-    const { logNumber } = old.state;
-    const folder = `${this.#context.groupsFolder}/${group.group}/${logNumber}`;
-    await this.#context.handles.closeBelow(folder);
-    await removeLog(this.#options.disk, this.#options.path, group.group, logNumber);
-    // A read may have reopened a file during the removal, and its handle would pin the disk space.
-    await this.#context.handles.closeBelow(folder);
+    const { disk, path } = this.#options;
+    const remove = () => removeLog(disk, path, group.group, old.state.logNumber);
+    await this.#context.handles.removeFolder(old.segments.folder, remove);
     return log;
   }
 
   async truncateCorrupt(group: number, to: SegmentPosition): Promise<void> {
-    await present(this.#logs.get(group), `group ${group} does not exist`).truncateCorrupt(to);
+    await this.#existing(group).truncateCorrupt(to);
   }
 
   checkJournal(): Promise<string | undefined> {
-    const { path, disk, hash } = this.#options;
-    const place = { folder: `${path}/journal`, owner: this.#ring.id, disk, hash };
-    return findCorruptFrame(place, {
+    return findCorruptFrame(this.#ring.place, {
       endFrame: this.#ring.ring.nextNumber,
       firstFrames: () => this.#journal.firstFrames,
       isClosing: () => this.#closing !== undefined,
@@ -343,25 +347,29 @@ class OpenFolder implements RepairableFolder, JournalHost {
   }
 
   async #recover(): Promise<void> {
-    const { disk, hash, path, progress } = this.#options;
+    const { disk, hash, path, idsFrom, progress } = this.#options;
     const read = (ringPosition: number, bytes: number) => this.#journal.read(ringPosition, bytes);
     const { replayed, kind } = this.#ring;
     const counts = this.#context.counters.syncs;
-    const groupsFolder = `${path}/groups`;
+    const { groupsFolder } = this.#context;
     const recovered = await recoverLogs({
-      ...{ disk, hash, groupsFolder, replayed, read },
+      disk,
+      hash,
+      groupsFolder,
+      replayed,
+      read,
       clean: kind === "clean",
-      idsFrom: this.#options.idsFrom,
-      ...(progress ? { progress } : {}),
+      idsFrom,
+      progress,
     });
     counts.other += recovered.syncs;
     for (const found of recovered.logs) this.#add(found.state, found.segments);
     // The logs have taken what they need from the replay.
     replayed.groups.clear();
     // rule remove-index-before-writing: if the next frame were lost, the index would hide all later frames
-    counts.folder += await removeJournalIndex(disk, `${path}/journal`);
+    counts.folder += await removeJournalIndex(disk, this.#ring.place.folder);
     // rule start-with-a-frame: write a frame even after a clean stop, or the next crash could lose later writes
-    await this.#journal.open(new StartRecords(recovered.logs, kind === "recovered"));
+    await this.#journal.open(new StartRecords(kind === "recovered" ? recovered.logs : []));
     this.report = {
       ...this.report,
       groups: recovered.logs.length,
@@ -373,7 +381,11 @@ class OpenFolder implements RepairableFolder, JournalHost {
     await removeLeftovers(disk, path, (group) => needsFiles(this.#logs.get(group)));
   }
 
-  #add(state: LogState, segments: readonly { firstIndex: number; sizeBytes: number }[]): JournaledLog {
+  #existing(group: number): JournaledLog {
+    return present(this.#logs.get(group), `group ${group} does not exist`);
+  }
+
+  #add(state: LogState, segments: readonly SegmentSize[]): JournaledLog {
     const folder = `${this.#context.groupsFolder}/${state.group}/${state.logNumber}`;
     const log = new JournaledLog(state, new Segments(state.group, folder, segments, this.#context), this.#context);
     this.#logs.set(state.group, log);
@@ -407,40 +419,12 @@ class OpenFolder implements RepairableFolder, JournalHost {
    * Records the deletion of a group. The group is dropped before any other code runs, or the next snapshot would
    * contain it again.
    */
-  async #writeDeletion(log: JournaledLog): Promise<void> {
-    const settled = new Promise<void>((resolve, reject) => {
-      this.#journal.submit({
-        urgent: true,
-        repeats: true,
-        contribute: (frame) => {
-          if (!frame.fits(0)) return false;
-          frame.add(RecordKind.gone, log.group, log.state.logNumber, 0);
-          return true;
-        },
-        written: () => {
-          // rule drop-group-at-once
-          this.#drop(log);
-          resolve();
-        },
-        rejected: reject,
-      });
+  #writeDeletion(log: JournaledLog): Promise<void> {
+    const add = (frame: FrameBuilder) => addRecords(frame, log.state, [{ kind: RecordKind.gone, bodyBytes: 0 }]);
+    return writeUrgent(this.#journal, add, () => {
+      // rule drop-group-at-once
+      this.#drop(log);
     });
-    // If the journal has failed, `settled` never settles.
-    await Promise.race([settled, this.#journal.idle().then(() => settled)]);
-  }
-
-  async #writeRebuiltLog(old: JournaledLog, group: NewGroup): Promise<GroupLog> {
-    const { hash } = this.#options;
-    const settled = new Promise<GroupLog>((resolve, rejected) => {
-      // The log is replaced before any other code runs, or the next snapshot would contain the old one.
-      const created = (state: LogState) => {
-        this.#drop(old);
-        resolve(this.#add(state, []));
-      };
-      this.#journal.submit(new RebuiltLog(old.state, group, { journal: this.#journal, hash }, { created, rejected }));
-    });
-    // If the journal has failed, `settled` never settles.
-    return await Promise.race([settled, this.#journal.idle().then(() => settled)]);
   }
 
   /**
@@ -500,9 +484,8 @@ class OpenFolder implements RepairableFolder, JournalHost {
   async #writeIndex(stopped: StoppedJournal | undefined): Promise<void> {
     // rule no-index-with-corruption
     if (!stopped || this.#countCorruptLogs() > 0) return;
-    const { disk, hash, path } = this.#options;
     const logs = [...this.#logs.values()].map(({ state }) => state);
-    await writeJournalIndex({ folder: `${path}/journal`, owner: this.#ring.id, disk, hash }, stopped, logs);
+    await writeJournalIndex(this.#ring.place, stopped, logs);
   }
 
   async #closeFiles(): Promise<void> {

@@ -11,8 +11,13 @@ function notedDisk(paths: readonly string[]): { disk: Disk; log: string[]; isFul
   const { log } = noted;
   const unused = () => Promise.reject(new Error("not used here"));
   noted.disk = {
-    ...{ list: unused, makeFolder: unused, rename: unused, remove: unused, syncFolder: unused },
-    ...{ space: unused, lock: unused },
+    list: unused,
+    makeFolder: unused,
+    rename: unused,
+    remove: unused,
+    syncFolder: unused,
+    space: unused,
+    lock: unused,
     async open(path, { create }) {
       await undefined;
       if (noted.isFull) throw new NoRoomError("full");
@@ -21,7 +26,12 @@ function notedDisk(paths: readonly string[]): { disk: Disk; log: string[]; isFul
       log.push(`open ${path}`);
       const close = async () => void log.push(`close ${path}`);
       const file: DiskFile = {
-        ...{ size: unused, read: unused, readRecent: unused, write: unused, sync: unused, truncate: unused },
+        size: unused,
+        read: unused,
+        readRecent: unused,
+        write: unused,
+        sync: unused,
+        truncate: unused,
         close,
       };
       return file;

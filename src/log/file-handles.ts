@@ -58,6 +58,14 @@ export class FileHandles {
     await this.close(path);
   }
 
+  /** Closes all files below a folder, and removes the folder by calling `remove`. */
+  async removeFolder(folder: string, remove: () => Promise<void>): Promise<void> {
+    await this.closeBelow(folder);
+    await remove();
+    // A read may have reopened a file during the removal, and its handle would pin the disk space.
+    await this.closeBelow(folder);
+  }
+
   /** Closes all files below a folder when they are no longer in use. */
   async closeBelow(folder: string): Promise<void> {
     for (const [path, entry] of [...this.#entries]) {

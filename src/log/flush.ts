@@ -12,26 +12,28 @@
 import { assert, present } from "../base/assert.ts";
 import { NoRoomError } from "../base/disk-errors.ts";
 import { none, orNone } from "../base/lists.ts";
+import type { Slots } from "../base/slots.ts";
 import { hasValidHeader } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
+import { corruptJournaledBatch } from "./corruption-errors.ts";
 import { type DirectWrite, type FlushContents, flushContents } from "./flush-contents.ts";
 import { batchMaxBytes } from "./format.ts";
 import { finishTruncation } from "./log-changes.ts";
 import type { LogState } from "./log-state.ts";
-import { corruptJournaledBatch, readRing } from "./ring-reader.ts";
+import { readRing } from "./ring-reader.ts";
 import { SegmentWriter } from "./segment-writer.ts";
 import type { Segments } from "./segments.ts";
 
 /** Limits of a direct write. */
 export interface DirectWriteLimit {
-  readonly roomBytes: number;
+  readonly maxBytes: number;
   /**
    * Whether the write begins a segment. If so, its first batch must be a checkpoint. If not, it must contain no
    * checkpoint.
    */
   readonly begins: boolean;
-  /** The flush has no other batches, so the first one may exceed `roomBytes`. */
-  readonly alone: boolean;
+  /** The flush has no other batches, so the first one may exceed `maxBytes`. */
+  readonly isEmpty: boolean;
 }
 
 /** Supplies large appends, and has callbacks for the outcome of flushes. */
@@ -115,7 +117,6 @@ export class Flusher {
     return this.#flushes.length > 0 || this.#rollingBack !== undefined;
   }
 
-  /** Whether another flush may start. */
   get mayStart(): boolean {
     return this.#flushes.length < flushesAtOnce && !this.#isStopped;
   }
@@ -302,7 +303,7 @@ export class Flusher {
     const isAllUnflushed = index >= unflushed.endIndex;
     const mayBegin = index === startIndex;
     flush.begins = begins && (active === undefined || beginsWithUnflushed || (mayBegin && flush.direct));
-    const limit = { roomBytes: batchMaxBytes - bytes, begins: mayBegin && flush.begins, alone: bytes === 0 };
+    const limit = { maxBytes: batchMaxBytes - bytes, begins: mayBegin && flush.begins, isEmpty: bytes === 0 };
     const direct = flush.direct && isAllUnflushed ? this.#source.takeDirectWrite(limit) : undefined;
     if (entries.length === 0 && !direct) {
       // Reset `begins`, because the next flush may read it before this flush has ended.
@@ -400,10 +401,10 @@ export class Flusher {
 
 /** One of the slots that limit concurrent flushes. */
 class Slot {
-  readonly #slots: LogContext["flushSlots"];
+  readonly #slots: Slots;
   #held = false;
 
-  constructor(slots: LogContext["flushSlots"]) {
+  constructor(slots: Slots) {
     this.#slots = slots;
   }
 

@@ -3,12 +3,14 @@
  * commits the creation.
  * @module
  */
+
 import { putU32, readU32, viewOf } from "../base/bytes.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import type { Random } from "../host/random.ts";
 import { newerVersion } from "./batch-reader.ts";
+import { readAt, withFile } from "./files.ts";
 import { idFile as at, formatVersion } from "./format.ts";
 
 /** Identity of a data folder. */
@@ -56,12 +58,8 @@ export function writeId(id: FolderId, hash: Hash): Uint8Array {
  * @throws {DataFolderError} The file is corrupt, or of a newer version.
  */
 export async function loadId(disk: DiskReads, path: string, hash: Hash): Promise<FolderId | undefined> {
-  const file = await disk.open(`${path}/id`, { create: false });
-  if (!file) return undefined;
-  const bytes = new Uint8Array(at.bytes);
-  const read = await file.read(bytes, 0);
-  await file.close();
-  return readId(bytes.subarray(0, read), `${path}/id`, hash);
+  const bytes = await withFile(disk, `${path}/id`, (file) => readAt(file, 0, at.bytes));
+  return bytes && readId(bytes, `${path}/id`, hash);
 }
 
 /** @throws {DataFolderError} The file is corrupt, or of a newer version. */

@@ -11,7 +11,13 @@ function slowDisk(): { disk: Disk; begun: string[]; end: (error?: Error) => void
   const unused = () => Promise.reject(new Error("not used here"));
   const begun: string[] = [];
   const disk: Disk = {
-    ...{ open: unused, list: unused, makeFolder: unused, rename: unused, remove: unused, space: unused, lock: unused },
+    open: unused,
+    list: unused,
+    makeFolder: unused,
+    rename: unused,
+    remove: unused,
+    space: unused,
+    lock: unused,
     syncFolder(path) {
       begun.push(path);
       return new Promise((resolve, reject) => ends.push((error) => (error ? reject(error) : resolve())));

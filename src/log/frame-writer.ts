@@ -32,11 +32,6 @@ export class FrameBuilder {
     return this.#records;
   }
 
-  /** Space for the body of one more record. */
-  get roomBytes(): number {
-    return this.bytes.length - this.#length - recordHeader.bytes;
-  }
-
   /** Whether records with bodies of these lengths fit together. */
   fits(...bodies: readonly number[]): boolean {
     let needed = 0;

@@ -3,23 +3,23 @@
  * truncations, run one at a time while nothing is being written (`change-lock.ts`).
  * @module
  */
+
 import type { BatchHeader, StoredBatch } from "../base/batch.ts";
+import { BatchKind } from "../base/batch.ts";
 import type { TailraceError } from "../base/errors.ts";
 import { Listeners } from "../base/listeners.ts";
-import { corruptLog } from "./admission.ts";
-import { BatchFacts } from "./batch-facts.ts";
 import { firstCorruptBatch } from "./chain-check.ts";
 import { ChangeLock } from "./change-lock.ts";
 import { CommitIndex } from "./commit-index.ts";
 import type { LogContext } from "./context.ts";
+import { corruptLog } from "./corruption-errors.ts";
 import type { SegmentPosition } from "./group-state.ts";
 import { saveHardState } from "./hard-state.ts";
 import { installLog, truncateCorrupt, truncatePrefix, truncateSuffix } from "./log-changes.ts";
 import { LogReader } from "./log-reader.ts";
 import type { LogState } from "./log-state.ts";
-import type { PendingAppend } from "./pending-append.ts";
+import type { PendingAppend } from "./queued-appends.ts";
 import { repairLog } from "./segment-repair.ts";
-import { segmentSizes } from "./segment-sizes.ts";
 import type { Segments } from "./segments.ts";
 import type { VerifiedBatch } from "./stored-batch.ts";
 import { TermStarts } from "./term-starts.ts";
@@ -45,8 +45,7 @@ import { WriteQueue } from "./write-queue.ts";
 interface ActiveParts {
   readonly queue: WriteQueue;
   readonly reader: LogReader;
-  readonly termStarts: TermStarts;
-  readonly facts: BatchFacts;
+  readonly terms: TermStarts;
   readonly changeLock: ChangeLock;
 }
 
@@ -85,9 +84,8 @@ export class JournaledLog implements GroupLog {
     const queue = new WriteQueue(state, segments, context, this);
     const changeLock = new ChangeLock(queue, context, this);
     const reader = new LogReader(state, segments, context, queue);
-    const termStarts = new TermStarts(state, segments, reader);
-    const facts = new BatchFacts(state, reader, termStarts, queue);
-    return { queue, reader, termStarts, facts, changeLock };
+    const terms = new TermStarts(state, segments, reader, queue);
+    return { queue, reader, terms, changeLock };
   }
 
   /** Runs a read before or after a change of the log, never during one. */
@@ -228,21 +226,20 @@ export class JournaledLog implements GroupLog {
   }
 
   termStarts(): Promise<TermStart[]> {
-    return this.#read(({ facts }) => facts.termStarts());
+    return this.#read(({ terms }) => terms.termStarts());
   }
 
   termAt(index: number): Promise<number | undefined> {
-    return this.#read(({ facts }) => facts.termAt(index));
+    return this.#read(({ terms }) => terms.termAt(index));
   }
 
   digestAt(index: number): Promise<Uint8Array | undefined> {
-    return this.#read(({ facts }) => facts.digestAt(index));
+    return this.#read(({ terms }) => terms.digestAt(index));
   }
 
   async *controlBatches(index: number): AsyncGenerator<StoredBatch> {
     for (const control of await this.#read(({ reader }) => reader.controls(index))) {
-      const request = { from: { index: control }, belowIndex: control + 1, maxBytes: 1 };
-      const [batch] = await this.read(request);
+      const batch = await this.#read(({ reader }) => reader.batchAt(control));
       // The batch may have been truncated in the meantime.
       if (batch?.index === control) yield batch;
     }
@@ -301,7 +298,7 @@ export class JournaledLog implements GroupLog {
   }
 
   segmentSizes(): SegmentSize[] {
-    return segmentSizes(this.state, this.segments);
+    return this.segments.sizes(this.state);
   }
 
   /** Flushes first if the checkpoint is only in the journal: a segment must begin with it. */
@@ -388,8 +385,9 @@ export class JournaledLog implements GroupLog {
   // Callbacks for the log's components. They are methods because closures would cost memory for each log.
 
   durable(batches: readonly PendingAppend[]): void {
-    const { termStarts } = this.#active;
-    for (const { batch, appended } of batches) if (appended) termStarts.durable(batch, appended);
+    for (const { batch, appended } of batches) {
+      if (appended && batch.kind === BatchKind.leaderChange) this.#active.terms.termBegan(appended);
+    }
     this.#durableListeners?.call();
   }
 
@@ -398,7 +396,7 @@ export class JournaledLog implements GroupLog {
   }
 
   changing(): void {
-    this.#active.termStarts.forget();
+    this.#active.terms.forget();
   }
 
   corrupted({ why }: TailraceError): void {

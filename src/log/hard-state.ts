@@ -1,12 +1,11 @@
 import { assert } from "../base/assert.ts";
 import { sameBytes } from "../base/bytes.ts";
 import type { LogContext } from "./context.ts";
-import { floorBody, noteMaxBytes, RecordKind, stateBody, voteBody } from "./format.ts";
+import { noteMaxBytes, stateBody } from "./format.ts";
 import { recordBytes } from "./frame-writer.ts";
-import { noteBytes, writeFloor, writeNote, writeVote } from "./group-state.ts";
+import { floorRecord, noteRecord, voteRecord, writeRecords } from "./log-records.ts";
 import type { LogState } from "./log-state.ts";
 import type { HardState, Vote } from "./types.ts";
-import { writeRecord } from "./urgent-record.ts";
 
 /**
  * Saves a vote, a floor and a note in one frame.
@@ -16,21 +15,14 @@ export async function saveHardState(state: LogState, context: LogContext, hardSt
   const { vote, floor, note } = hardState;
   if (vote) checkVote(state, vote);
   if (note) assert(note.length <= noteMaxBytes, `the note of group ${state.group} is too long`);
-  const bodies = [vote ? [voteBody.bytes] : [], floor ? [floorBody.bytes] : [], note ? [noteBytes(note)] : []].flat();
-  if (bodies.length === 0) return;
-  await writeRecord(context, state.group, {
-    fits: (frame) => frame.fits(...bodies),
-    add: (frame) => {
-      const add = (kind: RecordKind, bytes: number) => frame.add(kind, state.group, state.logNumber, bytes);
-      if (vote) writeVote(frame.bytes, add(RecordKind.vote, voteBody.bytes), vote);
-      if (floor) writeFloor(frame.bytes, add(RecordKind.floor, floorBody.bytes), floor);
-      if (note) writeNote(frame.bytes, add(RecordKind.note, noteBytes(note)), note);
-    },
-    written: () => {
-      if (vote) state.vote = vote;
-      if (floor) state.floor = floor;
-      if (note) setNote(state, context, note);
-    },
+  const records = [vote && voteRecord(vote), floor && floorRecord(floor), note && noteRecord(note)].filter(
+    (record) => record !== undefined,
+  );
+  if (records.length === 0) return;
+  await writeRecords({ state, context }, records, () => {
+    if (vote) state.vote = vote;
+    if (floor) state.floor = floor;
+    if (note) setNote(state, context, note);
   });
 }
 

@@ -7,9 +7,10 @@
  *   writes a frame.
  * @module
  */
+
 import { putU32, putU64, readU32, readU64, roundUp } from "../base/bytes.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
-import type { Disk } from "../host/disk.ts";
+import type { Disk, DiskFile } from "../host/disk.ts";
+import { isDiskFailure, withFile } from "./files.ts";
 import { journalIndexFile as at, FrameKind, frameHeader } from "./format.ts";
 import { FrameReader } from "./frame-reader.ts";
 import { JournalReplay } from "./journal-replay.ts";
@@ -51,7 +52,7 @@ export async function writeJournalIndex(
     unflushed.encode(bytes, next + at.groupBytes);
     next += at.groupBytes + unflushed.encodedBytes;
   }
-  await unlessRejected(async () => {
+  await ignoringDiskErrors(async () => {
     const files = await openJournalFiles(place);
     try {
       putU32(bytes, at.fingerprintAt, await fingerprintOf(place, files, stopped));
@@ -74,7 +75,9 @@ export async function readJournalIndex(
   files: readonly JournalFile[],
   fileBytes: number,
 ): Promise<FoundJournal | undefined> {
-  const bytes = await unlessRejected(() => readValid(place));
+  const bytes = await ignoringDiskErrors(() =>
+    withFile(place.disk, pathIn(place.folder), (file) => readValid(place, file)),
+  );
   if (!bytes || readU32(bytes, at.journalFileBytesAt) !== fileBytes) return undefined;
   const slot = readU32(bytes, at.slotAt);
   const position = readU32(bytes, at.positionAt);
@@ -108,22 +111,16 @@ export async function removeJournalIndex(disk: Disk, folder: string): Promise<nu
   return 1;
 }
 
-async function readValid({ disk, folder, hash, owner }: RingPlace): Promise<Uint8Array | undefined> {
-  const file = await disk.open(pathIn(folder), { create: false });
-  if (!file) return undefined;
-  try {
-    const sizeBytes = await file.size();
-    if (sizeBytes < at.headerBytes || sizeBytes > at.maxBytes) return undefined;
-    const bytes = new Uint8Array(sizeBytes);
-    await file.read(bytes, 0);
-    const isValid =
-      readU32(bytes, at.magicAt) === at.magic &&
-      readU32(bytes, at.versionAt) === at.version &&
-      readU32(bytes, at.crcAt) === hash.crc32(bytes.subarray(at.magicAt), owner.crcKey);
-    return isValid ? bytes : undefined;
-  } finally {
-    await file.close();
-  }
+async function readValid({ hash, owner }: RingPlace, file: DiskFile): Promise<Uint8Array | undefined> {
+  const sizeBytes = await file.size();
+  if (sizeBytes < at.headerBytes || sizeBytes > at.maxBytes) return undefined;
+  const bytes = new Uint8Array(sizeBytes);
+  await file.read(bytes, 0);
+  const isValid =
+    readU32(bytes, at.magicAt) === at.magic &&
+    readU32(bytes, at.versionAt) === at.version &&
+    readU32(bytes, at.crcAt) === hash.crc32(bytes.subarray(at.magicAt), owner.crcKey);
+  return isValid ? bytes : undefined;
 }
 
 /** Restores the unflushed batches of each group. Returns false unless they match the clean frame exactly. */
@@ -173,11 +170,11 @@ function pathIn(folder: string): string {
 }
 
 /** Returns `undefined` after a disk error, so that the index is treated as missing. */
-async function unlessRejected<T>(work: () => Promise<T>): Promise<T | undefined> {
+async function ignoringDiskErrors<T>(work: () => Promise<T>): Promise<T | undefined> {
   try {
     return await work();
   } catch (error) {
-    if (!(error instanceof NoRoomError || error instanceof DiskError)) throw error;
+    if (!isDiskFailure(error)) throw error;
     return undefined;
   }
 }

@@ -7,24 +7,11 @@
  *   the chain, and recovery would drop the others.
  * @module
  */
-import { NoRoomError } from "../base/disk-errors.ts";
-import type { Clock } from "../host/clock.ts";
-import type { Hash } from "../host/hash.ts";
-import type { JournaledLog } from "./group-log.ts";
-import type { Journal } from "./journal.ts";
-import { type FlushedPositionWriter, isPinning, Relocation } from "./relocation.ts";
-import type { LogSettings } from "./settings.ts";
 
-/** Dependencies of journal reclamation. */
-export interface ReclamationContext {
-  readonly journal: Journal;
-  readonly clock: Clock;
-  readonly settings: LogSettings;
-  readonly hash: Hash;
-  readonly writeFlushedPosition: FlushedPositionWriter;
-  logs(): Iterable<JournaledLog>;
-  failed(error: Error): void;
-}
+import { NoRoomError } from "../base/disk-errors.ts";
+import type { LogContext } from "./context.ts";
+import type { JournaledLog } from "./group-log.ts";
+import { isPinning, Relocation } from "./relocation.ts";
 
 /** The reclamation of one file. */
 interface FileReclamation {
@@ -38,7 +25,7 @@ interface FileReclamation {
   running: number;
   isRelocating: boolean;
   /** Space left in the journal when the reclamation began. */
-  readonly roomBytes: number;
+  readonly freeBytes: number;
 }
 
 const flushesAtOnce = 2;
@@ -48,14 +35,16 @@ const retryMs = 1000;
 
 /** Reclaims the files of one journal, one at a time. */
 export class JournalReclamation {
-  readonly #context: ReclamationContext;
+  readonly #context: LogContext;
+  readonly #logs: ReadonlyMap<number, JournaledLog>;
   #current: FileReclamation | undefined;
   #retryAtMs = 0;
   #stopped = false;
   /** Running flushes and relocations. */
   readonly #running = new Set<Promise<void>>();
 
-  constructor(context: ReclamationContext) {
+  constructor(context: LogContext, logs: ReadonlyMap<number, JournaledLog>) {
+    this.#logs = logs;
     this.#context = context;
   }
 
@@ -87,12 +76,11 @@ export class JournalReclamation {
 
   /** Relocates the unflushed batches of corrupt logs, which can't be flushed. Uses the reserved space. */
   async #relocateCorrupt(slot: number): Promise<void> {
-    const { journal, settings, writeFlushedPosition, hash } = this.#context;
     const corrupt = this.#pinning(slot).filter(({ state }) => state.corruption !== undefined);
     const bytes = corrupt.reduce((sum, { state }) => sum + state.unflushed.bytes, 0);
-    if (bytes > settings.reservedBytes / 4)
+    if (bytes > this.#context.settings.reservedBytes / 4)
       throw new NoRoomError("unflushed batches of corrupt streams fill the journal");
-    await new Relocation(corrupt, slot, journal, { writeFlushedPosition, hash, urgent: true }).run();
+    await new Relocation(corrupt, slot, this.#context, { urgent: true }).run();
   }
 
   /** Starts no new work. Resolves when nothing is running. */
@@ -110,7 +98,7 @@ export class JournalReclamation {
   }
 
   #begin(slot: number): FileReclamation {
-    const { journal, settings, writeFlushedPosition, hash } = this.#context;
+    const { journal, settings } = this.#context;
     // rule flush-largest-tails
     const all = this.#pinning(slot).sort((a, b) => b.state.unflushed.bytes - a.state.unflushed.bytes);
     const small: JournaledLog[] = [];
@@ -129,19 +117,16 @@ export class JournalReclamation {
     const reclamation = {
       slot,
       toFlush: pinning,
-      relocation: new Relocation(small, slot, journal, { writeFlushedPosition, hash, urgent: false }),
+      relocation: new Relocation(small, slot, this.#context, { urgent: false }),
       allBytes,
       leftBytes: allBytes,
       running: 0,
       isRelocating: false,
-      roomBytes: Math.max(journal.roomBytes, 1),
+      freeBytes: Math.max(journal.freeBytes, 1),
     };
     // Corrupt logs are relocated first, while the journal has the space.
     if (corrupt.length > 0)
-      this.#runStep(
-        reclamation,
-        new Relocation(corrupt, slot, journal, { writeFlushedPosition, hash, urgent: false }).run(),
-      );
+      this.#runStep(reclamation, new Relocation(corrupt, slot, this.#context, { urgent: false }).run());
     return reclamation;
   }
 
@@ -156,7 +141,7 @@ export class JournalReclamation {
 
   #continue(reclamation: FileReclamation): void {
     const { journal } = this.#context;
-    const usedFraction = 1 - journal.roomBytes / reclamation.roomBytes;
+    const usedFraction = 1 - journal.freeBytes / reclamation.freeBytes;
     const dueBytes = reclamation.allBytes * Math.min(usedFraction / doneBy, 1);
     while (reclamation.running < flushesAtOnce && reclamation.allBytes - reclamation.leftBytes <= dueBytes) {
       const log = reclamation.toFlush.shift();
@@ -192,6 +177,6 @@ export class JournalReclamation {
 
   /** Logs with unflushed batches in a file. */
   #pinning(slot: number): JournaledLog[] {
-    return [...this.#context.logs()].filter((log) => isPinning(log, slot, this.#context.journal));
+    return [...this.#logs.values()].filter((log) => isPinning(log, slot, this.#context.journal));
   }
 }

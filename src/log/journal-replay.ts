@@ -2,6 +2,7 @@
  * Rebuilds the state of each group from the records of the journal.
  * @module
  */
+
 import { present } from "../base/assert.ts";
 import type { BatchHeader } from "../base/batch.ts";
 import { viewOf } from "../base/bytes.ts";
@@ -11,7 +12,7 @@ import { FrameKind, lifeBody, RecordKind, recordHeader } from "./format.ts";
 import { type Frame, type FrameRecord, recordsOf } from "./frame-reader.ts";
 import {
   type GroupState,
-  logBeginning,
+  newGroupState,
   readBase,
   readFloor,
   readLogBegin,
@@ -82,21 +83,8 @@ export class JournalReplay {
 
   #made(record: FrameRecord): void {
     const batch = batchIn(record);
-    const start = logBeginning(batch.baseOffset);
-    const unflushed = new UnflushedBatches(0);
-    const flushed: SegmentPosition = { end: start, segment: 0, position: 0, commitIndex: 0 };
-    const state = {
-      vote: { term: 0 },
-      life: 0,
-      floor: { term: 0, index: 0 },
-      base: { index: 0, offset: batch.baseOffset },
-      hasFiles: false,
-      flushed,
-      note: new Uint8Array(0),
-      openTruncation: undefined,
-    };
-    const { logNumber } = record;
-    const group: ReplayedGroup = { logNumber, state, unflushed, end: start, expectedEnd: undefined, orphans: [] };
+    const state = newGroupState(batch.baseOffset, new Uint8Array(0));
+    const group = replayedGroup(record.logNumber, state, state.flushed.end);
     this.groups.set(record.group, group);
     push(group, batch, record.position);
   }
@@ -115,15 +103,7 @@ export class JournalReplay {
     }
     // If batches between the flushed position and the snapshot's end are in no frame, they were flushed. A later record
     // confirms that, or recovery finds them in the segments.
-    const [unflushed, { logNumber }] = [new UnflushedBatches(end.index), record];
-    this.groups.set(record.group, {
-      logNumber,
-      state,
-      unflushed,
-      end,
-      expectedEnd: undefined,
-      orphans: known?.orphans ?? [],
-    });
+    this.groups.set(record.group, replayedGroup(record.logNumber, state, end, known?.orphans));
   }
 
   #change(record: FrameRecord): void {
@@ -188,6 +168,16 @@ export class JournalReplay {
     if (isNext) push(group, batch, record.position);
     else group.orphans.push(batch.index);
   }
+}
+
+/** A group whose list of unflushed batches is empty, and begins at `end`. */
+function replayedGroup(
+  logNumber: number,
+  state: ReplayedState,
+  end: LogPosition,
+  orphans: number[] = [],
+): ReplayedGroup {
+  return { logNumber, state, unflushed: new UnflushedBatches(end.index), end, expectedEnd: undefined, orphans };
 }
 
 function batchIn({ body, group }: FrameRecord): BatchHeader {

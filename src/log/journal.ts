@@ -8,6 +8,7 @@
  * - A file is reused when it has no unflushed batches, and a synced frame has recorded that (`freed`).
  * @module
  */
+
 import { assert } from "../base/assert.ts";
 import { roundUp } from "../base/bytes.ts";
 import { NoRoomError } from "../base/disk-errors.ts";
@@ -15,6 +16,7 @@ import type { Clock } from "../host/clock.ts";
 import type { Hash } from "../host/hash.ts";
 import type { FlushedPositions } from "./flushed-positions.ts";
 import { FrameKind, frameHeader } from "./format.ts";
+import type { FrameOwner } from "./frame-reader.ts";
 import { FrameArena, FrameBuilder } from "./frame-writer.ts";
 import type { StoppedJournal } from "./journal-index.ts";
 import { Ring, type RingContext, type RingFile, type RingState } from "./ring.ts";
@@ -58,8 +60,7 @@ export interface JournalHost {
 
 /** Owner and dependencies of the journal. */
 export interface JournalContext extends RingContext {
-  readonly diskId: Uint8Array;
-  readonly crcKey: number;
+  readonly owner: FrameOwner;
   readonly clock: Clock;
   readonly hash: Hash;
   readonly host: JournalHost;
@@ -139,8 +140,8 @@ export class Journal {
   }
 
   /** Space for frames before the oldest file must be reused. */
-  get roomBytes(): number {
-    return this.#ring.roomBytes;
+  get freeBytes(): number {
+    return this.#ring.freeBytes;
   }
 
   /** Number of the file that contains a ring position. */
@@ -158,7 +159,7 @@ export class Journal {
   /** Writes the startup records before all others, in one frame or more. They may use the reserved space. */
   async open(contributor: Contributor): Promise<void> {
     const opening = this.#writeStart(contributor);
-    // rule start-writes-alone: flushes that make room produce flushed positions, which must wait for these records
+    // rule start-writes-alone: flushes that free space produce flushed positions, which must wait for these records
     this.#run(() => opening.catch(() => {}));
     await opening;
   }
@@ -174,7 +175,7 @@ export class Journal {
       await this.#write(frame, 0);
       contributor.written();
     }
-    await this.#restoreRoom();
+    await this.#restoreReserve();
   }
 
   /** Writes flushed positions after a delay, unless an earlier frame includes them. */
@@ -218,7 +219,7 @@ export class Journal {
     await this.idle();
     this.#stopped = true;
     if (!isClean) return undefined;
-    if (this.#snapshotFrameBytes() > this.#ring.room(this.#reclaimReserveBytes)) await this.#nextFile();
+    if (this.#snapshotFrameBytes() > this.#ring.frameCapacity(this.#reclaimReserveBytes)) await this.#nextFile();
     const ring = this.#ring;
     const [frame, position, freed] = [this.#snapshot(FrameKind.clean), ring.head, this.#freed];
     await ring.append(frame, 0);
@@ -303,11 +304,11 @@ export class Journal {
     }
   }
 
-  /** Writes one frame with the records of waiting contributors, or makes room for it. */
+  /** Writes one frame with the records of waiting contributors, or makes space for it. */
   async #writeReady(ready: readonly Contributor[]): Promise<void> {
     const { settings, host } = this.#context;
     // Keep the reserved space at the end of the current file only if no other file is free. Any file may turn out to be
-    // the last one, because the disk may have no room for another.
+    // the last one, because the disk may have no space for another.
     const frame = this.#begin(this.#ring.freeFile ? 0 : settings.reservedBytes);
     if (!frame) return await this.#nextFile();
     const contributors = this.#collect(frame, ready);
@@ -363,11 +364,11 @@ export class Journal {
     return this.#ring.freeFile ? 0 : frameHeader.border;
   }
 
-  /** Begins a frame; `undefined` if the current file has no room. */
+  /** Begins a frame; `undefined` if the current file is full. */
   #begin(reservedBytes: number): FrameBuilder | undefined {
-    const room = this.#ring.room(reservedBytes);
-    if (room < frameHeader.border) return undefined;
-    return this.#arena.begin(this.#ring.current.logicalPosition + this.#ring.head, room);
+    const maxBytes = this.#ring.frameCapacity(reservedBytes);
+    if (maxBytes < frameHeader.border) return undefined;
+    return this.#arena.begin(this.#ring.current.logicalPosition + this.#ring.head, maxBytes);
   }
 
   /** Collects records from contributors in order, until the frame is full. Returns those that added any. */
@@ -401,7 +402,8 @@ export class Journal {
   }
 
   #finish(frame: FrameBuilder, kind: FrameKind): Uint8Array {
-    const { hash, diskId, crcKey } = this.#context;
+    const { hash, owner } = this.#context;
+    const { diskId, crcKey } = owner;
     const [number, incarnation, freed] = [this.#nextNumber, this.#incarnation, this.#freed];
     const { files } = this.#ring;
     return frame.finish({ kind, files, number, incarnation, freed, diskId, crcKey }, hash);
@@ -419,8 +421,9 @@ export class Journal {
   }
 
   /** Moves to the next file if possible, so that repeated restarts don't use up the reserved space. */
-  async #restoreRoom(): Promise<void> {
-    if (this.#ring.freeFile || this.#ring.room(this.#context.settings.reservedBytes) >= frameHeader.border) return;
+  async #restoreReserve(): Promise<void> {
+    if (this.#ring.freeFile || this.#ring.frameCapacity(this.#context.settings.reservedBytes) >= frameHeader.border)
+      return;
     try {
       await this.#nextFile();
     } catch (error) {

@@ -2,8 +2,10 @@
  * Removes files that no journal record refers to.
  * @module
  */
+
 import { NoRoomError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
+import { numberedNames } from "./files.ts";
 
 /**
  * Removes the folder of a group. Unless the disk is full, it is first moved to `leftover/`, so that it disappears
@@ -34,7 +36,7 @@ async function move(disk: Disk, path: string, folder: string, name: string): Pro
 /** Removes the folders of groups that don't exist. Folders with other names don't belong to tailrace, and stay. */
 export async function removeLeftovers(disk: Disk, path: string, exists: (group: number) => boolean): Promise<void> {
   await disk.remove(`${path}/leftover`);
-  for (const name of (await disk.list(`${path}/groups`)) ?? []) {
-    if (/^\d+$/.test(name) && !exists(Number(name))) await disk.remove(`${path}/groups/${name}`);
+  for (const name of await numberedNames(disk, `${path}/groups`)) {
+    if (!exists(Number(name))) await disk.remove(`${path}/groups/${name}`);
   }
 }

@@ -4,6 +4,7 @@
  * first.
  * @module
  */
+
 import { assert, present } from "../base/assert.ts";
 import { BatchKind } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
@@ -11,24 +12,18 @@ import { DiskError, NoRoomError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
 import { readBatch } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
-import { baseBody, logBody, markBody, RecordKind, recordHeader, segmentName } from "./format.ts";
-import {
-  noteBytes,
-  type SegmentPosition,
-  writeBase,
-  writeLogBegin,
-  writeNote,
-  writeSegmentPosition,
-} from "./group-state.ts";
+import { createFile } from "./files.ts";
+import { baseBody, logBody, RecordKind, recordHeader, segmentName } from "./format.ts";
+import { type SegmentPosition, writeBase, writeLogBegin } from "./group-state.ts";
 import { saveHardState, setNote } from "./hard-state.ts";
 import type { LogReader } from "./log-reader.ts";
+import { noteRecord, positionRecord, writeRecords } from "./log-records.ts";
 import type { LogState } from "./log-state.ts";
+import { setEnd } from "./log-state.ts";
 import { truncateFiles } from "./segment-truncation.ts";
 import type { Segments } from "./segments.ts";
 import { positionAfter } from "./stored-batch.ts";
-import type { LogPosition } from "./types.ts";
 import { UnflushedBatches } from "./unflushed.ts";
-import { writeRecord } from "./urgent-record.ts";
 
 /** The parts of a log that a change needs. No write is in progress or begins during the change. */
 export interface ChangedLog {
@@ -45,48 +40,26 @@ export interface ChangedLog {
  */
 export async function truncateSuffix(log: ChangedLog, index: number, note?: Uint8Array): Promise<void> {
   const { state, segments, reader, context } = log;
-  assert(
-    index > state.base.index,
-    `group ${state.group} is truncated to ${index}, at or below its base ${state.base.index}`,
-  );
+  assertAboveBase(state, index);
   assert(index >= state.committed, `group ${state.group} is truncated to ${index}, below its commit index`);
   if (index >= state.durable.index) {
     if (note && !sameBytes(note, state.note)) await saveHardState(state, context, { note });
     return;
   }
-  const end = await positionBefore(reader, index);
+  const end = positionAfter(present(await reader.batchAt(index - 1), `batch ${index - 1} does not exist`));
   const isUnflushed = index >= state.unflushed.startIndex;
   const place = isUnflushed
     ? state.flushed
     : { ...(await segments.placeAfter(index - 1)), commitIndex: state.committed };
   const to: SegmentPosition = { ...place, end };
-  await writeRecord(context, state.group, {
-    // The note goes into the same frame. Written separately, it could be lost in a crash or overwrite a later note.
-    fits: (frame) => frame.fits(markBody.bytes, ...(note ? [noteBytes(note)] : [])),
-    add: (frame) => {
-      if (note) writeNote(frame.bytes, frame.add(RecordKind.note, state.group, state.logNumber, noteBytes(note)), note);
-      const flags = isUnflushed ? 0 : recordHeader.cutsSegments;
-      writeSegmentPosition(
-        frame.bytes,
-        frame.add(RecordKind.cut, state.group, state.logNumber, markBody.bytes, flags),
-        to,
-      );
-    },
-    written: () => {
-      state.durable = end;
-      state.assigned = end;
-      state.machine.truncate(index);
-      if (note) setNote(state, context, note);
-      if (isUnflushed) {
-        state.unflushed.truncateTo(index);
-        return;
-      }
-      state.unflushed = new UnflushedBatches(index);
-      state.flushed = to;
-      state.openTruncation = to;
-      // A flushed position that is not written yet would be beyond the new end.
-      context.dropFlushedPosition(state.group);
-    },
+  const truncation = positionRecord(RecordKind.cut, to, isUnflushed ? 0 : recordHeader.cutsSegments);
+  // The note goes into the same frame. Written separately, it could be lost in a crash or overwrite a later note.
+  await writeRecords(log, note ? [noteRecord(note), truncation] : [truncation], () => {
+    setEnd(state, end);
+    state.machine.truncate(index);
+    if (note) setNote(state, context, note);
+    if (isUnflushed) state.unflushed.truncateTo(index);
+    else openTruncation(log, to);
   });
   if (isUnflushed) return;
   await segments.truncateTo(to);
@@ -102,37 +75,34 @@ export async function truncateSuffix(log: ChangedLog, index: number, note?: Uint
  * Truncates a corrupt log at `to`, where its valid batches end. This may remove committed batches: the operator has
  * accepted the loss.
  */
-export async function truncateCorrupt(
-  { state, segments, context }: Omit<ChangedLog, "reader">,
-  to: SegmentPosition,
-): Promise<void> {
+export async function truncateCorrupt(log: ChangedLog, to: SegmentPosition): Promise<void> {
+  const { state, segments } = log;
   const { end } = to;
-  assert(
-    end.index > state.base.index,
-    `group ${state.group} is truncated to ${end.index}, at or below its base ${state.base.index}`,
-  );
+  assertAboveBase(state, end.index);
   const position: SegmentPosition = { ...to, commitIndex: Math.min(end.index, state.committed) };
-  await writeRecord(context, state.group, {
-    fits: (frame) => frame.fits(markBody.bytes),
-    add: (frame) => {
-      const at = frame.add(RecordKind.cut, state.group, state.logNumber, markBody.bytes, recordHeader.cutsSegments);
-      writeSegmentPosition(frame.bytes, at, position);
-    },
-    written: () => {
-      state.durable = end;
-      state.assigned = end;
-      state.machine.truncate(end.index);
-      state.unflushed = new UnflushedBatches(end.index);
-      state.flushed = position;
-      state.openTruncation = position;
-      state.committed = position.commitIndex;
-      if (state.commit.index > end.index) state.commit = { index: end.index, offset: end.offset };
-      state.corruption = undefined;
-      context.dropFlushedPosition(state.group);
-    },
+  await writeRecords(log, [positionRecord(RecordKind.cut, position, recordHeader.cutsSegments)], () => {
+    setEnd(state, end);
+    state.machine.truncate(end.index);
+    openTruncation(log, position);
+    state.committed = position.commitIndex;
+    if (state.commit.index > end.index) state.commit = { index: end.index, offset: end.offset };
+    state.corruption = undefined;
   });
   await segments.truncateTo(position);
-  await finishTruncation({ state, segments, context });
+  await finishTruncation(log);
+}
+
+function assertAboveBase({ group, base }: LogState, index: number): void {
+  assert(index > base.index, `group ${group} is truncated to ${index}, at or below its base ${base.index}`);
+}
+
+/** Applies a durable truncation of segments to the log's state. `finishTruncation` applies it to the files. */
+function openTruncation({ state, context }: ChangedLog, to: SegmentPosition): void {
+  state.unflushed = new UnflushedBatches(to.end.index);
+  state.flushed = to;
+  state.openTruncation = to;
+  // A flushed position that is not written yet would be beyond the new end.
+  context.flushedPositions.drop(state.group);
 }
 
 /**
@@ -150,39 +120,28 @@ export async function finishTruncation({ state, segments, context }: Omit<Change
     throw new DiskError(`Cannot truncate the log in ${segments.folder}: segment ${place.segment} is missing`);
   context.counters.syncs.other += 1;
   context.counters.syncs.folder += 1;
-  await writeRecord(context, state.group, {
-    fits: (frame) => frame.fits(0),
-    add: (frame) => {
-      frame.add(RecordKind.cutDone, state.group, state.logNumber, 0);
-    },
-    written: () => {
-      state.openTruncation = undefined;
-    },
+  await writeRecords({ state, context }, [{ kind: RecordKind.cutDone, bodyBytes: 0 }], () => {
+    state.openTruncation = undefined;
   });
 }
 
 /** Moves the base to a committed checkpoint that begins a segment, then removes the files below it. */
 export async function truncatePrefix(log: ChangedLog, checkpointIndex: number): Promise<void> {
-  const { state, segments, reader, context } = log;
+  const { state, segments, reader } = log;
   // rule log-starts-below-commit
   assert(checkpointIndex < state.committed, `the checkpoint at ${checkpointIndex} is not committed`);
   if (checkpointIndex <= state.base.index) return;
   const segment = segments.beginningAt(checkpointIndex);
   // This read throws if the segment's file is missing. If it succeeds, no segment ever began at this index, and the
   // assertion below fails.
-  if (!segment) await reader.read({ from: { index: checkpointIndex }, belowIndex: checkpointIndex + 1, maxBytes: 1 });
+  if (!segment) await reader.batchAt(checkpointIndex);
   assert(segment !== undefined, `no segment of group ${state.group} begins at ${checkpointIndex}`);
   const base = { index: checkpointIndex, offset: (await segment.first()).baseOffset };
+  const write = (into: Uint8Array, at: number) => writeBase(into, at, base);
   // rule record-base-before-removal
-  await writeRecord(context, state.group, {
-    fits: (frame) => frame.fits(baseBody.bytes),
-    add: (frame) => {
-      writeBase(frame.bytes, frame.add(RecordKind.base, state.group, state.logNumber, baseBody.bytes), base);
-    },
-    written: () => {
-      state.base = base;
-      if (state.commit.index < base.index) state.commit = base;
-    },
+  await writeRecords(log, [{ kind: RecordKind.base, bodyBytes: baseBody.bytes, write }], () => {
+    state.base = base;
+    if (state.commit.index < base.index) state.commit = base;
   });
   await segments.removeBefore(checkpointIndex);
 }
@@ -198,13 +157,7 @@ export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promi
   assert(batch?.kind === BatchKind.checkpoint, `the batch to install is not a checkpoint of group ${state.group}`);
   const logNumber = state.logNumber + 1;
   const folder = `${groupsFolder}/${state.group}/${logNumber}`;
-  const end: LogPosition = {
-    index: batch.index + 1,
-    offset: batch.baseOffset,
-    appendTimeMicros: batch.appendTimeMicros,
-    term: batch.term,
-    digest: batch.digest.slice(),
-  };
+  const end = positionAfter(batch);
   const base = { index: batch.index, offset: batch.baseOffset };
   const position: SegmentPosition = { end, segment: batch.index, position: checkpoint.length, commitIndex: end.index };
   const oldFolder = segments.folder;
@@ -218,36 +171,27 @@ export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promi
     await folderSyncs.sync(folder);
     await folderSyncs.sync(`${groupsFolder}/${state.group}`);
     await folderSyncs.sync(groupsFolder);
-    await writeRecord(context, state.group, {
-      fits: (frame) => frame.fits(logBody.bytes),
-      add: (frame) => {
-        writeLogBegin(frame.bytes, frame.add(RecordKind.log, state.group, logNumber, logBody.bytes), base, position);
-      },
-      written: () => {
-        state.logNumber = logNumber;
-        state.base = base;
-        state.flushed = position;
-        state.openTruncation = undefined;
-        state.hasFiles = true;
-        state.unflushed = new UnflushedBatches(end.index);
-        state.durable = end;
-        state.assigned = end;
-        state.machine.truncate(0);
-        state.commit = { index: end.index, offset: end.offset };
-        state.committed = end.index;
-        state.corruption = undefined;
-        segments.restart(folder, [{ firstIndex: batch.index, sizeBytes: checkpoint.length }]);
-        context.dropFlushedPosition(state.group);
-      },
+    const write = (into: Uint8Array, at: number) => writeLogBegin(into, at, base, position);
+    await writeRecords(log, [{ kind: RecordKind.log, logNumber, bodyBytes: logBody.bytes, write }], () => {
+      state.logNumber = logNumber;
+      state.base = base;
+      state.flushed = position;
+      state.openTruncation = undefined;
+      state.hasFiles = true;
+      state.unflushed = new UnflushedBatches(end.index);
+      setEnd(state, end);
+      state.machine.truncate(0);
+      state.commit = { index: end.index, offset: end.offset };
+      state.committed = end.index;
+      state.corruption = undefined;
+      segments.restart(folder, [{ firstIndex: batch.index, sizeBytes: checkpoint.length }]);
+      context.flushedPositions.drop(state.group);
     });
   } catch (error) {
     if (error instanceof NoRoomError) await disk.remove(folder);
     throw error;
   }
-  await context.handles.closeBelow(oldFolder);
-  await disk.remove(oldFolder);
-  // A read may have reopened a file during the removal, and its handle would pin the disk space.
-  await context.handles.closeBelow(oldFolder);
+  await context.handles.removeFolder(oldFolder, () => disk.remove(oldFolder));
 }
 
 /**
@@ -255,7 +199,7 @@ export async function installLog(log: ChangedLog, checkpoint: Uint8Array): Promi
  * @throws {NoRoomError}
  */
 async function writeFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
-  const file = present(await disk.open(path, { create: true }), `${path} could not be created`);
+  const file = await createFile(disk, path);
   try {
     await file.write([bytes], 0);
     await file.truncate(bytes.length);
@@ -264,11 +208,4 @@ async function writeFile(disk: Disk, path: string, bytes: Uint8Array): Promise<v
   } finally {
     await file.close();
   }
-}
-
-/** The end of the log after a truncation to `index`. */
-async function positionBefore(reader: LogReader, index: number): Promise<LogPosition> {
-  const [before] = await reader.read({ from: { index: index - 1 }, belowIndex: index, maxBytes: 1 });
-  const batch = present(before, `batch ${index - 1} does not exist`);
-  return positionAfter(batch);
 }

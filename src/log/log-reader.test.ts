@@ -27,8 +27,12 @@ const appends = fc.array(
 
 /** Small journal files, so that a few batches are unflushed, and segments have a few batches each. */
 const settings: LogOptions = {
-  ...{ journalUnitBytes: 64 * kibibyte, journalFileBytes: 64 * kibibyte, journalFiles: 2 },
-  ...{ unflushedMaxBytes: 5 * kibibyte, segmentHandles: 1, indexMemoryBytes: 100 },
+  journalUnitBytes: 64 * kibibyte,
+  journalFileBytes: 64 * kibibyte,
+  journalFiles: 2,
+  unflushedMaxBytes: 5 * kibibyte,
+  segmentHandles: 1,
+  indexMemoryBytes: 100,
 };
 
 class World {
@@ -59,7 +63,11 @@ class World {
 
 function make(folder: DataFolder): GroupLog {
   const { log } = folder.create({
-    ...{ group, checkpointState: new Uint8Array(3), startOffset: 100, appendTimeMicros: 1, note: new Uint8Array(0) },
+    group,
+    checkpointState: new Uint8Array(3),
+    startOffset: 100,
+    appendTimeMicros: 1,
+    note: new Uint8Array(0),
   });
   endSegments(log, { maxBytes: 6 * kibibyte, maxAgeMicros: 1e12 }, () => new Uint8Array(200));
   log.onDurable(() => log.setCommit(log.durableEnd.index));

@@ -3,23 +3,33 @@
  * checks again where the next batch is.
  * @module
  */
+
 import { assert, present } from "../base/assert.ts";
 import { type BatchHeader, BatchKind, batchHeaderBytes, type StoredBatch } from "../base/batch.ts";
+import { joinBytes } from "../base/bytes.ts";
 import type { TailraceError } from "../base/errors.ts";
 import { batchBytes, readBatch, readHeader } from "./batch-reader.ts";
 import type { LogContext } from "./context.ts";
+import { corruptAt, isCorruption, missingIn } from "./corruption-errors.ts";
+import { batchHeader } from "./format.ts";
 import type { LogState } from "./log-state.ts";
 import { readRing } from "./ring-reader.ts";
-import { corruptAt, isCorruption, missingIn } from "./segment.ts";
 import type { Segments, Wanted } from "./segments.ts";
 import type { LogReadRequest } from "./types.ts";
 import type { UnflushedBatch } from "./unflushed.ts";
-import { copyOf, type Unsynced } from "./unsynced.ts";
 
 /** Bytes of unflushed batches that are read at once for their headers. */
 const headerScanBytes = 256 << 10;
 /** After a batch of at least this size, a read stops if another batch of the same size would exceed its limit. */
 export const largeBatchBytes = 32 << 10;
+
+/**
+ * The batches from `fromIndex` on that are not durable at the moment, in order. A batch's memory may be reused once the
+ * batch is durable, so a caller that keeps a batch must copy it.
+ */
+export interface Unsynced {
+  unsynced(fromIndex: number): Iterable<StoredBatch>;
+}
 
 /** Reads one log. */
 export class LogReader {
@@ -75,6 +85,12 @@ export class LogReader {
     return batches;
   }
 
+  /** The durable batch at `index`; `undefined` outside the log. */
+  async batchAt(index: number): Promise<StoredBatch | undefined> {
+    const [batch] = await this.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
+    return batch;
+  }
+
   /** Position of the first batch that was appended at or after `micros`. */
   async findTime(micros: number, belowIndex: number): Promise<{ index: number; offset: number }> {
     const wanted: Wanted = {
@@ -87,7 +103,7 @@ export class LogReader {
     if (found) {
       // If an earlier file is missing, the batch before may have been the right one. So check that it exists.
       const { index } = found;
-      if (index > this.#log.base.index) await this.read({ from: { index: index - 1 }, belowIndex: index, maxBytes: 1 });
+      if (index > this.#log.base.index) await this.batchAt(index - 1);
       return { index, offset: found.baseOffset };
     }
     return { index: this.#log.commit.index, offset: this.#log.commit.offset };
@@ -95,8 +111,7 @@ export class LogReader {
 
   /** Base offset of the batch at `index`, which must exist. */
   async offsetAt(index: number): Promise<number> {
-    const [batch] = await this.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
-    return present(batch, `batch ${index} of group ${this.#log.group} does not exist`).baseOffset;
+    return present(await this.batchAt(index), `batch ${index} of group ${this.#log.group} does not exist`).baseOffset;
   }
 
   /** The newest durable checkpoint. */
@@ -104,7 +119,7 @@ export class LogReader {
     const { unflushed, flushed, base } = this.#log;
     // The active segment may begin with a checkpoint that is not durable yet.
     const index = unflushed.lastCheckpoint ?? Math.max(flushed.segment, base.index);
-    const [checkpoint] = await this.read({ from: { index }, belowIndex: index + 1, maxBytes: 1 });
+    const checkpoint = await this.batchAt(index);
     assert(checkpoint?.kind === BatchKind.checkpoint, `group ${this.#log.group} has no checkpoint at ${index}`);
     return checkpoint;
   }
@@ -326,5 +341,15 @@ function wantedFrom(from: LogReadRequest["from"]): Wanted {
     key: "baseOffset",
     value: offset,
     wanted: ({ baseOffset, recordCount }) => baseOffset >= offset || baseOffset + recordCount > offset,
+  };
+}
+
+function copyOf(batch: StoredBatch): StoredBatch {
+  const whole = joinBytes([batch.header, batch.payload]);
+  return {
+    ...batch,
+    digest: whole.subarray(batchHeader.digestAt, batchHeader.bytes),
+    header: whole.subarray(0, batchHeader.bytes),
+    payload: whole.subarray(batchHeader.bytes),
   };
 }

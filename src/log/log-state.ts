@@ -7,7 +7,7 @@
  */
 import type { GroupState, SegmentPosition } from "./group-state.ts";
 import type { Floor, LogPosition, StateMachine, Vote } from "./types.ts";
-import { UnflushedBatches } from "./unflushed.ts";
+import type { UnflushedBatches } from "./unflushed.ts";
 
 /** Positions and settings of one log. */
 export interface LogState {
@@ -105,7 +105,8 @@ export function isFlushed(log: LogState): boolean {
   return log.hasFiles || log.flushed.end.index > log.base.index;
 }
 
-/** An empty list that begins where the segments end. */
-export function unflushedFrom(flushed: SegmentPosition): UnflushedBatches {
-  return new UnflushedBatches(flushed.end.index);
+/** Sets the end of a log while no batch is being written. */
+export function setEnd(log: LogState, end: LogPosition): void {
+  log.durable = end;
+  log.assigned = end;
 }

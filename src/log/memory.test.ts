@@ -20,7 +20,11 @@ const mebibyte = 1 << 20;
 
 function open(name: string): Promise<DataFolder> {
   return openDataFolder({
-    ...{ path: path.join(root, name), disk: nodeDisk(), clock: systemClock, hash: systemHash, random: systemRandom },
+    path: path.join(root, name),
+    disk: nodeDisk(),
+    clock: systemClock,
+    hash: systemHash,
+    random: systemRandom,
     settings: {
       journalFileBytes: 16 * mebibyte,
       journalFiles: 2,

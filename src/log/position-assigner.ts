@@ -3,6 +3,7 @@
  * already has its position, which must be the next one.
  * @module
  */
+
 import { assert } from "../base/assert.ts";
 import type { StoredBatch } from "../base/batch.ts";
 import { writeBatchHeader } from "./batch-writer.ts";
@@ -11,7 +12,7 @@ import { batchHeader, digestBytes, RecordKind, voteBody } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
 import { noteBytes, writeNote, writeVote } from "./group-state.ts";
 import type { LogState } from "./log-state.ts";
-import type { PendingAppend } from "./pending-append.ts";
+import type { PendingAppend } from "./queued-appends.ts";
 import type { Rolling } from "./rolling.ts";
 import { BatchRejectedError, type VerifiedBatch } from "./stored-batch.ts";
 import type { LogPosition } from "./types.ts";
@@ -54,7 +55,7 @@ export class PositionAssigner {
     return new BatchRejectedError(this.#state.group, { index, why });
   }
 
-  /** Whether a frame has room for the batch and the records that belong to it. */
+  /** Whether a frame has space for the batch and the records that belong to it. */
   fits(pending: PendingAppend, frame: FrameBuilder): boolean {
     const vote = pending.batch.begins ? [voteBody.bytes] : [];
     const note = this.#noteOf(pending);

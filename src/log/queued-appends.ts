@@ -1,5 +1,43 @@
-import type { PendingAppend, PositionedAppend } from "./pending-append.ts";
-import type { LogPosition } from "./types.ts";
+import type { StoredBatch } from "../base/batch.ts";
+import { batchHeaderBytes } from "../base/batch.ts";
+import type { VerifiedBatch } from "./stored-batch.ts";
+import type { AppendedBatch, LogPosition, Proposal } from "./types.ts";
+
+const ignore = () => {};
+
+/** An append that is queued or being written. */
+export class PendingAppend {
+  readonly batch: Proposal;
+  /** Set for a batch from the leader. Such a batch already has a position, and its header is copied. */
+  readonly stored: VerifiedBatch | undefined;
+  /** Set for batch 0, which creates the group. All replicas give it the same append time. */
+  readonly made: { readonly appendTimeMicros: number } | undefined;
+  readonly bytes: number;
+  /** The batch must go through the journal whatever the size of the write, because other records accompany it. */
+  readonly journaled: boolean;
+  /** A checkpoint that the log added itself. It is valid for one position only, and no caller waits for it. */
+  isDueCheckpoint = false;
+  resolve: (appended: AppendedBatch) => void = ignore;
+  reject: (error: Error) => void = ignore;
+  /** The result, once the position is assigned. */
+  appended: AppendedBatch | undefined = undefined;
+  /** The batch as it is stored, once it has a position. */
+  positioned: StoredBatch | undefined;
+  /** Position of the batch in the journal. */
+  ringPosition = 0;
+
+  constructor(batch: Proposal, stored?: VerifiedBatch, made?: PendingAppend["made"]) {
+    this.batch = batch;
+    this.stored = stored;
+    this.made = made;
+    this.bytes = batchHeaderBytes + batch.payload.length;
+    this.journaled = made !== undefined || batch.begins !== undefined || batch.note !== undefined;
+    this.positioned = stored?.batch;
+  }
+}
+
+/** An append of a replicated batch, whose position is known. */
+type PositionedAppend = PendingAppend & { readonly stored: VerifiedBatch };
 
 /** The appends of a log that are not being written yet, in the order of the calls. */
 export class QueuedAppends {
@@ -43,6 +81,7 @@ export class QueuedAppends {
 
   /** Adds the log's own checkpoint at the front. The positions of the others are unknown from then on. */
   putFirst(pending: PendingAppend): void {
+    pending.isDueCheckpoint = true;
     this.#waiting.unshift(pending);
     this.#bytes += pending.bytes;
     this.#positioned = 0;

@@ -3,16 +3,20 @@
  * result is made durable.
  * @module
  */
+
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { Disk } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
-import { batchHeader, digestBytes, inDataFolder, segmentName } from "./format.ts";
+import { numberedNames } from "./files.ts";
+import { batchHeader, inDataFolder, segmentName } from "./format.ts";
 import type { JournalReplay, ReplayedGroup } from "./journal-replay.ts";
-import { type LogState, logStateOf, unflushedFrom } from "./log-state.ts";
-import { firstSegment, type ListedSegments, listSegments, type SegmentSize } from "./segment-files.ts";
+import { type LogState, logStateOf, setEnd } from "./log-state.ts";
+import { firstSegment, type ListedSegments, listSegments } from "./segment-files.ts";
 import { recoverSegments, removeLeftovers } from "./segment-recovery.ts";
 import { scanSegments } from "./segment-scan.ts";
 import { truncateFiles } from "./segment-truncation.ts";
+import type { SegmentSize } from "./types.ts";
+import { UnflushedBatches } from "./unflushed.ts";
 
 /** A recovered log. */
 export interface FoundLog {
@@ -44,7 +48,7 @@ export interface RecoveryInput {
   readonly clean: boolean;
   /** See `DataFolderOptions`. */
   readonly idsFrom: number | undefined;
-  readonly progress?: (done: number, all: number) => void;
+  readonly progress: ((done: number, all: number) => void) | undefined;
 }
 
 const atOnce = 16;
@@ -54,7 +58,7 @@ const atOnce = 16;
  * @throws {DataFolderError} The journal is older than the segments.
  */
 export async function recoverLogs(input: RecoveryInput): Promise<RecoveredLogs> {
-  const names = new Set((await input.disk.list(input.groupsFolder)) ?? []);
+  const names = new Set(await numberedNames(input.disk, input.groupsFolder));
   const waiting = [...input.replayed.groups];
   const all = waiting.length;
   const logs: FoundLog[] = [];
@@ -107,7 +111,7 @@ async function rejectOlderJournal(
   if (nextId === undefined) return;
   for (const name of names) {
     const group = Number(name);
-    if (!/^\d+$/.test(name) || group < nextId || replayed.groups.has(group)) continue;
+    if (group < nextId || replayed.groups.has(group)) continue;
     for (const logNumber of (await disk.list(`${groupsFolder}/${name}`)) ?? []) {
       const folder = `${groupsFolder}/${name}/${logNumber}`;
       const segment = await firstSegment(disk, hash, { group, folder });
@@ -142,7 +146,8 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
       hasSegments || hasFolder
         ? await listSegments(disk, hash, { ...files, endIndex: replayed.end.index })
         : noSegments;
-    const log = setEnd(logStateOf(group, logNumber, state, unflushed), replayed);
+    const log = logStateOf(group, logNumber, state, unflushed);
+    recoverEnd(log, replayed);
     log.corruption ??= corruption;
     const found = { state: log, segments, moved: false, dropped: countOrphans(log, replayed) };
     const stopped: StoppedLog | undefined = hasFolder ? { group, logNumber, folder, leftovers, beyond } : undefined;
@@ -151,7 +156,7 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
   const journaled = async (index: number) => {
     if (index < unflushed.startIndex || index >= unflushed.endIndex) return [];
     const header = await input.read(unflushed.entry(index).ringPosition, batchHeader.bytes);
-    return [header.slice(batchHeader.digestAt, batchHeader.digestAt + digestBytes)];
+    return [header.slice(batchHeader.digestAt, batchHeader.bytes)];
   };
   await removeOtherLogs(disk, `${input.groupsFolder}/${group}`, logNumber);
   // A crash may have interrupted the truncation, and truncating twice is harmless. The scan below reports a missing
@@ -168,31 +173,17 @@ async function recoverLog(input: RecoveryInput, group: number, replayed: Replaye
   // rule recovered-batches-leave-tail
   if (moved) unflushed.removeBefore(recovered.flushed.end.index);
   const { keptBytes, truncatedBytes, segments } = recovered;
-  setEnd(log, replayed);
+  recoverEnd(log, replayed);
   const found = { state: log, segments, moved, dropped: countOrphans(log, replayed) };
   return { found, keptBytes, truncatedBytes, syncs };
 }
 
 /** Removes the files of replaced logs, and of unfinished replacements. */
 async function removeOtherLogs(disk: Disk, groupFolder: string, logNumber: number): Promise<void> {
-  for (const name of (await disk.list(groupFolder)) ?? []) {
+  for (const name of await numberedNames(disk, groupFolder)) {
     // rule remove-replaced-logs
-    if (/^\d+$/.test(name) && name !== String(logNumber)) await disk.remove(`${groupFolder}/${name}`);
+    if (name !== String(logNumber)) await disk.remove(`${groupFolder}/${name}`);
   }
-}
-
-/**
- * Reports corruption if batches are missing between the segments and the journal. This happens if a recorded flush was
- * lost.
- */
-function checkUnflushed(log: LogState): void {
-  const { unflushed, flushed } = log;
-  if (unflushed.startIndex === flushed.end.index) return;
-  const [first, last] = [flushed.end.index, unflushed.startIndex - 1];
-  log.corruption ??= `the batches ${first} to ${last} are neither in its segments nor in the journal`;
-  log.unflushed = unflushedFrom(flushed);
-  log.durable = flushed.end;
-  log.assigned = flushed.end;
 }
 
 /** Number of journaled batches that were dropped because their predecessor is missing. */
@@ -202,11 +193,17 @@ function countOrphans(log: LogState, { orphans }: ReplayedGroup): number {
 
 const noSegments: ListedSegments = { segments: [], corruption: undefined, leftovers: [], beyond: undefined };
 
-/** Sets the end of the log to the end of its journaled batches or of its segments, whichever is later. */
-function setEnd(log: LogState, replayed: ReplayedGroup): LogState {
-  const { end } = replayed.end.index > log.flushed.end.index ? replayed : log.flushed;
-  log.durable = end;
-  log.assigned = end;
-  checkUnflushed(log);
-  return log;
+/**
+ * Sets the end of the log to the end of its journaled batches or of its segments, whichever is later. Reports corruption
+ * if batches are missing between the two, which happens if a recorded flush was lost.
+ */
+function recoverEnd(log: LogState, replayed: ReplayedGroup): void {
+  const { unflushed, flushed } = log;
+  if (unflushed.startIndex === flushed.end.index) {
+    if (replayed.end.index > flushed.end.index) setEnd(log, replayed.end);
+    return;
+  }
+  const [first, last] = [flushed.end.index, unflushed.startIndex - 1];
+  log.corruption ??= `the batches ${first} to ${last} are neither in its segments nor in the journal`;
+  log.unflushed = new UnflushedBatches(flushed.end.index);
 }

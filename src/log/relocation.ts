@@ -6,17 +6,16 @@
  * several frames. Such logs get no new batches in the meantime.
  * @module
  */
+
 import type { NoRoomError } from "../base/disk-errors.ts";
-import type { Hash } from "../host/hash.ts";
 import { readBatch } from "./batch-reader.ts";
+import type { LogContext } from "./context.ts";
+import { corruptJournaledBatch } from "./corruption-errors.ts";
 import { RecordKind, recordHeader } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
 import type { JournaledLog } from "./group-log.ts";
 import type { Contributor, Journal } from "./journal.ts";
-import { corruptJournaledBatch, readRing } from "./ring-reader.ts";
-
-/** Adds a log's flushed position to a frame if it is not written yet. Returns false if it doesn't fit. */
-export type FlushedPositionWriter = (group: number, frame: FrameBuilder) => boolean;
+import { readRing } from "./ring-reader.ts";
 
 /** Unflushed batches of one log that are being copied, and their new positions. */
 interface Copy {
@@ -33,26 +32,17 @@ export class Relocation implements Contributor {
   readonly urgent: boolean;
   readonly #logs: JournaledLog[];
   readonly #slot: number;
-  readonly #journal: Journal;
-  readonly #writeFlushedPosition: FlushedPositionWriter;
-  readonly #hash: Hash;
+  readonly #context: LogContext;
   /** Batches by ring position, read in advance: a frame is built synchronously. */
   readonly #read = new Map<JournaledLog, Map<number, Uint8Array>>();
   #copies: Copy[] = [];
   #settle: { resolve: () => void; reject: (error: Error) => void } | undefined;
 
-  constructor(
-    logs: readonly JournaledLog[],
-    slot: number,
-    journal: Journal,
-    options: { writeFlushedPosition: FlushedPositionWriter; hash: Hash; urgent: boolean },
-  ) {
-    this.urgent = options.urgent;
-    this.#hash = options.hash;
+  constructor(logs: readonly JournaledLog[], slot: number, context: LogContext, { urgent }: { urgent: boolean }) {
+    this.urgent = urgent;
     this.#logs = [...logs];
     this.#slot = slot;
-    this.#journal = journal;
-    this.#writeFlushedPosition = options.writeFlushedPosition;
+    this.#context = context;
   }
 
   /**
@@ -64,11 +54,11 @@ export class Relocation implements Contributor {
     if (this.#logs.length === 0) return;
     const settled = new Promise<void>((resolve, reject) => {
       this.#settle = { resolve, reject };
-      if (this.urgent) this.#journal.submit(this);
-      else this.#journal.submitFirst(this);
+      if (this.urgent) this.#context.journal.submit(this);
+      else this.#context.journal.submitFirst(this);
     });
     // If the journal has failed, `settled` never settles.
-    await Promise.race([settled, this.#journal.idle().then(() => settled)]);
+    await Promise.race([settled, this.#context.journal.idle().then(() => settled)]);
   }
 
   contribute(frame: FrameBuilder): boolean {
@@ -108,7 +98,7 @@ export class Relocation implements Contributor {
     const { startIndex } = unflushed;
     const entries = Array.from({ length: unflushed.count }, (_, i) => unflushed.entry(startIndex + i));
     const bytes = new Uint8Array(unflushed.bytes);
-    await readRing(this.#journal, entries, bytes);
+    await readRing(this.#context.journal, entries, bytes);
     let end = 0;
     const batches = new Map<number, Uint8Array>();
     for (const entry of entries) {
@@ -122,15 +112,15 @@ export class Relocation implements Contributor {
   #allUnflushed(log: JournaledLog): Uint8Array[] | undefined {
     const { unflushed } = log.state;
     const read = this.#read.get(log);
-    if (!read || log.isFlushing || !isPinning(log, this.#slot, this.#journal)) return undefined;
+    if (!read || log.isFlushing || !isPinning(log, this.#slot, this.#context.journal)) return undefined;
     const batches: Uint8Array[] = [];
     for (let index = unflushed.startIndex; index < unflushed.endIndex; index++) {
       const entry = unflushed.entry(index);
       // rule relocate-whole-tail: batches appended after `#readUnflushed` ran are still in memory
-      const bytes = read.get(entry.ringPosition) ?? this.#journal.bytesAt(entry.ringPosition, entry.bytes);
+      const bytes = read.get(entry.ringPosition) ?? this.#context.journal.bytesAt(entry.ringPosition, entry.bytes);
       if (!bytes) return undefined;
       // A corrupt batch must not get the valid checksum of a new frame.
-      if (readBatch(bytes, log.group, this.#hash)?.index !== index) {
+      if (readBatch(bytes, log.group, this.#context.hash)?.index !== index) {
         throw corruptJournaledBatch(this.#slot, { group: log.group, index });
       }
       batches.push(bytes);
@@ -145,7 +135,7 @@ export class Relocation implements Contributor {
     const { group, logNumber, unflushed, corruption } = log.state;
     // Recovery needs the flushed position first, because the unflushed batches begin there.
     // rule relocate-tail-after-position
-    if (!this.#writeFlushedPosition(group, frame)) return false;
+    if (!this.#context.flushedPositions.writeOne(group, frame)) return false;
     const begun = this.#copies.find((copy) => copy.log === log);
     if (!begun && corruption === undefined && !frame.fits(...batches.map(({ length }) => length))) return false;
     const copy = begun ?? { log, startIndex: unflushed.startIndex, ringPositions: [], isComplete: false };
@@ -154,7 +144,7 @@ export class Relocation implements Contributor {
       if (!frame.fits(batch.length)) return false;
       const at = frame.add(RecordKind.batch, group, logNumber, batch.length, recordHeader.carried);
       frame.bytes.set(batch, at);
-      copy.ringPositions.push(this.#journal.ringPosition(at));
+      copy.ringPositions.push(this.#context.journal.ringPosition(at));
     }
     copy.isComplete = true;
     return true;

@@ -3,18 +3,19 @@
  * @module
  */
 
-import { present } from "../base/assert.ts";
 import { allZero } from "../base/bytes.ts";
 import { DataFolderError, DiskError } from "../base/disk-errors.ts";
-import type { Disk, DiskReads } from "../host/disk.ts";
+import type { Disk, DiskFile, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import type { Random } from "../host/random.ts";
+import { createFile, readAt, withFile } from "./files.ts";
 import { checkNode, type FolderId, loadId, makeId, writeId } from "./folder-id.ts";
 import { FrameKind, frameHeader, journalIndexFile, restoreDraftName } from "./format.ts";
 import { FrameBuilder } from "./frame-writer.ts";
 import { readJournalIndex } from "./journal-index.ts";
 import { JournalReplay } from "./journal-replay.ts";
 import type { RingState } from "./ring.ts";
+import type { RingPlace } from "./ring-scan.ts";
 import { endOf, type FoundJournal, type JournalFile, openJournalFiles, replayJournal } from "./ring-scan.ts";
 import { type LogOptions, type LogSettings, logSettings } from "./settings.ts";
 import type { SyncCounts } from "./types.ts";
@@ -23,6 +24,7 @@ import { isVolumeEntry } from "./volume-entries.ts";
 /** The opened journal and its replayed contents. */
 export interface OpenedRing {
   readonly id: FolderId;
+  readonly place: RingPlace;
   readonly ring: RingState;
   readonly settings: LogSettings;
   readonly replayed: JournalReplay;
@@ -37,7 +39,7 @@ export interface RingOptions {
   readonly disk: Disk;
   readonly hash: Hash;
   readonly random: Random;
-  readonly options: LogOptions;
+  readonly settings?: LogOptions;
   readonly syncs: SyncCounts;
   /** Id of the node that must own the folder. */
   readonly nodeId?: string;
@@ -55,18 +57,15 @@ export async function openRing(input: RingOptions): Promise<OpenedRing> {
 }
 
 async function createRing(input: RingOptions): Promise<OpenedRing> {
-  const { disk, path, hash, random, options, syncs, nodeId } = input;
+  const { disk, path, hash, random, syncs, nodeId } = input;
   await rejectForeignFiles(disk, path);
   const id = makeId(random, nodeId);
-  const settings = logSettings(await fittedTo(disk, path, options));
+  const settings = logSettings(await fittedTo(input));
   const folder = `${path}/journal`;
   await disk.makeFolder(folder, { isPrivate: true });
   // An interrupted first startup may have left this file behind.
   await disk.remove(`${folder}/0`);
-  const first = present(
-    await disk.open(`${folder}/0`, { create: true }),
-    "the first journal file could not be created",
-  );
+  const first = await createFile(disk, `${folder}/0`);
   const filledBytes = Math.min(settings.journalFillBytes, settings.journalFileBytes);
   const frame = new FrameBuilder(new Uint8Array(frameHeader.border));
   const owner = { diskId: id.diskId, crcKey: id.crcKey };
@@ -79,7 +78,8 @@ async function createRing(input: RingOptions): Promise<OpenedRing> {
   await writeIdFile(input, id);
   const files = [{ slot: 0, file: first, filledBytes, firstFrame: 1 }];
   const ring = { files, slot: 0, head: frameHeader.border, nextNumber: 2, freed: 0, incarnation: 1 };
-  return { id, ring, settings, replayed: new JournalReplay(hash), kind: "created", isIndexed: false };
+  const place = { folder, owner, disk, hash };
+  return { id, place, ring, settings, replayed: new JournalReplay(hash), kind: "created", isIndexed: false };
 }
 
 /** Syncs the parent folders, which may have been created by this startup or by an earlier, interrupted one. */
@@ -98,7 +98,7 @@ async function writeIdFile(input: RingOptions, id: FolderId): Promise<void> {
   const { disk, path, hash, syncs } = input;
   // rule sync-first-journal-name
   await disk.syncFolder(`${path}/journal`);
-  const draft = present(await disk.open(`${path}/id.new`, { create: true }), "the id file could not be created");
+  const draft = await createFile(disk, `${path}/id.new`);
   await draft.write([writeId(id, hash)], 0);
   // rule sync-id-file
   await draft.sync();
@@ -117,7 +117,7 @@ async function findRing(input: RingOptions, id: FolderId): Promise<OpenedRing> {
   const { disk, path, hash, syncs } = input;
   const place = { folder: `${path}/journal`, owner: id, disk, hash };
   const files = await openJournalFiles(place);
-  const settings = logSettings(await fittedTo(disk, path, input.options, files));
+  const settings = logSettings(await fittedTo(input, files));
   const fileBytes = settings.journalFileBytes;
   // rule index-saves-replay
   const indexed = await readJournalIndex(place, files, fileBytes);
@@ -148,7 +148,7 @@ async function findRing(input: RingOptions, id: FolderId): Promise<OpenedRing> {
     freed: newest.freed,
     incarnation: newest.incarnation + 1,
   };
-  return { id, ring, settings, replayed, kind: clean ? "clean" : "recovered", isIndexed: indexed !== undefined };
+  return { id, place, ring, settings, replayed, kind: clean ? "clean" : "recovered", isIndexed: indexed !== undefined };
 }
 
 /** Writes the newest frame again and syncs it: it may be in the page cache only. */
@@ -174,7 +174,7 @@ export async function rejectForeignFiles(disk: DiskReads, path: string): Promise
   }
   const journal = await namesIn(`${path}/journal`);
   const groups = await namesIn(`${path}/groups`);
-  const isUsed = journal.includes("0") && (await isUsedJournal(disk, `${path}/journal/0`));
+  const isUsed = journal.includes("0") && (await withFile(disk, `${path}/journal/0`, isUsedJournal));
   const foreign =
     names.find((name) => !ours.has(name)) ??
     journal.filter((name) => name !== "0" && name !== journalIndexFile.name).map((name) => `journal/${name}`)[0] ??
@@ -188,26 +188,17 @@ export async function rejectForeignFiles(disk: DiskReads, path: string): Promise
 }
 
 /** Whether a journal has more than its first frame. An interrupted first startup leaves only that frame and zeros. */
-async function isUsedJournal(disk: DiskReads, path: string): Promise<boolean> {
-  const file = await disk.open(path, { create: false });
-  if (!file) return false;
-  try {
-    const piece = new Uint8Array(mebibyte);
-    for (let at: number = frameHeader.border; ; at += piece.length) {
-      const read = await file.read(piece, at);
-      if (!allZero(piece.subarray(0, read))) return true;
-      if (read < piece.length) return false;
-    }
-  } finally {
-    await file.close();
+async function isUsedJournal(file: DiskFile): Promise<boolean> {
+  for (let at: number = frameHeader.border; ; at += mebibyte) {
+    const piece = await readAt(file, at, mebibyte);
+    if (!allZero(piece)) return true;
+    if (piece.length < mebibyte) return false;
   }
 }
 
 /** Limits a new journal to 1/16 of the volume, but allows at least 4 MiB. An existing journal keeps its file size. */
 async function fittedTo(
-  disk: Disk,
-  path: string,
-  options: LogOptions,
+  { disk, path, settings: options = {} }: RingOptions,
   runs: readonly { slot: number; sizeBytes: number }[] = [],
 ): Promise<LogOptions> {
   const files = options.journalFiles ?? 4;

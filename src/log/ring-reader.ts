@@ -1,4 +1,3 @@
-import { DiskError } from "../base/disk-errors.ts";
 import type { Journal } from "./journal.ts";
 import type { UnflushedBatch } from "./unflushed.ts";
 
@@ -43,12 +42,4 @@ export async function readRing(
     }
     i = next;
   }
-}
-
-/**
- * The error for a corrupt batch that must be moved out of a journal file. That file can never be reused, so the data
- * folder fails.
- */
-export function corruptJournaledBatch(slot: number, { group, index }: { group: number; index: number }): DiskError {
-  return new DiskError(`journal/${slot} is corrupt: batch ${index} of group ${group} does not match its checksum`);
 }

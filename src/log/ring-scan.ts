@@ -6,11 +6,13 @@
  *   because each frame was written only after the previous one was synced. Otherwise it is corrupt.
  * @module
  */
+
 import { present } from "../base/assert.ts";
 import { roundUp } from "../base/bytes.ts";
 import { DataFolderError } from "../base/disk-errors.ts";
 import type { DiskFile, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
+import { numberedNames } from "./files.ts";
 import { FrameKind, frameHeader } from "./format.ts";
 import { type Frame, type FrameOwner, FrameReader } from "./frame-reader.ts";
 import { JournalReplay } from "./journal-replay.ts";
@@ -37,22 +39,20 @@ export interface Run extends JournalFile {
   readonly files: number;
 }
 
-/** A journal without corruption. */
-export interface ScannedRing {
-  readonly runs: readonly Run[];
-  /** Files with frames above `freed`, in order. The last one has the newest frame. */
-  readonly live: readonly Run[];
-  readonly newest: Run;
-}
-
 /** A journal that may be corrupt. */
 export interface SurveyedRing {
   readonly runs: readonly Run[];
+  /** Files with frames above `freed`, in order. The last one has the newest frame. */
   readonly live: readonly Run[];
   /** `undefined` if no file begins with a valid frame. */
   readonly newest: Run | undefined;
   /** Each place where a synced frame is lost. */
   readonly corruptions: readonly RingCorruption[];
+}
+
+/** A journal without corruption. */
+export interface ScannedRing extends Pick<SurveyedRing, "runs" | "live"> {
+  readonly newest: Run;
 }
 
 /** A place where frames are lost, other than the torn end. */
@@ -81,8 +81,7 @@ export interface FoundJournal {
 
 /** Opens the files of a journal, in the order of their numbers. The caller must close them. */
 export async function openJournalFiles({ disk, folder }: RingPlace): Promise<JournalFile[]> {
-  const names = (await disk.list(folder)) ?? [];
-  const slots = names.filter((name) => /^\d+$/.test(name)).map(Number);
+  const slots = (await numberedNames(disk, folder)).map(Number);
   const files: JournalFile[] = [];
   try {
     for (const slot of slots.sort((a, b) => a - b)) {
@@ -211,32 +210,13 @@ export function endOf(run: Pick<Run, "lastPosition" | "lastBytes">): number {
   return run.lastPosition + roundUp(run.lastBytes, frameHeader.border);
 }
 
-async function scanFile(place: RingPlace, { slot, path, file, sizeBytes }: JournalFile): Promise<Run> {
-  const run = {
-    slot,
-    path,
-    file,
-    sizeBytes,
-    first: 0,
-    last: 0,
-    lastPosition: 0,
-    lastBytes: 0,
-    lastKind: FrameKind.frame as FrameKind,
-    freed: 0,
-    incarnation: 0,
-    files: 0,
-  };
-  for await (const frame of reader(place, file).frames()) {
-    if (run.first === 0) run.first = frame.number;
-    run.last = frame.number;
-    run.lastPosition = frame.position;
-    run.lastBytes = frame.bytes.length;
-    run.lastKind = frame.kind;
-    run.freed = frame.freed;
-    run.incarnation = frame.incarnation;
-    run.files = frame.files;
-  }
-  return run;
+async function scanFile(place: RingPlace, file: JournalFile): Promise<Run> {
+  let first = 0;
+  let last: Frame | undefined;
+  for await (last of reader(place, file.file).frames()) first ||= last.number;
+  const { number = 0, position = 0, kind = FrameKind.frame, freed = 0, incarnation = 0, files = 0 } = last ?? {};
+  const lastBytes = last?.bytes.length ?? 0;
+  return { ...file, first, last: number, lastPosition: position, lastBytes, lastKind: kind, freed, incarnation, files };
 }
 
 function reader(place: RingPlace, file: DiskFile): FrameReader {

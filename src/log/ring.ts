@@ -103,7 +103,7 @@ export class Ring {
   }
 
   /** Space for the next frame, in multiples of 4 KiB. Leaves `reservedBytes` free at the end of the file. */
-  room(reservedBytes: number): number {
+  frameCapacity(reservedBytes: number): number {
     // rule frame-fits-file
     const bytes = this.#context.settings.journalFileBytes - reservedBytes - this.#head;
     return Math.max(bytes - (bytes % frameHeader.border), 0);
@@ -132,7 +132,7 @@ export class Ring {
   }
 
   /** Space for frames before the oldest file must be reused. */
-  get roomBytes(): number {
+  get freeBytes(): number {
     const { journalFiles, journalFileBytes, reservedBytes } = this.#context.settings;
     const uncreated = Math.max(journalFiles - this.#files.length, 0);
     const free = uncreated + this.#files.length - this.#live.length;

@@ -26,7 +26,11 @@ async function newLog(
 ): Promise<{ log: GroupLog; append(): Promise<unknown>; close(): Promise<void> }> {
   const folder = await openFolder(temporaryFolder(), nodeDisk(), clock);
   const { log } = folder.create({
-    ...{ group: 1, checkpointState: state(), startOffset: 0, appendTimeMicros: 1, note: new Uint8Array(0) },
+    group: 1,
+    checkpointState: state(),
+    startOffset: 0,
+    appendTimeMicros: 1,
+    note: new Uint8Array(0),
   });
   endSegments(log, wide, state);
   const append = () => log.append({ kind: records, payload: new Uint8Array(100), recordCount: 1 });

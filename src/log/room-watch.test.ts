@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { DiskError, NoRoomError } from "../base/disk-errors.ts";
 import type { Clock } from "../host/clock.ts";
 import type { Disk, DiskSpace } from "../host/disk.ts";
-import { RoomWatch } from "./room-watch.ts";
+import { FreeSpaceWatch } from "./room-watch.ts";
 
 const mebibyte = 1 << 20;
 const gibibyte = 1 << 30;
@@ -12,7 +12,12 @@ function watched(space: DiskSpace, reserve = 0.01) {
   const world = { space, nowMs: 0, looks: 0, fails: false, failures: [] as Error[] };
   const unused = () => Promise.reject(new Error("not used here"));
   const disk: Disk = {
-    ...{ open: unused, list: unused, makeFolder: unused, rename: unused, remove: unused, syncFolder: unused },
+    open: unused,
+    list: unused,
+    makeFolder: unused,
+    rename: unused,
+    remove: unused,
+    syncFolder: unused,
     lock: unused,
     async space() {
       world.looks += 1;
@@ -21,13 +26,13 @@ function watched(space: DiskSpace, reserve = 0.01) {
     },
   };
   const clock: Clock = { nowMicros: () => 0, monotonicMs: () => world.nowMs, after: () => ({ cancel: () => {} }) };
-  const rooms = new RoomWatch(disk, clock, "/data", reserve, (error) => world.failures.push(error));
+  const rooms = new FreeSpaceWatch(disk, clock, "/data", reserve, (error) => world.failures.push(error));
   return { world, rooms };
 }
 
 const turn = () => new Promise((resolve) => setTimeout(resolve, 1));
 
-describe("RoomWatch", () => {
+describe("FreeSpaceWatch", () => {
   test("reports missing inodes, which affect only some appends", async () => {
     const { rooms } = watched({ freeBytes: gibibyte, totalBytes: gibibyte, freeInodes: 0 });
     await rooms.check();

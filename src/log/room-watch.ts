@@ -10,13 +10,13 @@ import type { Disk, DiskSpace } from "../host/disk.ts";
 const checkEveryMs = 500;
 const gibibyte = 1 << 30;
 /**
- * After rejecting an append, the disk counts as full for this long. Quotas and limits on open files can't be detected
+ * After the disk has rejected an append, it counts as full for this long. Quotas and limits on open files can't be detected
  * otherwise.
  */
 const rejectedForMs = 30_000;
 
 /** Tracks whether there is space for appends. Its view is at most half a second old. */
-export class RoomWatch {
+export class FreeSpaceWatch {
   readonly #disk: Disk;
   readonly #clock: Clock;
   readonly #path: string;
@@ -60,14 +60,14 @@ export class RoomWatch {
   }
 
   /** The size of the volume, and how much of it appends may still use, as of the last check. */
-  room(unflushedBytes: number): { volumeBytes: number; reserveBytes: number; availableBytes: number } {
+  usage(unflushedBytes: number): { volumeBytes: number; reserveBytes: number; availableBytes: number } {
     const { freeBytes = 0, totalBytes = 0 } = this.#space ?? {};
     const reserveBytes = Math.ceil(reserveBytesOf(totalBytes, this.#reserve));
     const availableBytes = freeBytes - unflushedBytes - reserveBytes;
     return { volumeBytes: totalBytes, reserveBytes, availableBytes: Math.max(availableBytes, 0) };
   }
 
-  /** The disk had no room for an append that `rejection` had accepted. */
+  /** The disk had no space for an append that `rejection` had accepted. */
   rejected(error: NoRoomError): void {
     this.#newestRejection = { error, atMs: this.#clock.monotonicMs() };
   }
@@ -95,7 +95,10 @@ export class RoomWatch {
   }
 }
 
-/** The limit `free_space_reserve` of a volume. @param reserve Fraction of the volume, from 0 to 1. */
+/**
+ * The limit `free_space_reserve` of a volume.
+ * @param reserve Fraction of the volume, from 0 to 1.
+ */
 export function reserveBytesOf(totalBytes: number, reserve: number): number {
   return Math.max(totalBytes * reserve, totalBytes >= gibibyte ? gibibyte / 16 : 0);
 }

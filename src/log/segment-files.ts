@@ -2,12 +2,15 @@
  * Lists the segment files of a log, and checks them by name, size and first header. Nothing here writes.
  * @module
  */
+
 import { present } from "../base/assert.ts";
 import type { DiskFile, DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import { segmentIn, whyMisnamed } from "./batch-reader.ts";
+import { readAt, withFile } from "./files.ts";
 import { batchHeader, inDataFolder, indexName, isSegmentFile, parseSegmentName, segmentName } from "./format.ts";
 import type { SegmentPosition } from "./group-state.ts";
+import type { SegmentSize } from "./types.ts";
 
 /** The folder with a log's segments. */
 export interface SegmentFolder {
@@ -20,12 +23,6 @@ export interface FlushedLog extends SegmentFolder {
   /** Segments below it are leftovers. */
   readonly baseIndex: number;
   readonly flushed: SegmentPosition;
-}
-
-/** A segment of a log, and the length of its valid batches. */
-export interface SegmentSize {
-  readonly firstIndex: number;
-  readonly sizeBytes: number;
 }
 
 /** A file with the name of a segment. */
@@ -98,23 +95,16 @@ export async function readSegmentFiles(
 }
 
 /** The size of a file, and the bytes of its first batch header; `undefined` if the file doesn't exist. */
-export async function readFileStart(
+export function readFileStart(
   disk: DiskReads,
   path: string,
 ): Promise<{ header: Uint8Array; sizeBytes: number } | undefined> {
-  const file = await disk.open(path, { create: false });
-  if (!file) return undefined;
-  try {
-    return { sizeBytes: await file.size(), header: await firstHeader(file) };
-  } finally {
-    await file.close();
-  }
+  return withFile(disk, path, async (file) => ({ sizeBytes: await file.size(), header: await firstHeader(file) }));
 }
 
 /** The bytes of a file's first batch header, or fewer if the file is shorter. */
-export async function firstHeader(file: DiskFile): Promise<Uint8Array> {
-  const bytes = new Uint8Array(batchHeader.bytes);
-  return bytes.subarray(0, await file.read(bytes, 0));
+export function firstHeader(file: DiskFile): Promise<Uint8Array> {
+  return readAt(file, 0, batchHeader.bytes);
 }
 
 /**

@@ -8,11 +8,13 @@
  *   each sector either corrupt or repaired.
  * @module
  */
+
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
 import { batchBytes, checkpointPrefix, digestFollows, readBatch } from "./batch-reader.ts";
+import { missingIn } from "./corruption-errors.ts";
 import type { ChangedLog } from "./log-changes.ts";
-import { missingIn, type Segment } from "./segment.ts";
+import type { Segment } from "./segment.ts";
 import { BatchRejectedError, positionAfter, type VerifiedBatch, verifyStored } from "./stored-batch.ts";
 import type { LogPosition } from "./types.ts";
 

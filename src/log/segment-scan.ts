@@ -16,13 +16,13 @@ import {
   firstHeader,
   leftoversIn,
   readSegmentFiles,
-  type SegmentSize,
   sealedSegments,
   segmentIndexes,
   whyNotSegment,
   whyShort,
   whyWrongFiles,
 } from "./segment-files.ts";
+import type { SegmentSize } from "./types.ts";
 
 /** The state of a log's segments after an unclean stop. */
 export interface ScannedSegments {

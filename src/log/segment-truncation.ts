@@ -1,4 +1,5 @@
 import type { Disk } from "../host/disk.ts";
+import { withFile } from "./files.ts";
 import { indexName, parseSegmentName, segmentName } from "./format.ts";
 import type { SegmentPosition } from "./group-state.ts";
 
@@ -22,15 +23,12 @@ export async function truncateFiles(
   }
   // rule sync-truncated-folder: if a removed segment reappeared, its first batch would follow the batches that are kept
   await disk.syncFolder(folder);
-  const file = await disk.open(`${folder}/${segmentName(place.segment)}`, { create: false });
-  if (!file) return false;
-  try {
+  const exists = await withFile(disk, `${folder}/${segmentName(place.segment)}`, async (file) => {
     // rule shorten-truncated-segment
     if ((await file.size()) > place.position) await file.truncate(place.position);
     // rule sync-truncated-segment
     await file.sync();
-  } finally {
-    await file.close();
-  }
-  return true;
+    return true;
+  });
+  return exists ?? false;
 }

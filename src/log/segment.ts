@@ -8,13 +8,15 @@
 
 import type { BatchHeader, StoredBatch } from "../base/batch.ts";
 import { borrowBytes } from "../base/buffer-pool.ts";
-import { DiskError, NoRoomError } from "../base/disk-errors.ts";
-import { TailraceError } from "../base/errors.ts";
 import type { Disk, DiskFile } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
 import { batchBytes, readBatch, readHeader, whyMisnamed, whyNoHeader } from "./batch-reader.ts";
+import { corruptAt, isCorruption, unreadable } from "./corruption-errors.ts";
 import type { FileHandles } from "./file-handles.ts";
+import { isDiskFailure, readAt } from "./files.ts";
 import { batchHeader, inDataFolder, indexFile, indexName, segmentName } from "./format.ts";
+import type { IndexMemory } from "./index-memory.ts";
+import { firstHeader } from "./segment-files.ts";
 import { type IndexedBatch, type IndexKey, indexedBatch, SegmentIndex } from "./segment-index.ts";
 
 /** Dependencies of a segment. */
@@ -22,12 +24,7 @@ export interface SegmentContext {
   readonly disk: Disk;
   readonly handles: FileHandles;
   readonly hash: Hash;
-  /** Called when an index is used or dropped, to limit the memory of all indexes together. */
-  readonly indexes: {
-    readonly mustWrite: boolean;
-    touch(segment: Segment, memoryBytes: number): void;
-    drop(segment: Segment): void;
-  };
+  readonly indexes: IndexMemory;
 }
 
 /** End of a segment, and the index after its last batch. */
@@ -85,7 +82,6 @@ export class Segment {
     if (options.sizeBytes === 0) this.#index = new SegmentIndex();
   }
 
-  /** Bytes of its batches. */
   get sizeBytes(): number {
     return this.#sizeBytes;
   }
@@ -116,11 +112,8 @@ export class Segment {
    * @throws {TailraceError} `damaged`: the segment begins with another batch, or with none.
    */
   async first(): Promise<BatchHeader> {
-    this.#first ??= await this.#withFile(async (file) => {
-      const bytes = new Uint8Array(batchHeader.bytes);
-      const read = await file.read(bytes, 0);
-      return this.#headerIn(bytes.subarray(0, read), { position: 0, index: this.firstIndex });
-    });
+    const start = { position: 0, index: this.firstIndex };
+    this.#first ??= await this.#withFile(async (file) => this.#headerIn(await firstHeader(file), start));
     return this.#first;
   }
 
@@ -232,28 +225,64 @@ export class Segment {
   async headers(index: number, belowIndex: number): Promise<BatchHeader[]> {
     return await this.#scanFrom(
       (entries) => entries.lastBelow("index", index + 1),
-      (start) =>
-        this.#withFile(async (file) => {
-          const headers: BatchHeader[] = [];
-          let { position, index: next } = start;
+      async (start) => {
+        const headers: BatchHeader[] = [];
+        await this.#walkHeaders(start, scanBytes, (header, endsChunk) => {
+          if (header.index >= belowIndex) return true;
+          if (header.index >= index) headers.push(header);
           // The batches before `index` may fill a whole chunk.
-          while (headers.length === 0 && position < this.#sizeBytes) {
-            const chunk = await this.#chunk(file, position, scanBytes);
-            let at = 0;
-            while (at + batchHeader.bytes <= chunk.length) {
-              const bytes = chunk.subarray(at, at + batchHeader.bytes);
-              const header = this.#headerIn(bytes, { position: position + at, index: next });
-              if (header.index >= belowIndex) return headers;
-              if (header.index >= index) headers.push(header);
-              at += batchBytes(header);
-              next += 1;
-            }
-            if (at === 0) this.#corrupt(position);
-            position += at;
-          }
-          return headers;
-        }),
+          return endsChunk && headers.length > 0;
+        });
+        return headers;
+      },
     );
+  }
+
+  /** Header of the batch at `index`; `undefined` beyond the end. */
+  async headerAt(index: number): Promise<BatchHeader | undefined> {
+    if (index === this.firstIndex) return await this.first();
+    const { header } = await this.#scanFrom(
+      (entries) => entries.lastBelow("index", index + 1),
+      (start) => this.#walkHeaders(start, 2 * indexFile.interval, (header) => header.index === index),
+    );
+    return header;
+  }
+
+  /** Position after the batch at `index`, which must be in this segment. */
+  async endOf(index: number): Promise<number> {
+    return await this.#scanFrom(
+      (entries) => entries.lastBelow("index", index),
+      async (start) => {
+        const { header, end } = await this.#walkHeaders(start, batchHeader.bytes, (header) => header.index === index);
+        return header ? end : this.#corrupt(end);
+      },
+    );
+  }
+
+  /**
+   * Reads headers in chunks, until `stopsAt` returns true or the segment ends. Returns the header that it stopped at, if
+   * any, and the position after the last batch that it visited.
+   */
+  #walkHeaders(
+    start: ScanStart,
+    chunkBytes: number,
+    stopsAt: (header: BatchHeader, endsChunk: boolean) => boolean,
+  ): Promise<{ header?: BatchHeader; end: number }> {
+    return this.#withFile(async (file) => {
+      let { position, index } = start;
+      while (position < this.#sizeBytes) {
+        const chunk = await this.#chunk(file, position, chunkBytes);
+        let at = 0;
+        for (let endsChunk = false; !endsChunk; index++) {
+          const header = this.#headerIn(chunk.subarray(at), { position: position + at, index });
+          at += batchBytes(header);
+          endsChunk = at + batchHeader.bytes > chunk.length;
+          if (stopsAt(header, endsChunk)) return { header, end: position + at };
+        }
+        position += at;
+      }
+      return { end: position };
+    });
   }
 
   /** The batch at a position; `undefined` if no valid batch begins there. */
@@ -292,48 +321,6 @@ export class Segment {
     if (this.#index && !this.#isGone) this.#context.indexes.touch(this, this.#index.memoryBytes);
   }
 
-  /** Position after the batch at `index`, which must be in this segment. */
-  async endOf(index: number): Promise<number> {
-    return await this.#scanFrom(
-      (entries) => entries.lastBelow("index", index),
-      (start) =>
-        this.#withFile(async (file) => {
-          let { position, index: next } = start;
-          for (; position < this.#sizeBytes; next++) {
-            const bytes = await this.#chunk(file, position, batchHeader.bytes);
-            position += batchBytes(this.#headerIn(bytes, { position, index: next }));
-            if (next === index) return position;
-          }
-          return this.#corrupt(position);
-        }),
-    );
-  }
-
-  /** Header of the batch at `index`; `undefined` beyond the end. */
-  async headerAt(index: number): Promise<BatchHeader | undefined> {
-    if (index === this.firstIndex) return await this.first();
-    return await this.#scanFrom(
-      (entries) => entries.lastBelow("index", index + 1),
-      (start) =>
-        this.#withFile(async (file) => {
-          let { position, index: next } = start;
-          while (position < this.#sizeBytes) {
-            const chunk = await this.#chunk(file, position, 2 * indexFile.interval);
-            let at = 0;
-            while (at + batchHeader.bytes <= chunk.length) {
-              const header = this.#headerIn(chunk.subarray(at), { position: position + at, index: next });
-              if (next === index) return header;
-              at += batchBytes(header);
-              next += 1;
-            }
-            if (at === 0) this.#corrupt(position);
-            position += at;
-          }
-          return undefined;
-        }),
-    );
-  }
-
   /** Records that the bytes below `position` were repaired. The segment grows if the end of its file was lost. */
   repaired(position: number): void {
     this.#sizeBytes = Math.max(this.#sizeBytes, position);
@@ -367,7 +354,7 @@ export class Segment {
     this.#context.indexes.drop(this);
   }
 
-  /** Writes the index file. It is a cache, so it is not synced, and errors are ignored. */
+  /** Writes the index file. It is a cache, so it is not synced, and disk errors are ignored. */
   async writeIndexFile(): Promise<void> {
     const index = await this.index();
     // The index lacks batches that were flushed while it was loading. The next use reloads it.
@@ -414,10 +401,7 @@ export class Segment {
     const of = { group: this.group, segment: this.firstIndex, storeBytes: this.#sizeBytes };
     try {
       return await this.#context.handles.use(this.#indexPath, false, async (file) => {
-        if (!file) return undefined;
-        const bytes = new Uint8Array(await file.size());
-        await file.read(bytes, 0);
-        return SegmentIndex.fromFile(bytes, of, this.#context.hash);
+        return file && SegmentIndex.fromFile(await readAt(file, 0, await file.size()), of, this.#context.hash);
       });
     } catch (error) {
       if (!isDiskFailure(error)) throw error;
@@ -494,7 +478,7 @@ export class Segment {
   }
 
   #corrupt(position: number, why?: string): never {
-    throw corruptAt(inDataFolder(this.path), { position, ...(why === undefined ? {} : { why }) }, this.group);
+    throw corruptAt(inDataFolder(this.path), { position, why }, this.group);
   }
 }
 
@@ -503,35 +487,4 @@ function readStart(index: SegmentIndex, { key, value }: { key: IndexKey; value: 
   const before = index.lastBelow(key, value);
   const at = index.lastBelow(key, value + 1);
   return before !== undefined && at?.index === before.index + 1 ? at : before;
-}
-
-/** Whether a system call failed. After such an error, an index file is treated as missing. */
-function isDiskFailure(error: unknown): boolean {
-  return error instanceof NoRoomError || error instanceof DiskError;
-}
-
-/** Whether an error reports corrupt or missing data. */
-export function isCorruption(error: unknown): error is TailraceError {
-  return error instanceof TailraceError && error.reason === "damaged";
-}
-
-/**
- * The error for corrupt bytes.
- * @param where Path of the file within the data folder.
- */
-export function corruptAt(where: string, at: { position: number; why?: string }, group: number): TailraceError {
-  const why = at.why === undefined ? "" : `: ${at.why}`;
-  return unreadable(group, `${where} is corrupt at byte ${at.position}${why}`);
-}
-
-/** The error for a missing batch: its file is gone, or belongs to another log. */
-export function missingIn(folder: string, what: string, group: number): TailraceError {
-  return unreadable(group, `${inDataFolder(folder)} has no segment with ${what}`);
-}
-
-const restore = 'Restore the file from a backup, or stop the node and run "tailrace repair" on its data folder';
-
-function unreadable(group: number, why: string, todo = restore): TailraceError {
-  const what = `Cannot read the log of stream ${group}`;
-  return new TailraceError("damaged", { what, why, todo }, { streamId: group });
 }

@@ -3,22 +3,20 @@
  * are repaired, never written again.
  * @module
  */
+
 import { present } from "../base/assert.ts";
 import type { BatchHeader, StoredBatch } from "../base/batch.ts";
-import type { TailraceError } from "../base/errors.ts";
-import { isCorruption, missingIn, Segment, type SegmentContext } from "./segment.ts";
+import { isCorruption, missingIn } from "./corruption-errors.ts";
+import type { LogState } from "./log-state.ts";
+import { Segment, type SegmentContext } from "./segment.ts";
 import type { IndexKey } from "./segment-index.ts";
+import type { SegmentSize } from "./types.ts";
 
 /** A search for the first batch that `wanted` accepts. All earlier batches have a smaller `key` than `value`. */
 export interface Wanted {
   readonly key: Exclude<IndexKey, "position">;
   readonly value: number;
-  readonly wanted: (batch: {
-    index: number;
-    baseOffset: number;
-    recordCount: number;
-    appendTimeMicros: number;
-  }) => boolean;
+  readonly wanted: (batch: BatchHeader) => boolean;
 }
 
 /** All segments of a log, in order. */
@@ -29,12 +27,7 @@ export class Segments {
   #segments: Segment[] = [];
 
   /** @param found First index and size of each existing segment, in order. */
-  constructor(
-    group: number,
-    folder: string,
-    found: readonly { firstIndex: number; sizeBytes: number }[],
-    context: SegmentContext,
-  ) {
+  constructor(group: number, folder: string, found: readonly SegmentSize[], context: SegmentContext) {
     this.#group = group;
     this.#folder = folder;
     this.#context = context;
@@ -42,7 +35,7 @@ export class Segments {
   }
 
   /** Replaces all segments by those in another folder. */
-  restart(folder: string, found: readonly { firstIndex: number; sizeBytes: number }[]): void {
+  restart(folder: string, found: readonly SegmentSize[]): void {
     const group = this.#group;
     this.leave();
     this.#folder = folder;
@@ -69,16 +62,24 @@ export class Segments {
     return bytes;
   }
 
-  /** First index and size of each segment, in order. */
-  sizes(): { firstIndex: number; sizeBytes: number }[] {
-    return this.#segments.map(({ firstIndex, sizeBytes }) => ({ firstIndex, sizeBytes }));
+  /** The segments from the base on, as they will be when all durable batches are flushed. Each batch counts once. */
+  sizes({ base, flushed, unflushed }: LogState): SegmentSize[] {
+    const sizes = this.#segments
+      .filter(({ firstIndex }) => firstIndex >= base.index && firstIndex < flushed.segment)
+      .map(({ firstIndex, sizeBytes }) => ({ firstIndex, sizeBytes }));
+    if (flushed.position > 0) sizes.push({ firstIndex: flushed.segment, sizeBytes: flushed.position });
+    const { checkpoints, startIndex, endIndex } = unflushed;
+    const last = sizes.at(-1);
+    if (last) last.sizeBytes += unflushed.bytesBetween(startIndex, checkpoints[0] ?? endIndex);
+    for (const [at, firstIndex] of checkpoints.entries()) {
+      sizes.push({ firstIndex, sizeBytes: unflushed.bytesBetween(firstIndex, checkpoints[at + 1] ?? endIndex) });
+    }
+    return sizes;
   }
 
   /** Begins the next segment. */
-  begin(firstIndex: number): Segment {
-    const segment = new Segment(this.#folder, { group: this.#group, firstIndex, sizeBytes: 0 }, this.#context);
-    this.#segments.push(segment);
-    return segment;
+  begin(firstIndex: number): void {
+    this.#segments.push(new Segment(this.#folder, { group: this.#group, firstIndex, sizeBytes: 0 }, this.#context));
   }
 
   /** The newest segment could not be written. The previous one is active again. */
@@ -127,7 +128,8 @@ export class Segments {
         // The segment has grown since its end was read. It may even be sealed.
         if (end.position < segment.sizeBytes) continue;
         // The next segment must continue here, otherwise batches are missing.
-        if (next && end.nextIndex !== next.firstIndex) throw this.#missing(end.nextIndex);
+        if (next && end.nextIndex !== next.firstIndex)
+          throw missingIn(this.#folder, `batch ${end.nextIndex}`, this.#group);
         at += 1;
       } catch (error) {
         const following = isCorruption(error) ? await skipCorrupt(segments, at, from) : undefined;
@@ -140,8 +142,7 @@ export class Segments {
 
   /** Headers of some batches from `index` on, all from one segment. */
   async headers(index: number, belowIndex: number): Promise<BatchHeader[]> {
-    const segment = this.#segments.findLast(({ firstIndex, sizeBytes }) => firstIndex <= index && sizeBytes > 0);
-    return (await segment?.headers(index, belowIndex)) ?? [];
+    return (await this.#holding(index)?.headers(index, belowIndex)) ?? [];
   }
 
   /** Indexes of the control batches from `index` on. */
@@ -179,8 +180,7 @@ export class Segments {
 
   /** Header of the batch at `index`; `undefined` if no segment has it. */
   async headerAt(index: number): Promise<BatchHeader | undefined> {
-    const segment = this.#segments.findLast(({ firstIndex, sizeBytes }) => firstIndex <= index && sizeBytes > 0);
-    return await segment?.headerAt(index);
+    return await this.#holding(index)?.headerAt(index);
   }
 
   /** First index of the last segment that begins at or below `offset`; `undefined` if no segment has batches. */
@@ -189,8 +189,8 @@ export class Segments {
     return segments[await lastBelow(segments, { key: "baseOffset", value: offset + 1 })]?.firstIndex;
   }
 
-  #missing(index: number): TailraceError {
-    return missingIn(this.#folder, `batch ${index}`, this.#group);
+  #holding(index: number): Segment | undefined {
+    return this.#segments.findLast(({ firstIndex, sizeBytes }) => firstIndex <= index && sizeBytes > 0);
   }
 
   /** Writes the index file of the active segment, if the index is in memory. */

@@ -1,8 +1,9 @@
 import type { NoRoomError } from "../base/disk-errors.ts";
 import { markBody, RecordKind } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
-import { writeSegmentPosition } from "./group-state.ts";
 import type { Contributor } from "./journal.ts";
+import type { LogRecord } from "./log-records.ts";
+import { addRecords, positionRecord } from "./log-records.ts";
 import { flushedPositionOf } from "./log-state.ts";
 import type { FoundLog } from "./recovery.ts";
 
@@ -12,34 +13,24 @@ import type { FoundLog } from "./recovery.ts";
 export class StartRecords implements Contributor {
   readonly #logs: FoundLog[];
   readonly #added: FoundLog[] = [];
-  readonly #all: boolean;
 
-  constructor(logs: readonly FoundLog[], all: boolean) {
+  constructor(logs: readonly FoundLog[]) {
     this.#logs = [...logs];
-    this.#all = all;
   }
 
   contribute(frame: FrameBuilder): boolean {
-    if (!this.#all) return true;
     for (let found = this.#logs[0]; found; found = this.#logs[0]) {
       const { state, dropped } = found;
       if (!frame.fits(markBody.bytes, markBody.bytes, 0)) return false;
-      const mark = flushedPositionOf(state);
+      const flushed = flushedPositionOf(state);
+      const records: LogRecord[] = [];
       // rule record-recovered-position
-      if (found.moved) {
-        writeSegmentPosition(
-          frame.bytes,
-          frame.add(RecordKind.mark, state.group, state.logNumber, markBody.bytes),
-          mark,
-        );
-      }
+      if (found.moved) records.push(positionRecord(RecordKind.mark, flushed));
       // rule record-truncation-done
-      if (state.openTruncation) frame.add(RecordKind.cutDone, state.group, state.logNumber, 0);
+      if (state.openTruncation) records.push({ kind: RecordKind.cutDone, bodyBytes: 0 });
       // rule record-dropped-batches
-      if (dropped > 0) {
-        const at = frame.add(RecordKind.cut, state.group, state.logNumber, markBody.bytes);
-        writeSegmentPosition(frame.bytes, at, { ...mark, end: state.durable });
-      }
+      if (dropped > 0) records.push(positionRecord(RecordKind.cut, { ...flushed, end: state.durable }));
+      addRecords(frame, state, records);
       this.#logs.shift();
       this.#added.push(found);
     }

@@ -220,7 +220,10 @@ describe("a replicated batch for another position", () => {
 
 describe("verifyStored()", () => {
   const before: LogPosition = {
-    ...{ index: 0, offset: 5, appendTimeMicros: 0, term: 0 },
+    index: 0,
+    offset: 5,
+    appendTimeMicros: 0,
+    term: 0,
     digest: new Uint8Array(32),
   };
 
@@ -250,7 +253,10 @@ describe("verifyStored()", () => {
     const last = batches.at(-1);
     assert.ok(last);
     assert.deepEqual(run.end, {
-      ...{ index: 6, offset: last.baseOffset + last.recordCount, appendTimeMicros: last.appendTimeMicros, term: 0 },
+      index: 6,
+      offset: last.baseOffset + last.recordCount,
+      appendTimeMicros: last.appendTimeMicros,
+      term: 0,
       digest: new Uint8Array(last.digest),
     });
   });

@@ -1,38 +1,64 @@
 /**
- * The first batch of each term in a log. Raft needs them to compare the logs of a leader and a follower. They are read
- * once, then updated as batches become durable.
+ * The terms and digests of a log's batches, which Raft needs to compare the logs of a leader and a follower. The first
+ * batch of each term is read once, and the list is extended as batches become durable.
  *
  * Only leader-change batches begin a term. So it is enough to read control batches, and only in segments during which
  * the term changes.
  * @module
  */
+import type { StoredBatch } from "../base/batch.ts";
 import { BatchKind } from "../base/batch.ts";
-import type { LogReader } from "./log-reader.ts";
+import { checkpointPrefix } from "./batch-reader.ts";
+import type { LogReader, Unsynced } from "./log-reader.ts";
 import type { LogState } from "./log-state.ts";
 import type { Segments } from "./segments.ts";
 import type { AppendedBatch, TermStart } from "./types.ts";
 
-/** The durable terms of one log. */
+/** Looks up terms and digests by index. The batches may not be durable yet. */
 export class TermStarts {
   readonly #log: LogState;
   readonly #segments: Segments;
   readonly #reader: LogReader;
+  readonly #queue: Unsynced;
   /** All terms from the base on, once they were read. */
   #known: TermStart[] | undefined;
   /** Terms that began during the read. */
   #since: TermStart[] | undefined;
   #reading: Promise<void> | undefined;
 
-  constructor(log: LogState, segments: Segments, reader: LogReader) {
+  constructor(log: LogState, segments: Segments, reader: LogReader, queue: Unsynced) {
     this.#log = log;
     this.#segments = segments;
     this.#reader = reader;
+    this.#queue = queue;
   }
 
-  /** A batch became durable. */
-  durable({ kind }: { kind: BatchKind }, { term, index }: AppendedBatch): void {
+  async termStarts(): Promise<TermStart[]> {
+    const starts = [...(await this.#durable())];
+    for (const { term, index } of this.#queue.unsynced(0)) {
+      if (term > (starts.at(-1)?.term ?? 0)) starts.push({ term, index });
+    }
+    return starts;
+  }
+
+  async termAt(index: number): Promise<number | undefined> {
+    if (index < this.#log.base.index) return (await this.#beforeBase(index))?.term;
+    const unsynced = this.#unsyncedAt(index);
+    if (unsynced || index >= this.#log.durable.index) return unsynced?.term;
+    return (await this.#durable()).findLast((start) => start.index <= index)?.term;
+  }
+
+  async digestAt(index: number): Promise<Uint8Array | undefined> {
+    const { base, durable } = this.#log;
+    if (index < base.index) return (await this.#beforeBase(index))?.digest;
+    if (index >= durable.index) return this.#unsyncedAt(index)?.digest;
+    return index === durable.index - 1 ? durable.digest : (await this.#reader.headerAt(index)).digest;
+  }
+
+  /** A leader change became durable. */
+  termBegan({ term, index }: AppendedBatch): void {
     const starts = this.#known ?? this.#since;
-    if (kind === BatchKind.leaderChange && starts && term > (starts.at(-1)?.term ?? 0)) starts.push({ term, index });
+    if (starts && term > (starts.at(-1)?.term ?? 0)) starts.push({ term, index });
   }
 
   /** The log was changed other than by an append. Discards everything, including the result of a running read. */
@@ -42,12 +68,26 @@ export class TermStarts {
     this.#reading = undefined;
   }
 
+  #unsyncedAt(index: number): StoredBatch | undefined {
+    for (const unsynced of this.#queue.unsynced(index)) return unsynced.index === index ? unsynced : undefined;
+    return undefined;
+  }
+
+  /** Term and digest of the batch before the base. */
+  async #beforeBase(index: number): Promise<{ term: number; digest: Uint8Array } | undefined> {
+    const { base } = this.#log;
+    if (index !== base.index - 1) return undefined;
+    const checkpoint = await this.#reader.batchAt(base.index);
+    // The base may have moved during the read.
+    return checkpoint?.index === base.index ? checkpointPrefix(checkpoint.payload) : undefined;
+  }
+
   /**
-   * Reads the terms, unless they are cached.
+   * The durable terms, beginning with that of the base. Empty if the log was changed while they were read.
    * @throws {TailraceError} `damaged`
    */
-  async load(): Promise<void> {
-    if (this.#known) return;
+  async #durable(): Promise<readonly TermStart[]> {
+    if (this.#known) return this.#known;
     const reading = this.#reading ?? this.#load();
     this.#reading = reading;
     try {
@@ -55,10 +95,6 @@ export class TermStarts {
     } finally {
       if (this.#reading === reading) this.#reading = undefined;
     }
-  }
-
-  /** The durable terms, beginning with that of the base. Empty if the log was changed since `load`. */
-  get now(): readonly TermStart[] {
     return this.#known ?? [];
   }
 

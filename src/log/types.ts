@@ -1,10 +1,3 @@
-/**
- * The interface of `log/`: the log of one Raft group, and the data folder that holds all logs of a node.
- *
- * Indexes and offsets are numbers below 2^53. Ends are exclusive. Times are microseconds since 1970.
- * @module
- */
-
 import type { BatchHeader, BatchKind, ProducerStamp, StoredBatch } from "../base/batch.ts";
 import type { NoRoomError } from "../base/disk-errors.ts";
 import type { WriteTrace } from "../base/trace.ts";
@@ -62,7 +55,7 @@ export interface HardState {
 /** A batch to append. The log assigns its index, offset, append time, term and digest. */
 export interface Proposal {
   readonly kind: BatchKind;
-  /** Stored unchanged. It must not be modified until the append is answered. */
+  /** Stored unchanged. It must not be modified until the append has resolved or rejected. */
   readonly payload: Uint8Array;
   /** Number of records; 0 for control batches. */
   readonly recordCount: number;
@@ -402,7 +395,7 @@ export interface DataFolder {
   readonly report: RecoveryReport;
   readonly metrics: LogMetrics;
   /**
-   * Why the disk rejects appends; `undefined` if it has room. The value may be up to half a second old. All appends are
+   * Why the disk rejects appends; `undefined` if it has free space. The value may be up to half a second old. All appends are
    * rejected if the code is `free_space_reserve`, otherwise only some.
    */
   readonly noRoom: NoRoomError | undefined;

@@ -13,22 +13,24 @@
 import { assert } from "../base/assert.ts";
 import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import type { NoRoomError } from "../base/disk-errors.ts";
+import { limitExceeded } from "../base/errors.ts";
 import { none, orNone, pushed } from "../base/lists.ts";
-import { appendRejection } from "./admission.ts";
 import type { LogContext } from "./context.ts";
+import { corruptLog } from "./corruption-errors.ts";
 import { type DirectWriteLimit, Flusher, type FlushSource } from "./flush.ts";
 import type { DirectWrite } from "./flush-contents.ts";
-import { batchMaxBytes } from "./format.ts";
+import { batchMaxBytes, frameHeader, markBody, noteBody, noteMaxBytes, voteBody } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
+import { recordBytes } from "./frame-writer.ts";
 import { setNote } from "./hard-state.ts";
 import type { Contributor } from "./journal.ts";
 import type { LogState } from "./log-state.ts";
-import { PendingAppend, proposedAppend, type RequestedAppend, replicatedAppend } from "./pending-append.ts";
 import { PositionAssigner } from "./position-assigner.ts";
-import { QueuedAppends } from "./queued-appends.ts";
+import { PendingAppend, QueuedAppends } from "./queued-appends.ts";
 import { RolledBackError } from "./rolled-back.ts";
 import { Rolling } from "./rolling.ts";
 import type { Segments } from "./segments.ts";
+import type { LogSettings } from "./settings.ts";
 import { BatchRejectedError, type VerifiedBatch } from "./stored-batch.ts";
 import type { AppendedBatch, LogPosition, Proposal, StoredAppendOptions } from "./types.ts";
 
@@ -48,9 +50,6 @@ interface Waiter {
 
 /** Fraction of the reserved disk space that replicated batches may use. The rest is for operations that free space. */
 const followerReserve = 0.5;
-
-/** The `resolve` and `reject` of a checkpoint that the log adds itself: no caller waits for such a checkpoint. */
-const ignore = () => {};
 
 /** The appends of one log, from the call until they are durable or rejected. */
 export class WriteQueue implements Contributor, FlushSource {
@@ -94,7 +93,7 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   append(proposal: Proposal): Promise<AppendedBatch> {
-    const pending = proposedAppend(proposal);
+    const pending = new PendingAppend(proposal);
     const rejection = this.#errorOf(pending);
     if (!rejection) return this.#enqueue(pending);
     proposal.notQueued?.();
@@ -102,8 +101,9 @@ export class WriteQueue implements Contributor, FlushSource {
   }
 
   /** Appends a batch that was replicated from the leader and already has its position. */
-  appendStored(stored: VerifiedBatch, options: StoredAppendOptions): Promise<AppendedBatch> {
-    const pending = replicatedAppend(stored, options);
+  appendStored(stored: VerifiedBatch, { note, trace }: StoredAppendOptions): Promise<AppendedBatch> {
+    const { kind, payload, recordCount } = stored.batch;
+    const pending = new PendingAppend({ kind, payload, recordCount, trace, ...(note ? { note } : {}) }, stored);
     const mismatch = this.#queued.allPositioned ? this.#positions.mismatch(stored, this.end) : undefined;
     const rejection = this.#errorOf(pending) ?? mismatch;
     return rejection ? Promise.reject(rejection) : this.#enqueue(pending);
@@ -111,7 +111,7 @@ export class WriteQueue implements Contributor, FlushSource {
 
   /** Creates the log by writing batch 0. The journal record of that batch also registers the group in the journal. */
   make(batch0: Proposal, appendTimeMicros: number): Promise<AppendedBatch> {
-    const pending = proposedAppend(batch0, { appendTimeMicros });
+    const pending = new PendingAppend(batch0, undefined, { appendTimeMicros });
     const rejection = this.#errorOf(pending);
     if (!rejection) return this.#enqueue(pending);
     this.#closedBy = rejection;
@@ -210,12 +210,15 @@ export class WriteQueue implements Contributor, FlushSource {
     // rule no-appends-during-change
     if (this.flusher.holdsJournal || this.#holds > 0 || this.#queued.isEmpty) return true;
     // rule batch-after-position: the journal must record earlier direct writes before the batches that follow them
-    if (!this.#context.writeFlushedPosition(this.#state.group, frame)) return false;
+    if (!this.#context.flushedPositions.writeOne(this.#state.group, frame)) return false;
     for (;;) {
       this.#enqueueDueCheckpoint();
       const next = this.#queued.first;
       if (!next) return true;
-      if (!next.journaled && this.#isLargeWrite()) return this.#journaling.length > 0 || this.#startDirectFlush();
+      if (!next.journaled && this.#isLargeWrite()) {
+        if (this.#journaling.length === 0) this.#startDirectFlush();
+        return true;
+      }
       if (!this.#positions.fits(next, frame)) return false;
       if (!this.#admits(next)) continue;
       this.#positions.assignInFrame(next, frame);
@@ -249,7 +252,7 @@ export class WriteQueue implements Contributor, FlushSource {
     if (this.#journaling.length > 0 || !this.flusher.holdsJournal) this.#rejectAll(error);
   }
 
-  takeDirectWrite({ roomBytes, begins, alone }: DirectWriteLimit): DirectWrite | undefined {
+  takeDirectWrite({ maxBytes, begins, isEmpty }: DirectWriteLimit): DirectWrite | undefined {
     const taken: PendingAppend[] = [];
     const parts: Uint8Array[] = [];
     let bytes = 0;
@@ -260,7 +263,7 @@ export class WriteQueue implements Contributor, FlushSource {
       if (!next || next.journaled) break;
       // Each segment begins with a checkpoint, and contains no other checkpoint.
       if ((next.batch.kind === BatchKind.checkpoint) !== (begins && taken.length === 0)) break;
-      if (bytes + next.bytes > roomBytes && !(alone && taken.length === 0)) break;
+      if (bytes + next.bytes > maxBytes && !(isEmpty && taken.length === 0)) break;
       if (!this.#admits(next)) continue;
       parts.push(...this.#positions.assignForSegment(next));
       bytes += next.bytes;
@@ -369,17 +372,17 @@ export class WriteQueue implements Contributor, FlushSource {
     }
   }
 
-  #errorOf({ batch, stored, bytes, journaled }: RequestedAppend): Error | undefined {
-    // rule followers-use-reserve: the leader has accepted these batches, and a trim or deletion may follow them
-    const reserveUsable = batch.freesSpace ? 1 : stored ? followerReserve : 0;
-    return this.#closedBy ?? appendRejection(this.#state, this.#context, { bytes, journaled, reserveUsable });
+  #errorOf(pending: PendingAppend): Error | undefined {
+    return this.#closedBy ?? appendRejection(this.#state, this.#context, pending);
   }
 
-  #enqueue(append: RequestedAppend): Promise<AppendedBatch> {
+  #enqueue(pending: PendingAppend): Promise<AppendedBatch> {
     return new Promise((resolve, reject) => {
-      this.#queued.add(new PendingAppend(append, resolve, reject));
-      append.batch.trace?.queued();
-      this.#context.counters.queuedBytes += append.bytes;
+      pending.resolve = resolve;
+      pending.reject = reject;
+      this.#queued.add(pending);
+      pending.batch.trace?.queued();
+      this.#context.counters.queuedBytes += pending.bytes;
       this.#schedule();
     });
   }
@@ -396,9 +399,8 @@ export class WriteQueue implements Contributor, FlushSource {
     return this.#queued.bytes >= this.#context.settings.flushBytes;
   }
 
-  #startDirectFlush(): true {
+  #startDirectFlush(): void {
     if (this.flusher.mayStart) this.#startFlush(true);
-    return true;
   }
 
   /** Flushes in the background when the log has many unflushed batches. */
@@ -426,14 +428,14 @@ export class WriteQueue implements Contributor, FlushSource {
       // position, so the snapshot is taken only now.
       if (this.#admits(first)) break;
     }
-    const due = { ...proposedAppend(this.rolling.checkpoint()), isDueCheckpoint: true };
+    const due = new PendingAppend(this.rolling.checkpoint());
     if (due.bytes > batchMaxBytes) {
       // The state is too large for a checkpoint. Postpone the checkpoint, so that the log still accepts changes that
       // make the state smaller.
       this.rolling.postpone();
       return;
     }
-    this.#queued.putFirst(new PendingAppend(due, ignore, ignore));
+    this.#queued.putFirst(due);
     this.#context.counters.queuedBytes += due.bytes;
   }
 
@@ -456,7 +458,7 @@ export class WriteQueue implements Contributor, FlushSource {
     return false;
   }
 
-  /** Rejects queued batches from the leader, because the first of them doesn't continue the log. */
+  /** Rejects the queued batches from the leader from `fromIndex` on, because they no longer continue the log. */
   #rejectStored(fromIndex = 0): void {
     const rejected = this.#queued.takeStored(fromIndex);
     if (rejected.length === 0) return;
@@ -468,6 +470,44 @@ export class WriteQueue implements Contributor, FlushSource {
       this.#reject([pending], this.#positions.mismatch(pending.stored, assigned) ?? cascaded);
     }
   }
+}
+
+/** The error that rejects a batch before anything is written; `undefined` accepts it. */
+function appendRejection(
+  state: LogState,
+  context: LogContext,
+  { batch, stored, bytes, journaled }: PendingAppend,
+): Error | undefined {
+  const { counters, settings } = context;
+  if (state.corruption !== undefined) return corruptLog(state, "append to", state.corruption);
+  if (bytes > batchMaxBytes) {
+    const limit = { name: "stored_batch_max_bytes", value: batchMaxBytes, actual: bytes };
+    return limitExceeded("Cannot append the batch", limit, "Append fewer or smaller records at once");
+  }
+  const journaledMaxBytes = journaled ? journaledBatchMaxBytes(settings) : batchMaxBytes;
+  if (bytes > journaledMaxBytes) {
+    const limit = { name: "journaled_batch_max_bytes", value: journaledMaxBytes, actual: bytes };
+    return limitExceeded(
+      "Cannot append the batch",
+      limit,
+      "Make the batch smaller, or raise the node's journal_file_bytes",
+    );
+  }
+  if (counters.queuedBytes + bytes > settings.appendQueueMaxBytes) {
+    const limit = { name: "append_queue_max_bytes", value: settings.appendQueueMaxBytes };
+    // A batch that is larger than the limit never fits.
+    const retry = bytes > limit.value ? {} : { retryAfterMs: 100 };
+    return limitExceeded("Cannot append now", limit, "Append again in a moment", retry);
+  }
+  // rule followers-use-reserve: the leader has accepted these batches, and a trim or deletion may follow them
+  const reserveUsable = batch.freesSpace ? 1 : stored ? followerReserve : 0;
+  return context.rejection(reserveUsable);
+}
+
+/** Size of the largest batch that can be journaled: one frame, minus the other records that may accompany the batch. */
+function journaledBatchMaxBytes({ frameMaxBytes }: LogSettings): number {
+  const overheads = [markBody.bytes, voteBody.bytes, noteBody.noteAt + noteMaxBytes, 0].map(recordBytes);
+  return overheads.reduce((left, bytes) => left - bytes, frameMaxBytes - frameHeader.bytes);
 }
 
 function traceSync(appends: readonly PendingAppend[]): void {

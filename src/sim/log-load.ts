@@ -158,7 +158,11 @@ export class LogLoad {
     trace?.(`create group ${group}${isFollower ? ", whose commit index lags" : ""}`);
     const appendTimeMicros = clock.nowMicros();
     const { log, made } = folder.create({
-      ...{ group, checkpointState: firstState, startOffset, appendTimeMicros, note },
+      group,
+      checkpointState: firstState,
+      startOffset,
+      appendTimeMicros,
+      note,
     });
     const load = new GroupLoad(model, log, this.#context);
     this.#loads.set(group, load);

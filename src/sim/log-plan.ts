@@ -159,8 +159,16 @@ function drawnPlan(random: SimRandom, given?: FaultKind): LogPlan {
     creations: 0.1,
     endings: {
       kinds: ["close", "kill", "kill", "power cut", "power cut"],
-      ...{ countedOnly: "segments", countsSome: 0.4, soon: 0.3, soonFrom: 1, soonMax: 60, lateFrom: 20, lateMax: 800 },
-      ...{ powerCuts: 0.3, idle: 0, afterWork: 0 },
+      countedOnly: "segments",
+      countsSome: 0.4,
+      soon: 0.3,
+      soonFrom: 1,
+      soonMax: 60,
+      lateFrom: 20,
+      lateMax: 800,
+      powerCuts: 0.3,
+      idle: 0,
+      afterWork: 0,
     },
     feeds: random.pick([0, 0, 0.3, 0.9]),
   };

@@ -125,7 +125,10 @@ export class LogProcess {
 
   #contextOf(folder: DataFolder): ProcessContext {
     return {
-      ...{ world: this.#world, folder, clock: this.#clock, random: this.#random },
+      world: this.#world,
+      folder,
+      clock: this.#clock,
+      random: this.#random,
       hasFailed: () => this.#hasFailed,
       spawn: (work) => this.#spawn(work),
       quiet: async () => {
@@ -148,7 +151,11 @@ export class LogProcess {
     const { disk, seed, plan, hash } = this.#world;
     try {
       const folder = await openDataFolder({
-        ...{ path: folderPath, disk: this.#process, clock: this.#clock, hash, settings: plan.settings },
+        path: folderPath,
+        disk: this.#process,
+        clock: this.#clock,
+        hash,
+        settings: plan.settings,
         random: SimRandom.of(seed, this.#script.number, 3),
       });
       this.#world.isMade = true;

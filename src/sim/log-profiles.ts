@@ -49,9 +49,15 @@ function cuts(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
     endings: {
       ...endings,
       kinds: ["kill", "power cut", "power cut"],
-      ...{ countsSome: 0.5, soon: 0.4, soonMax: 200, lateFrom: 100, lateMax: 500 },
+      countsSome: 0.5,
+      soon: 0.4,
+      soonMax: 200,
+      lateFrom: 100,
+      lateMax: 500,
       // A power cut soon after startup exposes any data that recovery failed to sync.
-      ...{ powerCuts: 0.1, idle: 0.4, afterWork: 0.1 },
+      powerCuts: 0.1,
+      idle: 0.4,
+      afterWork: 0.1,
     },
   };
 }
@@ -85,7 +91,12 @@ function ring(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
     endings: {
       ...endings,
       kinds: ["kill", "power cut", "power cut", "power cut", "power cut"],
-      ...{ countedOnly: "turns", countsSome: 0.9, soonFrom: 1, soonMax: 6, powerCuts: 0.5, afterWork: 0.1 },
+      countedOnly: "turns",
+      countsSome: 0.9,
+      soonFrom: 1,
+      soonMax: 6,
+      powerCuts: 0.5,
+      afterWork: 0.1,
     },
   };
 }
@@ -108,7 +119,11 @@ function kept(random: SimRandom, { settings, endings }: LogPlan): Partial<LogPla
       ...endings,
       kinds: ["kill", "kill", "power cut"],
       // The page cache must outlive the process whose sync failed, and be lost when the next process ends.
-      ...{ countsSome: 0.5, soon: 0.6, lateMax: 200, powerCuts: 0.1, idle: 0.3 },
+      countsSome: 0.5,
+      soon: 0.6,
+      lateMax: 200,
+      powerCuts: 0.1,
+      idle: 0.3,
     },
   };
 }

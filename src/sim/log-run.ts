@@ -74,8 +74,17 @@ function worldOn(disk: SimDisk, of: { seed: number; plan: LogPlan; trace: LogWor
       );
   };
   return {
-    ...{ seed, disk, plan, coverage, trace, hash: systemHash, groups: new Map() },
-    ...{ lastGroup: 0, lastAppend: 0, planted: undefined, isMade: false },
+    seed,
+    disk,
+    plan,
+    coverage,
+    trace,
+    hash: systemHash,
+    groups: new Map(),
+    lastGroup: 0,
+    lastAppend: 0,
+    planted: undefined,
+    isMade: false,
   };
 }
 

@@ -3,40 +3,23 @@
  * before the next starts.
  * @module
  */
-import type { Disk, DiskFile } from "../host/disk.ts";
+import type { Disk } from "../host/disk.ts";
 import type { SimDisk } from "./disk.ts";
-import { FileNode } from "./file-node.ts";
-import { FolderNode } from "./folder-node.ts";
+import { instantDisk } from "./instant-disk.ts";
 
 export function readOnlyDisk(disk: SimDisk): Disk {
+  const instant = instantDisk(disk);
   return {
+    ...instant,
     open: async (path) => {
-      const node = disk.find(path);
-      return node instanceof FileNode ? readOnlyFile(node) : undefined;
+      const file = await instant.open(path, { create: false });
+      return file && { ...file, write: reject, sync: reject, truncate: reject };
     },
-    list: async (path) => {
-      const node = disk.find(path);
-      return node instanceof FolderNode ? [...node.names.keys()] : undefined;
-    },
-    space: async () => disk.space,
     makeFolder: reject,
     rename: reject,
     remove: reject,
     syncFolder: reject,
     lock: reject,
-  };
-}
-
-function readOnlyFile(node: FileNode): DiskFile {
-  const read = async (into: Uint8Array, at: number) => node.read(into, at);
-  return {
-    size: async () => node.size,
-    read,
-    readRecent: read,
-    write: reject,
-    sync: reject,
-    truncate: reject,
-    close: async () => {},
   };
 }
 

@@ -1,18 +1,18 @@
 import { BatchKind, type StoredBatch } from "../../base/batch.ts";
-import { allZero, getU64, viewOf } from "../../base/bytes.ts";
+import { viewOf } from "../../base/bytes.ts";
 import { predecessorOf } from "../../log/batch-chain.ts";
 import { batchHeader } from "../../log/format.ts";
 import { toBatchMessage } from "../../wire/batch-message.ts";
 import { metaChangesJson } from "../../wire/control-payload.ts";
 import { JsonPrinter } from "../read/json-printer.ts";
 import type { BatchPlace } from "./log-findings.ts";
-import { kindName, messageOf, timeOf } from "./stream-facts.ts";
+import { hex, kindName, messageOf, timeOf } from "./stream-facts.ts";
 import { metaGroup } from "./streams-seen.ts";
 
 /** One batch as `inspect --batch` prints it. Its records are formatted as by `read --json`. */
 export function batchView(batch: StoredBatch, { file, position }: BatchPlace): object {
   const view = viewOf(batch.header);
-  const producerId = batch.header.subarray(batchHeader.producerIdAt, batchHeader.sequenceAt);
+  const { producer } = batch;
   const before = predecessorOf(batch);
   return {
     file,
@@ -30,17 +30,9 @@ export function batchView(batch: StoredBatch, { file, position }: BatchPlace): o
     payloadBytes: batch.payloadBytes,
     headerCrc: crcText(view.getUint32(batchHeader.crcAt, true)),
     payloadCrc: crcText(view.getUint32(batchHeader.payloadCrcAt, true)),
-    ...(allZero(producerId)
-      ? {}
-      : {
-          producer: {
-            id: hex(producerId),
-            epoch: view.getUint32(batchHeader.producerEpochAt, true),
-            sequence: getU64(view, batchHeader.sequenceAt),
-          },
-        }),
+    producer: producer && { id: hex(producer.id), epoch: producer.epoch, sequence: producer.sequence },
     digest: hex(batch.digest),
-    ...(before ? { before: { term: before.term, digest: hex(before.digest) } } : {}),
+    before: before && { term: before.term, digest: hex(before.digest) },
     ...contentOf(batch),
   };
 }
@@ -56,10 +48,6 @@ function contentOf(batch: StoredBatch): object {
   }
   const lines = Buffer.concat(printer.takeAll()).toString().trim().split("\n");
   return { content: lines.map((line) => JSON.parse(line)) };
-}
-
-export function hex(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("hex");
 }
 
 function crcText(crc: number): string {

@@ -3,16 +3,14 @@
  * `repair --keep-disk-id` removes that marker.
  * @module
  */
+
 import * as path from "node:path";
-import { DataFolderError } from "../../base/disk-errors.ts";
 import type { DiskReads } from "../../host/disk.ts";
-import { lockFolder } from "../../host/folder-lock.ts";
 import { systemHash } from "../../host/hash.ts";
-import { nodeDisk } from "../../host/node-disk.ts";
 import { loadId } from "../../log/folder-id.ts";
 import { BootstrapFile, type CopyRecord, readCopyRecord } from "../../membership/bootstrap-file.ts";
 import { exitCodes } from "../exit.ts";
-import { readingFolder } from "./open-folder.ts";
+import { changingFolder, noDataFolder, readingFolder } from "./open-folder.ts";
 
 /** Returns `undefined` if the folder is not marked as a copy. */
 export async function copyRecordOf(disk: DiskReads, folder: string): Promise<CopyRecord | undefined> {
@@ -51,22 +49,12 @@ export async function keepDiskId(
     ]);
     return exitCodes.failed;
   }
-  const disk = nodeDisk();
-  const lock = await lockFolder(absolute);
-  if (!lock) throw new DataFolderError(`The data folder ${absolute} is in use by a node`, "Stop that node first");
-  try {
+  await changingFolder(absolute, async (disk) => {
     const file = await BootstrapFile.open(absolute, disk, systemHash);
     await file.saveCopy(undefined);
-  } finally {
-    await lock.release();
-  }
+  });
   await print([
     `done: this data folder takes part in its cluster again. Never again start the node at ${copy.original} on its folder`,
   ]);
   return exitCodes.ok;
-}
-
-function noDataFolder(folder: string): DataFolderError {
-  const hint = "Give the folder that a node uses as --data";
-  return new DataFolderError(`${folder} is not a tailrace data folder: it has no id file`, hint);
 }

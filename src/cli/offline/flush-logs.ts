@@ -11,7 +11,7 @@ import { flushOffline } from "../../log/offline-flush.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import { checkpointPrefixBytes, decodeCheckpoint, encodeVoters } from "../../wire/checkpoint.ts";
-import type { JournaledBatches } from "./known-log.ts";
+import type { JournaledBatches } from "./journal-check.ts";
 import type { SnapshotLog } from "./new-journal.ts";
 import { isChanged, type RepairPlan } from "./repair-plan.ts";
 import { segmentPath } from "./segment-places.ts";

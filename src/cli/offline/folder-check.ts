@@ -2,17 +2,20 @@
  * Checks a data folder: its `id` file, its journal and all logs.
  * @module
  */
+
 import type { StoredBatch } from "../../base/batch.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
-import type { FolderId } from "../../log/folder-id.ts";
+import { readHeader } from "../../log/batch-reader.ts";
+import { numberedNames } from "../../log/files.ts";
+import { nothingFlushed } from "../../log/group-state.ts";
+import { readFileStart } from "../../log/segment-files.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
-import { adoptedLog } from "./adopted-log.ts";
 import type { Finding } from "./finding.ts";
 import { type CheckedId, checkId } from "./id-check.ts";
+import type { KnownLog } from "./journal-check.ts";
 import { type CheckedJournal, checkJournal } from "./journal-check.ts";
 import type { PlacedFrame } from "./journal-frames.ts";
-import type { KnownLog } from "./known-log.ts";
 import { foreignFiles, leftoverFiles } from "./leftover-check.ts";
 import { type CheckedLog, checkLog } from "./log-check.ts";
 import type { BatchPlace } from "./log-findings.ts";
@@ -79,7 +82,8 @@ export async function checkFolder<T>(
       bytes: id.bytes.length,
     });
   }
-  const opened = await openJournal(folder, id.id, options);
+  const place = { folder: `${path}/journal`, owner: id.id, disk, hash: options.hash };
+  const opened = await checkJournal(place, path, options.visitFrame);
   try {
     const places = await SegmentPlaces.find(disk, path, options.hash);
     const journal = checkAge(opened, places);
@@ -99,15 +103,6 @@ export async function checkFolder<T>(
   } finally {
     await opened.close();
   }
-}
-
-async function openJournal(
-  { disk, path }: ReadFolder,
-  owner: FolderId,
-  options: CheckOptions,
-): Promise<CheckedJournal> {
-  const place = { folder: `${path}/journal`, owner, disk, hash: options.hash };
-  return await checkJournal(place, path, options.visitFrame);
 }
 
 async function checkLogs(
@@ -156,14 +151,37 @@ async function knownLogs(
     if (log) known.set(group, log);
   }
   if (journal.isCorrupt) {
-    for (const name of (await disk.list(`${path}/groups`)) ?? []) {
+    for (const name of await numberedNames(disk, `${path}/groups`)) {
       const group = Number(name);
-      if (!/^\d+$/.test(name) || known.has(group)) continue;
+      if (known.has(group)) continue;
       const log = await adoptedLog({ disk, path }, group, { places, hash });
       if (log) known.set(group, log);
     }
   }
   return [...known.values()].sort((a, b) => a.group - b.group);
+}
+
+/**
+ * Reconstructs the state of a log from its first segment file, for a log that a corrupt journal doesn't mention.
+ * Returns `undefined` if the log has no segment, or if that file doesn't begin with a valid header.
+ */
+async function adoptedLog(
+  { disk, path }: ReadFolder,
+  group: number,
+  { places, hash }: { places: SegmentPlaces; hash: Hash },
+): Promise<KnownLog | undefined> {
+  const numbers = (await numberedNames(disk, `${path}/groups/${group}`)).map(Number);
+  const logNumber = Math.max(0, ...numbers);
+  // Skip files that are not named like a segment: such a file may be a copy of a segment that has since been trimmed.
+  const [found] = [...places.segmentsOf({ group, logNumber })].filter(([, { named }]) => named !== undefined);
+  if (!found) return undefined;
+  const [first, { file: name }] = found;
+  const start = await readFileStart(disk, `${path}/${name}`);
+  const header = start && readHeader(start.header, group, hash);
+  if (!header) return undefined;
+  const base = { index: first, offset: header.baseOffset };
+  const flushed = nothingFlushed(base);
+  return { group, logNumber, base, flushed, hasOpenTruncation: false, journaled: { endIndex: 0, at: async () => [] } };
 }
 
 function segmentBytes(places: SegmentPlaces, known: readonly KnownLog[]): number {

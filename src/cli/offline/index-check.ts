@@ -1,6 +1,7 @@
 import { DiskError } from "../../base/disk-errors.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
+import { readAt, withFile } from "../../log/files.ts";
 import { SegmentIndex } from "../../log/segment-index.ts";
 import type { Finding } from "./finding.ts";
 
@@ -55,14 +56,6 @@ export async function isIndexOf(
   }
 }
 
-async function readFile(disk: DiskReads, path: string): Promise<Uint8Array | undefined> {
-  const file = await disk.open(path, { create: false });
-  if (!file) return undefined;
-  try {
-    const bytes = new Uint8Array(await file.size());
-    await file.read(bytes, 0);
-    return bytes;
-  } finally {
-    await file.close();
-  }
+function readFile(disk: DiskReads, path: string): Promise<Uint8Array | undefined> {
+  return withFile(disk, path, async (file) => await readAt(file, 0, await file.size()));
 }

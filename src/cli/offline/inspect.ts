@@ -3,24 +3,24 @@
  * changes nothing.
  * @module
  */
+
 import type { StoredBatch } from "../../base/batch.ts";
-import { systemHash } from "../../host/hash.ts";
 import { formatVersion } from "../../log/format.ts";
 import type { ReplayedGroup } from "../../log/journal-replay.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { standardOutput } from "../output.ts";
-import { batchView, hex } from "./batch-view.ts";
-import { type CheckedFolder, checkFolder } from "./folder-check.ts";
+import { batchView } from "./batch-view.ts";
+import type { CheckedFolder } from "./folder-check.ts";
 import { JournalFacts } from "./frame-facts.ts";
 import type { CheckedJournal } from "./journal-check.ts";
+import type { PlacedFrame } from "./journal-frames.ts";
 import type { CheckedLog } from "./log-check.ts";
 import type { BatchPlace } from "./log-findings.ts";
-import { readingFolder } from "./open-folder.ts";
 import { plainLines } from "./plain-text.ts";
 import { isCorrupt } from "./report.ts";
-import { StreamFacts, timeOf } from "./stream-facts.ts";
+import { hex, StreamFacts, timeOf } from "./stream-facts.ts";
 import type { StreamsSeen } from "./streams-seen.ts";
-import { withDiskHints, withProgress } from "./verify.ts";
+import { checkWithProgress } from "./verify.ts";
 import { votersIn } from "./voters.ts";
 
 export interface InspectOptions {
@@ -51,29 +51,17 @@ export async function inspectFolder(folder: string, options: InspectOptions): Pr
     facts.visit(batch, place);
     if (batch.index === options.batch) collected.batches.set(batch.group, batchView(batch, place));
   };
-  return await withDiskHints(() =>
-    readingFolder(folder, (read) =>
-      withProgress(false, ({ stop, ...shown }) => {
-        const { stream } = options;
-        const wants = (group: number, names: StreamsSeen) => stream === undefined || isNamed(stream, group, names);
-        const check = {
-          wants,
-          hash: systemHash,
-          visit,
-          visitFrame: collected.journal.visit.bind(collected.journal),
-          ...shown,
-        };
-        return checkFolder(read, check, async (checked) => {
-          stop();
-          await print(viewOf(checked, collected, options), options.json === true);
-          if (isCorrupt(checked)) {
-            process.stderr.write(`tailrace: ${checked.path} is corrupt. Run "tailrace verify" to see where\n`);
-          }
-          return exitCodes.ok;
-        });
-      }),
-    ),
-  );
+  const { stream } = options;
+  const wants = (group: number, names: StreamsSeen) => stream === undefined || isNamed(stream, group, names);
+  const visitFrame = (frame: PlacedFrame) => collected.journal.visit(frame);
+  return await checkWithProgress(folder, { wants, visit, visitFrame }, async (checked) => {
+    const view = viewOf(checked, collected, options);
+    await standardOutput().write(`${options.json ? JSON.stringify(view) : plainLines(view).join("\n")}\n`);
+    if (isCorrupt(checked)) {
+      process.stderr.write(`tailrace: ${checked.path} is corrupt. Run "tailrace verify" to see where\n`);
+    }
+    return exitCodes.ok;
+  });
 }
 
 function viewOf(checked: CheckedFolder, collected: Collected, options: InspectOptions): object {
@@ -93,10 +81,6 @@ function viewOf(checked: CheckedFolder, collected: Collected, options: InspectOp
 /** Whether `stream`, as given by the user, is the name or the id of this group. */
 function isNamed(stream: string, group: number, names: StreamsSeen): boolean {
   return names.of(group) === stream || String(group) === stream;
-}
-
-async function print(view: object, asJson: boolean): Promise<void> {
-  await standardOutput().write(asJson ? `${JSON.stringify(view)}\n` : `${plainLines(view).join("\n")}\n`);
 }
 
 function chosen({ logs, names }: CheckedFolder, stream: string): CheckedLog {

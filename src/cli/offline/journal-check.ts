@@ -2,13 +2,17 @@
  * Checks that the journal has all its frames, and replays them.
  * @module
  */
+
 import { present } from "../../base/assert.ts";
 import type { StoredBatch } from "../../base/batch.ts";
-import { batchBytes, readBatch } from "../../log/batch-reader.ts";
+import type { Hash } from "../../host/hash.ts";
+import { batchBytes, readBatch, readHeaderInFrame } from "../../log/batch-reader.ts";
 import { FrameKind, RecordKind } from "../../log/format.ts";
 import { type FrameRecord, recordsOf } from "../../log/frame-reader.ts";
+import type { SegmentPosition } from "../../log/group-state.ts";
 import { JournalReplay, type ReplayedGroup } from "../../log/journal-replay.ts";
 import { type RingPlace, type Run, type SurveyedRing, surveyRing } from "../../log/ring-scan.ts";
+import type { UnflushedBatch } from "../../log/unflushed.ts";
 import type { Finding } from "./finding.ts";
 import {
   framesToReplay,
@@ -18,7 +22,33 @@ import {
   ringFileBytes,
   tornFrameAt,
 } from "./journal-frames.ts";
-import type { JournaledBatch, JournaledBatches, KnownLog } from "./known-log.ts";
+
+/** A batch and its location in the journal. */
+export interface JournaledBatch {
+  readonly batch: StoredBatch;
+  /** Path within the data folder. */
+  readonly file: string;
+  readonly position: number;
+}
+
+/** A log's batches that the journal holds. */
+export interface JournaledBatches {
+  /** Index after the last batch; 0 if there is none. */
+  readonly endIndex: number;
+  /** The batches with this index, newest first. Only a corrupt journal can have several batches with one index. */
+  at(index: number): Promise<JournaledBatch[]>;
+}
+
+/** The state of a log before its files are read. */
+export interface KnownLog {
+  readonly group: number;
+  readonly logNumber: number;
+  readonly base: { readonly index: number; readonly offset: number };
+  readonly flushed: SegmentPosition;
+  /** A truncation may not have been applied to the files yet. If so, bytes above the flushed position are obsolete. */
+  readonly hasOpenTruncation: boolean;
+  readonly journaled: JournaledBatches;
+}
 
 /** The result of the journal's check. */
 export interface CheckedJournal {
@@ -55,7 +85,7 @@ export async function checkJournal(
   }));
   const replayed = new JournalReplay(place.hash);
   const isCorrupt = findings.length > 0;
-  const copies = isCorrupt ? new JournaledCopies(place) : undefined;
+  const copies = isCorrupt ? new JournaledCopies() : undefined;
   let frames = 0;
   const fileBytes = ringFileBytes(ring.runs);
   for await (const frame of framesToReplay(place, ring, fileBytes)) {
@@ -80,7 +110,7 @@ export async function checkJournal(
       "the newest frame is incomplete: the write was interrupted, or the frame was corrupted later. The two look the same";
     findings.push({ kind: "crash", file: `journal/${ring.newest?.slot}`, position: torn, what });
   }
-  const source = new RingBatches(ring.runs, place);
+  const read = batchReader(ring.runs, fileBytes, place.hash);
   return {
     ring,
     findings,
@@ -91,7 +121,7 @@ export async function checkJournal(
     bytes: ring.runs.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
     known: (group) => {
       const known = replayed.groups.get(group);
-      return known && knownLog(group, known, copies?.of(group, known, source) ?? unflushedOf(group, known, source));
+      return known && knownLog(group, known, copies?.of(group, known, read) ?? unflushedOf(group, known, read));
     },
     close: async () => {
       for (const { file } of ring.runs) await file.close();
@@ -110,45 +140,32 @@ function knownLog(group: number, { logNumber, state }: ReplayedGroup, journaled:
   return { group, logNumber, base, flushed, hasOpenTruncation: openTruncation !== undefined, journaled };
 }
 
-/** Reads batches from the journal's files. */
-class RingBatches {
-  readonly #runs: readonly Run[];
-  readonly #place: RingPlace;
-  readonly #fileBytes: number;
+/** Location of a batch in the ring. */
+type CopyPlace = Pick<UnflushedBatch, "ringPosition" | "bytes">;
 
-  constructor(runs: readonly Run[], place: RingPlace) {
-    this.#runs = runs;
-    this.#place = place;
-    this.#fileBytes = ringFileBytes(runs);
-  }
+type BatchReader = (group: number, at: CopyPlace) => Promise<JournaledBatch>;
 
-  async read(group: number, at: { ringPosition: number; bytes: number }): Promise<JournaledBatch> {
-    const { slot, file, position } = locate(at.ringPosition, this.#fileBytes);
-    const run = present(
-      this.#runs.find((candidate) => candidate.slot === slot),
-      `journal file ${slot} is missing`,
-    );
+/** Returns a function that reads batches from the journal's files. */
+function batchReader(runs: readonly Run[], fileBytes: number, hash: Hash): BatchReader {
+  return async (group, at) => {
+    const { slot, file, position } = locate(at.ringPosition, fileBytes);
+    const run = runs.find((candidate) => candidate.slot === slot);
     const bytes = new Uint8Array(at.bytes);
-    await run.file.readRecent(bytes, position);
-    const batch = present(readBatch(bytes, group, this.#place.hash), "a journaled batch has changed during the check");
+    await present(run, `journal file ${slot} is missing`).file.readRecent(bytes, position);
+    const batch = present(readBatch(bytes, group, hash), "a journaled batch has changed during the check");
     return { batch, file, position };
-  }
+  };
 }
 
 /** A group's unflushed batches, in an intact journal. */
-function unflushedOf(group: number, { unflushed }: ReplayedGroup, source: RingBatches): JournaledBatches {
+function unflushedOf(group: number, { unflushed }: ReplayedGroup, read: BatchReader): JournaledBatches {
   return {
     endIndex: unflushed.count > 0 ? unflushed.endIndex : 0,
     at: async (index) => {
       if (index < unflushed.startIndex || index >= unflushed.endIndex) return [];
-      return [await source.read(group, unflushed.entry(index))];
+      return [await read(group, unflushed.entry(index))];
     },
   };
-}
-
-interface CopyPlace {
-  readonly ringPosition: number;
-  readonly bytes: number;
 }
 
 /**
@@ -156,17 +173,13 @@ interface CopyPlace {
  * several candidates. The digest chain selects the right one.
  */
 class JournaledCopies {
-  readonly #place: RingPlace;
   readonly #logs = new Map<string, Map<number, CopyPlace[]>>();
 
-  constructor(place: RingPlace) {
-    this.#place = place;
-  }
-
+  /** @param records Their batches must have been verified. */
   apply(records: readonly FrameRecord[]): void {
     for (const { kind, group, logNumber, body, position: ringPosition } of records) {
       if (kind !== RecordKind.batch && kind !== RecordKind.made) continue;
-      const batch: StoredBatch = present(readBatch(body, group, this.#place.hash), "a valid record has no batch");
+      const batch = present(readHeaderInFrame(body, group), "a valid record has no batch");
       const log = `${group}/${logNumber}`;
       const places = this.#logs.get(log) ?? new Map<number, CopyPlace[]>();
       this.#logs.set(log, places);
@@ -175,13 +188,13 @@ class JournaledCopies {
     }
   }
 
-  of(group: number, { logNumber }: ReplayedGroup, source: RingBatches): JournaledBatches {
+  of(group: number, { logNumber }: ReplayedGroup, read: BatchReader): JournaledBatches {
     const places = this.#logs.get(`${group}/${logNumber}`) ?? new Map<number, CopyPlace[]>();
     let endIndex = 0;
     for (const index of places.keys()) endIndex = Math.max(endIndex, index + 1);
     return {
       endIndex,
-      at: async (index) => await Promise.all((places.get(index) ?? []).map((copy) => source.read(group, copy))),
+      at: async (index) => await Promise.all((places.get(index) ?? []).map((copy) => read(group, copy))),
     };
   }
 }

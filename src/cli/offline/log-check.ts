@@ -25,7 +25,7 @@ import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import type { Finding } from "./finding.ts";
 import { findingOfIndex } from "./index-check.ts";
-import type { KnownLog } from "./known-log.ts";
+import type { KnownLog } from "./journal-check.ts";
 import { type BatchVisitor, type Excess, LogFindings } from "./log-findings.ts";
 import { asSegmentFile, type PlacedFile, type SegmentPlaces, segmentPath } from "./segment-places.ts";
 

@@ -1,14 +1,6 @@
-/**
- * Rebuilds the catalogue from the remaining streams after part of its log was lost. The new log begins with a
- * checkpoint that lists those streams. A stream's id is an index in this log, so the checkpoint gets an index above
- * every existing stream id, and no id is reused.
- * @module
- */
-import { BatchKind } from "../../base/batch.ts";
 import type { VersionedSettings } from "../../base/stream-settings.ts";
 import type { Hash } from "../../host/hash.ts";
-import { checkpointPayload, writeBatchHeader } from "../../log/batch-writer.ts";
-import { batchHeader, digestBytes } from "../../log/format.ts";
+import { firstCheckpoint } from "../../log/batch-writer.ts";
 import { noneChosen, type StoredStream } from "../../wire/catalogue.ts";
 import {
   checkpointPrefixBytes,
@@ -57,20 +49,8 @@ export function catalogueCheckpoint(
       policy: plan.policy,
     },
   });
-  const payload = checkpointPayload(term, new Uint8Array(digestBytes), state);
-  const batch = new Uint8Array(batchHeader.bytes + payload.length);
-  batch.set(payload, batchHeader.bytes);
-  const stamp = {
-    kind: BatchKind.checkpoint,
-    group: metaGroup,
-    index,
-    baseOffset: offset,
-    recordCount: 0,
-    term,
-    appendTimeMicros: Math.max(options.nowMicros, plan.sinceMicros),
-  };
-  writeBatchHeader(batch, payload, stamp, new Uint8Array(digestBytes), options.hash, batch);
-  return batch;
+  const appendTimeMicros = Math.max(options.nowMicros, plan.sinceMicros);
+  return firstCheckpoint({ group: metaGroup, index, baseOffset: offset, term, appendTimeMicros }, state, options.hash);
 }
 
 /** Returns the stream with `voter` as the only voter in its creation record, from which its log will be recreated. */

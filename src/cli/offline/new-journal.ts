@@ -2,10 +2,11 @@
  * Writes a new `id` file and a new journal with one snapshot, for a folder that gets a new disk id.
  * @module
  */
-import { present } from "../../base/assert.ts";
+
 import { roundUp } from "../../base/bytes.ts";
 import type { Disk } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
+import { writeSynced } from "../../log/files.ts";
 import { type FolderId, writeId } from "../../log/folder-id.ts";
 import { FrameKind, frameHeader, RecordKind } from "../../log/format.ts";
 import { FrameBuilder, recordBytes } from "../../log/frame-writer.ts";
@@ -38,10 +39,10 @@ export async function writeDraft(
   const draft = `${path}/${draftName}`;
   await disk.remove(draft);
   await disk.makeFolder(`${draft}/journal`);
-  await writeSynced(disk, `${draft}/journal/0`, snapshotFile(id, logs, hash));
-  await writeSynced(disk, `${draft}/id`, writeId(id, hash));
+  await writeSynced(disk, `${draft}/journal/0`, [snapshotFile(id, logs, hash)]);
+  await writeSynced(disk, `${draft}/id`, [writeId(id, hash)]);
   for (const folder of [`${draft}/journal`, draft]) await disk.syncFolder(folder);
-  await writeSynced(disk, `${path}/${readyName}`, new Uint8Array(0));
+  await writeSynced(disk, `${path}/${readyName}`, [new Uint8Array(0)]);
   for (const folder of [draft, path]) await disk.syncFolder(folder);
 }
 
@@ -84,16 +85,9 @@ function snapshotFile(id: FolderId, logs: readonly SnapshotLog[], hash: Hash): U
     writeState(frame.bytes, at, state);
   }
   const owner = { diskId: id.diskId, crcKey: id.crcKey };
-  const stamp = { kind: FrameKind.snapshot, files: 1, number: 1, incarnation: 1, freed: 0, ...owner };
-  const written = frame.finish(stamp, hash);
+  const fields = { kind: FrameKind.snapshot, files: 1, number: 1, incarnation: 1, freed: 0, ...owner };
+  const written = frame.finish(fields, hash);
   const file = new Uint8Array(Math.max(filledBytes, roundUp(written.length * 4, mebibyte)));
   file.set(written);
   return file;
-}
-
-async function writeSynced(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
-  const file = present(await disk.open(path, { create: true }), `${path} could not be created`);
-  await file.write([bytes], 0);
-  await file.sync();
-  await file.close();
 }

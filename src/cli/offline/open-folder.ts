@@ -1,7 +1,8 @@
 import * as path from "node:path";
 import { DataFolderError } from "../../base/disk-errors.ts";
-import type { DiskReads } from "../../host/disk.ts";
-import { lockFolderToRead } from "../../host/folder-lock.ts";
+import type { Disk, DiskReads } from "../../host/disk.ts";
+import { lockFolder, lockFolderToRead } from "../../host/folder-lock.ts";
+import { nodeDisk } from "../../host/node-disk.ts";
 import { readOnlyDisk } from "../../host/read-only-disk.ts";
 
 /** The data folder of a stopped node, open for reading. */
@@ -33,4 +34,32 @@ export async function readingFolder<T>(folder: string, work: (folder: ReadFolder
   } finally {
     await lock.release();
   }
+}
+
+/**
+ * Runs `work` on a folder that no other process may use meanwhile. The disk's `lock` succeeds without locking again, so
+ * that `work` can open the folder's logs.
+ * @throws {DataFolderError} A node has the folder open.
+ */
+export async function changingFolder<T>(folder: string, work: (disk: Disk) => Promise<T>): Promise<T> {
+  const lock = await lockFolder(folder);
+  if (!lock) {
+    throw new DataFolderError(
+      `The data folder ${folder} is in use by a running node`,
+      "Stop that node, then run the repair again",
+    );
+  }
+  try {
+    return await work({ ...nodeDisk(), lock: async () => ({ release: async () => {} }) });
+  } finally {
+    await lock.release();
+  }
+}
+
+/** The error for a folder without an `id` file. */
+export function noDataFolder(folder: string): DataFolderError {
+  return new DataFolderError(
+    `${folder} is not a tailrace data folder: it has no id file`,
+    "Give the folder that a node uses as --data, or restore its id file from a backup",
+  );
 }

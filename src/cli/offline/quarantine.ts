@@ -3,16 +3,19 @@
  * `aside/`, at the same relative paths.
  * @module
  */
+
 import { present } from "../../base/assert.ts";
 import { sameBytes } from "../../base/bytes.ts";
-import type { Disk, DiskFile, DiskReads } from "../../host/disk.ts";
+import type { Disk, DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
+import { createFile, readAt, withFile, writeSynced } from "../../log/files.ts";
 import type { FolderId } from "../../log/folder-id.ts";
 import { isSegmentFile, parseSegmentName, segmentName } from "../../log/format.ts";
 import { checkId } from "./id-check.ts";
-import type { JournaledBatches } from "./known-log.ts";
+import type { JournaledBatches } from "./journal-check.ts";
 import type { CheckedLog } from "./log-check.ts";
 import type { LogPlan } from "./repair-plan.ts";
+import { logFolderPath } from "./segment-places.ts";
 
 /** Files are copied in chunks of this size. */
 const pieceBytes = 1 << 20;
@@ -45,10 +48,7 @@ export class Quarantine {
 
   /** Writes a new file, and syncs it. */
   async write(name: string, parts: readonly Uint8Array[]): Promise<void> {
-    const file = await this.#create(name);
-    await file.write(parts, 0);
-    await file.sync();
-    await file.close();
+    await writeSynced(this.#disk, await this.#prepare(name), parts);
     await this.#syncFolderOf(name);
   }
 
@@ -57,11 +57,10 @@ export class Quarantine {
    * @param name Path within the data folder.
    */
   async move(name: string): Promise<void> {
-    const [from, to] = [`${this.#path}/${name}`, `${this.#path}/${this.name}/${name}`];
+    const from = `${this.#path}/${name}`;
     const folder = parentOf(from);
     if (!(await this.#disk.list(folder))?.includes(from.slice(folder.length + 1))) return;
-    await this.#disk.makeFolder(parentOf(to));
-    await this.#disk.rename(from, to);
+    await this.#disk.rename(from, await this.#prepare(name));
     await this.#syncFolderOf(name);
     await this.#disk.syncFolder(folder);
   }
@@ -70,22 +69,18 @@ export class Quarantine {
    * Copies a file's bytes from `position` on, if there are any. The name of a partial copy ends in `.from-POSITION`.
    */
   async copyFrom(name: string, position: number): Promise<void> {
-    const file = await this.#disk.open(`${this.#path}/${name}`, { create: false });
-    if (!file) return;
-    const sizeBytes = await file.size();
-    if (sizeBytes > position) {
+    await withFile(this.#disk, `${this.#path}/${name}`, async (file) => {
+      const sizeBytes = await file.size();
+      if (sizeBytes <= position) return;
       const copyName = position === 0 ? name : `${name}.from-${position}`;
-      const copy = await this.#create(copyName);
+      const copy = await createFile(this.#disk, await this.#prepare(copyName));
       for (let at = position; at < sizeBytes; at += pieceBytes) {
-        const piece = new Uint8Array(Math.min(pieceBytes, sizeBytes - at));
-        await file.read(piece, at);
-        await copy.write([piece], at - position);
+        await copy.write([await readAt(file, at, pieceBytes)], at - position);
       }
       await copy.sync();
       await copy.close();
       await this.#syncFolderOf(copyName);
-    }
-    await file.close();
+    });
   }
 
   /**
@@ -93,8 +88,8 @@ export class Quarantine {
    * the segment is truncated later.
    */
   async takeDropped({ log, end, inSegments }: LogPlan): Promise<void> {
-    const { group, logNumber, base, journaled } = log.known;
-    const folder = `groups/${group}/${logNumber}`;
+    const { base, journaled } = log.known;
+    const folder = logFolderPath(log.known);
     for (const { file, position } of log.excess) {
       // If the whole file is excess, move it. Truncating it would leave an empty file, which would be mistaken for a
       // segment.
@@ -127,10 +122,11 @@ export class Quarantine {
     if (parts.length > 0) await this.write(`${folder}/from-journal`, parts);
   }
 
-  async #create(name: string): Promise<DiskFile> {
+  /** Creates the parent folders of a quarantined file, and returns its path. */
+  async #prepare(name: string): Promise<string> {
     const path = `${this.#path}/${this.name}/${name}`;
     await this.#disk.makeFolder(parentOf(path));
-    return present(await this.#disk.open(path, { create: true }), `${path} could not be created`);
+    return path;
   }
 
   /** Syncs the parent folders of a quarantined file. */
@@ -160,6 +156,6 @@ export async function formerDisks(
   return disks;
 }
 
-function parentOf(path: string): string {
+export function parentOf(path: string): string {
   return path.slice(0, path.lastIndexOf("/"));
 }

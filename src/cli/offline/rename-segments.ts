@@ -3,13 +3,14 @@
  * node starts in between, it neither removes files from a log that has a misnamed file, nor appends to that log.
  * @module
  */
+
 import { present } from "../../base/assert.ts";
 import type { Disk } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { parseSegmentName, segmentName } from "../../log/format.ts";
 import { isIndexOf } from "./index-check.ts";
 import type { Misplaced } from "./misplaced.ts";
-import { Quarantine } from "./quarantine.ts";
+import { parentOf, Quarantine } from "./quarantine.ts";
 
 interface Rename {
   readonly from: string;
@@ -32,7 +33,7 @@ export async function renameSegments(
 
   const rename = async ({ from, to }: Rename) => {
     await disk.rename(`${path}/${from}`, `${path}/${to}`);
-    for (const folder of new Set([folderOf(to), folderOf(from)])) await disk.syncFolder(`${path}/${folder}`);
+    for (const folder of new Set([parentOf(to), parentOf(from)])) await disk.syncFolder(`${path}/${folder}`);
   };
   let waiting: Rename[] = misplaced.map(({ file, rightFile }) => ({ from: file, to: rightFile }));
   while (waiting.length > 0) {
@@ -45,7 +46,7 @@ export async function renameSegments(
     // The remaining renames form cycles. Break one cycle by giving a file a temporary name.
     const [first] = waiting;
     const { from, to } = present(first, "no rename is waiting");
-    const spare = await spareName(disk, path, folderOf(to));
+    const spare = await spareName(disk, path, parentOf(to));
     await rename({ from, to: spare });
     waiting = [...waiting.slice(1), { from: spare, to }];
   }
@@ -70,15 +71,11 @@ async function removeWrongIndexes(
   misplaced: readonly Misplaced[],
 ): Promise<void> {
   for (const file of new Set(misplaced.flatMap((one) => [one.file, one.rightFile]))) {
-    const firstIndex = parseSegmentName(file.slice(folderOf(file).length + 1));
+    const firstIndex = parseSegmentName(file.slice(parentOf(file).length + 1));
     if (firstIndex === undefined) continue;
     const name = file.replace(/\.log$/, ".index");
     const group = Number(file.split("/")[1]);
     if (!(await isIndexOf({ disk, hash, path }, { name, group, first: firstIndex })))
       await disk.remove(`${path}/${name}`);
   }
-}
-
-function folderOf(file: string): string {
-  return file.slice(0, file.lastIndexOf("/"));
 }

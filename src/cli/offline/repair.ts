@@ -14,16 +14,18 @@
  * voter. If the original was the only voter, the copy starts a new cluster.
  * @module
  */
+
 import * as path from "node:path";
 import { newClusterId } from "../../base/cluster-id.ts";
 import { DataFolderError } from "../../base/disk-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import type { Disk, DiskReads } from "../../host/disk.ts";
-import { lockFolder } from "../../host/folder-lock.ts";
 import { systemHash } from "../../host/hash.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
 import { systemRandom } from "../../host/random.ts";
+import type { RepairableFolder } from "../../log/data-folder.ts";
 import { openToRepair } from "../../log/data-folder.ts";
+import { shortenFile, writeSynced } from "../../log/files.ts";
 import { type FolderId, makeId } from "../../log/folder-id.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { printResult, standardOutput } from "../output.ts";
@@ -32,9 +34,10 @@ import { flushLogs } from "./flush-logs.ts";
 import { type CheckedFolder, checkFolder } from "./folder-check.ts";
 import { catalogueCheckpoint } from "./new-catalogue.ts";
 import { draftName, exchange, isExchangeOpen, writeDraft } from "./new-journal.ts";
-import { readingFolder } from "./open-folder.ts";
+import { changingFolder, noDataFolder, readingFolder } from "./open-folder.ts";
 import { formerDisks, Quarantine } from "./quarantine.ts";
 import { renameSegments } from "./rename-segments.ts";
+import type { LogPlan } from "./repair-plan.ts";
 import {
   isChanged,
   isNeeded,
@@ -45,9 +48,8 @@ import {
   type RepairRequest,
   renameLines,
 } from "./repair-plan.ts";
-import { findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
+import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck } from "./report.ts";
 import { metaGroup } from "./streams-seen.ts";
-import { truncateExcess, truncateLogs } from "./truncation.ts";
 import { withDiskHints } from "./verify.ts";
 import { takeOver, VotersSeen } from "./voters.ts";
 
@@ -60,9 +62,11 @@ export interface RepairOptions extends RepairRequest {
   readonly json?: boolean;
 }
 
+type Print = (lines: readonly string[]) => Promise<void>;
+
 /** Receives the command's output. */
 interface Report {
-  print(lines: readonly string[]): Promise<void>;
+  readonly print: Print;
   /** The result of the check that the plan is based on, in the format of `verify --json`. */
   check?: object;
 }
@@ -102,7 +106,8 @@ async function run(folder: string, options: RepairOptions, report: Report): Prom
     }
     if (!options.acceptLoss && !options.newDiskId && !options.alone) return await showPlan(folder, report);
     const absolute = path.resolve(folder);
-    await repair(absolute, options, report);
+    if (!(await nodeDisk().list(absolute))?.includes("id")) throw noDataFolder(absolute);
+    await changingFolder(absolute, (disk) => repairOn(disk, absolute, options, report.print));
     return exitCodes.ok;
   });
 }
@@ -125,10 +130,12 @@ async function showPlan(folder: string, report: Report): Promise<number> {
         await print(copy ? copyLines(read.path, copy) : ["no corruption found: there is nothing to repair"]);
         return copy ? exitCodes.failed : exitCodes.ok;
       }
-      const found = checked.findings.filter(({ kind }) => kind === "damage");
       await print([
-        ...found.flatMap((finding) => findingLines(checked, finding)),
-        ...["", "A repair would do this:", ...planLines(plan).map((line) => `  ${line}`), ""],
+        ...corruptionsIn(checked).flatMap((finding) => findingLines(checked, finding)),
+        "",
+        "A repair would do this:",
+        ...planLines(plan).map((line) => `  ${line}`),
+        "",
         ...(losesNothing(plan) ? ["The repair loses nothing."] : []),
         "Nothing was changed. Back up the folder, then run the command again with --accept-loss",
       ]);
@@ -137,39 +144,12 @@ async function showPlan(folder: string, report: Report): Promise<number> {
   });
 }
 
-async function repair(folder: string, options: RepairOptions, { print }: Report): Promise<void> {
-  const disk = nodeDisk();
-  const names = await disk.list(folder);
-  if (!names?.includes("id")) {
-    const hint = "Give the folder that a node uses as --data";
-    throw new DataFolderError(`${folder} is not a tailrace data folder: it has no id file`, hint);
-  }
-  const lock = await lockFolder(folder);
-  if (!lock) {
-    throw new DataFolderError(
-      `The data folder ${folder} is in use by a running node`,
-      "Stop that node, then run the repair again",
-    );
-  }
-  try {
-    // This process holds the lock, so the log must not try to take it again.
-    await repairOn({ ...disk, lock: async () => ({ release: async () => {} }) }, folder, options, print);
-  } finally {
-    await lock.release();
-  }
-}
-
 /**
  * Repairs a folder that the caller has locked.
  * @param disk Its `lock` must succeed although the folder is locked.
  * @param print Gets a description of each step, and finally the outcome.
  */
-export async function repairOn(
-  disk: Disk,
-  folder: string,
-  options: RepairOptions,
-  print: (lines: readonly string[]) => Promise<void>,
-): Promise<void> {
+export async function repairOn(disk: Disk, folder: string, options: RepairOptions, print: Print): Promise<void> {
   if (await isExchangeOpen(disk, folder)) {
     const quarantine = await Quarantine.make(disk, folder);
     await exchange(disk, folder, () => quarantine.move("journal"));
@@ -202,24 +182,19 @@ export async function repairOn(
 }
 
 type Step =
-  | { readonly kind: "whole" }
+  | { readonly kind: "intact" }
   /** Segments were renamed, and the folder must be checked again. */
   | { readonly kind: "renamed"; readonly quarantines: readonly string[] }
   | { readonly kind: "prepared"; readonly plan: RepairPlan; readonly quarantine: Quarantine };
 
 /** Checks the folder, and performs the first step of the resulting plan. */
-async function nextStep(
-  disk: Disk,
-  folder: string,
-  options: RepairOptions,
-  print: (lines: readonly string[]) => Promise<void>,
-): Promise<Step> {
+async function nextStep(disk: Disk, folder: string, options: RepairOptions, print: Print): Promise<Step> {
   const voters = new VotersSeen();
   const visit = voters.visit.bind(voters);
   return await checkFolder({ path: folder, disk }, { hash: systemHash, visit }, async (checked): Promise<Step> => {
     requireId(checked);
     const plan = planRepair(checked, options, await formerOf(checked, disk));
-    if (!isNeeded(plan)) return { kind: "whole" };
+    if (!isNeeded(plan)) return { kind: "intact" };
     if (!options.acceptLoss && isCorrupt(checked)) {
       throw new CommandError(`${folder} is corrupt. Run "tailrace repair ${folder}" to see what a repair would lose.`);
     }
@@ -251,7 +226,7 @@ async function prepare(
   await quarantine.copyFrom("id", 0);
   for (const log of logs.filter(isChanged)) {
     await quarantine.takeDropped(log);
-    await truncateExcess(disk, folder, log.log.excess);
+    for (const { file, position } of log.log.excess) await shortenFile(disk, `${folder}/${file}`, position);
   }
   if (plan.catalogue?.old) await quarantine.copyLog(plan.catalogue.old);
   if (id) {
@@ -278,10 +253,7 @@ function newId({ id }: CheckedFolder, { newDiskId, nodeId }: RepairOptions): Fol
 
 /** Replaces the corrupt `id` file. */
 async function replaceId(disk: Disk, folder: string, bytes: Uint8Array): Promise<void> {
-  const file = await disk.open(`${folder}/id.new`, { create: true });
-  await file?.write([bytes], 0);
-  await file?.sync();
-  await file?.close();
+  await writeSynced(disk, `${folder}/id.new`, [bytes]);
   await disk.rename(`${folder}/id.new`, `${folder}/id`);
   await disk.syncFolder(folder);
 }
@@ -304,11 +276,22 @@ async function applyThroughLog(disk: Disk, folder: string, plan: RepairPlan): Pr
   }
 }
 
+/** Truncates or removes each changed log according to its plan. The dropped data must be in quarantine already. */
+async function truncateLogs(folder: RepairableFolder, plans: readonly LogPlan[]): Promise<void> {
+  for (const plan of plans) {
+    const { log, end, inSegments, lost } = plan;
+    const { group } = log.known;
+    if (!isChanged(plan) || folder.log(group) === undefined) continue;
+    if (end === undefined || inSegments === undefined) await folder.remove(group);
+    else if (lost !== undefined || log.excess.length === 0) await folder.truncateCorrupt(group, inSegments);
+  }
+}
+
 /** Checks that the repair has left no corruption. */
 async function confirm(disk: Disk, folder: string): Promise<void> {
   await checkFolder({ path: folder, disk }, { hash: systemHash }, async (checked) => {
     if (!isCorrupt(checked)) return;
-    const lines = checked.findings.filter(({ kind }) => kind === "damage").flatMap((one) => findingLines(checked, one));
+    const lines = corruptionsIn(checked).flatMap((one) => findingLines(checked, one));
     throw new Error(`the folder is still corrupt after the repair: ${lines.join("; ")}`);
   });
 }

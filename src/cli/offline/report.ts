@@ -11,6 +11,11 @@ export function isCorrupt({ findings }: CheckedFolder): boolean {
   return findings.some(({ kind }) => kind === "damage");
 }
 
+/** The findings that are corruption, without notes and leftovers of a crash. */
+export function corruptionsIn({ findings }: CheckedFolder): Finding[] {
+  return findings.filter(({ kind }) => kind === "damage");
+}
+
 export function findingLines(checked: CheckedFolder, finding: Finding): string[] {
   const { kind, file, position, what, group, lost, rightFile } = finding;
   if (rightFile !== undefined && group !== undefined) {
@@ -34,8 +39,8 @@ export function describeStream({ names }: CheckedFolder, group: number): string 
 
 /** The last line of the report. */
 export function summaryLine(checked: CheckedFolder, elapsedMs: number): string {
-  const { logs, findings, bytes } = checked;
-  const count = findings.filter(({ kind }) => kind === "damage").length;
+  const { logs, bytes } = checked;
+  const count = corruptionsIn(checked).length;
   const verdict = count === 0 ? "intact" : `corrupt in ${count} ${count === 1 ? "place" : "places"}`;
   const { batches, records } = sums(checked);
   const rate = `${formatBytes(Math.round((bytes / Math.max(elapsedMs, 1)) * 1000))}/s`;
@@ -43,7 +48,7 @@ export function summaryLine(checked: CheckedFolder, elapsedMs: number): string {
   return `${verdict}: ${what}, ${formatBytes(bytes)} in ${formatSeconds(elapsedMs)}, ${rate}`;
 }
 
-/** The output of `verify --json`. */
+/** The output of `verify --json`. Serialization drops the fields that are `undefined`. */
 export function jsonOfCheck(checked: CheckedFolder, elapsedMs: number): object {
   const { path, journal, logs, findings, names, bytes } = checked;
   return {
@@ -58,16 +63,13 @@ export function jsonOfCheck(checked: CheckedFolder, elapsedMs: number): object {
       kind,
       file,
       position,
-      ...(group === undefined ? {} : { streamId: group, ...nameOf(names.of(group)) }),
+      streamId: group,
+      stream: group === undefined ? undefined : names.of(group),
       what,
-      ...(lost ? { lost } : {}),
-      ...(rightFile === undefined ? {} : { rightFile }),
+      lost,
+      rightFile,
     })),
   };
-}
-
-function nameOf(name: string | undefined): { stream?: string } {
-  return name === undefined ? {} : { stream: name };
 }
 
 function sums({ logs }: CheckedFolder): { batches: number; records: number; tailBatches: number } {

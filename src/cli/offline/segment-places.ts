@@ -3,10 +3,12 @@
  * another segment's name, or be in another stream's folder.
  * @module
  */
+
 import { DiskError } from "../../base/disk-errors.ts";
 import type { DiskReads } from "../../host/disk.ts";
 import type { Hash } from "../../host/hash.ts";
 import { segmentIn, whyMisnamed } from "../../log/batch-reader.ts";
+import { numberedNames } from "../../log/files.ts";
 import { isSegmentFile, parseSegmentName, segmentName } from "../../log/format.ts";
 import { readFileStart, type SegmentFile } from "../../log/segment-files.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
@@ -49,11 +51,11 @@ export class SegmentPlaces {
 
   /** Reads the first header of each file. */
   static async find(disk: DiskReads, path: string, hash: Hash): Promise<SegmentPlaces> {
-    const groups = ((await disk.list(`${path}/groups`)) ?? []).filter(isNumber).map(Number);
+    const groups = (await numberedNames(disk, `${path}/groups`)).map(Number);
     const files: PlacedFile[] = [];
     const work = async () => {
       for (let group = groups.shift(); group !== undefined; group = groups.shift()) {
-        for (const logNumber of ((await disk.list(`${path}/groups/${group}`)) ?? []).filter(isNumber).map(Number)) {
+        for (const logNumber of (await numberedNames(disk, `${path}/groups/${group}`)).map(Number)) {
           files.push(...(await filesIn({ disk, path, hash }, { group, logNumber })));
         }
       }
@@ -138,8 +140,4 @@ async function filesIn(
     files.push({ file, folder, sizeBytes, named, segment: segmentIn(header, hash), misnamed });
   }
   return files;
-}
-
-function isNumber(name: string): boolean {
-  return /^\d+$/.test(name);
 }

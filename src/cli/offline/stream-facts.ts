@@ -51,7 +51,7 @@ export class StreamFacts {
     const { producer } = batch;
     if (producer) {
       const { epoch, sequence } = producer;
-      const id = Buffer.from(producer.id).toString("hex");
+      const id = hex(producer.id);
       this.#producers.set(id, { id, epoch, sequence, index: batch.index, offset: batch.baseOffset });
     }
     if (batch.recordCount > 0) return;
@@ -95,7 +95,7 @@ function producersIn({ payload }: StoredBatch): Map<string, ProducerPlace> {
     const { producers } = decodeCheckpoint(payload.subarray(checkpointPrefixBytes));
     return new Map(
       producers.map(({ epoch, sequence, index, startOffset: offset, ...producer }) => {
-        const id = Buffer.from(producer.id).toString("hex");
+        const id = hex(producer.id);
         return [id, { id, epoch, sequence, index, offset }];
       }),
     );
@@ -109,6 +109,10 @@ export function messageOf({ kind, payload }: StoredBatch): unknown {
   try {
     return controlPayloadJson(kind, payload) ?? {};
   } catch {
-    return Buffer.from(payload).toString("hex");
+    return hex(payload);
   }
+}
+
+export function hex(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString("hex");
 }

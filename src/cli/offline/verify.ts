@@ -2,16 +2,19 @@
  * `tailrace verify DIR`: checks a stopped node's folder for corruption.
  * @module
  */
+
 import { diskAdvice } from "../../base/disk-advice.ts";
-import { DiskError, NoRoomError } from "../../base/disk-errors.ts";
 import { systemClock } from "../../host/clock.ts";
 import { systemHash } from "../../host/hash.ts";
+import { isDiskFailure } from "../../log/files.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { standardOutput } from "../output.ts";
 import { openBar, type Progress } from "../progress.ts";
+import type { CheckOptions } from "./folder-check.ts";
 import { type CheckedFolder, checkFolder } from "./folder-check.ts";
+import type { ReadFolder } from "./open-folder.ts";
 import { readingFolder } from "./open-folder.ts";
-import { findingLines, isCorrupt, jsonOfCheck, summaryLine } from "./report.ts";
+import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, summaryLine } from "./report.ts";
 
 export interface VerifyOptions {
   readonly json?: boolean;
@@ -21,17 +24,10 @@ export interface VerifyOptions {
 /** Runs the command. Resolves with the exit code: 0 if the folder is intact, 1 if it is corrupt. */
 export async function verifyFolder(folder: string, options: VerifyOptions): Promise<number> {
   const startMs = systemClock.monotonicMs();
-  return await withDiskHints(() =>
-    readingFolder(folder, (read) =>
-      withProgress(options.quiet === true, ({ stop, ...shown }) =>
-        checkFolder(read, { hash: systemHash, ...shown }, async (checked) => {
-          stop();
-          await printReport(checked, systemClock.monotonicMs() - startMs, options);
-          return isCorrupt(checked) ? exitCodes.failed : exitCodes.ok;
-        }),
-      ),
-    ),
-  );
+  return await checkWithProgress(folder, { quiet: options.quiet === true }, async (checked) => {
+    await printReport(checked, systemClock.monotonicMs() - startMs, options);
+    return isCorrupt(checked) ? exitCodes.failed : exitCodes.ok;
+  });
 }
 
 async function printReport(checked: CheckedFolder, elapsedMs: number, options: VerifyOptions): Promise<void> {
@@ -40,41 +36,38 @@ async function printReport(checked: CheckedFolder, elapsedMs: number, options: V
     await output.write(`${JSON.stringify(jsonOfCheck(checked, elapsedMs))}\n`);
     return;
   }
-  const shown = checked.findings.filter(({ kind }) => kind === "damage" || !options.quiet);
+  const shown = options.quiet ? corruptionsIn(checked) : checked.findings;
   const lines = shown.flatMap((finding) => findingLines(checked, finding));
   if (isCorrupt(checked) || !options.quiet) lines.push(summaryLine(checked, elapsedMs));
   if (isCorrupt(checked)) lines.push(`"tailrace repair ${checked.path}" shows what can be kept. It changes nothing`);
   if (lines.length > 0) await output.write(`${lines.join("\n")}\n`);
 }
 
-/** Callbacks for the progress bar of a check. */
-interface ShownProgress {
-  readonly sized: (bytes: number) => Promise<void>;
-  readonly progress: (bytes: number) => void;
-  /** Removes the bar, so that other output can follow. */
-  readonly stop: () => void;
-}
-
-/** Shows a progress bar until `work` ends or calls `stop`. */
-export async function withProgress<T>(isQuiet: boolean, work: (shown: ShownProgress) => Promise<T>): Promise<T> {
+/** Locks and checks a stopped node's folder, and shows a progress bar until it calls `use`. */
+export async function checkWithProgress<T>(
+  folder: string,
+  { quiet = false, ...options }: Pick<CheckOptions, "visit" | "visitFrame" | "wants"> & { quiet?: boolean },
+  use: (checked: CheckedFolder) => Promise<T>,
+): Promise<T> {
   let bar: Progress | undefined;
   let done = 0;
   const sized = async (bytes: number) => {
-    bar = await openBar(bytes, isQuiet);
+    bar = await openBar(bytes, quiet);
   };
   const progress = (bytes: number) => {
     done += bytes;
     bar?.update(done, 0);
   };
-  const stop = () => {
+  const stopBar = () => {
     bar?.stop();
     bar = undefined;
   };
-  try {
-    return await work({ sized, progress, stop });
-  } finally {
-    stop();
-  }
+  const check = (read: ReadFolder) =>
+    checkFolder(read, { ...options, hash: systemHash, sized, progress }, (checked) => {
+      stopBar();
+      return use(checked);
+    });
+  return await withDiskHints(() => readingFolder(folder, check)).finally(stopBar);
 }
 
 /** Turns disk errors into messages with a hint. */
@@ -82,7 +75,7 @@ export async function withDiskHints<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {
-    if (!(error instanceof NoRoomError || error instanceof DiskError)) throw error;
+    if (!isDiskFailure(error)) throw error;
     const isForbidden = error.code === "EACCES" || error.code === "EPERM";
     const hint = isForbidden ? "Run this command as the user that runs the node" : diskAdvice(error.code).todo;
     throw new CommandError(`${error.message}. ${hint}.`);

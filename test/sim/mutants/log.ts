@@ -279,7 +279,7 @@ export const log: Mutants = {
     {
       broken: "of the unflushed batches of a log only those in the oldest journal file are relocated",
       rule: "relocate-whole-tail",
-      before: "if (this.#journal.slotOf(entry.ringPosition) !== this.#slot) break;",
+      before: "if (this.#context.journal.slotOf(entry.ringPosition) !== this.#slot) break;",
       fails:
         "test/sim/executions-ring.test.ts > all unflushed batches of a log are relocated together, so that they stay",
       runs: { seeds: 1000 },
@@ -383,7 +383,7 @@ export const log: Mutants = {
     {
       broken: "a truncation is journaled before the flushed position that it follows",
       rule: "record-after-position",
-      instead: "isInFrame = record.fits(frame);",
+      instead: "",
       fails: "test/sim/executions-truncation.test.ts > is not overridden by a pending flushed position",
       runs: { seeds: 1000 },
     },
@@ -656,7 +656,7 @@ export const log: Mutants = {
     {
       broken: "a rebuilt log has the number of the lost one",
       rule: "new-log-number",
-      instead: "this.#logNumber = old.logNumber;",
+      instead: "const logNumber = old.logNumber;",
       fails: "test/sim/executions-rebuild.test.ts > starts a new generation, and keeps its replica's hard state",
       runs: { seeds: 1000 },
     },
@@ -694,7 +694,7 @@ export const log: Mutants = {
     {
       broken: "a rebuilt log has the number of an interrupted installation",
       rule: "new-log-number",
-      instead: "this.#logNumber = old.logNumber + 1;",
+      instead: "const logNumber = old.logNumber + 1;",
       fails:
         "test/sim/executions-changes.test.ts > its files don't pass for those of a log that is rebuilt later, if the full journal rejected it",
     },

@@ -120,6 +120,24 @@ async function refusalOf(data: string): Promise<DataFolderError> {
   return error;
 }
 
+test("a vote that is being saved while its log is rebuilt survives a crash", async () => {
+  const data = newPath();
+  const folder = await open(data);
+  const log = make(folder);
+  await append(log, 1);
+  const batch0 = { checkpointState: new Uint8Array(5), startOffset: 0, appendTimeMicros: 1, note: new Uint8Array(0) };
+  // While the journal writes this group, the vote and the rebuilt log wait for the same frame.
+  const { made } = folder.create({ ...batch0, group: log.group + 1 });
+  await Promise.resolve();
+
+  await Promise.all([made, log.save({ vote: { term: 5 } }), folder.rebuild({ ...batch0, group: log.group })]);
+
+  const again = await open(killed(data));
+  assert.deepEqual(again.log(log.group)?.vote, { term: 5 });
+  await again.close();
+  await folder.close();
+});
+
 describe("a data folder", () => {
   test("keeps everything across a clean stop, and starts without reading logs", async () => {
     const data = newPath();

@@ -180,7 +180,7 @@ export class Flusher {
         // Waits for the rollback first: the caller may reject queued appends or close the folder.
         await this.idle();
         if (this.#broken) throw this.#broken;
-        throw new NoRoomError(`no room to flush the log of group ${this.#log.group}`, this.#lastRejectionCode);
+        throw new NoRoomError(`no space to flush the log of group ${this.#log.group}`, this.#lastRejectionCode);
       }
     }
   }

@@ -61,6 +61,8 @@ export class JournaledLog implements GroupLog {
   /** Resolves when the pending removal has succeeded or failed. */
   #removal: Promise<void> | undefined;
   #endRemoval: (() => void) | undefined;
+  /** The most recent `save`. The journal writes saves in order. */
+  #saving: Promise<void> | undefined;
   #durableListeners: Listeners | undefined;
   #rolledBackListeners: Listeners | undefined;
   #commitListeners: Listeners | undefined;
@@ -178,7 +180,8 @@ export class JournaledLog implements GroupLog {
   async save(hardState: HardState): Promise<void> {
     const rejection = this.#active.queue.closedBy ?? this.#context.rejection(1);
     if (rejection) throw rejection;
-    await saveHardState(this.state, this.#context, hardState);
+    this.#saving = saveHardState(this.state, this.#context, hardState);
+    await this.#saving;
   }
 
   setCommit(index: number): void {
@@ -327,6 +330,8 @@ export class JournaledLog implements GroupLog {
     this.#removal = removal;
     const { changeLock, queue } = this.#active;
     queue.close(reason);
+    // A rebuilt log copies the vote from this log's state, and would overwrite a newer vote in the same frame.
+    if (this.#saving) await Promise.allSettled([this.#saving]);
     await changeLock.idle();
     while (queue.isWriting) await queue.writesDone();
     // A flush that was requested in this turn of the event loop must find nothing to write after the removal.

@@ -480,7 +480,8 @@ export class Journal {
       if (this.oldestSlot === slot) this.free(slot);
     }
     // Writing a frame for each rejected append would use up the space that is reserved for reclamation.
-    if (this.#ring.live.length === 1) throw new NoRoomError("the journal has only one file, and no room for another");
+    if (this.#ring.live.length === 1)
+      throw new NoRoomError("the journal has only one file, and the disk has no space for another");
     const frame = this.#begin(0);
     if (!frame) throw new NoRoomError("the journal's reserved space is used up");
     // Flushed positions that don't fit into this frame go into the next file's snapshot. Until that is written,

@@ -204,6 +204,6 @@ function recoverEnd(log: LogState, replayed: ReplayedGroup): void {
     return;
   }
   const [first, last] = [flushed.end.index, unflushed.startIndex - 1];
-  log.corruption ??= `the batches ${first} to ${last} are neither in its segments nor in the journal`;
+  log.corruption ??= `batches ${first} to ${last} are neither in the segments nor in the journal`;
   log.unflushed = new UnflushedBatches(flushed.end.index);
 }

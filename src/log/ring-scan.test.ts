@@ -117,12 +117,12 @@ describe("corruption is distinguished from a torn end, and reported with file, p
     {
       name: "a missing file",
       files: [frames(1, 2), undefined, frames(5, 6)],
-      says: /\/journal, from byte 0: it had 3 files, and has 2/,
+      says: /\/journal, from byte 0: it should have 3 files, but has 2/,
     },
     {
       name: "the oldest file missing",
       files: [undefined, frames(3, 4), frames(5, 6)],
-      says: /\/journal, from byte 0: it had 3 files, and has 2/,
+      says: /\/journal, from byte 0: it should have 3 files, but has 2/,
     },
     {
       name: "the first frame of a file above `freed` bad",

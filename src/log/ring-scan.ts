@@ -176,7 +176,7 @@ function missingFiles(place: RingPlace, runs: readonly Run[], newest: Run): Ring
   const made = Math.max(newest.files, ...runs.map(({ slot }) => slot + 1));
   // rule find-missing-journal-files
   if (made <= runs.length) return [];
-  const why = `it had ${made} files, and has ${runs.length}`;
+  const why = `it should have ${made} files, but has ${runs.length}`;
   return [{ path: place.folder, position: 0, why }];
 }
 

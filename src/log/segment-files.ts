@@ -139,14 +139,14 @@ export function whyWrongFiles(files: readonly SegmentFile[], log: FlushedLog): s
 
 function misnamedIn(files: readonly SegmentFile[]): string | undefined {
   const [first, ...more] = files.flatMap(({ misnamed }) => misnamed ?? []);
-  return more.length === 0 ? first : `${first}; ${more.length} more of its files are misplaced`;
+  return more.length === 0 ? first : `${first}; ${more.length} more files of this log are misplaced`;
 }
 
-/** The error if the file with the flushed position is missing or too short. */
+/** Describes the fault if the file with the flushed position is missing or too short. */
 export function whyShort(path: string, sizeBytes: number | undefined, position: number): string | undefined {
   if (sizeBytes === undefined) return `${inDataFolder(path)} is missing`;
   // rule find-lost-batches
-  return sizeBytes < position ? `${inDataFolder(path)} has ${sizeBytes} bytes, and ${position} were synced` : undefined;
+  return sizeBytes < position ? `${inDataFolder(path)} has ${sizeBytes} bytes, but ${position} were synced` : undefined;
 }
 
 /** The segments before the one with the flushed position. */

@@ -86,7 +86,7 @@ export async function scanSegments(
       const proof = await proofOfCorruption(segment, read, files);
       // rule find-corrupt-batches: this segment and later ones stay as they are, because a repair may need them
       if (proof !== undefined) {
-        corruption = `${inDataFolder(path)} is bad at byte ${read.position}, and ${proof}`;
+        corruption = `${inDataFolder(path)} is corrupt at byte ${read.position}, and ${proof}`;
         break;
       }
       truncatedBytes += sizeBytes - read.position;

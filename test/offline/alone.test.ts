@@ -59,7 +59,7 @@ describe("a folder whose cluster is lost", () => {
     const { code, stdout } = await runCli(nowhere, ["repair", folder, "--alone"]);
     assert.equal(code, 0);
     const lines = stdout.toString().split("\n");
-    const said = lines.filter((line) => line.endsWith(": is empty when the node starts"));
+    const said = lines.filter((line) => line.endsWith(": will be empty when the node starts"));
     assert.equal(said.length, 1, stdout.toString());
     assert.match(said[0] ?? "", /"small"/);
     const node = await startNode({ data: folder });

@@ -137,7 +137,7 @@ describe("a corrupt stream is kept up to the corruption", () => {
     const data = copied(folder.data);
     const [first = ""] = segmentsOf(data, folder.large);
     flip(data, first, 30);
-    assert.match((await repair(data)).stdout.toString(), /nothing is kept[\s\S]*is empty when the node starts/);
+    assert.match((await repair(data)).stdout.toString(), /nothing is kept[\s\S]*will be empty when the node starts/);
     assert.equal((await repair(data, "--accept-loss")).code, 0);
     await assertServed(data, 0);
   });
@@ -243,7 +243,10 @@ describe("a corrupt journal", () => {
     const made = framesIn(data, "journal/0").find(({ position }) => hasRecord(data, position, 2, folder.small));
     assert.ok(made);
     flip(data, "journal/0", made.position + 70);
-    assert.match((await repair(data)).stdout.toString(), /stream "small" \(id \d+\): is empty when the node starts/);
+    assert.match(
+      (await repair(data)).stdout.toString(),
+      /stream "small" \(id \d+\): will be empty when the node starts/,
+    );
     assert.equal((await repair(data, "--accept-loss")).code, 0);
     await assertServed(data, largeRecords, 0);
   });
@@ -280,7 +283,7 @@ test("a journal that lost the removal of a deleted stream does not bring it back
   assert.equal(code, 0);
   assert.match(
     stdout.toString(),
-    /stream "gone" .*: the catalogue doesn't have it, so all of it is moved to quarantine/,
+    /stream "gone" .*: the catalogue doesn't list this stream, so its whole log is moved to quarantine/,
   );
   await serving(data, async (client) => {
     const { streams } = await client.streams.listStreams({});

@@ -84,7 +84,7 @@ describe("a bad batch before a later segment is corruption, even above the flush
 
       const started = copied(data);
       const folder = await open(started);
-      assert.match(folder.log(id)?.corruption ?? "", new RegExp(`${file} is bad at byte ${position}, `));
+      assert.match(folder.log(id)?.corruption ?? "", new RegExp(`${file} is corrupt at byte ${position}, `));
       await folder.close();
       assert.deepEqual(segmentsOf(started, id), segmentsOf(whole, id));
 

@@ -23,7 +23,7 @@ export async function copyRecordOf(disk: DiskReads, folder: string): Promise<Cop
 /** Explains the two ways to use a copied folder. */
 export function copyLines(folder: string, { original }: CopyRecord): string[] {
   return [
-    `${folder} is a copy: the node at ${original} took part in the cluster with the same disk id, so this one stays out. Either:`,
+    `${folder} is a copy: the node at ${original} has used the same disk id in the cluster, so a node with this folder cannot join. Either:`,
     `  run "tailrace repair ${folder} --new-disk-id --node-id NEW" to make it a new node, and start it with --node-id NEW. If the cluster had only one node, the copy starts its own cluster. Or`,
     `  run "tailrace repair ${folder} --keep-disk-id --accept-loss" if the other data folder is the copy. Stop that node first`,
   ];
@@ -54,7 +54,7 @@ export async function keepDiskId(
     await file.saveCopy(undefined);
   });
   await print([
-    `done: this data folder takes part in its cluster again. Never again start the node at ${copy.original} on its folder`,
+    `done: a node with this data folder can join its cluster again. Never restart the node at ${copy.original} with its old data folder`,
   ]);
   return exitCodes.ok;
 }

@@ -28,8 +28,8 @@ export async function checkId(disk: DiskReads, path: string, hash: Hash): Promis
   const position = bytes.length === idFile.bytes ? correctOneByte(bytes, hash) : undefined;
   const what =
     position === undefined
-      ? "it identifies this folder, and the rest can't be read without it"
-      : "one byte is wrong, and the checksum determines its right value";
+      ? "the file can't be corrected, and the rest of the folder can't be read without it"
+      : "one byte is wrong, and the checksum determines the correct value";
   const finding: Finding = { kind: "damage", file: "id", position: position ?? 0, what };
   return { id: position === undefined ? undefined : readId(bytes, file, hash), finding, bytes };
 }

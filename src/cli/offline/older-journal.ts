@@ -1,9 +1,3 @@
-/**
- * Detects a journal that is older than the segments, because it was restored separately or copied before them. After a
- * clean stop, the journal refers to all segments. An outdated journal counts as corrupt, and a repair rebuilds it from
- * the segments.
- * @module
- */
 import { whyIncomplete } from "../../log/segment-files.ts";
 import type { CheckedJournal } from "./journal-check.ts";
 import { asSegmentFile, logFolderPath, type PlacedFile, type SegmentPlaces } from "./segment-places.ts";
@@ -13,7 +7,7 @@ import { metaGroup } from "./streams-seen.ts";
 export function checkAge(journal: CheckedJournal, places: SegmentPlaces): CheckedJournal {
   const newer = journal.isClean ? places.all().find((file) => isNewer(journal, file, places)) : undefined;
   if (!newer) return journal;
-  const what = `older than the streams: it does not refer to ${newer.file}. It may be from an earlier copy`;
+  const what = `the journal is older than the streams: it does not refer to ${newer.file}. It may be from an earlier copy`;
   const finding = { kind: "damage", file: "journal", position: 0, what } as const;
   return { ...journal, isClean: false, isCorrupt: true, findings: [...journal.findings, finding] };
 }

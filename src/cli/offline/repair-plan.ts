@@ -1,8 +1,3 @@
-/**
- * Plans a repair: what it keeps of each log, what it quarantines, and what is lost. This module doesn't write to the
- * disk.
- * @module
- */
 import { sameBytes } from "../../base/bytes.ts";
 import { DataFolderError } from "../../base/disk-errors.ts";
 import type { VersionedSettings } from "../../base/stream-settings.ts";
@@ -232,18 +227,18 @@ export function planLines(plan: RepairPlan): string[] {
         "deletions of streams, and the batches listed below",
     );
   }
-  if (isNewDisk) lines.push("disk id: a new one, so that no node mistakes this folder for the old one");
+  if (isNewDisk) lines.push("disk id: replaced, so that no node mistakes this folder for the old one");
   if (takesOver && !isAlone) lines.push("voters: a repair was interrupted. This disk becomes the voter of each stream");
   if (catalogue) {
     const { streams, index } = catalogue;
     lines.push(
-      `catalogue (_meta): rebuilt from the streams that are left, ${streams.length} of them. New streams get ids above ${index}. ` +
+      `catalogue (_meta): rebuilt from the remaining streams (${streams.length}). New streams get ids above ${index}. ` +
         "Deletions may be lost, and so may streams whose logs are gone",
     );
   }
   for (const log of logs.filter(isChanged)) lines.push(logLine(checked, log));
   for (const group of [...emptied, ...bare])
-    lines.push(`${describeStream(checked, group)}: is empty when the node starts`);
+    lines.push(`${describeStream(checked, group)}: will be empty when the node starts`);
   return lines;
 }
 
@@ -257,7 +252,7 @@ export function renameLines({ misplaced }: RepairPlan): string[] {
 
 function logLine(checked: CheckedFolder, { log, end, lost, validLostBatches, isOrphan }: LogPlan): string {
   const parts: string[] = [];
-  if (isOrphan) parts.push("the catalogue doesn't have it, so all of it is moved to quarantine");
+  if (isOrphan) parts.push("the catalogue doesn't list this stream, so its whole log is moved to quarantine");
   else if (end === undefined) parts.push("nothing is kept");
   else parts.push(`batches ${log.known.base.index} to ${end.index - 1} are kept, up to offset ${end.offset}`);
   if (lost === undefined) parts.push("nothing is lost");

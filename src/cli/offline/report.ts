@@ -19,7 +19,7 @@ export function corruptionsIn({ findings }: CheckedFolder): Finding[] {
 export function findingLines(checked: CheckedFolder, finding: Finding): string[] {
   const { kind, file, position, what, group, lost, rightFile } = finding;
   if (rightFile !== undefined && group !== undefined) {
-    const of = `        nothing is lost: it belongs to ${describeStream(checked, group)}`;
+    const of = `        nothing is lost: the file belongs to ${describeStream(checked, group)}`;
     return [printable(`${kind.padEnd(6)}  ${file} ${what}`), of];
   }
   const place = position > 0 || kind === "damage" ? `${file}, byte ${position}` : file;
@@ -27,7 +27,7 @@ export function findingLines(checked: CheckedFolder, finding: Finding): string[]
   if (kind !== "damage") return lines;
   const of = group === undefined ? "" : ` from ${describeStream(checked, group)}`;
   if (lost) lines.push(`        lost${of}: ${describeLoss(lost)}`);
-  else if (group !== undefined) lines.push(`        it belongs to ${describeStream(checked, group)}`);
+  else if (group !== undefined) lines.push(`        affects ${describeStream(checked, group)}`);
   return lines;
 }
 

@@ -3,13 +3,11 @@
  * this walk, so they agree on where a log ends.
  * @module
  */
-import type { BatchHeader, StoredBatch } from "../base/batch.ts";
-import { BatchKind } from "../base/batch.ts";
+import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
 import { sameBytes } from "../base/bytes.ts";
 import type { DiskFile } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
-import type { ChainEnd } from "./batch-chain.ts";
-import { whyNotAfter } from "./batch-chain.ts";
+import { type ChainEnd, whyNotAfter } from "./batch-chain.ts";
 import { batchBytes, readHeader, whyNoHeader, withPayload } from "./batch-reader.ts";
 import { FileWindow } from "./file-window.ts";
 import { batchHeader } from "./format.ts";

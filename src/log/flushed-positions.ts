@@ -62,8 +62,8 @@ export class FlushedPositions {
   }
 
   /**
-   * Adds the position of a group if it is not written yet. Returns false if it doesn't fit. In the journal, the position
-   * must precede the batches that continue from it.
+   * Adds the position of a group if it is not written yet. Returns false if it doesn't fit. In the journal, the
+   * position must precede the batches that continue from it.
    */
   writeOne(group: number, frame: FrameBuilder): boolean {
     if (!this.#waiting.has(group)) return true;

@@ -4,8 +4,7 @@
  * @module
  */
 
-import type { BatchHeader, StoredBatch } from "../base/batch.ts";
-import { BatchKind } from "../base/batch.ts";
+import { type BatchHeader, BatchKind, type StoredBatch } from "../base/batch.ts";
 import type { TailraceError } from "../base/errors.ts";
 import { Listeners } from "../base/listeners.ts";
 import { firstCorruptBatch } from "./chain-check.ts";

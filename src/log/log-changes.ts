@@ -18,8 +18,7 @@ import { type SegmentPosition, writeBase, writeLogBegin } from "./group-state.ts
 import { saveHardState, setNote } from "./hard-state.ts";
 import type { LogReader } from "./log-reader.ts";
 import { noteRecord, positionRecord, writeRecords } from "./log-records.ts";
-import type { LogState } from "./log-state.ts";
-import { setEnd } from "./log-state.ts";
+import { type LogState, setEnd } from "./log-state.ts";
 import { truncateFiles } from "./segment-truncation.ts";
 import type { Segments } from "./segments.ts";
 import { positionAfter } from "./stored-batch.ts";

@@ -7,8 +7,14 @@
 import type { LogContext } from "./context.ts";
 import { floorBody, markBody, RecordKind, voteBody } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
-import type { SegmentPosition } from "./group-state.ts";
-import { noteBytes, writeFloor, writeNote, writeSegmentPosition, writeVote } from "./group-state.ts";
+import {
+  noteBytes,
+  type SegmentPosition,
+  writeFloor,
+  writeNote,
+  writeSegmentPosition,
+  writeVote,
+} from "./group-state.ts";
 import type { Journal } from "./journal.ts";
 import type { LogState } from "./log-state.ts";
 import type { Floor, Vote } from "./types.ts";

@@ -5,8 +5,7 @@
  */
 
 import { present } from "../base/assert.ts";
-import type { StoredBatch } from "../base/batch.ts";
-import { BatchKind } from "../base/batch.ts";
+import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { joinBytes } from "../base/bytes.ts";
 import type { Disk } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";

@@ -1,5 +1,4 @@
-import type { StoredBatch } from "../base/batch.ts";
-import { batchHeaderBytes } from "../base/batch.ts";
+import { batchHeaderBytes, type StoredBatch } from "../base/batch.ts";
 import type { VerifiedBatch } from "./stored-batch.ts";
 import type { AppendedBatch, LogPosition, Proposal } from "./types.ts";
 

@@ -194,8 +194,8 @@ function countOrphans(log: LogState, { orphans }: ReplayedGroup): number {
 const noSegments: ListedSegments = { segments: [], corruption: undefined, leftovers: [], beyond: undefined };
 
 /**
- * Sets the end of the log to the end of its journaled batches or of its segments, whichever is later. Reports corruption
- * if batches are missing between the two, which happens if a recorded flush was lost.
+ * Sets the end of the log to the end of its journaled batches or of its segments, whichever is later. Reports
+ * corruption if batches are missing between the two, which happens if a recorded flush was lost.
  */
 function recoverEnd(log: LogState, replayed: ReplayedGroup): void {
   const { unflushed, flushed } = log;

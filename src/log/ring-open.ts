@@ -15,8 +15,14 @@ import { FrameBuilder } from "./frame-writer.ts";
 import { readJournalIndex } from "./journal-index.ts";
 import { JournalReplay } from "./journal-replay.ts";
 import type { RingState } from "./ring.ts";
-import type { RingPlace } from "./ring-scan.ts";
-import { endOf, type FoundJournal, type JournalFile, openJournalFiles, replayJournal } from "./ring-scan.ts";
+import {
+  endOf,
+  type FoundJournal,
+  type JournalFile,
+  openJournalFiles,
+  type RingPlace,
+  replayJournal,
+} from "./ring-scan.ts";
 import { type LogOptions, type LogSettings, logSettings } from "./settings.ts";
 import type { SyncCounts } from "./types.ts";
 import { isVolumeEntry } from "./volume-entries.ts";

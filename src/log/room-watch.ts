@@ -10,8 +10,8 @@ import type { Disk, DiskSpace } from "../host/disk.ts";
 const checkEveryMs = 500;
 const gibibyte = 1 << 30;
 /**
- * After the disk has rejected an append, it counts as full for this long. Quotas and limits on open files can't be detected
- * otherwise.
+ * After the disk has rejected an append, it counts as full for this long. Quotas and limits on open files can't be
+ * detected otherwise.
  */
 const rejectedForMs = 30_000;
 

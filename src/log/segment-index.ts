@@ -6,8 +6,7 @@
  * @module
  */
 
-import type { BatchHeader } from "../base/batch.ts";
-import { BatchKind } from "../base/batch.ts";
+import { type BatchHeader, BatchKind } from "../base/batch.ts";
 import { getU64, putU32, putU64, sameBytes, viewOf } from "../base/bytes.ts";
 import type { Hash } from "../host/hash.ts";
 import { indexFile as at } from "./format.ts";

@@ -6,8 +6,7 @@
 
 import type { DiskReads } from "../host/disk.ts";
 import type { Hash } from "../host/hash.ts";
-import type { OpenSegment } from "./chain-reader.ts";
-import { ChainReader } from "./chain-reader.ts";
+import { ChainReader, type OpenSegment } from "./chain-reader.ts";
 import { proofOfCorruption } from "./corruption-search.ts";
 import { inDataFolder, segmentName } from "./format.ts";
 import type { SegmentPosition } from "./group-state.ts";

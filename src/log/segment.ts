@@ -19,6 +19,8 @@ import type { IndexMemory } from "./index-memory.ts";
 import { firstHeader } from "./segment-files.ts";
 import { type IndexedBatch, type IndexKey, indexedBatch, SegmentIndex } from "./segment-index.ts";
 
+export { isCorruption };
+
 /** Dependencies of a segment. */
 export interface SegmentContext {
   readonly disk: Disk;
@@ -260,8 +262,8 @@ export class Segment {
   }
 
   /**
-   * Reads headers in chunks, until `stopsAt` returns true or the segment ends. Returns the header that it stopped at, if
-   * any, and the position after the last batch that it visited.
+   * Reads headers in chunks, until `stopsAt` returns true or the segment ends. Returns the header that it stopped at,
+   * if any, and the position after the last batch that it visited.
    */
   #walkHeaders(
     start: ScanStart,

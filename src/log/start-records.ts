@@ -2,8 +2,7 @@ import type { NoRoomError } from "../base/disk-errors.ts";
 import { markBody, RecordKind } from "./format.ts";
 import type { FrameBuilder } from "./frame-writer.ts";
 import type { Contributor } from "./journal.ts";
-import type { LogRecord } from "./log-records.ts";
-import { addRecords, positionRecord } from "./log-records.ts";
+import { addRecords, type LogRecord, positionRecord } from "./log-records.ts";
 import { flushedPositionOf } from "./log-state.ts";
 import type { FoundLog } from "./recovery.ts";
 

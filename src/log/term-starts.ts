@@ -6,8 +6,7 @@
  * the term changes.
  * @module
  */
-import type { StoredBatch } from "../base/batch.ts";
-import { BatchKind } from "../base/batch.ts";
+import { BatchKind, type StoredBatch } from "../base/batch.ts";
 import { checkpointPrefix } from "./batch-reader.ts";
 import type { LogReader, Unsynced } from "./log-reader.ts";
 import type { LogState } from "./log-state.ts";

@@ -395,8 +395,8 @@ export interface DataFolder {
   readonly report: RecoveryReport;
   readonly metrics: LogMetrics;
   /**
-   * Why the disk rejects appends; `undefined` if it has free space. The value may be up to half a second old. All appends are
-   * rejected if the code is `free_space_reserve`, otherwise only some.
+   * Why the disk rejects appends; `undefined` if it has free space. The value may be up to half a second old. All
+   * appends are rejected if the code is `free_space_reserve`, otherwise only some.
    */
   readonly noRoom: NoRoomError | undefined;
   /**

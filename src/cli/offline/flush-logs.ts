@@ -5,8 +5,13 @@ import type { Hash } from "../../host/hash.ts";
 import { whyNotAfter } from "../../log/batch-chain.ts";
 import { readBatch } from "../../log/batch-reader.ts";
 import { shortenFile } from "../../log/files.ts";
-import type { GroupState, SegmentPosition } from "../../log/group-state.ts";
-import { newGroupState, noFloor, nothingFlushed } from "../../log/group-state.ts";
+import {
+  type GroupState,
+  newGroupState,
+  noFloor,
+  nothingFlushed,
+  type SegmentPosition,
+} from "../../log/group-state.ts";
 import { flushOffline } from "../../log/offline-flush.ts";
 import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";

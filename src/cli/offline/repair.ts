@@ -23,8 +23,7 @@ import type { Disk, DiskReads } from "../../host/disk.ts";
 import { systemHash } from "../../host/hash.ts";
 import { nodeDisk } from "../../host/node-disk.ts";
 import { systemRandom } from "../../host/random.ts";
-import type { RepairableFolder } from "../../log/data-folder.ts";
-import { openToRepair } from "../../log/data-folder.ts";
+import { openToRepair, type RepairableFolder } from "../../log/data-folder.ts";
 import { shortenFile, writeSynced } from "../../log/files.ts";
 import { type FolderId, makeId } from "../../log/folder-id.ts";
 import { CommandError, exitCodes } from "../exit.ts";
@@ -37,10 +36,10 @@ import { draftName, exchange, isExchangeOpen, writeDraft } from "./new-journal.t
 import { changingFolder, noDataFolder, readingFolder } from "./open-folder.ts";
 import { formerDisks, Quarantine } from "./quarantine.ts";
 import { renameSegments } from "./rename-segments.ts";
-import type { LogPlan } from "./repair-plan.ts";
 import {
   isChanged,
   isNeeded,
+  type LogPlan,
   losesNothing,
   planLines,
   planRepair,

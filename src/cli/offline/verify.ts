@@ -10,10 +10,8 @@ import { isDiskFailure } from "../../log/files.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { standardOutput } from "../output.ts";
 import { openBar, type Progress } from "../progress.ts";
-import type { CheckOptions } from "./folder-check.ts";
-import { type CheckedFolder, checkFolder } from "./folder-check.ts";
-import type { ReadFolder } from "./open-folder.ts";
-import { readingFolder } from "./open-folder.ts";
+import { type CheckedFolder, type CheckOptions, checkFolder } from "./folder-check.ts";
+import { type ReadFolder, readingFolder } from "./open-folder.ts";
 import { corruptionsIn, findingLines, isCorrupt, jsonOfCheck, summaryLine } from "./report.ts";
 
 export interface VerifyOptions {

@@ -6,8 +6,8 @@
 import * as fs from "node:fs";
 import { isLoopback } from "../base/loopback.ts";
 import { decodeText } from "../base/text-file.ts";
-import { cannotRead } from "./append/line-source.ts";
 import { CommandError, exitCodes } from "./exit.ts";
+import { cannotRead, readAtMost } from "./input-file.ts";
 
 export interface BearerToken {
   /** The variable or file that it comes from. */
@@ -73,21 +73,9 @@ function tokenIn(text: string, source: string): string {
 }
 
 function readStart(file: string): string {
-  const bytes = Buffer.alloc(fileMaxBytes);
-  let length = 0;
   try {
-    const descriptor = fs.openSync(file, "r");
-    try {
-      while (length < bytes.length) {
-        const count = fs.readSync(descriptor, bytes, length, bytes.length - length, null);
-        if (count === 0) break;
-        length += count;
-      }
-    } finally {
-      fs.closeSync(descriptor);
-    }
+    return decodeText(readAtMost(file, fileMaxBytes));
   } catch (error) {
     throw cannotRead(file, error);
   }
-  return decodeText(bytes.subarray(0, length));
 }

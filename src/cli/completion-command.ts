@@ -4,7 +4,7 @@
  * @module
  */
 import { Argument, type Command } from "commander";
-import { exitCodeHelp } from "./options.ts";
+import { subcommand } from "./declare.ts";
 import { standardOutput } from "./output.ts";
 
 const scripts = {
@@ -52,22 +52,17 @@ complete -c tailrace -f -a '(__tailrace_complete)'
 };
 
 export function addCompletion(program: Command): void {
-  program
-    .command("completion")
-    .summary("print a completion script for bash, zsh or fish")
-    .description(
-      "Prints a script that lets a shell complete commands, flags, flag values and stream names. Stream names are " +
-        "fetched with the server and credentials given on the command line or in the environment.",
-    )
-    .addArgument(new Argument("<shell>", "the shell").choices(Object.keys(scripts)))
-    .addHelpText(
-      "after",
-      `
-Examples:
-  eval "$(tailrace completion bash)"    in ~/.bashrc
-  source <(tailrace completion zsh)     in ~/.zshrc, after compinit
-  tailrace completion fish > ~/.config/fish/completions/tailrace.fish
-${exitCodeHelp}`,
-    )
+  subcommand(program, "completion", {
+    summary: "print a completion script for bash, zsh or fish",
+    description: `
+      Prints a script that lets a shell complete commands, flags, flag values and stream names. Stream names are fetched
+      with the server and credentials given on the command line or in the environment.`,
+    examples: [
+      'eval "$(tailrace completion bash)"    in ~/.bashrc',
+      "source <(tailrace completion zsh)     in ~/.zshrc, after compinit",
+      "tailrace completion fish > ~/.config/fish/completions/tailrace.fish",
+    ],
+  })
+    .addArgument(new Argument("<shell>", "the shell to print the script for").choices(Object.keys(scripts)))
     .action((shell: keyof typeof scripts) => standardOutput().write(scripts[shell]));
 }

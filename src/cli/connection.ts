@@ -12,6 +12,7 @@ import { DebugService } from "../wire/gen/tailrace/v1/debug_pb.ts";
 import { checkMayHaveToken } from "./bearer-token.ts";
 import { givenCredentials } from "./credentials.ts";
 import { CommandError, OutputClosedError } from "./exit.ts";
+import { BodyTooLargeError } from "./proxy-limit.ts";
 
 /** The services that commands call. */
 export interface CommandClient extends NodeClient {
@@ -62,7 +63,11 @@ export function connectTo(server: string, { silenceMaxMs = 10_000 }: ConnectOpti
   const post: Post = async (url, request) => {
     await tls.load();
     if (token !== undefined) request.headers.set("authorization", `Bearer ${token.forCall()}`);
-    return await postOver(http2, url, request);
+    const response = await postOver(http2, url, request);
+    // The transport explains status 413 only for unary calls. A node sends the errors of streaming calls with status 200.
+    if (response.status !== 413 || request.body instanceof Uint8Array) return response;
+    await response.body?.cancel();
+    throw new BodyTooLargeError(url);
   };
   const transport = createFetchTransport({ baseUrl: server, post });
   return {
@@ -150,4 +155,16 @@ export async function withClient<T>(
   } finally {
     close();
   }
+}
+
+/** Requests the pages of a list, one after another. */
+export async function* pagesOf<Page extends { readonly nextPageToken: string }>(
+  request: (pageToken: string) => Promise<Page>,
+): AsyncGenerator<Page, void> {
+  let pageToken = "";
+  do {
+    const page = await request(pageToken);
+    yield page;
+    pageToken = page.nextPageToken;
+  } while (pageToken !== "");
 }

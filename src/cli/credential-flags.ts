@@ -13,7 +13,7 @@ export function addCredentialFlags(command: Command): void {
   file(
     "--ca <file>",
     "TAILRACE_CA",
-    "authority that issued the node's certificate, such as certs/ca.crt (default: the system's authorities)",
+    "CA certificate to verify the node with, such as certs/ca.crt; without it, the system's CAs are used",
   );
   file("--cert <file>", "TAILRACE_CERT", "your client certificate");
   file("--key <file>", "TAILRACE_KEY", "private key of --cert");

@@ -3,11 +3,12 @@
  * @module
  */
 import { Code, ConnectError } from "@connectrpc/connect";
-import { type TlsProblem, tlsProblem } from "../base/http2-errors.ts";
+import { isRefused, type TlsProblem, tlsProblem } from "../base/http2-errors.ts";
 import { RequestError } from "../client/index.ts";
 import { givenCredentials, shownCredential } from "./credentials.ts";
-import { CommandError, exitCodes, OutputClosedError } from "./exit.ts";
+import { exitCodes } from "./exit.ts";
 import { onOneLine } from "./one-line.ts";
+import { BodyTooLargeError, causeOf } from "./proxy-limit.ts";
 
 /** How a command ends: its line on stderr (may be empty) and its exit code. */
 export interface Ending {
@@ -17,10 +18,8 @@ export interface Ending {
   readonly reason?: string | undefined;
 }
 
-/** The message and exit code for an error that ended a command. */
-export function endingOf(error: unknown): Ending {
-  if (error instanceof OutputClosedError) return { message: "", exitCode: exitCodes.ok };
-  if (error instanceof CommandError) return { message: error.message, exitCode: error.exitCode };
+/** The message and exit code for an error that ended a command, other than the errors of `exit.ts`. */
+export function explainFailure(error: unknown): Ending {
   if (error instanceof RequestError)
     return { message: requestMessage(error), exitCode: requestExitCode(error), reason: error.reason };
   if (hasHint(error)) return { message: sentences(error.message, error.todo), exitCode: exitCodes.failed };
@@ -29,7 +28,7 @@ export function endingOf(error: unknown): Ending {
 }
 
 /** Whether the error has a hint in `todo`, as the errors about an unusable data folder or port do. */
-function hasHint(error: unknown): error is Error & { readonly todo: string } {
+export function hasHint(error: unknown): error is Error & { readonly todo: string } {
   return error instanceof Error && "todo" in error && typeof error.todo === "string";
 }
 
@@ -41,6 +40,7 @@ export function requestMessage(error: RequestError): string {
 /** Describes the failure, without a hint on what to do. */
 export function whatFailed(error: RequestError): string {
   if (isUnknownServer(error)) return `the server is not the API port of a tailrace node: ${error.message}`;
+  if (causeOf(error, BodyTooLargeError)) return error.message;
   if (isWebPage(error)) return `the server answered with a web page (${error.message})`;
   switch (error.kind) {
     case "unreachable":
@@ -57,14 +57,13 @@ function hintOf(error: RequestError): string {
   if (isUnknownServer(error)) return "Give the address of a node with --server";
   if (isWebPage(error)) {
     if (error.code === Code.Unavailable) return "Check that the nodes behind the proxy are running";
-    return "Check the address that --server gives, and any proxy in front of the node: it may require another certificate (--cert, --key)";
+    return "Check the address in --server. A proxy in front of the node may require another certificate (--cert, --key)";
   }
   switch (error.kind) {
     case "unreachable":
-      return (
-        tlsHintOf(tlsProblem(error)) ??
-        'Start one with "tailrace serve", or give the address of another one with --server'
-      );
+      // Only a refused connection shows that no node is running. Otherwise a node may hang, or a proxy may be at fault.
+      if (isRefused(error)) return 'Start one with "tailrace serve", or give the address of another one with --server';
+      return tlsHintOf(tlsProblem(error)) ?? "Check the address in --server, the node, and any proxy in front of it";
     case "lost":
       return "Try again when the node is back";
     case "refused":
@@ -75,7 +74,7 @@ function hintOf(error: RequestError): string {
 
 function credentialHint(todo: string): string {
   const shown = shownCredential();
-  return shown === undefined ? todo : sentences(todo, `This command showed ${shown}`);
+  return shown === undefined ? todo : sentences(todo, `This command presented ${shown}`);
 }
 
 /** The hint for a TLS failure. */
@@ -86,21 +85,21 @@ export function tlsHintOf(problem: TlsProblem | undefined): string | undefined {
       if (ca === undefined) return "Give the file of the node's certificate authority with --ca";
       return `Check that ${ca} (--ca) has the node's authority, and that the certificate has not expired`;
     case "expired":
-      return 'Renew it on the node with "tailrace certs renew"';
+      return 'Renew the certificate on the node with "tailrace certs renew"';
     case "not valid yet":
       return "Check the clocks of this machine and of the node";
     case "not for servers":
-      return 'Start the node with one for servers: "tailrace certs issue server" makes it';
+      return 'Start the node with a server certificate, which "tailrace certs issue server" creates';
     case "other host":
-      return 'Use one of those in --server: "tailrace certs show" lists them. Or make a certificate with --host';
+      return 'In --server, use a host that "tailrace certs show" lists for the certificate, or issue a new one with --host';
     case "client has none":
-      return "Give yours with --cert and --key";
+      return "Give your certificate with --cert and --key";
     case "client expired":
-      return `Renew it with "tailrace certs renew ${cert}"`;
+      return `Renew the certificate with "tailrace certs renew ${cert}"`;
     case "client rejected":
     case "closed":
-      if (cert === undefined) return "It may serve only clients with a certificate: give yours with --cert and --key";
-      return `Check with "tailrace certs show ${cert}" whether it is valid, for a client, and from an authority that the server trusts`;
+      if (cert === undefined) return "The server may require a client certificate: give yours with --cert and --key";
+      return `Run "tailrace certs show ${cert}", and check that it is a valid client certificate from an authority that the server trusts`;
     case "no agreement":
       return "Check which versions of TLS the server accepts, and whether it requires a certificate (--cert, --key)";
     case "no HTTP/2":

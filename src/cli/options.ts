@@ -16,13 +16,13 @@ const lifetimeMaxDays = 36_500;
 export const exitCodeHelp = `
 Exit codes:
   ${exitCodes.ok}    success, or the output was closed early (| head)
-  ${exitCodes.failed}    failure, explained on stderr; for verify and repair, the data is corrupt
+  ${exitCodes.failed}    failure, explained on stderr; for verify and repair, this includes corrupt data
   ${exitCodes.usage}    invalid command line
   ${exitCodes.unreachable}    cannot connect to the node, or lost the connection
   ${exitCodes.notFound}    no such stream, cursor, group or backup
   ${exitCodes.outcomeUnknown}    append lost the connection, and it is not known whether some records were appended
-  ${exitCodes.interrupted}  ended by SIGINT (Ctrl-C); serve and dev exit with 0 after a clean stop
-  ${exitCodes.terminated}  ended by SIGTERM; serve and dev exit with 0 after a clean stop
+  ${exitCodes.interrupted}  stopped by SIGINT (Ctrl-C); serve and dev exit with 0 after a clean stop
+  ${exitCodes.terminated}  stopped by SIGTERM; serve and dev exit with 0 after a clean stop
 `;
 
 export function serverOption(): Option {

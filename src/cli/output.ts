@@ -31,9 +31,22 @@ export function standardOutput(): Output {
   };
 }
 
+interface OutputFormat {
+  readonly json?: boolean;
+}
+
 /** Prints the result of a command, or one of its results: `facts` as a line of JSON with `--json`, otherwise `text`. */
-export function printResult({ json }: { readonly json?: boolean }, facts: object, text: string): Promise<void> {
-  return standardOutput().write(`${json ? terminalSafeJson(JSON.stringify(facts)) : text}\n`);
+export function printResult(format: OutputFormat, facts: object, text: string): Promise<void> {
+  return printResults(format, [facts], text);
+}
+
+/** Prints a list: a line of JSON for each item with `--json`, otherwise `text`. */
+export function printResults({ json }: OutputFormat, items: readonly object[], text: string): Promise<void> {
+  return standardOutput().write(json ? items.map(jsonLine).join("") : `${text}\n`);
+}
+
+export function jsonLine(facts: object): string {
+  return `${terminalSafeJson(JSON.stringify(facts))}\n`;
 }
 
 function writeFailure(error: unknown): Error {

@@ -11,8 +11,7 @@ import { addAppend } from "./append/command.ts";
 import { addBackup } from "./backup/commands.ts";
 import { addCluster } from "./cluster/commands.ts";
 import { addCompletion } from "./completion-command.ts";
-import { addCursors } from "./consumers/cursors-commands.ts";
-import { addGroups } from "./consumers/groups-commands.ts";
+import { addCursors, addGroups } from "./consumers/commands.ts";
 import { addCredentialFlags } from "./credential-flags.ts";
 import { addDebug } from "./debug/commands.ts";
 import { addDoctor } from "./doctor/command.ts";
@@ -21,13 +20,10 @@ import { CommandError, exitCodes, OutputClosedError } from "./exit.ts";
 import type { Ending } from "./failure.ts";
 import { notice, writeError } from "./notice.ts";
 import { addInspect, addRepair, addVerify } from "./offline/commands.ts";
-import { terminalSafeJson } from "./one-line.ts";
 import { type Ended, exitCodeHelp } from "./options.ts";
-import { standardOutput } from "./output.ts";
-import { addRead } from "./read/read-command.ts";
-import { addTail } from "./read/tail-command.ts";
-import { addDev } from "./serve/dev-command.ts";
-import { addServe } from "./serve/serve-command.ts";
+import { jsonLine, standardOutput } from "./output.ts";
+import { addRead, addTail } from "./read/commands.ts";
+import { addDev, addServe } from "./serve/commands.ts";
 import { addConfig } from "./settings/command.ts";
 import { addStreams } from "./streams/commands.ts";
 import { addTop } from "./top/command.ts";
@@ -45,7 +41,8 @@ export async function runProgram(args: readonly string[]): Promise<number> {
   };
   // Check the raw arguments, because an invalid command line fails before its flags are parsed.
   const isJson = args.slice(0, args.includes("--") ? args.indexOf("--") : undefined).includes("--json");
-  const report = (ending: Ending) => (isJson ? writeError(errorJson(ending)) : notice(ending.message));
+  const report = ({ message, exitCode, reason }: Ending) =>
+    isJson ? writeError(jsonLine({ error: { message, exitCode, reason } })) : notice(message);
   const program = createProgram(ended, writeOut, (message) => report({ message, exitCode: exitCodes.usage }));
   try {
     if (args[0] === "__complete") {
@@ -70,12 +67,7 @@ export async function runProgram(args: readonly string[]): Promise<number> {
 async function endingOf(error: unknown): Promise<Ending> {
   if (error instanceof OutputClosedError) return { message: "", exitCode: exitCodes.ok };
   if (error instanceof CommandError) return error;
-  const { endingOf: endingOfOther } = await import("./failure.ts");
-  return endingOfOther(error);
-}
-
-function errorJson({ message, exitCode, reason }: Ending): string {
-  return `${terminalSafeJson(JSON.stringify({ error: { message, exitCode, reason } }))}\n`;
+  return (await import("./failure.ts")).explainFailure(error);
 }
 
 /**
@@ -96,16 +88,16 @@ export function createProgram(
     .configureOutput({ writeOut, writeErr: writeError, outputError: (text) => onUsageError(usageLine(text)) });
   addServe(program, ended);
   addDoctor(program, ended);
-  addConfig(program, ended);
+  addConfig(program);
   addDev(program, ended);
   addAppend(program, ended);
   addRead(program, ended);
-  addTail(program, ended);
-  addStreams(program, ended);
-  addCursors(program, ended);
-  addGroups(program, ended);
+  addTail(program);
+  addStreams(program);
+  addCursors(program);
+  addGroups(program);
   addCluster(program, ended);
-  addTop(program, ended);
+  addTop(program);
   addDebug(program, ended);
   addAcl(program, ended);
   addTokens(program, ended);
@@ -122,10 +114,10 @@ export function createProgram(
 Examples:
   tailrace serve                              start a node on 127.0.0.1:8400 with its data in ./data
   tailrace dev                                start a cluster of three nodes on this machine
-  tailrace append app.log /var/log/app.log    append a file, one record for each line
+  tailrace append app.log /var/log/app.log    append a file, one record per line
   tailrace read app.log --follow              print all records, then new ones as they arrive
   tailrace tail 'orders/*'                    follow all streams whose names begin with orders/
-  tailrace COMMAND --help                     flags and examples of a command
+  tailrace COMMAND --help                     show the flags and examples of a command
 ${exitCodeHelp}`,
   );
 }

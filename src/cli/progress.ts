@@ -1,4 +1,3 @@
-import type { LineSource } from "./append/line-source.ts";
 import { formatBytes, formatCount } from "./units.ts";
 
 /** Shows the progress of a command on stderr. */
@@ -12,14 +11,6 @@ const silent: Progress = { update: () => {}, stop: () => {} };
 /** The rate is averaged over a period of between one and two times this length. */
 const rateWindowMs = 2_000;
 
-/** Shows a bar if the input size is known, and counters otherwise. Shows nothing unless stderr is a terminal. */
-export async function openProgress(sources: readonly LineSource[], isQuiet: boolean): Promise<Progress> {
-  return await openBar(
-    sources.reduce((sum, source) => sum + (source.bytes ?? Number.NaN), 0),
-    isQuiet,
-  );
-}
-
 export interface BarOptions {
   /** Unit of the total. Defaults to bytes. */
   readonly unit?: "bytes" | "records";
@@ -27,7 +18,7 @@ export interface BarOptions {
   readonly doneBytes?: number;
 }
 
-/** Like `openProgress`, for a given total. NaN means that the total is unknown. */
+/** Shows a bar, or counters if the total is NaN (unknown). Shows nothing unless stderr is a terminal. */
 export async function openBar(
   total: number,
   isQuiet: boolean,

@@ -4,14 +4,21 @@ import { exitCodes } from "./exit.ts";
 export interface Stop {
   /** Aborts on the first signal. */
   readonly signal: AbortSignal;
+  /** Resolves on the first signal. */
+  readonly requested: Promise<undefined>;
   /** The exit code for that signal. Undefined until a signal arrives. */
   readonly exitCode: number | undefined;
 }
 
+/** Listens for SIGINT and SIGTERM. */
+function onStopSignals(listener: (exitCode: number, name: NodeJS.Signals) => void): void {
+  process.on("SIGINT", () => listener(exitCodes.interrupted, "SIGINT"));
+  process.on("SIGTERM", () => listener(exitCodes.terminated, "SIGTERM"));
+}
+
 /** Makes SIGINT and SIGTERM end the process immediately and silently, with the documented exit codes. */
 export function exitOnSignals(): void {
-  process.once("SIGINT", () => process.exit(exitCodes.interrupted));
-  process.once("SIGTERM", () => process.exit(exitCodes.terminated));
+  onStopSignals((code) => process.exit(code));
 }
 
 /**
@@ -20,12 +27,9 @@ export function exitOnSignals(): void {
  */
 export function exitOnSignalsAsInit(): void {
   if (process.pid !== 1) return;
-  const listen = (name: NodeJS.Signals, code: number) =>
-    process.on(name, () => {
-      if (process.listenerCount(name) === 1) process.exit(code);
-    });
-  listen("SIGINT", exitCodes.interrupted);
-  listen("SIGTERM", exitCodes.terminated);
+  onStopSignals((code, name) => {
+    if (process.listenerCount(name) === 1) process.exit(code);
+  });
 }
 
 /** `tailrace dev` passes its process id to its nodes in this variable. */
@@ -67,18 +71,16 @@ export function stopSignal(): Stop {
   const abort = new AbortController();
   let exitCode: number | undefined;
   let firstAtMs = 0;
-  const listen = (name: NodeJS.Signals, code: number) =>
-    process.on(name, () => {
-      if (exitCode === code && performance.now() - firstAtMs < sameSignalMs) return;
-      if (exitCode !== undefined) process.exit(code);
-      firstAtMs = performance.now();
-      exitCode = code;
-      abort.abort();
-    });
-  listen("SIGINT", exitCodes.interrupted);
-  listen("SIGTERM", exitCodes.terminated);
+  onStopSignals((code) => {
+    if (exitCode === code && performance.now() - firstAtMs < sameSignalMs) return;
+    if (exitCode !== undefined) process.exit(code);
+    firstAtMs = performance.now();
+    exitCode = code;
+    abort.abort();
+  });
   return {
     signal: abort.signal,
+    requested: new Promise((resolve) => abort.signal.addEventListener("abort", () => resolve(undefined))),
     get exitCode() {
       return exitCode;
     },

@@ -1,16 +1,29 @@
 /**
- * Formats and parses counts, sizes and durations.
+ * Formats and parses counts, sizes, durations and digests.
  * @module
  */
 
 /** Adds thousands separators: `1,234,567`. */
-export function formatCount(count: number): string {
+export function formatCount(count: number | bigint): string {
   return String(count).replace(/\B(?=(\d{3})+$)/g, ",");
 }
 
-/** `1 record`, `2 records`. */
+/** A count with its noun: `1 stream`, `2,000 streams`. */
+export function counted(count: number | bigint, one: string, many = `${one}s`): string {
+  return `${formatCount(count)} ${Number(count) === 1 ? one : many}`;
+}
+
 export function formatRecords(count: number): string {
-  return `${formatCount(count)} ${count === 1 ? "record" : "records"}`;
+  return counted(count, "record");
+}
+
+/** A rate per second: `0.5`, `1,234`. */
+export function formatRate(perS: number): string {
+  return perS > 0 && perS < 10 ? perS.toFixed(1) : formatCount(Math.round(perS));
+}
+
+export function hex(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString("hex");
 }
 
 /** `20.1 MB`, in decimal units. */

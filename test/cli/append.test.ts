@@ -134,7 +134,7 @@ describe("inputs", () => {
     assert.equal(code, 1);
     assert.equal(
       stderr,
-      `tailrace: ${long}, line 3 is longer than a record may be (record_max_bytes is 1048576). Split it, then ` +
+      `tailrace: ${long}, line 3 exceeds the maximum record size (record_max_bytes is 1048576). Split the line, then ` +
         "append the input from this line on. 2 records were appended, the last one at offset 1.\n",
     );
     assert.equal(await content("input/long"), "a\nb\n");

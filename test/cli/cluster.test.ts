@@ -35,8 +35,14 @@ class MadeUpCluster implements ClusterView {
 
   async describe(): Promise<ClusterStatus> {
     return {
-      ...{ id: "0123456789abcdef", leader: this.leader, term: 7, voters: ["a", "b", "c"], votersWanted: 3, streams: 2 },
-      ...{ leaderless: { count: 0, first: [] }, servers: this.servers },
+      id: "0123456789abcdef",
+      leader: this.leader,
+      term: 7,
+      voters: ["a", "b", "c"],
+      votersWanted: 3,
+      streams: 2,
+      leaderless: { count: 0, first: [] },
+      servers: this.servers,
     };
   }
 
@@ -81,9 +87,19 @@ class MadeUpCluster implements ClusterView {
 }
 
 const server = (id: string, more: Partial<ServerStatus>): ServerStatus => ({
-  ...{ id, apiUrl: "", peerAddress: `10.0.0.1:${id.charCodeAt(0)}`, region: "ams", role: "voter", version: "1.0.0" },
-  ...{ state: "alive", stateSinceMicros: undefined, isSelf: false, leads: { count: 0, first: [] }, holds: 2 },
-  ...{ health: { kind: "serving" }, lag: undefined },
+  id,
+  apiUrl: "",
+  peerAddress: `10.0.0.1:${id.charCodeAt(0)}`,
+  region: "ams",
+  role: "voter",
+  version: "1.0.0",
+  state: "alive",
+  stateSinceMicros: undefined,
+  isSelf: false,
+  leads: { count: 0, first: [] },
+  holds: 2,
+  health: { kind: "serving" },
+  lag: undefined,
   ...more,
 });
 
@@ -132,7 +148,7 @@ describe("a cluster", () => {
     assert.deepEqual(stdout.split("\n"), [
       "cluster 0123456789abcdef, 3 nodes, 3 voters, leader a, 2 streams",
       'warning: Voter c is down: dead for 3 h. Start it again. If it is permanently gone, run "tailrace cluster remove c" and add another node.',
-      "warning: Node a is 4,000 batches, 65 s behind in users: its disk or its network is slower than the appends. " +
+      "warning: Node a is 4,000 batches, 65 s behind in users: its disk or network can't keep up. " +
         "Check that node's disk and network.",
       "",
       "ID  REGION  ROLE    STATE         LEADS  HOLDS  BEHIND",
@@ -165,14 +181,33 @@ describe("a cluster", () => {
     const { code, stdout } = await cluster("status", "--json");
     const { servers, findings, ...rest } = JSON.parse(stdout);
     assert.deepEqual(rest, {
-      ...{ id: "0123456789abcdef", leader: "a", term: 7, voters: ["a", "b", "c"], votersWanted: 3, streams: 2 },
-      ...{ leaderless: 0, leaderlessStreams: [], unreached: [] },
-      ...{ underReplicated: 0, underReplicatedStreams: [] },
+      id: "0123456789abcdef",
+      leader: "a",
+      term: 7,
+      voters: ["a", "b", "c"],
+      votersWanted: 3,
+      streams: 2,
+      leaderless: 0,
+      leaderlessStreams: [],
+      unreached: [],
+      underReplicated: 0,
+      underReplicatedStreams: [],
     });
     assert.deepEqual(servers[0], {
-      ...{ id: "a", apiUrl: two.a.url, peerAddress: "10.0.0.1:97", region: "ams", role: "voter", isVoter: true },
-      ...{ isLeader: true, version: "1.0.0", state: "alive", leads: 1, leadsStreams: ["orders"], holds: 2 },
-      ...{ health: "serving", lag: { stream: "users", batches: 4000, ms: 65_000, reason: "slow", streams: 1 } },
+      id: "a",
+      apiUrl: two.a.url,
+      peerAddress: "10.0.0.1:97",
+      region: "ams",
+      role: "voter",
+      isVoter: true,
+      isLeader: true,
+      version: "1.0.0",
+      state: "alive",
+      leads: 1,
+      leadsStreams: ["orders"],
+      holds: 2,
+      health: "serving",
+      lag: { stream: "users", batches: 4000, ms: 65_000, reason: "slow", streams: 1 },
     });
     assert.deepEqual(
       findings.map(({ severity }: { severity: string }) => severity),
@@ -201,17 +236,23 @@ describe("a cluster", () => {
     {
       args: ["add", "d"],
       asked: ["add", "d"],
-      ...{ code: 0, said: "node d is a voter; the voters are a, b, c, d\n", json: { voters: ["a", "b", "c", "d"] } },
+      code: 0,
+      said: "node d is a voter; the voters are a, b, c, d\n",
+      json: { voters: ["a", "b", "c", "d"] },
     },
     {
       args: ["remove", "b"],
       asked: ["remove", "b", false],
-      ...{ code: 0, said: "node b is not a voter any more; the voters are a, c\n", json: { voters: ["a", "c"] } },
+      code: 0,
+      said: "node b is not a voter any more; the voters are a, c\n",
+      json: { voters: ["a", "c"] },
     },
     {
       args: ["remove", "b", "--force"],
       asked: ["remove", "b", true],
-      ...{ code: 0, said: "node b is not a voter any more; the voters are a, c\n", json: { voters: ["a", "c"] } },
+      code: 0,
+      said: "node b is not a voter any more; the voters are a, c\n",
+      json: { voters: ["a", "c"] },
     },
     {
       args: ["recover", "b", "c", "--accept-loss"],
@@ -237,25 +278,29 @@ describe("a cluster", () => {
           "payments  none       all records  b            accepts no appends\n\n" +
           "A stream without a copy would start again, empty.\n" +
           "Nothing was changed. If the disks of b are permanently lost, run this again with --accept-loss.\n" +
-          "If a disk still exists, start its node with it instead: nothing is lost then.\n",
+          "If a disk still exists, start its node on that disk instead, and nothing is lost.\n",
       },
       json: { stream: "payments", copy: null, lost: ["b"], missing: [], recovered: false },
     },
     {
       args: ["transfer", "orders", "--to", "b"],
       asked: ["transfer", { kind: "stream", name: "orders", to: "b" }, "a"],
-      ...{ code: 0, said: "1 stream has a new leader\n", json: { moved: 1, failed: 0 } },
+      code: 0,
+      said: "1 stream has a new leader\n",
+      json: { moved: 1, failed: 0 },
     },
     {
       args: ["transfer", "--from", "a"],
       asked: ["transfer", { kind: "node", id: "a", to: undefined }, "a"],
-      ...{ code: 1, said: "4 streams have a new leader; 1 was not transferred: node c does not hold it.\n" },
+      code: 1,
+      said: "4 streams have a new leader; 1 was not transferred: node c does not hold it.\n",
       json: { moved: 4, failed: 1, failure: "node c does not hold it" },
     },
     {
       args: ["transfer", "--spread"],
       asked: ["transfer", { kind: "spread" }, "a"],
-      ...{ code: 1, said: "4 streams have a new leader; 1 was not transferred: node c does not hold it.\n" },
+      code: 1,
+      said: "4 streams have a new leader; 1 was not transferred: node c does not hold it.\n",
       json: { moved: 4, failed: 1, failure: "node c does not hold it" },
     },
   ];
@@ -269,7 +314,9 @@ describe("a cluster", () => {
 
   test("a rejected change exits with 1 and prints a hint", { timeout }, async () => {
     assert.deepEqual(await cluster("add", "bad"), {
-      ...{ code: 1, stdout: "", stderr: 'tailrace: Cannot add node "bad": it is down. Start it.\n' },
+      code: 1,
+      stdout: "",
+      stderr: 'tailrace: Cannot add node "bad": it is down. Start it.\n',
     });
   });
 

@@ -180,7 +180,7 @@ test("low limits of the process are found", { timeout, ...isLinux }, async () =>
   const variables = ["env", "UV_THREADPOOL_SIZE=2", "TAILRACE_APPEND_QUEUE_MAX_BYTES=100000GiB"];
   const report = await doctor(noDisk, ["prlimit", "--nofile=1024", "--fsize=1000000", ...variables]);
   assert.match(report.of("open-files"), /^problem: The process may open 1,024 .*LimitNOFILE/);
-  assert.match(report.of("file-size"), /^problem: Files may have 1.0 MB.*LimitFSIZE/);
+  assert.match(report.of("file-size"), /^problem: The size of a file is limited to 1.0 MB.*LimitFSIZE/);
   assert.match(report.of("threads"), /^warning: Only 2 threads/);
   assert.match(report.of("memory"), /^warning: .*lower --append-queue-max-bytes/);
 });
@@ -257,7 +257,7 @@ describe("seeds", () => {
     const report: Report = await withSeeds(seed, ...(await flagsOf(ours, "b")));
     assert.match(report.of("seeds"), /^ok: /);
     assert.match(report.of("certificates"), /^ok: /);
-    assert.match(report.of("clock"), /^ok: .*as on the seeds/);
+    assert.match(report.of("clock"), /^ok: .*which matches the seeds/);
     assert.match((await withSeeds(seed, ...(await flagsOf(theirs, "b")))).of("seeds"), /^warning: Cannot reach/);
     const both = await withSeeds(`${seed},${new URL(node.url).host}`);
     assert.match(both.of("seeds"), /^warning: .*\nwarning: .*status 200.*not its --listen port/);
@@ -266,8 +266,8 @@ describe("seeds", () => {
   });
 
   for (const { aheadS, says } of [
-    { aheadS: 600, says: /^problem: The clock of \S+ is (9|10) min ahead of this one/ },
-    { aheadS: -30, says: /^warning: The clock of \S+ is \d+ s behind this one/ },
+    { aheadS: 600, says: /^problem: The clock of \S+ is (9|10) min ahead of this machine's clock/ },
+    { aheadS: -30, says: /^warning: The clock of \S+ is \d+ s behind this machine's clock/ },
   ]) {
     test(`a clock that differs by ${aheadS} s is found`, { timeout }, async () => {
       await withServer(

@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { after, before, describe, test } from "node:test";
 import { freePorts } from "../../src/cli/serve/free-ports.ts";
 import { startChangingProxy } from "../protocols/support/changing-proxy.ts";
-import { runCli } from "../support/cli.ts";
+import { runCli, startCli } from "../support/cli.ts";
 import { type NodeProcess, startNode } from "../support/node-process.ts";
 import { compileForNode, hasDeno, removeCompiled, runtimePrograms } from "../support/runtimes.ts";
 import { temporaryFolder } from "./support.ts";
@@ -84,7 +84,7 @@ test("a line that is too long for the stream is named, and the lines before it a
     {
       code: 1,
       stderr:
-        `tailrace: ${two}, line 2 is longer than a record may be (record_max_bytes is 100). Split it, then append the input ` +
+        `tailrace: ${two}, line 2 exceeds the maximum record size (record_max_bytes is 100). Split the line, then append the input ` +
         "from this line on. 3 records were appended, the last one at offset 2.\n",
     },
   );
@@ -111,6 +111,16 @@ test("a connection that breaks while the lines before an overlong line are appen
   } finally {
     await proxy.close();
   }
+});
+
+test("verify stops reading receipts from an endless standard input", { timeout }, async () => {
+  const verify = startCli(node.url, ["verify", "s", "--receipt", "-"]);
+  const spaces = Buffer.alloc(1 << 20, " ");
+  // The input is never closed.
+  for (let megabytes = 0; megabytes <= 256; megabytes++) await verify.write(spaces);
+  const { code, stderr } = await verify.ended;
+  const says = "cannot read standard input: it is larger than 268435456 bytes. Verify fewer receipts at a time.";
+  assert.deepEqual({ code, stderr }, { code: 2, stderr: `tailrace: ${says}\n` });
 });
 
 describe("a server that is not the API port of a node is reported", () => {

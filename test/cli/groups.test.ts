@@ -49,8 +49,16 @@ test("groups are changed, shown with their lag, and deleted", { timeout }, async
   }
   const { streamId, ...shown } = JSON.parse((await groups("show", "orders", "billing", "--json")).stdout);
   assert.deepEqual(shown, {
-    ...{ stream: "orders", name: "billing", lag: 4, open: 1, oldestOffset: 1, nextOffset: 2, deleted: 0 },
-    ...{ leaseMs: 120_000, deadLetterStream: "failed", deliveriesMax: 5 },
+    stream: "orders",
+    name: "billing",
+    lag: 4,
+    open: 1,
+    oldestOffset: 1,
+    nextOffset: 2,
+    deleted: 0,
+    leaseMs: 120_000,
+    deadLetterStream: "failed",
+    deliveriesMax: 5,
   });
   assert.equal(typeof streamId, "number");
   assert.equal((await groups("set", "orders", "billing", "--dead-letters", "")).code, 0);

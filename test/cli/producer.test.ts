@@ -86,8 +86,12 @@ describe("the same input again", () => {
     assert.deepEqual(
       { records, recordsBefore, startOffset, nextOffset, digest, nextIndex: index + 1 },
       {
-        ...{ records: 0, recordsBefore: 5000, startOffset: undefined, nextOffset: 5000 },
-        ...{ digest: before.digest, nextIndex: before.nextIndex },
+        records: 0,
+        recordsBefore: 5000,
+        startOffset: undefined,
+        nextOffset: 5000,
+        digest: before.digest,
+        nextIndex: before.nextIndex,
       },
     );
     assert.deepEqual(await content("again/whole"), fs.readFileSync(input));
@@ -220,6 +224,22 @@ describe("the server", () => {
     }
   });
 
+  test("is gone, and SIGTERM ends the client while it reconnects", { timeout }, async () => {
+    const mortal = await startNode({ data: path.join(folder, "stopped") });
+    const client = startCli(mortal.url, ["append", "s", "--producer", "p", "--retries", "1000"]);
+    await client.write(linesOf(4, 4_000));
+    await until(async () => (await recordsOf("s", mortal.url)) > 0);
+    await mortal.end("SIGKILL");
+    await until(() => client.stderr().includes("Connecting again"));
+    client.kill("SIGTERM");
+    const { code, stdout, stderr } = await client.ended;
+    assert.deepEqual([code, stdout.length], [143, 0]);
+    assert.match(
+      stderr,
+      /\ntailrace: stopped while waiting for the node\. .*Run the same command again: it appends only what is missing\.\n$/,
+    );
+  });
+
   test("is unreachable from the start: the client says so at once", { timeout }, async () => {
     const { code, stderr } = await run(["append", "s", "--producer", "p"], Buffer.from("a\n"), "http://127.0.0.1:1");
     assert.equal(code, 3);
@@ -285,7 +305,7 @@ describe("an input that has grown", () => {
       code: 1,
       stdout: "",
       stderr:
-        "tailrace: Cannot tell which lines of the input are new: the stream no longer has the last ones that this producer " +
+        "tailrace: Cannot tell which lines of the input are new: the stream no longer has the last lines that this producer " +
         "appended. Nothing was appended. To append new lines, put them into a file of their own, and append it with another " +
         "--producer.\n",
     });
@@ -327,11 +347,22 @@ describe("another input of the same producer", () => {
       assert.deepEqual([code, stdout], [1, ""]);
       assert.match(
         stderr,
-        /^tailrace: The input does not continue what this producer appended: (.*other, line \d+ differs from the record in the stream|it ends before .*)\. Nothing was appended\. If the file was rotated, .*\n$/,
+        /^tailrace: The input does not continue what this producer appended: (.*other, line \d+ differs from the record in the stream\. Earlier lines may differ too, .*|it ends before .*)\. Nothing was appended\. If the file was rotated, .*\n$/,
       );
       assert.ok((await content(`other/${number}`)).equals(begin));
     });
   }
+
+  test("with two changes: the message doesn't claim that the line it names is the first", { timeout }, async () => {
+    const args = ["append", "other/twice", "--producer", "p"];
+    const lines = Array.from({ length: 10_005 }, () => "a\n");
+    assert.equal((await run(args, Buffer.from(lines.join("")))).code, 0);
+    const { stderr } = await run(args, Buffer.from(lines.with(2, "b\n").with(10_002, "b\n").join("")));
+    assert.match(
+      stderr,
+      /line 10003 differs .*\. Earlier lines may differ too, because only the last batch is compared\./,
+    );
+  });
 
   test("with a higher epoch is appended, and fences off the lower one", { timeout }, async () => {
     const args = ["append", "other/epoch", "--producer", "nightly"];
@@ -401,7 +432,7 @@ describe("conditions", () => {
       code: 1,
       stdout: "",
       stderr:
-        'tailrace: Cannot append to stream "expected" at offset 2: the next offset is 5002. See what is there with ' +
+        'tailrace: Cannot append to stream "expected" at offset 2: the next offset is 5002. See what was appended with ' +
         '"tailrace read expected", then append with --expected-offset 5002. Nothing was appended.\n',
     });
     assert.equal(await recordsOf("expected"), 5_002);

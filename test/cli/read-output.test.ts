@@ -133,7 +133,7 @@ describe("--output", () => {
     await assertRejected("my notes\n", /it exists, and has no .*kept\.txt\.tailrace beside it/);
     fs.rmSync(file);
     await read("kept", "--output", file);
-    await assertRejected("a\n", /begun with \W+--from earliest\W+ not \W+--from earliest --raw/, "--raw");
+    await assertRejected("a\n", /started with \W+--from earliest\W+ not \W+--from earliest --raw/, "--raw");
     await assertRejected("x\n", /it was changed or replaced/);
     await assertRejected("a\nmy notes\n", /its contents after byte 2 differ from the stream/);
     await node.append("kept", "b", "c");

@@ -87,7 +87,7 @@ for (const { runtime, program } of runtimePrograms)
       const { code, stderr } = await run(secured.url, authority, flagsOf(await administrator()));
       assert.deepEqual(
         { code, stderr },
-        { code: 0, stderr: 'tailrace: there is no stream that this caller may "read"\n' },
+        { code: 0, stderr: "tailrace: found no stream that you have permission to read\n" },
       );
     });
 
@@ -104,11 +104,11 @@ for (const { runtime, program } of runtimePrograms)
         says:
           runtime === "deno"
             ? /has a certificate that is not trusted here/
-            : /has a certificate that has expired \(\w+\)\. Renew it on the node/,
+            : /has a certificate that has expired \(\w+\)\. Renew the certificate on the node/,
       },
       "a certificate for another host": {
         ask: () => run(rejected.elsewhere, authority),
-        says: /has a certificate for other host names and addresses \(\w+\)\. Use one of those in --server/,
+        says: /has a certificate for other host names and addresses \(\w+\)\. In --server, use a host that/,
       },
       "a certificate of another authority": {
         ask: () => run(secured.url, other),
@@ -121,7 +121,7 @@ for (const { runtime, program } of runtimePrograms)
       "a server that wants a certificate": {
         ask: () => run(proxies.strict, authority),
         // The server's alert is lost if its reset arrives before the client's first write.
-        says: /(serves|may serve) only clients with a certificate( \(\w+\)\. G|: g)ive yours with --cert and --key/,
+        says: /(only clients with a certificate \(\w+\)\. Give your certificate|may require a client certificate: give yours) with --cert and --key/,
       },
       "a node that requires TLS": {
         ask: () => run(secured.url.replace("https:", "http:"), authority),
@@ -154,7 +154,7 @@ const certificateCases: Readonly<Record<string, CertificateCase>> = {
   "a server with a client's certificate": {
     url: () => rejected.misused,
     code: 3,
-    says: /has a certificate that is not for servers \(\w+\)\. Start the node with one for servers/,
+    says: /has a certificate that is not for servers \(\w+\)\. Start the node with a server certificate/,
   },
   "a proxy without HTTP/2": {
     url: () => proxies.http1,
@@ -165,7 +165,7 @@ const certificateCases: Readonly<Record<string, CertificateCase>> = {
     url: () => proxies.strict,
     files: async () => other.write("other", await other.make(client)),
     code: 3,
-    says: /ended the connection after the TLS handshake\. Check with "tailrace certs show \S+other\.crt" whether/,
+    says: /ended the connection after the TLS handshake\. Run "tailrace certs show \S+other\.crt", and check/,
   },
   "no certificate": {
     code: 1,
@@ -174,12 +174,12 @@ const certificateCases: Readonly<Record<string, CertificateCase>> = {
   "an expired certificate": {
     files: async () => authority.write("old", await authority.make(client, "expired")),
     code: 1,
-    says: /the client's certificate has expired\. Renew it, .* This command showed \S+old\.crt/,
+    says: /the client's certificate has expired\. Renew it, .* This command presented \S+old\.crt/,
   },
   "a certificate that is not valid yet": {
     files: async () => authority.write("new", await authority.make(client, "future")),
     code: 1,
-    says: /certificate is not valid yet\. Check the clocks of both machines\. This command showed \S+new\.crt/,
+    says: /certificate is not valid yet\. Check the clocks of both machines\. This command presented \S+new\.crt/,
   },
   "a certificate of another authority": {
     files: async () => other.write("other", await other.make(client)),

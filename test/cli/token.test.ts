@@ -89,7 +89,7 @@ test("a token comes from a variable, a file or a pipe", { timeout }, async () =>
   };
   for (const [name, run] of Object.entries(runs)) {
     const { code, stderr } = await run;
-    const none = 'tailrace: there is no stream that this caller may "read"\n';
+    const none = "tailrace: found no stream that you have permission to read\n";
     assert.deepEqual({ name, code, stderr }, { name, code: 0, stderr: none });
   }
 });

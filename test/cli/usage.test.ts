@@ -183,6 +183,7 @@ describe("something else at the address", () => {
     { name: "HTTP/1.1", scheme: "http", why: "does not speak HTTP/2", create: () => http.createServer() },
     { name: "no TLS", scheme: "https", why: "does not speak TLS (", create: () => http.createServer() },
     { name: "hangs up", scheme: "http", why: "", create: () => net.createServer((socket) => socket.destroy()) },
+    { name: "frozen", scheme: "http", why: "failed: no ", create: () => net.createServer((socket) => socket.resume()) },
   ];
   for (const { name, scheme, why, create } of strangers) {
     test(name, { timeout }, async () => {
@@ -196,6 +197,7 @@ describe("something else at the address", () => {
       assert.equal(code, 3);
       assert.ok(stderr.startsWith(`tailrace: cannot connect to a node: ${url} ${why}`), stderr);
       assert.match(stderr, /^[^\n]*\n$/);
+      assert.doesNotMatch(stderr, /tailrace serve/);
     });
   }
 

@@ -100,7 +100,9 @@ async function useFolder(data: string, wrapper: readonly string[]): Promise<void
   for (const start of ["first", "second"]) {
     const node = await startNode({ data, wrapper });
     const appended = await fetch(`${node.url}/v1/streams/orders/records`, {
-      ...{ method: "POST", headers: { "content-type": "text/plain" }, body: start },
+      method: "POST",
+      headers: { "content-type": "text/plain" },
+      body: start,
     });
     assert.equal(appended.status, 200, await appended.text());
     assert.equal(await node.end("SIGTERM"), 0);

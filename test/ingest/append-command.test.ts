@@ -47,7 +47,7 @@ test("--whole stores each input as one record, byte for byte", options, async ()
 test("--whole names a file that is too large, and says what was appended", options, async () => {
   const { code, stderr } = await append("large", "--whole", file("small", "a\n"), file("large", "x\n".repeat(600_000)));
   assert.equal(code, 1);
-  assert.match(stderr, /large is longer than a record may be .*leave out --whole.* 1 record was appended/s);
+  assert.match(stderr, /large exceeds the maximum record size .*leave out --whole.* 1 record was appended/s);
   assert.deepEqual(await valuesOf(node.url, "large"), ["a\n"]);
 });
 

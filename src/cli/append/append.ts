@@ -2,27 +2,28 @@
  * `tailrace append`: lines in, records out.
  * @module
  */
-import { TailraceError } from "../../base/errors.ts";
+
 import { type FieldPaths, RecordFields } from "../../base/record-fields.ts";
 import { checkStreamName, isSystemName } from "../../base/stream-name.ts";
 import { AppendError, appendBatch, RequestError, type TailraceClient, toRequestError } from "../../client/index.ts";
+import { pause } from "../../client/retry.ts";
 import { connectTo } from "../connection.ts";
 import { connectionNotices } from "../connection-notices.ts";
+import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { isUnknownServer, sentences } from "../failure.ts";
 import { notice } from "../notice.ts";
-import { standardOutput } from "../output.ts";
-import { openProgress } from "../progress.ts";
+import { printResult } from "../output.ts";
+import { openBar } from "../progress.ts";
 import { stopSignal } from "../stop-signal.ts";
-import { type EarlierRun, findEarlierRun, OtherInputError } from "./earlier-run.ts";
+import { findEarlierRun, OtherInputError } from "./earlier-run.ts";
 import { LineFeed, type SentBatch } from "./line-feed.ts";
 import { type LineSource, openSources } from "./line-source.ts";
 import { findLongLine, LongLineError, placeOf } from "./long-line.ts";
 import type { Rate } from "./rate.ts";
-import { missingNotices, partialAppendError, requestFailed, Tally } from "./report.ts";
+import { missingNotices, partialAppendError, requestFailed, stoppedWhileDisconnected, Tally } from "./report.ts";
 
-export interface AppendCommandOptions extends FieldPaths {
-  readonly server: string;
+interface AppendCommandOptions extends ClientOptions, FieldPaths {
   /** Whether each input becomes a single record, instead of one record per line. */
   readonly whole?: boolean;
   readonly rate?: Rate;
@@ -36,10 +37,11 @@ export interface AppendCommandOptions extends FieldPaths {
   readonly fence?: Uint8Array;
   readonly routing?: "pass-on" | "refuse";
   readonly quiet?: boolean;
-  readonly json?: boolean;
 }
 
 const retriesByDefault = 10;
+/** After a stop signal, the command checks at this interval whether the node is unreachable, and gives up if it is. */
+const stopGraceMs = 2_000;
 
 /** Runs the command; resolves with the exit code. */
 export async function append(stream: string, files: readonly string[], options: AppendCommandOptions): Promise<number> {
@@ -48,28 +50,53 @@ export async function append(stream: string, files: readonly string[], options: 
   const stop = stopSignal();
   const startedMs = performance.now();
   const tally = new Tally(stream, options.producer !== undefined);
-  const progress = await openProgress(sources, options.quiet === true);
+  const totalBytes = sources.reduce((sum, { bytes }) => sum + (bytes ?? Number.NaN), 0);
+  const progress = await openBar(totalBytes, options.quiet === true);
   const connection = connectTo(options.server);
-  let inputError: CommandError | undefined;
-  let feed: LineFeed | undefined;
+  const notices = options.quiet ? undefined : connectionNotices();
   const { fence, expectedOffset, retries = retriesByDefault } = options;
+  const producer = options.producer && { id: options.producer, epoch: options.epoch };
   const triesMax = 1 + retries;
   const fields = RecordFields.of(options);
+  let inputError: CommandError | undefined;
+  let feed: LineFeed | undefined;
+  // With a producer, the command begins with requests that it retries, too.
+  let isWaitingForNode = producer !== undefined;
+  const givenUp = stop.requested.then(async (): Promise<never> => {
+    do await pause(stopGraceMs);
+    while (!isWaitingForNode);
+    throw stoppedWhileDisconnected(tally, stop.exitCode);
+  });
+  const unlessGivenUp = <T>(work: T) => Promise.race([work, givenUp]);
   try {
-    const earlier = await earlierRun(connection.client, stream, triesMax, options);
+    const earlier = await unlessGivenUp(producer && findEarlierRun(connection.client, { stream, producer, triesMax }));
+    isWaitingForNode = false;
     feed = new LineFeed(connection.client, {
-      ...{ stream, earlier, fence, expectedOffset, triesMax, refuseElsewhere: options.routing === "refuse" },
-      ...(options.quiet ? {} : connectionNotices()),
+      stream,
+      earlier,
+      fence,
+      expectedOffset,
+      triesMax,
+      refuseElsewhere: options.routing === "refuse",
       format: { isWhole: options.whole, fields },
       rate: options.rate,
       hasNewCredential: connection.hasNewCredential,
-      onAppended: (batch, appended, wasThere) => {
+      onThrottled: notices?.onThrottled,
+      onDisconnected(why) {
+        isWaitingForNode = true;
+        notices?.onDisconnected(why);
+      },
+      onReconnected() {
+        isWaitingForNode = false;
+        notices?.onReconnected();
+      },
+      onAppended(batch, appended, wasThere) {
         tally.add(batch, appended, wasThere);
         progress.update(tally.bytes + tally.bytesBefore, tally.records + tally.recordsBefore);
       },
     });
-    inputError = await takeInputs(feed, sources, stop.signal);
-    await feed.finish();
+    inputError = await unlessGivenUp(takeInputs(feed, sources, stop.signal));
+    await unlessGivenUp(feed.finish());
   } catch (error) {
     if (!(error instanceof AppendError)) throw error instanceof RequestError ? requestFailed(error, stream) : error;
     const sent = feed?.firstUnacknowledged;
@@ -77,9 +104,8 @@ export async function append(stream: string, files: readonly string[], options: 
     if (longLine === undefined) throw await explained(error, sent, tally, connection.client);
     const { before } = longLine;
     if (before.records > 0) {
-      const { producer: id, epoch } = options;
-      const producer = id && { id, epoch, sequence: sent?.number ?? 0 };
-      const append = { stream, fence, triesMax, producer, expectedOffset: sent?.batch.expectedOffset };
+      const identity = producer && { ...producer, sequence: sent?.number ?? 0 };
+      const append = { stream, fence, triesMax, producer: identity, expectedOffset: sent?.batch.expectedOffset };
       const appended = await appendBatch(connection.client, { ...append, ...before }).catch((failure: unknown) => {
         const unfinished = new AppendError(toRequestError(failure), tally.records, before.records);
         throw partialAppendError(unfinished, placeOf(before, 0), tally);
@@ -99,11 +125,10 @@ export async function append(stream: string, files: readonly string[], options: 
   if (tally.records === 0) checkName(stream);
   const elapsedMs = performance.now() - startedMs;
   const missing = fields?.missing ?? {};
-  if (options.json) await standardOutput().write(`${JSON.stringify({ ...tally.receipt(elapsedMs), ...missing })}\n`);
-  else if (!options.quiet) {
-    await standardOutput().write(`${tally.summary(elapsedMs)}\n`);
-    for (const text of missingNotices(missing, options)) notice(text);
+  if (options.json || !options.quiet) {
+    await printResult(options, { ...tally.receipt(elapsedMs), ...missing }, tally.summary(elapsedMs));
   }
+  if (!options.json && !options.quiet) for (const text of missingNotices(missing, options)) notice(text);
   if (tally.hasProducer && feed?.isCutShort && !options.quiet) {
     notice("stopped before the end of the input. Run the same command again to append the rest.");
   }
@@ -111,18 +136,14 @@ export async function append(stream: string, files: readonly string[], options: 
 }
 
 function checkName(stream: string): void {
-  try {
-    checkStreamName(stream, "stream");
-    if (isSystemName(stream)) throw new CommandError(`${stream} is a system stream, which can't be appended to.`);
-  } catch (error) {
-    throw error instanceof TailraceError ? new CommandError(sentences(error.message, error.todo)) : error;
-  }
+  checkStreamName(stream, "stream");
+  if (isSystemName(stream)) throw new CommandError(`${stream} is a system stream, which can't be appended to.`);
 }
 
 function splitHint({ producer, whole }: AppendCommandOptions): string {
-  if (whole) return "Split it, or leave out --whole for a record for each line";
-  if (producer !== undefined) return "Split it, then run the same command again";
-  return "Split it, then append the input from this line on";
+  if (whole) return "Split the input, or leave out --whole to append one record per line";
+  if (producer !== undefined) return "Split the line, then run the same command again";
+  return "Split the line, then append the input from this line on";
 }
 
 /**
@@ -148,15 +169,6 @@ function checkFlags({ producer, epoch, retries }: AppendCommandOptions): void {
   const flag = epoch !== undefined ? "--epoch" : retries !== undefined ? "--retries" : undefined;
   if (flag !== undefined)
     throw new CommandError(`${flag} needs --producer. Add it, or leave out ${flag}.`, exitCodes.usage);
-}
-
-async function earlierRun(
-  client: TailraceClient,
-  stream: string,
-  triesMax: number,
-  { producer: id, epoch }: AppendCommandOptions,
-): Promise<EarlierRun | undefined> {
-  return id === undefined ? undefined : await findEarlierRun(client, { stream, producer: { id, epoch }, triesMax });
 }
 
 /** Returns an input error instead of throwing it: the lines before it are valid, and must still be appended. */

@@ -86,14 +86,9 @@ async function lastBatch(client: TailraceClient, stream: string, appended: Appen
   const start = atOffset(toPosition(startOffset, "start_offset"));
   // A follower may not have the batch yet.
   const atLeastOffset = toPosition(nextOffset, "next_offset");
+  const range = { stream, streamId, start, maxRecords: records, atLeastOffset };
   try {
-    for await (const { batches } of readParts(client, {
-      stream,
-      streamId,
-      start,
-      maxRecords: records,
-      atLeastOffset,
-    })) {
+    for await (const { batches } of readParts(client, range)) {
       const [stored] = batches;
       if (stored === undefined) continue;
       const { payload } = stored;
@@ -126,15 +121,15 @@ function inputOf(payload: Uint8Array): Pick<LastBatch, "input" | "start"> {
 export function otherInput(why: string): OtherInputError {
   const what = `The input does not continue what this producer appended: ${why}. Nothing was appended`;
   const todo =
-    "If the file was rotated, append the rotated file with this --producer, then the new file with another one. " +
-    "Lines that are in the stream already would be stored again under another --producer";
+    "If the file was rotated, append the rotated file with this --producer, then the new file with another id. " +
+    "With another id, lines that the stream already has are appended again";
   return new OtherInputError(sentences(what, todo));
 }
 
 /** The last lines that the producer appended were trimmed or deleted by retention, and the input may have grown. */
 export function lastLinesGone(): OtherInputError {
   const what =
-    "Cannot tell which lines of the input are new: the stream no longer has the last ones that this producer appended. " +
+    "Cannot tell which lines of the input are new: the stream no longer has the last lines that this producer appended. " +
     "Nothing was appended";
   const todo = "To append new lines, put them into a file of their own, and append it with another --producer";
   return new OtherInputError(sentences(what, todo));

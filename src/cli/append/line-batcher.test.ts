@@ -66,7 +66,9 @@ describe("lines to records", () => {
     assert.deepEqual(
       { ...batch, payload: undefined },
       {
-        ...{ records: 3, inputBytes: 8, payload: undefined },
+        records: 3,
+        inputBytes: 8,
+        payload: undefined,
         origins: [{ record: 0, source: "two.log", line: 1 }],
       },
     );
@@ -119,7 +121,7 @@ describe("lines that are too long", () => {
     test(`one byte more is rejected, with the line number: ${name}`, () => {
       const batcher = new LineBatcher();
       assert.throws(() => feed(batcher, "app.log", text(...input)), {
-        message: "app.log, line 3 is longer than a record may be (record_max_bytes is 1048576)",
+        message: "app.log, line 3 exceeds the maximum record size (record_max_bytes is 1048576)",
       });
       assert.equal(batcher.takeBatch().records, 2);
     });

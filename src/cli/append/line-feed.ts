@@ -74,7 +74,7 @@ export class LineFeed {
   #hasOnlyNewline = false;
   #expectedOffset: number | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
-  /** The partial batch has waited long enough, and is sent as soon as the appender has room. */
+  /** The partial batch has waited long enough, and is sent as soon as the appender can take it. */
   #isDue = false;
   #hasEnded = false;
   #isCutShort = false;
@@ -221,7 +221,7 @@ export class LineFeed {
     this.#timer = undefined;
     this.#isDue = !this.#batcher.isEmpty && !this.#appender.hasRoom;
     if (this.#batcher.isEmpty || this.#isDue) return;
-    // The appender has room, so this doesn't wait. If the send fails, the next call to the appender reports the error.
+    // The appender can take the batch, so this doesn't wait. If the send fails, the next call to the appender reports the error.
     this.#send().catch(() => {});
   }
 
@@ -266,7 +266,10 @@ export class LineFeed {
   #skip(skipper: SkippedInput, chunk: Uint8Array, start: number): number {
     const taken = skipper.take(chunk, start);
     this.#batcher.skip(chunk.subarray(start, start + taken));
-    if (!skipper.isSame) throw otherInput(`${this.#batcher.nextPlace} differs from the record in the stream`);
+    if (!skipper.isSame) {
+      const caveat = "Earlier lines may differ too, because only the last batch is compared";
+      throw otherInput(`${this.#batcher.nextPlace} differs from the record in the stream. ${caveat}`);
+    }
     this.#skippedBytes += taken;
     if (skipper.isWhole) this.#endLastBatch(skipper);
     return start + taken;

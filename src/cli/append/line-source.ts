@@ -4,6 +4,7 @@
  */
 import fs from "node:fs";
 import { CommandError } from "../exit.ts";
+import { cannotRead, standardInput } from "../input-file.ts";
 
 /** One input. */
 export interface LineSource {
@@ -16,7 +17,6 @@ export interface LineSource {
 }
 
 const chunkBytes = 1 << 20;
-const standardInput = 0;
 
 /**
  * Returns the inputs with these names. `-`, or no name at all, is standard input.
@@ -86,16 +86,4 @@ function readInto(name: string, fd: number, buffer: Buffer): Promise<number> {
       else resolve(bytesRead);
     });
   });
-}
-
-/** The error for an input file that can't be read. */
-export function cannotRead(name: string, error: unknown, exitCode?: number): CommandError {
-  const code = error instanceof Error && "code" in error ? String(error.code) : "";
-  const known: Record<string, string> = {
-    ENOENT: "there is no such file. Check the name",
-    EACCES: "permission denied. Give this user read access",
-    EISDIR: "it is a folder. Name the files in it",
-    ENOTDIR: "part of the path is not a folder. Check the name",
-  };
-  return new CommandError(`cannot read ${name}: ${known[code] ?? (code || String(error))}.`, exitCode);
 }

@@ -10,7 +10,7 @@ import type { LineBatch } from "./line-batcher.ts";
 /** A line is too long. The lines before it can be appended. */
 export class LongLineError extends CommandError {
   constructor(place: string, maxBytes: number) {
-    super(`${place} is longer than a record may be (record_max_bytes is ${maxBytes})`);
+    super(`${place} exceeds the maximum record size (record_max_bytes is ${maxBytes})`);
   }
 }
 

@@ -15,6 +15,6 @@ export function parseProducerId(text: string): Uint8Array {
   const isHex = /^([0-9a-f]{32}|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})$/i.test(text);
   if (!isHex) return new Uint8Array(crypto.createHash("sha256").update(text).digest().subarray(0, 16));
   const id = new Uint8Array(Buffer.from(text.replaceAll("-", ""), "hex"));
-  if (id.every((byte) => byte === 0)) throw new InvalidArgumentError("Give one that is not all zeros.");
+  if (id.every((byte) => byte === 0)) throw new InvalidArgumentError("Give an id that is not all zeros.");
   return id;
 }

@@ -9,11 +9,13 @@ import type { AppendResponse } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import { toPosition } from "../../wire/position.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { requestExitCode, requestMessage, sentences, whatFailed } from "../failure.ts";
-import { formatBytes, formatCount, formatRecords, formatSeconds } from "../units.ts";
+import { proxyLimitHint } from "../proxy-limit.ts";
+import { formatBytes, formatCount, formatRecords, formatSeconds, hex } from "../units.ts";
 import type { LineBatch } from "./line-batcher.ts";
 
 /** The throughput is not printed for smaller inputs: it would be meaningless. */
 const rateMinBytes = 1e6;
+const rerunHint = "Run the same command again: it appends only what is missing";
 
 /** Counts the durable part of an input. */
 export class Tally {
@@ -84,7 +86,7 @@ export class Tally {
       ...(nextOffset === undefined ? {} : { nextOffset: Number(nextOffset) }),
       ...(streamId === undefined ? {} : { streamId: Number(streamId) }),
       ...(index === undefined ? {} : { index: Number(index) }),
-      ...(digest === undefined || digest.length === 0 ? {} : { digest: Buffer.from(digest).toString("hex") }),
+      ...(digest === undefined || digest.length === 0 ? {} : { digest: hex(digest) }),
     };
   }
 
@@ -125,7 +127,7 @@ export function partialAppendError(error: AppendError, place: string | undefined
   const { cause } = error;
   if (cause.kind === "unreachable" && error.acknowledged === 0) return requestFailed(cause, tally.stream);
   if (error.nothingWritten) {
-    const rest = place === undefined || tally.records === 0 ? "" : `The rest was not, from ${place} on`;
+    const rest = place === undefined || tally.records === 0 ? "" : `The input from ${place} on was not appended`;
     return requestFailed(cause, tally.stream, sentences(tally.soFar(), rest));
   }
   const from = place === undefined ? "" : `, from ${place} on`;
@@ -134,17 +136,24 @@ export function partialAppendError(error: AppendError, place: string | undefined
   const byCause = hintOf(cause, tally.stream) ?? (cause.code === Code.FailedPrecondition ? cause.todo : undefined);
   const next = tally.last?.nextOffset;
   const byReading = `Read the stream${next === undefined ? "" : ` from offset ${next} on`} to see which of them arrived`;
-  const byRunning = "Run the same command again: it appends only what is missing";
-  const hint = byCause ?? (tally.hasProducer ? byRunning : byReading);
+  const hint = byCause ?? (tally.hasProducer ? rerunHint : byReading);
   const soFar = tally.records === 0 ? "" : tally.soFar();
-  return new CommandError(sentences(whatFailed(cause), soFar, outcome, hint), exitCodes.outcomeUnknown);
+  const message = sentences(whatFailed(cause), soFar, outcome, hint, proxyLimitHint(cause));
+  return new CommandError(message, exitCodes.outcomeUnknown);
+}
+
+/** A signal stopped a command with a producer, and the node was unreachable. */
+export function stoppedWhileDisconnected(tally: Tally, exitCode: number | undefined): CommandError {
+  const soFar = tally.records === 0 ? "" : tally.soFar();
+  const outcome = "Records that the node has not acknowledged may or may not be stored";
+  return new CommandError(sentences("stopped while waiting for the node", soFar, outcome, rerunHint), exitCode);
 }
 
 /** A request's failure, with a hint for this command line. */
 export function requestFailed(cause: RequestError, stream: string, soFar = ""): CommandError {
   const hint = hintOf(cause, stream);
   const message = hint === undefined ? requestMessage(cause) : sentences(whatFailed(cause), hint);
-  return new CommandError(sentences(message, soFar), requestExitCode(cause));
+  return new CommandError(sentences(message, soFar, proxyLimitHint(cause)), requestExitCode(cause));
 }
 
 /** The hint for an append whose condition failed. Unlike the node's own hint, it can name command-line flags. */
@@ -153,7 +162,7 @@ function hintOf({ conflict }: RequestError, stream: string): string | undefined 
     case undefined:
       return undefined;
     case "offsetTaken":
-      return `See what is there with "tailrace read ${stream}", then append with --expected-offset ${conflict.nextOffset}`;
+      return `See what was appended with "tailrace read ${stream}", then append with --expected-offset ${conflict.nextOffset}`;
     case "fenced":
       return conflict.fence.length === 0
         ? 'Leave out --fence, or set the token first with "tailrace streams fence"'

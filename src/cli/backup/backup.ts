@@ -5,13 +5,14 @@
  * @module
  */
 import { present } from "../../base/assert.ts";
-import { columns } from "../cluster/printer.ts";
 import { withClient } from "../connection.ts";
+import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
-import { standardOutput } from "../output.ts";
+import { printResults, standardOutput } from "../output.ts";
 import { openBar } from "../progress.ts";
-import { formatBytes } from "../units.ts";
+import { columns } from "../table.ts";
+import { formatBytes, hex } from "../units.ts";
 import { readCatalogue } from "./catalogue.ts";
 import { concurrently } from "./concurrently.ts";
 import { LogCopier } from "./log-copier.ts";
@@ -26,22 +27,19 @@ import {
   streamsOf,
   writeManifest,
 } from "./manifest.ts";
-import { hex, keyOf, pieceOf, piecesFolder } from "./pieces.ts";
+import { keyOf, pieceOf, piecesFolder } from "./pieces.ts";
 import { isDraft, openStore, type Store } from "./store.ts";
 
-export interface BackupOptions {
-  readonly server: string;
+interface BackupOptions extends ClientOptions {
   /** Number of the cluster's backups to keep; by default all. */
   readonly keep?: number;
-  readonly json?: boolean;
 }
 
 const consumersName = "_consumers";
 const rangesAtOnce = 32;
 const copiesAtOnce = 4;
 
-/** Runs the command; resolves with the exit code. */
-export async function backUp(place: string, { server, keep, json }: BackupOptions): Promise<number> {
+export async function backUp(place: string, { server, keep, json }: BackupOptions): Promise<void> {
   const store = openStore(place);
   const name = nameAt(new Date());
   // A piece with the wrong size is copied again: an interrupted copy of the store may have truncated it.
@@ -66,28 +64,27 @@ export async function backUp(place: string, { server, keep, json }: BackupOption
   const removed = keep === undefined ? [] : await prune(store, manifest, keep);
   if (json) await print(JSON.stringify({ ...jsonOf(manifest), copiedBytes, removed }));
   else for (const old of removed) await print(`removed backup ${old}`);
-  return exitCodes.ok;
 }
 
-/** `tailrace backup --list`; resolves with the exit code. */
-export async function listBackups(place: string, { json }: BackupOptions): Promise<number> {
+/** `tailrace backup --list`. The exit code is `failed` if a manifest can't be read. */
+export async function listBackups(place: string, options: BackupOptions): Promise<number> {
   const store = openStore(place);
-  const rows = [["BACKUP", "CLUSTER", "STREAMS"]];
   const names = await backupNames(store);
   if (names.length === 0) throw noBackup(store);
-  let exitCode: number = exitCodes.ok;
+  const facts: object[] = [];
+  const rows = [["BACKUP", "CLUSTER", "STREAMS"]];
   for (const name of names) {
-    const manifest = await readManifest(store, name).catch((error: unknown) => {
+    try {
+      const manifest = await readManifest(store, name);
+      facts.push(jsonOf(manifest));
+      rows.push([name, manifest.clusterId, String(streamsOf(manifest).length)]);
+    } catch (error) {
       if (!(error instanceof CommandError)) throw error;
       notice(error.message);
-      exitCode = exitCodes.failed;
-    });
-    if (manifest === undefined) continue;
-    if (json) await standardOutput().write(`${JSON.stringify(jsonOf(manifest))}\n`);
-    else rows.push([name, manifest.clusterId, String(streamsOf(manifest).length)]);
+    }
   }
-  if (!json) await standardOutput().write(`${columns(rows)}\n`);
-  return exitCode;
+  await printResults(options, facts, columns(rows));
+  return facts.length === names.length ? exitCodes.ok : exitCodes.failed;
 }
 
 async function copyLogs(copier: LogCopier, store: Store): Promise<Omit<Manifest, "name">> {

@@ -47,7 +47,7 @@ export class Bucket implements Store {
     const endpoint = variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL") ?? `https://s3.${region}.amazonaws.com`;
     if (!/^https?:\/\//.test(endpoint) || !URL.canParse(endpoint)) {
       throw usage(
-        `Cannot use ${place}: the endpoint "${endpoint}" is not a URL. Set AWS_ENDPOINT_URL to one with https:// or http://`,
+        `Cannot use ${place}: the endpoint "${endpoint}" is not a URL. Set AWS_ENDPOINT_URL to a URL that begins with https:// or http://`,
       );
     }
     this.#url = `${endpoint.replace(/\/+$/, "")}/${bucket}/`;

@@ -15,8 +15,9 @@ import { positionAfter } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
 import { CommandError, exitCodes } from "../exit.ts";
+import { hex } from "../units.ts";
 import type { CopiedLog } from "./manifest.ts";
-import { hex, keyOf, type Piece, pieceBetween, pieceBytes, verified } from "./pieces.ts";
+import { keyOf, type Piece, pieceBetween, pieceBytes, verified } from "./pieces.ts";
 import type { Store } from "./store.ts";
 
 /** The range of a log's committed batches at one moment. */

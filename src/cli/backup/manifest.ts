@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import { isSystemName } from "../../base/stream-name.ts";
 import { CommandError, exitCodes } from "../exit.ts";
-import { formatCount } from "../units.ts";
+import { counted } from "../units.ts";
 import { keyOf, type Piece, pieceOf } from "./pieces.ts";
 import type { Store } from "./store.ts";
 
@@ -41,8 +41,7 @@ export function streamsOf({ logs }: Manifest): CopiedLog[] {
 
 /** The number of users' streams, such as `3 streams`. */
 export function countOf(manifest: Manifest): string {
-  const { length } = streamsOf(manifest);
-  return `${formatCount(length)} ${length === 1 ? "stream" : "streams"}`;
+  return counted(streamsOf(manifest).length, "stream");
 }
 
 /** Names of all backups, the oldest first. */

@@ -11,6 +11,7 @@ import { readBatch } from "../../log/batch-reader.ts";
 import { verifyStored } from "../../log/stored-batch.ts";
 import type { LogPosition } from "../../log/types.ts";
 import { CommandError } from "../exit.ts";
+import { hex } from "../units.ts";
 import type { Store } from "./store.ts";
 
 export interface Piece {
@@ -59,10 +60,6 @@ export function pieceOf(key: string): Piece | undefined {
 export function pieceBetween(streamId: number, start: LogPosition, end: LogPosition, bytes: number): Piece {
   const startDigest = hex(start.digest).slice(0, startDigestDigits);
   return { streamId, startIndex: start.index, endIndex: end.index, startDigest, endDigest: hex(end.digest), bytes };
-}
-
-export function hex(digest: Uint8Array): string {
-  return Buffer.from(digest).toString("hex");
 }
 
 /**

@@ -20,7 +20,7 @@ import { makeId } from "../../log/folder-id.ts";
 import { restoreDraftName as draftName } from "../../log/format.ts";
 import type { LogPosition } from "../../log/types.ts";
 import { isVolumeEntry } from "../../log/volume-entries.ts";
-import { CommandError, exitCodes } from "../exit.ts";
+import { CommandError } from "../exit.ts";
 import { writeCatalogue } from "../offline/flush-logs.ts";
 import { catalogueCheckpoint } from "../offline/new-catalogue.ts";
 import { exchange, type SnapshotLog, writeDraft } from "../offline/new-journal.ts";
@@ -39,7 +39,7 @@ import { backupNames, countOf, type Manifest, noBackup, readManifest } from "./m
 import { readPiece, type Verified } from "./pieces.ts";
 import { openStore, type Store } from "./store.ts";
 
-export interface RestoreOptions {
+interface RestoreOptions {
   /** Name of the backup. Defaults to the newest. */
   readonly backup?: string;
   /** Defaults to a random id. */
@@ -51,8 +51,7 @@ export interface RestoreOptions {
 const readyName = "ready";
 const logsAtOnce = 4;
 
-/** Runs the command; resolves with the exit code. */
-export async function restore(place: string, dataFolder: string, options: RestoreOptions): Promise<number> {
+export async function restore(place: string, dataFolder: string, options: RestoreOptions): Promise<void> {
   const store = openStore(place);
   const manifest = await chosen(store, options);
   const [disk, folder] = [nodeDisk(), path.resolve(dataFolder)];
@@ -61,7 +60,7 @@ export async function restore(place: string, dataFolder: string, options: Restor
     await disk.makeFolder(folder, { isPrivate: true });
     const lock = await disk.lock(folder);
     if (lock === undefined)
-      throw new CommandError(`${folder} is in use by a node or another restore. Stop that first.`);
+      throw new CommandError(`${folder} is in use by a node or another restore. Stop that process first.`);
     try {
       await checkEmpty(disk, folder);
       return await restoreInto(disk, folder, { store, manifest, nodeId: options.nodeId });
@@ -75,19 +74,18 @@ export async function restore(place: string, dataFolder: string, options: Restor
     }
   });
   const start = hasPolicy
-    ? "It has an access policy: start a node on it with --tls-cert, --tls-key and --client-ca, and with --peer-cert, --peer-key and --peer-ca if it has a peer port"
-    : "Start a node on it";
-  const next = `${start}. For a cluster, let nodes with empty folders join that one`;
+    ? "The backup has an access policy: start a node on the folder with --tls-cert, --tls-key and --client-ca, and with --peer-cert, --peer-key and --peer-ca if it has a peer port"
+    : "Start a node on the folder";
+  const next = `${start}. For a cluster, let nodes with empty folders join that node`;
   await printResult(
     options,
     { ...jsonOf(manifest), folder: dataFolder },
     `restored backup ${manifest.name} of cluster ${manifest.clusterId} to ${dataFolder}: ${countOf(manifest)}\n${next}`,
   );
-  return exitCodes.ok;
 }
 
-/** `tailrace restore --check`: reads and verifies all pieces of a backup. Resolves with the exit code. */
-export async function checkBackup(place: string, options: RestoreOptions): Promise<number> {
+/** `tailrace restore --check`: reads and verifies all pieces of a backup. */
+export async function checkBackup(place: string, options: RestoreOptions): Promise<void> {
   const store = openStore(place);
   const manifest = await chosen(store, options);
   const bytes = await withProgress((count) =>
@@ -105,7 +103,6 @@ export async function checkBackup(place: string, options: RestoreOptions): Promi
     { ...jsonOf(manifest), checkedBytes: bytes },
     `backup ${manifest.name} is intact: ${countOf(manifest)}, ${formatBytes(bytes)}`,
   );
-  return exitCodes.ok;
 }
 
 async function chosen(store: Store, { backup }: RestoreOptions): Promise<Manifest> {

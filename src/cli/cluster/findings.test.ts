@@ -37,7 +37,11 @@ interface Case {
 const dead = (seconds: number): ServerInit => ({ state: ServerState.DEAD, stateSince: ago(seconds) });
 const lag = (reason: LagReason, ms: number, batches: number, streams = 1): ServerInit => ({
   lag: create(LagSchema, {
-    ...{ stream: "orders", batches: BigInt(batches), ms: BigInt(ms), reason, streams: BigInt(streams) },
+    stream: "orders",
+    batches: BigInt(batches),
+    ms: BigInt(ms),
+    reason,
+    streams: BigInt(streams),
   }),
 });
 
@@ -73,7 +77,9 @@ const cases: readonly Case[] = [
     name: "a majority refuses connections, and gossip has not noticed",
     nodes: { b: { state: ServerState.SUSPECT }, c: {} },
     cluster: {
-      ...{ leader: "", streams: 1n, leaderless: 2n },
+      leader: "",
+      streams: 1n,
+      leaderless: 2n,
       leaderlessStreams: ["_meta", "orders"].map((name) => ({ name, voters: ["a", "b", "c"] })),
     },
     unreached: [refusing("b"), refusing("c")],
@@ -102,7 +108,7 @@ const cases: readonly Case[] = [
     name: "a voter that has been down since the others started",
     voters: ["a", "b", "x"],
     said: [
-      "warning: Voter x is down: not heard of | Start it again. If its disk is lost, start it with an empty data folder",
+      "warning: Voter x is down: no running node has any information about it | Start it again. If its disk is lost, start it with an empty data folder",
     ],
   },
   {
@@ -111,7 +117,7 @@ const cases: readonly Case[] = [
     answered: ["c"],
     said: [
       "warning: Other nodes reject node c, because the access policy blocks its certificate (serial:1c5e) | " +
-        'Renew it with "tailrace certs renew", and the node joins them again. If the block was a mistake, run ' +
+        'Renew the certificate with "tailrace certs renew", and the node will rejoin. If the block was a mistake, run ' +
         '"tailrace acl unblock serial:1c5e". If the node was stolen, run "tailrace cluster remove c"',
     ],
   },
@@ -141,7 +147,7 @@ const cases: readonly Case[] = [
     cluster: { leader: "", leaderless: 1n, leaderlessStreams: [{ name: "_meta", voters: ["a", "b", "c"] }] },
     said: [
       "problem: The cluster has no leader, though 3 of 3 voters are up | " +
-        "Check again in a few seconds. If this persists, they can't reach each other's peer ports",
+        "Check again in a few seconds. If this persists, the voters can't reach each other's peer ports",
     ],
   },
   {
@@ -195,7 +201,7 @@ const cases: readonly Case[] = [
     nodes: { c: { ...dead(10), peerAddress: "10.0.0.3:8401" } },
     answered: ["c"],
     said: [
-      "warning: Node c answers here, but other nodes can't reach it | " +
+      "warning: Node c answers this command, but other nodes can't reach it | " +
         "Check that they can reach its peer port, 10.0.0.3:8401",
     ],
   },
@@ -209,8 +215,8 @@ const cases: readonly Case[] = [
     name: "far behind, and slow",
     nodes: { b: lag(LagReason.SLOW, 100, 12_000, 4) },
     said: [
-      "warning: Node b is 12,000 batches, 0.1 s behind in orders, and less in 3 other streams: its disk or its " +
-        "network is slower than the appends | Check that node's disk and network",
+      "warning: Node b is 12,000 batches, 0.1 s behind in orders, and also lags in 3 other streams: its disk or " +
+        "network can't keep up | Check that node's disk and network",
     ],
   },
   {
@@ -218,7 +224,7 @@ const cases: readonly Case[] = [
     nodes: { b: { lag: create(LagSchema, { stream: "orders", reason: LagReason.NOT_FOLLOWING, streams: 1n }) } },
     said: [
       "warning: Node b is behind in orders: it does not follow the leader | " +
-        "See its log. It and the leader must reach each other's peer ports",
+        "See its log. That node and the leader must be able to reach each other's peer ports",
     ],
   },
   {
@@ -259,14 +265,14 @@ const cases: readonly Case[] = [
     nodes: { d: {}, o: { role: ServerRole.OBSERVER } },
     said: [
       "warning: The cluster has 3 of 5 voters. Not a voter yet: d | " +
-        'Wait until it has caught up. If it was removed, run "tailrace cluster add d"',
+        'Wait until that node has caught up. If it was removed, run "tailrace cluster add d"',
     ],
   },
   {
     name: "voters that were restarted as observers, and a node to take their place",
     nodes: { b: { role: ServerRole.OBSERVER }, c: { role: ServerRole.OBSERVER }, d: {} },
     said: [
-      "warning: Started as an observer, but still a voter: b, c | " +
+      "warning: These nodes were started as observers, but are still voters: b, c | " +
         'Run "tailrace cluster add d", then "tailrace cluster remove b"',
     ],
   },
@@ -274,7 +280,7 @@ const cases: readonly Case[] = [
     name: "a voter that was restarted as an observer, and no node to take its place",
     nodes: { c: { role: ServerRole.OBSERVER } },
     said: [
-      "warning: Started as an observer, but still a voter: c | " +
+      "warning: These nodes were started as observers, but are still voters: c | " +
         'Start c with --role voter, or add another voter and run "tailrace cluster remove c"',
     ],
   },
@@ -282,7 +288,7 @@ const cases: readonly Case[] = [
     name: "a voter without streams",
     nodes: { c: { holds: 0n } },
     said: [
-      "warning: Node c holds no stream, though there are 9 | " +
+      "warning: Node c holds no stream, though the cluster has 9 | " +
         "Check again in a few seconds: streams are moved there automatically",
     ],
   },
@@ -370,7 +376,7 @@ const cases: readonly Case[] = [
   {
     name: "versions differ",
     nodes: { b: { version: "2.0.0" } },
-    said: ["warning: Nodes run versions 1.0.0 and 2.0.0 | Upgrade all nodes to the newer one"],
+    said: ["warning: Nodes run versions 1.0.0 and 2.0.0 | Upgrade all nodes to the newest version"],
   },
   {
     name: "nodes that are open to unauthenticated callers",

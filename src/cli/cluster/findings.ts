@@ -13,8 +13,8 @@ import {
 } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toNotices } from "../../wire/notice.ts";
 import { toMicros } from "../../wire/timestamp.ts";
-import { formatBytes, formatCount, formatDuration } from "../units.ts";
-import type { Overview } from "./overview.ts";
+import { counted, formatBytes, formatCount, formatDuration } from "../units.ts";
+import { metaName, type Overview } from "./overview.ts";
 
 /** A `problem` affects clients now; a `warning` may do so later. The texts contain no control characters. */
 export interface Finding {
@@ -30,7 +30,6 @@ const lagMaxBatches = 1000;
 const deadLongMs = 10 * 60_000;
 /** A node that has been starting for this long is probably stuck. */
 const startMaxMs = 2 * 60_000;
-const metaName = "_meta";
 /** Maximum number of streams or nodes that are named in one sentence. */
 const namesMax = 5;
 
@@ -67,7 +66,7 @@ export function findingsOf(overview: Overview, nowMs: number): readonly Finding[
  * node refuses this command's connection but has just reported its health to its peers, it is up, and only its URL is
  * wrong.
  */
-export function isUp({ answered, unreached }: Overview, { id, state, health: known }: Server): boolean {
+function isUp({ answered, unreached }: Overview, { id, state, health: known }: Server): boolean {
   if (answered.has(id)) return true;
   const failure = unreached.find((node) => node.id === id);
   if (state === ServerState.SUSPECT) return failure === undefined;
@@ -75,16 +74,21 @@ export function isUp({ answered, unreached }: Overview, { id, state, health: kno
 }
 
 /** Describes a node's state according to gossip and to the direct request. */
-export function standingWords(overview: Overview, server: Server, nowMs: number): string {
+export function observedState(overview: Overview, server: Server, nowMs: number): string {
   const isUpByGossip = server.state === ServerState.ALIVE || server.state === ServerState.SUSPECT;
-  return isUpByGossip && !isUp(overview, server) ? "no answer" : stateWords(server, nowMs);
+  return isUpByGossip && !isUp(overview, server) ? "no answer" : gossipState(server, nowMs);
 }
 
 /** Describes a node's state according to gossip, with its duration: `dead for 5 min`. */
-export function stateWords({ state, stateSince }: Server, nowMs: number): string {
-  const name = stateName(state);
-  if (state === ServerState.ALIVE || stateSince === undefined) return name;
-  return `${name} for ${formatDuration(nowMs - toMicros(stateSince, "state_since") / 1000)}`;
+export function gossipState(server: Server, nowMs: number): string {
+  const name = stateName(server.state);
+  if (server.state === ServerState.ALIVE || server.stateSince === undefined) return name;
+  return `${name} for ${formatDuration(msInState(server, nowMs))}`;
+}
+
+/** How long a node has been in its gossip state, or 0 if that is unknown. */
+function msInState({ stateSince }: Server, nowMs: number): number {
+  return stateSince === undefined ? 0 : nowMs - toMicros(stateSince, "state_since") / 1000;
 }
 
 export function stateName(state: ServerState): string {
@@ -111,34 +115,40 @@ function quorum(overview: Overview, nowMs: number): Finding[] {
   if (!hasMajority(overview)) {
     const needed = Math.floor(voters.length / 2) + 1;
     const which = missing.map((id) => {
-      const server = overview.servers.find((found) => found.id === id);
-      return server ? `${id} (${standingWords(overview, server, nowMs)})` : `${id} (not heard of)`;
+      const server = serverNamed(overview, id);
+      return server ? `${id} (${observedState(overview, server, nowMs)})` : `${id} (not heard of)`;
     });
     return [
-      {
-        severity: "problem",
-        what:
-          `The cluster has no majority: ${up} of ${voters.length} voters ${up === 1 ? "is" : "are"} up, and ${needed} are needed. ` +
+      problem(
+        `The cluster has no majority: ${up} of ${voters.length} voters ${up === 1 ? "is" : "are"} up, and ${needed} are needed. ` +
           `Missing: ${which.join(", ")}`,
-        todo:
-          "Start them with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
+        "Start them with their data folders. If a majority of the disks is permanently lost, stop the other nodes, and run " +
           '"tailrace repair DIR --alone" on the most complete data folder: see "A majority is lost" in docs/cluster-recovery.md',
-      },
+      ),
     ];
   }
   if (hasLeader(overview)) return [];
   const what = `The cluster has no leader, though ${up} of ${voters.length} voters are up`;
   return [
-    {
-      severity: "problem",
-      what,
-      todo: "Check again in a few seconds. If this persists, they can't reach each other's peer ports",
-    },
+    problem(what, "Check again in a few seconds. If this persists, the voters can't reach each other's peer ports"),
   ];
 }
 
+function serverNamed({ servers }: Overview, id: string): Server | undefined {
+  return servers.find((server) => server.id === id);
+}
+
+function upServers(overview: Overview): Server[] {
+  return overview.servers.filter((server) => isUp(overview, server));
+}
+
+/** The running nodes that could become voters. */
+function spareServers(overview: Overview): Server[] {
+  return upServers(overview).filter(({ role, isVoter }) => role === ServerRole.VOTER && !isVoter);
+}
+
 function missingVoters(overview: Overview): readonly string[] {
-  const up = new Set(overview.servers.filter((server) => isUp(overview, server)).map(({ id }) => id));
+  const up = new Set(upServers(overview).map(({ id }) => id));
   return overview.cluster.voters.filter((id) => !up.has(id));
 }
 
@@ -161,7 +171,7 @@ function leaderless(overview: Overview): Finding[] {
   // The total includes system streams such as `_meta`, which aren't reported here.
   const count = all - BigInt(leaderlessStreams.length - streams.length);
   if (streams.length === 0) return [];
-  const up = new Set(overview.servers.filter((server) => isUp(overview, server)).map(({ id }) => id));
+  const up = new Set(upServers(overview).map(({ id }) => id));
   // A removed node may no longer be known, and a node that came back with another disk has lost its copies.
   const down = new Set(
     streams.flatMap(({ voters, replacedVoters }) => voters.filter((id) => !up.has(id) || replacedVoters.includes(id))),
@@ -183,12 +193,12 @@ function leaderless(overview: Overview): Finding[] {
     const todo =
       "Keep its data folder, even if HOLDS is 0. If this persists, start it with its data, and stop it when it holds no stream. " +
       `If its disk is permanently lost, run "tailrace cluster recover ${removed.join(" ")}" to see what is lost`;
-    return [{ severity: "problem", what: `${what}: ${names}. ${why}`, todo }];
+    return [problem(`${what}: ${names}. ${why}`, todo)];
   }
   if (mayBeTemporary) {
     const todo =
       "Check again in a few seconds. If this persists, the nodes that have these streams can't reach each other";
-    return [{ severity: "problem", what: `${what}: ${names}`, todo }];
+    return [problem(`${what}: ${names}`, todo)];
   }
   const why = `A majority of ${count === 1n ? "its" : "their"} copies is on nodes that are down or lost their data: ${listed(missing)}`;
   const wait = missing.every((id) => up.has(id)) ? "If these nodes have just joined, check again in a minute. " : "";
@@ -196,20 +206,21 @@ function leaderless(overview: Overview): Finding[] {
     ? `${wait}Start these nodes with their data. If the disks are permanently lost, ` +
       `run "tailrace cluster recover ${missing.join(" ")}" to see what is lost`
     : "Start these nodes with their data. Streams can be recovered without them once the cluster has a leader";
-  return [{ severity: "problem", what: `${what}: ${names}. ${why}`, todo }];
+  return [problem(`${what}: ${names}. ${why}`, todo)];
 }
 
-function health({ id, health: kind, healthReason: why, stateSince }: Server, nowMs: number): Finding[] {
-  switch (kind) {
+function health(server: Server, nowMs: number): Finding[] {
+  const { id, healthReason: why } = server;
+  switch (server.health) {
     case ServerHealth.DEGRADED:
-      return [{ severity: "problem", what: `Node ${id} is degraded: ${why}`, todo: "See the log of that node" }];
+      return [problem(`Node ${id} is degraded: ${why}`, "See the log of that node")];
     case ServerHealth.STARTING: {
-      const isLate = stateSince !== undefined && nowMs - toMicros(stateSince, "state_since") / 1000 > startMaxMs;
+      const isLate = msInState(server, nowMs) > startMaxMs;
       const todo = isLate ? "See the log of that node" : "Check again in a few seconds";
       return [{ severity: isLate ? "problem" : "warning", what: `Node ${id} is starting: ${why}`, todo }];
     }
     case ServerHealth.STOPPING:
-      return [{ severity: "warning", what: `Node ${id} is stopping: ${why}`, todo: "" }];
+      return [warning(`Node ${id} is stopping: ${why}`, "")];
     default:
       return [];
   }
@@ -218,75 +229,64 @@ function health({ id, health: kind, healthReason: why, stateSince }: Server, now
 const startAgain = "Start it again. If its disk is lost, start it with an empty data folder";
 
 function dead(overview: Overview, server: Server, nowMs: number): Finding[] {
-  const { id, isVoter, stateSince, blockedSerialNumber } = server;
+  const { id, isVoter, blockedSerialNumber } = server;
   if (blockedSerialNumber !== "") {
     const what = `Other nodes reject node ${id}, because the access policy blocks its certificate (serial:${blockedSerialNumber})`;
     const todo =
-      'Renew it with "tailrace certs renew", and the node joins them again. If the block was a mistake, run ' +
+      'Renew the certificate with "tailrace certs renew", and the node will rejoin. If the block was a mistake, run ' +
       `"tailrace acl unblock serial:${blockedSerialNumber}". If the node was stolen, run "tailrace cluster remove ${id}"`;
-    return [{ severity: "warning", what, todo }];
+    return [warning(what, todo)];
   }
   if (server.state === ServerState.DEAD && overview.answered.has(id)) {
-    const what = `Node ${id} answers here, but other nodes can't reach it`;
-    return [{ severity: "warning", what, todo: `Check that they can reach its peer port, ${server.peerAddress}` }];
+    const what = `Node ${id} answers this command, but other nodes can't reach it`;
+    return [warning(what, `Check that they can reach its peer port, ${server.peerAddress}`)];
   }
   // Without a majority, `quorum` has already named the missing voters, and they can't be removed.
   if (!isVoter || isUp(overview, server) || !hasMajority(overview)) return [];
-  const forMs = stateSince === undefined ? 0 : nowMs - toMicros(stateSince, "state_since") / 1000;
-  const what = `Voter ${id} is down: ${standingWords(overview, server, nowMs)}`;
+  const what = `Voter ${id} is down: ${observedState(overview, server, nowMs)}`;
   const todo =
-    forMs < deadLongMs
+    msInState(server, nowMs) < deadLongMs
       ? startAgain
       : `Start it again. If it is permanently gone, run "tailrace cluster remove ${id}" and add another node`;
-  return [{ severity: "warning", what, todo }];
+  return [warning(what, todo)];
 }
 
-/** Reports voters that no running node has heard of. */
+/** Reports voters that are unknown to all running nodes. */
 function unknownVoters(overview: Overview): Finding[] {
   // Without a majority, `quorum` has already named them.
   if (!hasMajority(overview)) return [];
-  const unknown = overview.cluster.voters.filter((id) => !overview.servers.some((server) => server.id === id));
-  return unknown.map((id) => ({ severity: "warning", what: `Voter ${id} is down: not heard of`, todo: startAgain }));
+  const unknown = overview.cluster.voters.filter((id) => serverNamed(overview, id) === undefined);
+  return unknown.map((id) => warning(`Voter ${id} is down: no running node has any information about it`, startAgain));
 }
 
 function lagging(overview: Overview, { id, lag }: Server): Finding[] {
   if (lag === undefined) return [];
-  const server = overview.servers.find((found) => found.id === id);
+  const server = serverNamed(overview, id);
   // A node that is down or blocked has its own finding.
   if (server && (!isUp(overview, server) || server.blockedSerialNumber !== "")) return [];
   const { ms = 0n, batches = 0n, bytes, stream, streams, reason } = lag;
   if (lag.batches === undefined && reason === LagReason.UNSPECIFIED) {
     const more = streams > 1n ? `, and is behind in ${counted(streams - 1n, "other stream")}` : "";
     const todo = "Check again in a while. If the copy never starts, see its log: it must reach the leader's peer port";
-    return [{ severity: "warning", what: `Node ${id} is getting a copy of ${stream}${more}`, todo }];
+    return [warning(`Node ${id} is getting a copy of ${stream}${more}`, todo)];
   }
   if (ms < lagMaxMs && batches < lagMaxBatches && reason !== LagReason.NOT_FOLLOWING) return [];
   const amount = [
-    ...(batches > 0n ? [`${counted(batches, "batch", "batches")}`] : []),
+    ...(batches > 0n ? [counted(batches, "batch", "batches")] : []),
     ...(bytes === undefined ? [] : [`about ${formatBytes(Number(bytes))}`]),
     ...(ms > 0n ? [formatDuration(Number(ms))] : []),
   ].join(", ");
-  const others = streams > 1n ? `, and less in ${counted(streams - 1n, "other stream")}` : "";
+  const others = streams > 1n ? `, and also lags in ${counted(streams - 1n, "other stream")}` : "";
   const behind = `Node ${id} is ${amount === "" ? "" : `${amount} `}behind in ${stream}${others}`;
   switch (reason) {
-    case LagReason.NOT_FOLLOWING:
-      return [
-        {
-          severity: "warning",
-          what: `${behind}: it does not follow the leader`,
-          todo: "See its log. It and the leader must reach each other's peer ports",
-        },
-      ];
+    case LagReason.NOT_FOLLOWING: {
+      const todo = "See its log. That node and the leader must be able to reach each other's peer ports";
+      return [warning(`${behind}: it does not follow the leader`, todo)];
+    }
     case LagReason.SLOW:
-      return [
-        {
-          severity: "warning",
-          what: `${behind}: its disk or its network is slower than the appends`,
-          todo: "Check that node's disk and network",
-        },
-      ];
+      return [warning(`${behind}: its disk or network can't keep up`, "Check that node's disk and network")];
     default:
-      return [{ severity: "warning", what: `${behind}: it is catching up`, todo: "Check again in a while" }];
+      return [warning(`${behind}: it is catching up`, "Check again in a while")];
   }
 }
 
@@ -295,20 +295,17 @@ function underReplicated({ cluster }: Overview): Finding[] {
   if (count === 0n) return [];
   const lack = count === 1n ? "has fewer replicas than it should" : "have fewer replicas than they should";
   return [
-    {
-      severity: "warning",
-      what: `${counted(count, "stream")} ${lack}: ${listed(names, Number(count))}`,
-      todo: "Replicas are added automatically while the voters are up. Until then, don't stop any node: losing a disk may lose records",
-    },
+    warning(
+      `${counted(count, "stream")} ${lack}: ${listed(names, Number(count))}`,
+      "Replicas are added automatically while the voters are up. Until then, don't stop any node: losing a disk may lose records",
+    ),
   ];
 }
 
 function voterCount(overview: Overview): Finding[] {
   const { voters, votersWanted } = overview.cluster;
   if (!hasLeader(overview)) return [];
-  const spare = overview.servers.filter(
-    (server) => server.role === ServerRole.VOTER && !server.isVoter && isUp(overview, server),
-  );
+  const spare = spareServers(overview);
   const [next] = spare;
   const add = next ? `Run "tailrace cluster add ${next.id}"` : "Start another node with these nodes in --seeds";
   if (voters.length % 2 === 0 && voters.length > 0) {
@@ -317,11 +314,11 @@ function voterCount(overview: Overview): Finding[] {
         ? "There are two voters: while one of them is down, nothing can be appended"
         : `There are ${voters.length} voters: the cluster survives no more failures than with ${voters.length - 1}`;
     const remove = voters.length === 2 ? "" : ', or remove a voter with "tailrace cluster remove"';
-    return [{ severity: "warning", what, todo: `${add}${remove}` }];
+    return [warning(what, `${add}${remove}`)];
   }
   if (next === undefined || voters.length >= votersWanted) return [];
   const what = `The cluster has ${voters.length} of ${votersWanted} voters. Not a voter yet: ${listed(spare.map(({ id }) => id))}`;
-  return [{ severity: "warning", what, todo: `Wait until it has caught up. If it was removed, ${lowerFirst(add)}` }];
+  return [warning(what, `Wait until that node has caught up. If it was removed, ${lowerFirst(add)}`)];
 }
 
 /** A voter keeps its vote when it restarts with `--role observer`, as when the voters move to another region. */
@@ -329,18 +326,15 @@ function votingObservers(overview: Overview): Finding[] {
   const voting = overview.servers.filter(({ role, isVoter }) => role === ServerRole.OBSERVER && isVoter);
   const [first] = voting;
   if (first === undefined) return [];
-  const next = overview.servers.find(
-    (server) => server.role === ServerRole.VOTER && !server.isVoter && isUp(overview, server),
-  );
+  const [next] = spareServers(overview);
   const remove = `"tailrace cluster remove ${first.id}"`;
   return [
-    {
-      severity: "warning",
-      what: `Started as an observer, but still a voter: ${listed(voting.map(({ id }) => id))}`,
-      todo: next
+    warning(
+      `These nodes were started as observers, but are still voters: ${listed(voting.map(({ id }) => id))}`,
+      next
         ? `Run "tailrace cluster add ${next.id}", then ${remove}`
         : `Start ${first.id} with --role voter, or add another voter and run ${remove}`,
-    },
+    ),
   ];
 }
 
@@ -348,33 +342,33 @@ function idle(overview: Overview, server: Server): Finding[] {
   const isIdle = server.isVoter && isUp(overview, server) && server.holds === 0n;
   const enough = BigInt(overview.cluster.voters.length);
   if (!isIdle || overview.cluster.streams < enough || enough === 1n) return [];
-  const what = `Node ${server.id} holds no stream, though there are ${overview.cluster.streams}`;
-  return [{ severity: "warning", what, todo: "Check again in a few seconds: streams are moved there automatically" }];
+  const what = `Node ${server.id} holds no stream, though the cluster has ${overview.cluster.streams}`;
+  return [warning(what, "Check again in a few seconds: streams are moved there automatically")];
 }
 
 function copied({ servers }: Overview, { id, copyAddress }: Server): Finding[] {
   // If the copy has been given a new disk id, it has become a separate node, and there is nothing to report.
   if (copyAddress === "" || servers.some((server) => server.peerAddress === copyAddress && server.id !== id)) return [];
   const what = `The node at ${copyAddress} was started on a copy of the data folder of node ${id}, and stays out of the cluster`;
-  return [{ severity: "warning", what, todo: "See its log or its /readyz for what to do" }];
+  return [warning(what, "See its log or its /readyz for what to do")];
 }
 
 function unreached(overview: Overview): Finding[] {
   return overview.unreached.flatMap(({ id, url, why, isRefused, hint }) => {
-    const server = overview.servers.find((found) => found.id === id);
+    const server = serverNamed(overview, id);
     // A node that is starting, stopping or degraded has its own finding.
     if (!server || !isUp(overview, server) || isKnownUnhealthy(server)) return [];
-    const isHeard = server.health === ServerHealth.SERVING;
-    const what = `Node ${id} ${isHeard ? "is up, but " : ""}does not answer at ${url}: ${why}`;
+    const isServing = server.health === ServerHealth.SERVING;
+    const what = `Node ${id} ${isServing ? "is up, but " : ""}does not answer at ${url}: ${why}`;
     const unchecked = "The streams that it leads were not checked";
     if (hint !== undefined) {
-      return [{ severity: "warning", what, todo: `${hint}. ${unchecked}` }];
+      return [warning(what, `${hint}. ${unchecked}`)];
     }
     const advice = `Set its --advertise-api to a URL that works from here. ${unchecked}`;
     // No answer in time can also mean that the node, or this machine, is overloaded.
     const todo =
-      isHeard && isRefused ? advice : `Check again in a few seconds. If this persists, ${lowerFirst(advice)}`;
-    return [{ severity: "warning", what, todo }];
+      isServing && isRefused ? advice : `Check again in a few seconds. If this persists, ${lowerFirst(advice)}`;
+    return [warning(what, todo)];
   });
 }
 
@@ -383,16 +377,9 @@ function isKnownUnhealthy({ health: kind }: Server): boolean {
 }
 
 function versions(overview: Overview): Finding[] {
-  const up = overview.servers.filter((server) => isUp(overview, server));
-  const found = [...new Set(up.map(({ version }) => version))].sort();
+  const found = [...new Set(upServers(overview).map(({ version }) => version))].sort();
   if (found.length < 2) return [];
-  return [
-    {
-      severity: "warning",
-      what: `Nodes run versions ${found.join(" and ")}`,
-      todo: "Upgrade all nodes to the newer one",
-    },
-  ];
+  return [warning(`Nodes run versions ${found.join(" and ")}`, "Upgrade all nodes to the newest version")];
 }
 
 /** Reports nodes that are open to unauthenticated callers. Nodes with the same exposure share a finding. */
@@ -401,7 +388,7 @@ function exposed({ servers }: Overview): Finding[] {
   return [...new Set(known.flatMap(({ exposures }) => exposures))].map((exposure) => {
     const ids = known.filter(({ exposures }) => exposures.includes(exposure)).map(({ id }) => id);
     const { what, todo } = exposureWords[exposure];
-    return { severity: "warning", what: `${onNodes(ids)}, ${what}`, todo };
+    return warning(`${onNodes(ids)}, ${what}`, todo);
   });
 }
 
@@ -428,8 +415,12 @@ function listed(names: readonly string[], count = names.length): string {
   return names.slice(0, namesMax).join(", ") + (more > 0 ? ` and ${formatCount(more)} more` : "");
 }
 
-function counted(count: bigint, one: string, many = `${one}s`): string {
-  return `${formatCount(Number(count))} ${count === 1n ? one : many}`;
+function problem(what: string, todo: string): Finding {
+  return { severity: "problem", what, todo };
+}
+
+function warning(what: string, todo: string): Finding {
+  return { severity: "warning", what, todo };
 }
 
 function lowerFirst(sentence: string): string {

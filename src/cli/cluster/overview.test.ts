@@ -39,8 +39,14 @@ describe("assemble()", () => {
       undefined,
       { id: "a", state: ServerState.ALIVE, leads: 5n },
       {
-        ...{ id: "b", isSelf: true, state: ServerState.ALIVE, leads: 2n, leadsStreams: ["y", "z"], holds: 3n },
-        ...{ health: ServerHealth.DEGRADED, healthReason: "no room" },
+        id: "b",
+        isSelf: true,
+        state: ServerState.ALIVE,
+        leads: 2n,
+        leadsStreams: ["y", "z"],
+        holds: 3n,
+        health: ServerHealth.DEGRADED,
+        healthReason: "no room",
       },
     );
     const { servers, answered } = assemble([first, second], []);
@@ -123,7 +129,9 @@ describe("assemble()", () => {
 
   test("a stream has no leader if no node claims to lead it", () => {
     const leaderless = (...names: string[]) => ({
-      ...{ leader: "a", term: 1n, leaderless: BigInt(names.length) },
+      leader: "a",
+      term: 1n,
+      leaderless: BigInt(names.length),
       leaderlessStreams: names.map((name) => ({ name, voters: ["a"] })),
     });
     const { cluster } = assemble(
@@ -138,7 +146,8 @@ describe("assemble()", () => {
 
   test("a copy is lost if one node says so", () => {
     const told = (...replacedVoters: string[]) => ({
-      ...{ term: 1n, leaderless: 1n },
+      term: 1n,
+      leaderless: 1n,
       leaderlessStreams: [{ name: "x", voters: ["a", "b"], replacedVoters }],
     });
     const { cluster } = assemble([answer(told("a", "b"), { id: "a" }), answer(told("b"), { id: "b" })], []);

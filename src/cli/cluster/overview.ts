@@ -44,6 +44,7 @@ export interface Overview {
   readonly unreached: readonly Unreached[];
 }
 
+export const metaName = "_meta";
 /** Maximum number of stream names to request for each list. */
 export const namesMax = 1000;
 /** Certificate problems that another URL would not solve. */
@@ -81,16 +82,13 @@ async function ask({ id, apiUrl: url }: Server): Promise<Answer | Unreached> {
   try {
     return await withClient(url, (client) => client.cluster.getServers({ namesMax }, { timeoutMs: askTimeoutMs }));
   } catch (error) {
+    const why = error instanceof Error ? error.message : String(error);
     const problem = tlsProblem(error);
     const isCertificate = problem !== undefined && serverCertificateProblems.includes(problem);
     const serverHint = error instanceof RequestError && error.todo !== "" ? error.todo : undefined;
     const hint = isCertificate ? tlsHintOf(problem) : serverHint;
-    return { id, url, why: reasonOf(error), isRefused: isRefused(error), hint };
+    return { id, url, why, isRefused: isRefused(error), hint };
   }
-}
-
-function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 /**
@@ -131,8 +129,6 @@ function combinedDowngrade(answers: readonly Downgrade[]): Downgrade | undefined
   const blockers = answers.filter(({ version }) => version === first?.version).flatMap(({ blockedBy }) => blockedBy);
   return first && { ...first, blockedBy: [...new Set(blockers)] };
 }
-
-const metaName = "_meta";
 
 /** Within a term, an answer that knows the leader ranks higher. */
 function rank({ term, leader }: Cluster): number {

@@ -15,8 +15,9 @@ import { toPosition } from "../../wire/position.ts";
 import { sentences } from "../failure.ts";
 import { onOneLine } from "../one-line.ts";
 import { isoOf } from "../read/json-printer.ts";
-import { formatCount, formatDuration } from "../units.ts";
-import { type Finding, findingsOf, standingWords, stateName, stateWords } from "./findings.ts";
+import { columns } from "../table.ts";
+import { counted, formatCount, formatDuration } from "../units.ts";
+import { findingsOf, gossipState, observedState, stateName } from "./findings.ts";
 import type { Overview } from "./overview.ts";
 
 /** The findings, then a table of the nodes with their load and lag. */
@@ -25,19 +26,19 @@ export function statusText(overview: Overview, nowMs: number): string {
   const findings = findingsOf(overview, nowMs);
   const head = [
     `cluster ${cluster.id}`,
-    `${servers.length} ${servers.length === 1 ? "node" : "nodes"}`,
-    `${cluster.voters.length} ${cluster.voters.length === 1 ? "voter" : "voters"}`,
-    `leader ${cluster.leader === "" ? "none" : cluster.leader}`,
-    `${formatCount(Number(cluster.streams))} ${cluster.streams === 1n ? "stream" : "streams"}`,
+    counted(servers.length, "node"),
+    counted(cluster.voters.length, "voter"),
+    `leader ${cluster.leader || "none"}`,
+    counted(cluster.streams, "stream"),
   ].join(", ");
   const findingLines = findings.map((finding) => `${finding.severity}: ${sentences(finding.what, finding.todo)}`);
   const rows = servers.map((server) => [
     server.id,
-    server.region === "" ? "-" : server.region,
+    server.region || "-",
     roleWords(server),
-    standingWords(overview, server, nowMs),
-    formatCount(Number(server.leads)),
-    formatCount(Number(server.holds)),
+    observedState(overview, server, nowMs),
+    formatCount(server.leads),
+    formatCount(server.holds),
     lagWords(server),
   ]);
   const table = columns([["ID", "REGION", "ROLE", "STATE", "LEADS", "HOLDS", "BEHIND"], ...rows]);
@@ -59,24 +60,23 @@ function downgradeWords({ version, blockedBy }: Downgrade): string {
 }
 
 /** A table of the nodes and their addresses. */
-export function membersText({ servers }: Overview, nowMs: number): string {
+export function membersText(servers: readonly Server[], nowMs: number): string {
   const rows = servers.map((server) => [
     server.id,
-    server.region === "" ? "-" : server.region,
+    server.region || "-",
     roleWords(server),
-    stateWords(server, nowMs),
+    gossipState(server, nowMs),
     server.version,
-    server.apiUrl === "" ? "-" : server.apiUrl,
-    server.peerAddress === "" ? "-" : server.peerAddress,
+    server.apiUrl || "-",
+    server.peerAddress || "-",
   ]);
-  return `${columns([["ID", "REGION", "ROLE", "STATE", "VERSION", "API", "PEER"], ...rows])}\n`;
+  return columns([["ID", "REGION", "ROLE", "STATE", "VERSION", "API", "PEER"], ...rows]);
 }
 
-/** The whole status as one line of JSON. */
-export function statusJson(overview: Overview, nowMs: number): string {
+export function statusJson(overview: Overview, nowMs: number): object {
   const { cluster, servers, unreached } = overview;
   const { downgrade } = cluster;
-  return `${JSON.stringify({
+  return {
     id: cluster.id,
     leader: cluster.leader === "" ? null : cluster.leader,
     term: toPosition(cluster.term, "term"),
@@ -95,25 +95,26 @@ export function statusJson(overview: Overview, nowMs: number): string {
     servers: servers.map(serverJson),
     unreached: unreached.map(({ id, url, why }) => ({ id, url, why })),
     findings: findingsOf(overview, nowMs),
-  })}\n`;
+  };
 }
 
-/** Whether any finding is a problem, not just a warning. */
-export function hasProblem(overview: Overview, nowMs: number): boolean {
-  return findingsOf(overview, nowMs).some(({ severity }: Finding) => severity === "problem");
-}
-
-/** A node as JSON. */
 export function serverJson(server: Server): object {
   const { id, apiUrl, peerAddress, region, isVoter, isLeader, version, state, stateSince, leadsStreams, lag } = server;
   return {
-    ...{ id, apiUrl, peerAddress, region, role: roleName(server), isVoter, isLeader, version },
+    id,
+    apiUrl,
+    peerAddress,
+    region,
+    role: roleName(server),
+    isVoter,
+    isLeader,
+    version,
     state: stateName(state),
     ...(stateSince && { stateSince: isoOf(stateSince) }),
     leads: toPosition(server.leads, "leads"),
     leadsStreams,
     holds: toPosition(server.holds, "holds"),
-    health: healthName(server.health),
+    health: healthNames.get(server.health) ?? "unknown",
     ...(server.healthReason === "" ? {} : { healthReason: server.healthReason }),
     ...(server.exposures.length === 0 ? {} : { exposures: toExposures(server.exposures) }),
     ...(server.notices.length === 0 ? {} : { notices: toNotices(server.notices) }),
@@ -132,15 +133,20 @@ export function serverJson(server: Server): object {
   };
 }
 
+const roleNames = new Map<ServerRole, string>([
+  [ServerRole.VOTER, "voter"],
+  [ServerRole.OBSERVER, "observer"],
+]);
+
+const healthNames = new Map<ServerHealth, string>([
+  [ServerHealth.SERVING, "serving"],
+  [ServerHealth.STARTING, "starting"],
+  [ServerHealth.DEGRADED, "degraded"],
+  [ServerHealth.STOPPING, "stopping"],
+]);
+
 function roleName({ role }: Server): string {
-  switch (role) {
-    case ServerRole.VOTER:
-      return "voter";
-    case ServerRole.OBSERVER:
-      return "observer";
-    default:
-      return "unknown";
-  }
+  return roleNames.get(role) ?? "unknown";
 }
 
 /**
@@ -150,55 +156,22 @@ function roleName({ role }: Server): string {
 export function roleWords(server: Server): string {
   if (server.isLeader) return "leader";
   if (server.isVoter) return "voter";
-  return server.role === ServerRole.VOTER && !server.isVoter ? "not a voter" : roleName(server);
-}
-
-function healthName(health: ServerHealth): string {
-  switch (health) {
-    case ServerHealth.SERVING:
-      return "serving";
-    case ServerHealth.STARTING:
-      return "starting";
-    case ServerHealth.DEGRADED:
-      return "degraded";
-    case ServerHealth.STOPPING:
-      return "stopping";
-    default:
-      return "unknown";
-  }
+  return server.role === ServerRole.VOTER ? "not a voter" : roleName(server);
 }
 
 export function lagReasonName(reason: LagReason): string {
-  switch (reason) {
-    case LagReason.NOT_FOLLOWING:
-      return "not following";
-    case LagReason.SLOW:
-      return "slow";
-    default:
-      return "catching up";
-  }
+  if (reason === LagReason.NOT_FOLLOWING) return "not following";
+  return reason === LagReason.SLOW ? "slow" : "catching up";
 }
 
 function lagWords({ lag }: Server): string {
   if (lag === undefined) return "-";
   const { stream, batches, ms, reason } = lag;
   const amount = [
-    ...(batches === undefined ? [] : [`${formatCount(Number(batches))} ${batches === 1n ? "batch" : "batches"}`]),
+    ...(batches === undefined ? [] : [counted(batches, "batch", "batches")]),
     ...(ms === undefined || ms === 0n ? [] : [formatDuration(Number(ms))]),
   ].join(", ");
   return `${stream}:${amount === "" ? "" : ` ${amount}`} (${lagReasonName(reason)})`;
 }
 
-/** Formats rows as a table with aligned columns. */
-export function columns(rows: readonly (readonly string[])[]): string {
-  const clean = rows.map((row) => row.map(onOneLine));
-  const widths = (clean[0] ?? []).map((_, at) => Math.max(...clean.map((row) => row[at]?.length ?? 0)));
-  return clean
-    .map((row) =>
-      row
-        .map((cell, at) => cell.padEnd(widths[at] ?? 0))
-        .join("  ")
-        .trimEnd(),
-    )
-    .join("\n");
-}
+export { columns };

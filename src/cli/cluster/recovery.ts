@@ -5,12 +5,9 @@
  */
 import type { RecoveredStream } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import { columns } from "./printer.ts";
+import { columns } from "../table.ts";
 
-/**
- * The output as text.
- * @param isDone Whether the loss was accepted. False for a dry run.
- */
+/** @param isDone Whether the loss was accepted. False for a dry run. */
 export function recoveryText(
   streams: readonly RecoveredStream[],
   lostNodes: readonly string[],
@@ -18,7 +15,7 @@ export function recoveryText(
 ): string {
   const nodes = lostNodes.join(", ");
   if (streams.length === 0)
-    return `No stream has lost a majority of its copies with ${nodes}. There is nothing to recover.\n`;
+    return `No stream has lost a majority of its copies with the loss of ${nodes}. There is nothing to recover.`;
   const rows = streams.map((stream) => [
     stream.stream,
     stream.nodeId === "" ? "none" : stream.nodeId,
@@ -27,17 +24,13 @@ export function recoveryText(
     stateOf(stream, isDone),
   ]);
   const table = columns([["STREAM", "COPY LEFT", "MAY BE LOST", "LOST COPIES", "STATE"], ...rows]);
-  return `${table}\n\n${adviceOn(streams, lostNodes, isDone)}\n`;
+  return `${table}\n\n${adviceOn(streams, lostNodes, isDone)}`;
 }
 
-/** The output as JSON, one object per line. */
-export function recoveryJson(streams: readonly RecoveredStream[]): string {
-  return streams
-    .map(({ stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered }) => {
-      const copy = nodeId === "" ? null : { node: nodeId, endOffset: toPosition(endOffset, "end_offset") };
-      return `${JSON.stringify({ stream, copy, lost: lostNodeIds, missing: missingNodeIds, recovered })}\n`;
-    })
-    .join("");
+export function recoveryJson(recovery: RecoveredStream): object {
+  const { stream, nodeId, endOffset, lostNodeIds, missingNodeIds, recovered } = recovery;
+  const copy = nodeId === "" ? null : { node: nodeId, endOffset: toPosition(endOffset, "end_offset") };
+  return { stream, copy, lost: lostNodeIds, missing: missingNodeIds, recovered };
 }
 
 function stateOf({ recovered, missingNodeIds }: RecoveredStream, isDone: boolean): string {
@@ -52,12 +45,14 @@ function adviceOn(streams: readonly RecoveredStream[], lostNodes: readonly strin
   if (isAnyEmpty) lines.push(`A stream without a copy ${isDone ? "has started" : "would start"} again, empty.`);
   const missing = [...new Set(streams.flatMap(({ missingNodeIds }) => missingNodeIds))].sort().join(", ");
   if (missing !== "") {
-    lines.push(`Start ${missing}: the records may be there. If their disks are lost, too, name them as well.`);
+    lines.push(
+      `Start ${missing}, which may have the records. If those disks are lost too, add those nodes to this command.`,
+    );
   }
   if (!isDone) {
     lines.push(
       `Nothing was changed. If the disks of ${lostNodes.join(", ")} are permanently lost, run this again with --accept-loss.`,
-      "If a disk still exists, start its node with it instead: nothing is lost then.",
+      "If a disk still exists, start its node on that disk instead, and nothing is lost.",
     );
   } else if (streams.some(({ recovered, missingNodeIds }) => !recovered && missingNodeIds.length === 0)) {
     lines.push("Not all streams accept appends yet. Run the command again in a few seconds.");

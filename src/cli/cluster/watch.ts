@@ -4,9 +4,10 @@
  */
 import { Code } from "@connectrpc/connect";
 import { RequestError } from "../../client/index.ts";
+import { pause } from "../../client/retry.ts";
 import { withClient } from "../connection.ts";
 import { whatFailed } from "../failure.ts";
-import type { Output } from "../output.ts";
+import { standardOutput } from "../output.ts";
 import { isTerminal, redrawn } from "../terminal.ts";
 import { namesMax, type Overview, overview } from "./overview.ts";
 
@@ -18,9 +19,9 @@ const pauseMs = 200;
  * Prints the status on each update until the process ends. On a terminal it redraws in place.
  * @throws {RequestError} No node ever answered.
  */
-export async function watchCluster(server: string, output: Output, text: (seen: Overview) => string): Promise<never> {
+export async function watchCluster(server: string, text: (seen: Overview) => string): Promise<never> {
   const isLive = isTerminal();
-  const show = (shown: string) => output.write(isLive ? redrawn(shown) : shown);
+  const show = (shown: string) => standardOutput().write(isLive ? redrawn(shown) : shown);
   let urls: readonly string[] = [server];
   let last: string | undefined;
   for (let at = 0; ; at++) {
@@ -45,6 +46,6 @@ export async function watchCluster(server: string, output: Output, text: (seen: 
       if (isLasting) throw failure;
       if (isLive) await show(`${url}: ${whatFailed(failure)}; asking another node\n${last}`);
     }
-    await new Promise((resolve) => setTimeout(resolve, pauseMs));
+    await pause(pauseMs);
   }
 }

@@ -10,8 +10,10 @@ import { CursorSchema, GroupSchema } from "../../wire/gen/tailrace/v1/consumer_p
 import { GetDiagnosticsResponseSchema } from "../../wire/gen/tailrace/v1/debug_pb.ts";
 import { type Stream, StreamSchema } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { type Answer, overview } from "../cluster/overview.ts";
-import { columns, statusJson, statusText } from "../cluster/printer.ts";
-import { type CommandClient, withClient } from "../connection.ts";
+import { statusJson, statusText } from "../cluster/printer.ts";
+import { type CommandClient, pagesOf, withClient } from "../connection.ts";
+import type { ClientOptions } from "../declare.ts";
+import { columns } from "../table.ts";
 import { formatCount } from "../units.ts";
 import { callMaxMs, callNode, type Discovery, outcomeOf, type Target, whyOf } from "./nodes.ts";
 import { cpuProfileOf, heapOf, heapText } from "./profiles.ts";
@@ -33,8 +35,7 @@ export interface Parts {
   readonly missing: Missing[];
 }
 
-export interface PartsOptions {
-  readonly server: string;
+export interface PartsOptions extends ClientOptions {
   /** Milliseconds. */
   readonly cpuProfile?: number;
   readonly heap?: boolean;
@@ -91,13 +92,9 @@ async function addNode(parts: Parts, target: Target): Promise<boolean> {
     { path: `${folder}/metrics.txt`, about: "all metrics", text: redacted(metrics) },
   );
   const path = `${folder}/settings.txt`;
+  const table = `${columns([["SETTING", "VALUE", "SOURCE"], ...rows])}\n`;
   if (rows.length === 0) parts.missing.push({ what: path, why: "the node is embedded in another program" });
-  else
-    parts.files.push({
-      path,
-      about: "effective settings",
-      text: `${columns([["SETTING", "VALUE", "SOURCE"], ...rows])}\n`,
-    });
+  else parts.files.push({ path, about: "effective settings", text: table });
 
   const log = await outcomeOf(callNode(target, ({ debug }) => debug.getRecentLog(request, limit)));
   if (log.ok) {
@@ -115,7 +112,7 @@ function folderOf({ id }: Pick<Target, "id">): string {
 
 async function addCluster(parts: Parts, answer: Answer): Promise<void> {
   const seen = await overview(answer);
-  const json = `${redactedJson(JSON.parse(statusJson(seen, Date.now())), 2)}\n`;
+  const json = `${redactedJson(statusJson(seen, Date.now()), 2)}\n`;
   parts.files.push(
     { path: "cluster.txt", about: "tailrace cluster status", text: redacted(statusText(seen, Date.now())) },
     { path: "cluster.json", about: "the status with each node's version", text: json },
@@ -146,7 +143,7 @@ async function addLists(parts: Parts, server: string, streamCount: number): Prom
   if (listed !== undefined && listed < streamCount) {
     const counts = `${formatCount(streamCount - listed)} of ${formatCount(streamCount)}`;
     const what = `${counts} streams, and their cursors and groups`;
-    parts.missing.push({ what, why: "the caller may not read them, or they were just deleted" });
+    parts.missing.push({ what, why: "you lack permission to read them, or they were just deleted" });
   }
 }
 
@@ -163,13 +160,11 @@ function lineOf<Schema extends DescMessage>(schema: Schema, message: MessageShap
 async function addList(parts: Parts, server: string, name: string, page: Page): Promise<number | undefined> {
   const lines: string[] = [];
   const listAll = async (client: CommandClient) => {
-    let pageToken = "";
-    do {
-      const next = await page(client, pageToken);
+    for await (const next of pagesOf((pageToken) => page(client, pageToken))) {
       lines.push(...next.lines);
-      pageToken = next.nextPageToken;
-    } while (pageToken !== "" && lines.length < listedMax);
-    return pageToken === "";
+      if (lines.length >= listedMax) return next.nextPageToken === "";
+    }
+    return true;
   };
   const outcome = await outcomeOf(withClient(server, listAll));
   const path = `${name}.ndjson`;

@@ -6,29 +6,24 @@ import { gzipSync } from "node:zlib";
 import { packTar } from "modern-tar";
 import { version } from "../../base/version.ts";
 import { RequestError } from "../../client/index.ts";
-import { columns } from "../cluster/printer.ts";
-import { exitCodes } from "../exit.ts";
 import { writeError } from "../notice.ts";
-import { standardOutput } from "../output.ts";
+import { jsonLine, standardOutput } from "../output.ts";
 import { exitOnSignals } from "../stop-signal.ts";
+import { columns } from "../table.ts";
 import { formatBytes } from "../units.ts";
 import { collectParts, type Parts, type PartsOptions } from "./bundle-parts.ts";
 import { discover } from "./nodes.ts";
 import { outputPath, toStandardOutput, writeOutput } from "./output-path.ts";
 
-export interface BundleOptions extends PartsOptions {
+interface BundleOptions extends PartsOptions {
   readonly output?: string;
-  readonly json?: boolean;
 }
 
 /** Top-level folder of the archive. */
 const folder = "tailrace-bundle";
 
-/**
- * Resolves with the exit code. Missing parts don't fail the command, because a bundle is usually collected from a
- * cluster that has problems.
- */
-export async function writeBundle(options: BundleOptions): Promise<number> {
+/** Missing parts don't fail the command, because a bundle is usually collected from a cluster that has problems. */
+export async function writeBundle(options: BundleOptions): Promise<void> {
   exitOnSignals();
   const file = outputPath(options.output, "bundle", "tar.gz");
   const found = await discover(options.server);
@@ -44,11 +39,10 @@ export async function writeBundle(options: BundleOptions): Promise<number> {
   await writeOutput(file, archive);
   const files = parts.files.map(({ path, about }) => ({ path, about }));
   const report = options.json
-    ? `${JSON.stringify({ file, bytes: archive.length, files, missing: parts.missing })}\n`
+    ? jsonLine({ file, bytes: archive.length, files, missing: parts.missing })
     : `${contents}\nwrote ${file === toStandardOutput ? "the bundle" : file} (${formatBytes(archive.length)})\n`;
   if (file === toStandardOutput) writeError(report);
   else await standardOutput().write(report);
-  return exitCodes.ok;
 }
 
 function contentsText({ files, missing }: Parts): string {

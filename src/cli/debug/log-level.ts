@@ -4,20 +4,19 @@
  */
 import { RequestError } from "../../client/index.ts";
 import type { LogLevel } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { columns } from "../cluster/printer.ts";
 import type { CommandClient } from "../connection.ts";
+import type { ClientOptions } from "../declare.ts";
 import { exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
-import { standardOutput } from "../output.ts";
+import { printResults } from "../output.ts";
 import { isoOf } from "../read/json-printer.ts";
+import { columns } from "../table.ts";
 import { callMaxMs, callNode, discover, type Outcome, outcomeOf, targetNamed, whyOf } from "./nodes.ts";
 
-export interface LogLevelOptions {
-  readonly server: string;
+interface LogLevelOptions extends ClientOptions {
   readonly node?: string;
-  /** Seconds. */
+  /** Milliseconds. */
   readonly for?: number;
-  readonly json?: boolean;
 }
 
 /** Runs the command; resolves with the exit code: `failed` unless every node answered. */
@@ -26,7 +25,7 @@ export async function logLevel(level: string | undefined, options: LogLevelOptio
   const targets = options.node === undefined ? found.targets : [targetNamed(found, options.node)];
   const ask = async ({ debug }: CommandClient, nodeId: string) => {
     const limit = { timeoutMs: callMaxMs };
-    const durationS = options.for ?? 0;
+    const durationS = Math.ceil((options.for ?? 0) / 1000);
     const asked =
       level === undefined
         ? debug.getLogLevel({ nodeId }, limit)
@@ -39,8 +38,7 @@ export async function logLevel(level: string | undefined, options: LogLevelOptio
       return rowOf(target.id, outcome);
     }),
   );
-  const lines = options.json ? rows.map((row) => JSON.stringify(row)).join("\n") : tableOf(rows);
-  await standardOutput().write(`${lines}\n`);
+  await printResults(options, rows, tableOf(rows));
   if (options.node === undefined && found.answer instanceof RequestError) {
     notice(`only the node at --server was called, because it didn't list the other nodes: ${whyOf(found.answer)}.`);
     return exitCodes.failed;

@@ -3,22 +3,20 @@
  * @module
  */
 import type { HeapType } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { columns } from "../cluster/printer.ts";
 import type { CommandClient } from "../connection.ts";
-import { exitCodes } from "../exit.ts";
-import { standardOutput } from "../output.ts";
+import type { ClientOptions } from "../declare.ts";
+import { printResult, printResults } from "../output.ts";
 import { exitOnSignals } from "../stop-signal.ts";
+import { columns } from "../table.ts";
 import { formatBytes, formatCount } from "../units.ts";
 import { callMaxMs, callNode, discover, type Target, targetNamed } from "./nodes.ts";
 import { outputPath, toStandardOutput, writeOutput } from "./output-path.ts";
 
-export interface HeapOptions {
-  readonly server: string;
+interface HeapOptions extends ClientOptions {
   readonly node?: string;
-  readonly json?: boolean;
 }
 
-export interface ProfileOptions extends HeapOptions {
+interface ProfileOptions extends HeapOptions {
   /** Milliseconds. */
   readonly for: number;
   readonly output?: string;
@@ -27,26 +25,19 @@ export interface ProfileOptions extends HeapOptions {
 /** The snapshot of a large heap takes minutes on a busy machine. */
 const heapMaxMs = 5 * 60_000;
 
-/** `tailrace debug profile`; resolves with the exit code. */
-export async function saveCpuProfile(options: ProfileOptions): Promise<number> {
+export async function saveCpuProfile(options: ProfileOptions): Promise<void> {
   exitOnSignals();
   const file = outputPath(options.output, "cpu", "cpuprofile");
   await writeOutput(file, await cpuProfileOf(await targetOf(options), options.for));
-  const line = options.json
-    ? JSON.stringify({ file })
-    : `wrote ${file}: load it in the Performance panel of Chrome's DevTools`;
-  if (file !== toStandardOutput) await standardOutput().write(`${line}\n`);
-  return exitCodes.ok;
+  if (file === toStandardOutput) return;
+  await printResult(options, { file }, `wrote ${file}: load it in the Performance panel of Chrome's DevTools`);
 }
 
-/** `tailrace debug heap`; resolves with the exit code. */
-export async function printHeap(options: HeapOptions): Promise<number> {
+export async function printHeap(options: HeapOptions): Promise<void> {
   exitOnSignals();
   const types = await heapOf(await targetOf(options));
-  const json = ({ name, count, bytes }: HeapType) =>
-    JSON.stringify({ name, count: Number(count), bytes: Number(bytes) });
-  await standardOutput().write(options.json ? `${types.map(json).join("\n")}\n` : heapText(types));
-  return exitCodes.ok;
+  const facts = types.map(({ name, count, bytes }) => ({ name, count: Number(count), bytes: Number(bytes) }));
+  await printResults(options, facts, heapText(types).trimEnd());
 }
 
 async function targetOf({ server, node }: HeapOptions): Promise<Target> {
@@ -68,6 +59,6 @@ export async function heapOf(target: Target): Promise<readonly HeapType[]> {
 export function heapText(types: readonly HeapType[]): string {
   const sum = (field: "count" | "bytes") => types.reduce((total, type) => total + type[field], 0n);
   const all = [{ name: "(all)", count: sum("count"), bytes: sum("bytes") }, ...types];
-  const rows = all.map(({ name, count, bytes }) => [name, formatCount(Number(count)), formatBytes(Number(bytes))]);
+  const rows = all.map(({ name, count, bytes }) => [name, formatCount(count), formatBytes(Number(bytes))]);
   return `${columns([["TYPE", "OBJECTS", "SIZE"], ...rows])}\n`;
 }

@@ -31,7 +31,7 @@ export function checkClock(others: readonly OtherClock[]): Finding[] {
   if (Date.now() < earliestMs) return [{ check, status: "problem", message: `${now}: the clock was not set`, hint }];
   const different = others.filter(({ aheadMs }) => Math.abs(aheadMs) > differenceMaxMs);
   if (different.length > 0) return different.map(differenceOf);
-  if (others.length > 0) return [{ check, status: "ok", message: `${now}, as on the seeds that answered` }];
+  if (others.length > 0) return [{ check, status: "ok", message: `${now}, which matches the seeds that answered` }];
   const service = runningTimeService();
   if (service !== undefined) return [{ check, status: "ok", message: `${now}, and ${service} is running` }];
   return [
@@ -42,7 +42,7 @@ export function checkClock(others: readonly OtherClock[]): Finding[] {
 function differenceOf({ name, aheadMs }: OtherClock): Finding {
   const status = Math.abs(aheadMs) * 1_000 > clockToleranceMicros ? "problem" : "warning";
   const direction = aheadMs > 0 ? "ahead of" : "behind";
-  const message = `The clock of ${name} is ${formatDuration(Math.abs(aheadMs))} ${direction} this one`;
+  const message = `The clock of ${name} is ${formatDuration(Math.abs(aheadMs))} ${direction} this machine's clock`;
   return { check, status, message, hint, measured: { aheadMs } };
 }
 

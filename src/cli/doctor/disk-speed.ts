@@ -70,7 +70,7 @@ function checkSyncs(syncs: number, writes: number | undefined): Finding {
   // because the kernel may merge some of them with the writes of other processes.
   if (writes < syncs / 2) {
     const message = `${syncs} syncs caused only ${writes} device writes: a power cut can lose acknowledged records`;
-    const hint = "Remove what disables syncs, such as eatmydata, a system call filter or a setting of the sandbox";
+    const hint = "Remove whatever disables syncs, such as eatmydata, a system call filter or a setting of the sandbox";
     return { check, status: "problem", message, hint, measured };
   }
   const message = "Syncs reach the device. Only a power cut can show whether the device honours them";

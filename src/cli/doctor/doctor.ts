@@ -7,7 +7,7 @@ import type { NodeOptions } from "../../node.ts";
 import { checkedSettings } from "../../start-checks.ts";
 import { CommandError, exitCodes, OutputClosedError } from "../exit.ts";
 import { sentences } from "../failure.ts";
-import { standardOutput } from "../output.ts";
+import { printResult } from "../output.ts";
 import { nodeOptions } from "../serve/serve.ts";
 import { peerTls } from "../settings/access-flags.ts";
 import { clusterOptions, clusterWarnings } from "../settings/cluster-flags.ts";
@@ -15,6 +15,7 @@ import { checkCombination } from "../settings/combination.ts";
 import type { ResolvedSettings } from "../settings/resolve.ts";
 import { InvalidValue } from "../settings/values.ts";
 import { stopSignal } from "../stop-signal.ts";
+import { counted } from "../units.ts";
 import { checkClock } from "./clock.ts";
 import { checkDataFolder } from "./data-folder.ts";
 import { type Finding, problemOf } from "./finding.ts";
@@ -23,7 +24,7 @@ import { checkProcess } from "./process-limits.ts";
 import { checkSecurity } from "./security.ts";
 import { checkSeeds } from "./seeds.ts";
 
-export interface DoctorOptions {
+interface DoctorOptions {
   readonly json?: boolean;
   readonly strict?: boolean;
 }
@@ -50,7 +51,7 @@ export async function doctor(resolve: () => Promise<ResolvedSettings>, options: 
   const stop = stopSignal();
   const folder = await checkDataFolder(node, stop.signal);
   if (stop.exitCode !== undefined) return stop.exitCode;
-  stop.signal.addEventListener("abort", () => process.exit(stop.exitCode));
+  void stop.requested.then(() => process.exit(stop.exitCode));
   const ports = await checkPorts(node);
   const security = await checkSecurity(node, { addresses: ports.clientAddresses, nodeId: folder.nodeId });
   const seeds = await checkSeeds(cluster?.seeds ?? [], security.peerKeys);
@@ -70,12 +71,10 @@ export async function doctor(resolve: () => Promise<ResolvedSettings>, options: 
 async function printReport(findings: readonly Finding[], options: DoctorOptions): Promise<number> {
   const count = (status: Finding["status"]) => findings.filter((finding) => finding.status === status).length;
   const report = { problems: count("problem"), warnings: count("warning"), findings };
-  await standardOutput()
-    .write(options.json ? `${JSON.stringify(report)}\n` : asText(report))
-    .catch((error: unknown) => {
-      // The exit code reports the result even if the output was closed early.
-      if (!(error instanceof OutputClosedError)) throw error;
-    });
+  await printResult(options, report, asText(report)).catch((error: unknown) => {
+    // The exit code reports the result even if the output was closed early.
+    if (!(error instanceof OutputClosedError)) throw error;
+  });
   return report.problems > 0 || (options.strict && report.warnings > 0) ? exitCodes.failed : exitCodes.ok;
 }
 
@@ -85,7 +84,7 @@ function checkSettings(node: NodeOptions, variableWarnings: readonly string[]): 
   } catch (error) {
     return [problemOf("settings", error)];
   }
-  const warnings = [...variableWarnings, ...(node.cluster === undefined ? [] : clusterWarnings(node.cluster))];
+  const warnings = [...variableWarnings, ...clusterWarnings(node.cluster)];
   if (warnings.length === 0) return [{ check: "settings", status: "ok", message: "The settings are valid" }];
   return warnings.map((message) => ({ check: "settings", status: "warning", message }));
 }
@@ -96,6 +95,5 @@ function asText(report: { problems: number; warnings: number; findings: readonly
     const first = `${head}${sentences(message)}`;
     return hint === undefined ? [first] : [first, `${" ".repeat(head.length)}${sentences(hint)}`];
   });
-  const counted = (count: number, noun: string) => `${count} ${noun}${count === 1 ? "" : "s"}`;
-  return `${lines.join("\n")}\n\n${counted(report.problems, "problem")}, ${counted(report.warnings, "warning")}\n`;
+  return `${lines.join("\n")}\n\n${counted(report.problems, "problem")}, ${counted(report.warnings, "warning")}`;
 }

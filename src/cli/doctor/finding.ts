@@ -2,6 +2,7 @@
  * The result of a check. docs/production.md describes it as the output of `--json`.
  * @module
  */
+import { hasHint } from "../failure.ts";
 
 export type Check =
   | "settings"
@@ -34,6 +35,6 @@ export interface Finding {
 
 /** Converts an error that would prevent a node from starting. Rethrows errors without a hint, which are bugs. */
 export function problemOf(check: Check, error: unknown): Finding {
-  if (!(error instanceof Error && "todo" in error && typeof error.todo === "string")) throw error;
+  if (!hasHint(error)) throw error;
   return { check, status: "problem", message: error.message, hint: error.todo };
 }

@@ -26,7 +26,12 @@ function checkUser(): Finding {
   const uid = process.geteuid?.();
   if (uid !== 0) return { check: "user", status: "ok", message: `The checks ran as user ${uid}` };
   const hint = "A node needs no privileges. Run it as an ordinary user, and run this command as the same user";
-  return { check: "user", status: "warning", message: "The checks ran as root, who may use every file and port", hint };
+  return {
+    check: "user",
+    status: "warning",
+    message: "The checks ran as root, so they can't detect missing permissions",
+    hint,
+  };
 }
 
 function checkOpenFiles(): Finding {
@@ -34,7 +39,7 @@ function checkOpenFiles(): Finding {
   const limit = softLimit("Max open files");
   const { segmentHandles } = logSettings();
   const needed = segmentHandles + defaultApiSettings.connectionsMax + otherFiles;
-  const hint = `${diskAdvice("EMFILE").todo}. It needs up to ${formatCount(needed)}`;
+  const hint = `${diskAdvice("EMFILE").todo}. The node needs up to ${formatCount(needed)}`;
   if (limit === undefined) return { check, status: "unknown", message: "/proc doesn't show the limit", hint };
   const message = `The process may open ${formatCount(limit)} files and connections`;
   const finding: Finding = { check, status: "ok", message, measured: { limit, needed } };
@@ -47,9 +52,9 @@ function checkFileSize({ journalFileBytes, segmentMaxBytes, batchMaxBytes }: Set
   const check = "file-size";
   const limit = softLimit("Max file size");
   const needed = Math.max(journalFileBytes, segmentMaxBytes + batchMaxBytes);
-  const hint = `${diskAdvice("EFBIG").todo}. It needs ${formatBytes(needed)}`;
+  const hint = `${diskAdvice("EFBIG").todo}. The node needs ${formatBytes(needed)}`;
   if (limit === undefined) return { check, status: "unknown", message: "/proc doesn't show the limit", hint };
-  const message = `Files may have ${Number.isFinite(limit) ? formatBytes(limit) : "any size"}`;
+  const message = `The size of a file is ${Number.isFinite(limit) ? `limited to ${formatBytes(limit)}` : "not limited"}`;
   return limit >= needed ? { check, status: "ok", message } : { check, status: "problem", message, hint };
 }
 
@@ -65,7 +70,7 @@ function checkMemory({ appendQueueMaxBytes, answersMaxBytes }: Settings): Findin
   const neededBytes = appendQueueMaxBytes + 2 * answersMaxBytes + arenaBytes + indexMemoryBytes + otherMemoryBytes;
   const limitBytes = memoryLimitBytes();
   const [limit, needed] = [limitBytes, neededBytes].map(formatBytes);
-  const message = `The node has ${limit}, and needs about ${needed} with full queues`;
+  const message = `The node has ${limit} of memory, and needs about ${needed} when its queues are full`;
   const finding: Finding = { check: "memory", status: "ok", message, measured: { limitBytes, neededBytes } };
   if (limitBytes >= neededBytes) return finding;
   const hint = "Give it more memory, or lower --append-queue-max-bytes and --answers-max-bytes";

@@ -62,7 +62,7 @@ export async function checkSecurity(
     findings.push({ check: "security", status: "warning", message: capitalized(what), hint: todo });
   }
   if (exposures.length === 0) {
-    findings.push({ check: "security", status: "ok", message: "No port is open to other machines by mistake" });
+    findings.push({ check: "security", status: "ok", message: "No port is unintentionally open to other machines" });
   }
   return { findings, peerKeys: peerTls?.files.keys };
 }
@@ -99,7 +99,12 @@ function checkIssuer({ keys, paths }: TlsFiles): Finding[] {
     return [];
   const message = `No authority in ${paths.ca} (--peer-ca) has issued the certificate in ${paths.cert} (--peer-cert)`;
   return [
-    { check: "certificates", status: "warning", message, hint: 'Take both from the same run of "tailrace certs init"' },
+    {
+      check: "certificates",
+      status: "warning",
+      message,
+      hint: 'Take both files from the same run of "tailrace certs init"',
+    },
   ];
 }
 

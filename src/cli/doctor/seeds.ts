@@ -34,7 +34,7 @@ export async function checkSeeds(
     if (!(result instanceof NameNotFoundError)) return result;
     const hint =
       result.code === "ENOTFOUND"
-        ? "Correct the name, or add it to DNS. Some platforms add it when the first node runs"
+        ? "Correct the name, or add it to DNS. Some platforms add the name only when the first node is running"
         : "Check the name servers in /etc/resolv.conf";
     return [{ finding: { check, status, message: `Cannot resolve the seed ${seeds[i]}: ${result.message}`, hint } }];
   });
@@ -66,10 +66,17 @@ async function probe(name: string, address: HostPort, keys: TlsKeys | undefined)
   } catch (error) {
     if (codeOf(error) === "ECONNREFUSED") {
       const message = `Nothing listens at ${name} yet`;
-      return { finding: { check, status: "unknown", message, hint: "That is normal until its node has started" } };
+      return {
+        finding: {
+          check,
+          status: "unknown",
+          message,
+          hint: "That is normal if the node at this address has not started yet",
+        },
+      };
     }
     const message = `Cannot reach ${name}: ${error instanceof Error ? error.message : error}`;
-    const hint = `Open port ${address.port} between the nodes. Give all nodes certificates of one authority, or none`;
+    const hint = `Open port ${address.port} between the nodes. Either all nodes need certificates from the same authority, or no node may have one`;
     return { finding: { check, status: "warning", message, hint } };
   }
 }

@@ -59,9 +59,9 @@ export function checkFileSystem(folder: string, mount: Mount | undefined): Findi
   }
   const costly = costlyFileSystem(folder);
   if (costly !== undefined) {
-    return { check, status: "warning", message: `The volume has ${costly.name}: ${costly.cost}`, hint };
+    return { check, status: "warning", message: `The volume uses ${costly.name}: ${costly.cost}`, hint };
   }
-  return { check, status: "ok", message: `The volume has ${type}` };
+  return { check, status: "ok", message: `The volume uses ${type}` };
 }
 
 /** Writes that the volume's device has completed since the boot. Undefined if it doesn't count them. */

@@ -15,22 +15,11 @@ import { type Batch, type Record, RecordsSchema } from "../../wire/gen/tailrace/
 import { toPosition } from "../../wire/position.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { terminalSafeJson } from "../one-line.ts";
-import { OutputBuffer } from "./output-buffer.ts";
-import type { RecordPrinter } from "./record-printer.ts";
+import { RecordPrinter } from "./record-printer.ts";
 
-export class JsonPrinter implements RecordPrinter {
-  readonly #out = new OutputBuffer();
-
-  get byteLength(): number {
-    return this.#out.byteLength;
-  }
-
-  add(batch: Batch, skip: number, take: number): void {
-    this.#out.add(Buffer.from(jsonLines(batch, skip, take)));
-  }
-
-  takeAll(): Uint8Array[] {
-    return this.#out.takeAll();
+export class JsonPrinter extends RecordPrinter {
+  override add(batch: Batch, skip: number, take: number): void {
+    this.out.add(Buffer.from(jsonLines(batch, skip, take)));
   }
 }
 

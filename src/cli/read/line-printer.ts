@@ -6,37 +6,19 @@
 import { recordAt, recordHeader, recordValue } from "../../base/records.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { newlineHeaderName, restHeaderName } from "../append/line-batcher.ts";
-import { OutputBuffer } from "./output-buffer.ts";
 import { printPlainValues } from "./plain-values.ts";
-import { type RecordPrinter, recordsToPrint } from "./record-printer.ts";
+import { RecordPrinter, recordsToPrint } from "./record-printer.ts";
 
 const newline = 0x0a;
 const headerName = new TextEncoder().encode(newlineHeaderName);
 const restName = new TextEncoder().encode(restHeaderName);
 const none = Buffer.from("none");
 
-export class LinePrinter implements RecordPrinter {
-  readonly #out = new OutputBuffer();
-  /** The last line was printed without a newline. If another line follows, the newline is printed before it. */
-  #owesNewline: boolean;
-
-  /** @param owesNewline The final state of an earlier printer, if this printer continues its output. */
-  constructor(owesNewline = false) {
-    this.#owesNewline = owesNewline;
-  }
-
-  get owesNewline(): boolean {
-    return this.#owesNewline;
-  }
-
-  get byteLength(): number {
-    return this.#out.byteLength;
-  }
-
-  add(batch: Batch, skip: number, take: number): void {
+export class LinePrinter extends RecordPrinter {
+  override add(batch: Batch, skip: number, take: number): void {
     const records = recordsToPrint(batch, skip, take);
     for (let at = 0; at < records.length; ) {
-      if (!this.#owesNewline) at = printPlainValues(records, at, true, this.#out);
+      if (!this.owesNewline) at = printPlainValues(records, at, true, this.out);
       if (at === records.length) break;
       const { start, end } = recordAt(records, at);
       this.#addRecord(records, start, end);
@@ -44,15 +26,11 @@ export class LinePrinter implements RecordPrinter {
     }
   }
 
-  takeAll(): Uint8Array[] {
-    return this.#out.takeAll();
-  }
-
   #addRecord(payload: Uint8Array, start: number, end: number): void {
-    if (this.#owesNewline && recordHeader(payload, start, end, restName) === undefined) this.#out.addByte(newline);
-    this.#out.add(recordValue(payload, start, end));
+    if (this.owesNewline && recordHeader(payload, start, end, restName) === undefined) this.out.addByte(newline);
+    this.out.add(recordValue(payload, start, end));
     const header = recordHeader(payload, start, end, headerName);
-    this.#owesNewline = header !== undefined && none.equals(header);
-    if (!this.#owesNewline) this.#out.addByte(newline);
+    this.owesNewline = header !== undefined && none.equals(header);
+    if (!this.owesNewline) this.out.addByte(newline);
   }
 }

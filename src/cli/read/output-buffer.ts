@@ -1,6 +1,6 @@
 import { borrowBytes } from "../../base/buffer-pool.ts";
 
-/** Room for the lines of one full batch of `tailrace append`. */
+/** Large enough for the lines of one full batch of `tailrace append`. */
 const pieceBytes = 272 << 10;
 /** If the current piece holds at most this many bytes, `takeAll` returns a copy of them and reuses the piece. */
 const fewBytes = 16 << 10;
@@ -39,7 +39,7 @@ export class OutputBuffer {
     return all;
   }
 
-  /** Begins a piece with room for `length` bytes. */
+  /** Begins a piece with space for `length` bytes. */
   #next(length: number): void {
     if (this.#at > 0) this.#full.push(this.#piece.subarray(0, this.#at));
     this.#fullBytes += this.#at;

@@ -87,7 +87,9 @@ export class OutputFile {
     const lock = await lockFile(file).catch(failed("lock", file));
     if (lock === undefined) {
       await handle.close();
-      throw new CommandError(`cannot write to ${file}: another command is writing it. Wait until that has ended.`);
+      throw new CommandError(
+        `cannot write to ${file}: another command is writing it. Wait until that command has ended.`,
+      );
     }
     const output = new OutputFile(file, origin, handle, lock);
     try {
@@ -172,7 +174,7 @@ export class OutputFile {
     const origin = this.#origin;
     if (stream !== origin.stream) return `it has the records of stream "${stream}"`;
     if (identity !== origin.identity) return `it has the records of another stream that was named "${stream}"`;
-    if (flags !== origin.flags) return `it was begun with "${flags}", not "${origin.flags}"`;
+    if (flags !== origin.flags) return `it was started with "${flags}", not "${origin.flags}"`;
     if (this.#foundBytes < bytes) return `it has ${this.#foundBytes} bytes, but ${bytes} were written to it`;
     let sum = 0;
     for (let at = 0; at < bytes; at += checkedAtOnceBytes) {
@@ -205,7 +207,7 @@ export class OutputFile {
   #foreignEnd(): CommandError {
     return new CommandError(
       `cannot continue ${this.#path}: its contents after byte ${this.bytes} differ from the stream. Nothing was overwritten. ` +
-        `If a power failure left them, run "truncate -s ${this.bytes} ${shellWord(this.#path)}", then this command again.`,
+        `If a power failure left these bytes, run "truncate -s ${this.bytes} ${shellWord(this.#path)}", then this command again.`,
     );
   }
 }

@@ -32,8 +32,8 @@ export interface PatternFollowerOptions {
   readonly onBatch: (stream: string, batch: Batch) => Promise<void>;
 }
 
-/** The position in one stream. */
-interface Place {
+/** A followed stream, and the position in it. */
+interface Followed {
   readonly stream: string;
   readonly streamId: bigint;
   readonly start: StartPosition;
@@ -45,7 +45,7 @@ interface Place {
 
 /** Streams that share a tail. */
 interface Group {
-  readonly places: Set<Place>;
+  readonly members: Set<Followed>;
   /** False if the group is reserved for one unavailable stream, which would block other streams in the same tail. */
   readonly isShared: boolean;
   /** Ends the open tail, so that it is reopened with the current streams. */
@@ -55,7 +55,7 @@ interface Group {
 /** The default of `tail_max_streams`. A node with a lower limit reports that limit in its error. */
 const groupMaxStreams = 100;
 /** Streams that are found within this time share one new call. */
-const gatherMs = 50;
+const reopenDelayMs = 50;
 /**
  * Maximum number of ended streams whose positions are remembered. Such a stream may be listed again by a lagging node,
  * or after a change of the access policy.
@@ -71,10 +71,10 @@ export class PatternFollower {
   readonly #stopped = new AbortController();
   #failure: unknown;
   /** The streams that are followed, by name. */
-  readonly #places = new Map<string, Place>();
+  readonly #followed = new Map<string, Followed>();
   /** Ids of recreated streams, by name. A recreated stream is followed only after its predecessor has ended. */
   readonly #successors = new Map<string, bigint>();
-  readonly #ended = new RecentValues<Place>(endedMax);
+  readonly #ended = new RecentValues<Followed>(endedMax);
   readonly #groups = new Set<Group>();
   #groupMaxStreams = groupMaxStreams;
 
@@ -141,8 +141,8 @@ export class PatternFollower {
   }
 
   #reportUnmatched(patterns: readonly string[]): void {
-    const names = [...this.#places.keys()];
-    const which = shownCredential() === undefined ? "" : ' that this caller may "read"';
+    const names = [...this.#followed.keys()];
+    const which = shownCredential() === undefined ? "" : " that you have permission to read";
     for (const pattern of patterns) {
       if (!names.some((name) => coversStream(pattern, name)))
         notice(`no stream${which} matches "${pattern}" yet. Waiting for one.`);
@@ -150,42 +150,42 @@ export class PatternFollower {
   }
 
   #found(stream: string, streamId: bigint, start: StartPosition): void {
-    const present = this.#places.get(stream);
+    const present = this.#followed.get(stream);
     if (present !== undefined) {
       if (present.streamId !== streamId) this.#successors.set(stream, streamId);
       return;
     }
-    const place = this.#ended.get(`${streamId} ${stream}`) ?? {
+    const followed = this.#ended.get(`${streamId} ${stream}`) ?? {
       stream,
       streamId,
       start,
       nextOffset: undefined,
       failures: 0,
     };
-    this.#places.set(stream, place);
-    this.#assign(place, true);
+    this.#followed.set(stream, followed);
+    this.#assign(followed, true);
   }
 
-  #end(group: Group, place: Place, why: string): void {
-    const { stream, streamId } = place;
+  #end(group: Group, followed: Followed, why: string): void {
+    const { stream, streamId } = followed;
     notice(`stream "${stream}" ${why}`);
-    group.places.delete(place);
-    this.#places.delete(stream);
-    this.#ended.set(`${streamId} ${stream}`, place);
+    group.members.delete(followed);
+    this.#followed.delete(stream);
+    this.#ended.set(`${streamId} ${stream}`, followed);
     const successor = this.#successors.get(stream);
     this.#successors.delete(stream);
     if (successor !== undefined) this.#found(stream, successor, earliest);
   }
 
-  /** Puts a stream into a group that has room, or into a new one. */
-  #assign(place: Place, isShared: boolean): void {
+  /** Puts a stream into a group that is not full, or into a new one. */
+  #assign(followed: Followed, isShared: boolean): void {
     for (const group of isShared ? this.#groups : []) {
-      if (!group.isShared || group.places.size >= this.#groupMaxStreams) continue;
-      group.places.add(place);
+      if (!group.isShared || group.members.size >= this.#groupMaxStreams) continue;
+      group.members.add(followed);
       group.outdated.abort();
       return;
     }
-    const group = { places: new Set([place]), isShared, outdated: new AbortController() };
+    const group = { members: new Set([followed]), isShared, outdated: new AbortController() };
     this.#groups.add(group);
     this.#follow(group).catch((error: unknown) => {
       this.#failure ??= error;
@@ -197,24 +197,24 @@ export class PatternFollower {
   async #follow(group: Group): Promise<void> {
     const stopped = this.#stopped.signal;
     const notices = connectionNotices();
-    await pause(gatherMs, stopped);
-    for (let failedTries = 0; group.places.size > 0 && !stopped.aborted; ) {
+    await pause(reopenDelayMs, stopped);
+    for (let failedTries = 0; group.members.size > 0 && !stopped.aborted; ) {
       group.outdated = new AbortController();
       const signal = AbortSignal.any([stopped, group.outdated.signal]);
       const watchdog = new Watchdog(signal);
-      const places = [...group.places];
-      const streams = places.map(({ stream, streamId, start, nextOffset }) => {
+      const members = [...group.members];
+      const streams = members.map(({ stream, streamId, start, nextOffset }) => {
         return { stream, streamId, start: { at: nextOffset === undefined ? start : atOffset(nextOffset) } };
       });
       let wasAnswered = false;
-      let waitMs = gatherMs;
+      let waitMs = reopenDelayMs;
       try {
         for await (const frame of this.#client.log.tail({ streams, form: Form.PAYLOAD }, { signal: watchdog.signal })) {
           [wasAnswered, failedTries] = [true, 0];
           // Writing the output may take a long time.
           watchdog.rest();
-          const place = places[frame.stream];
-          if (place !== undefined) await this.#take(group, place, frame);
+          const followed = members[frame.stream];
+          if (followed !== undefined) await this.#take(group, followed, frame);
           watchdog.reset();
         }
       } catch (error) {
@@ -235,20 +235,20 @@ export class PatternFollower {
     this.#groups.delete(group);
   }
 
-  async #take(group: Group, place: Place, { frame }: TailResponse): Promise<void> {
+  async #take(group: Group, followed: Followed, { frame }: TailResponse): Promise<void> {
     switch (frame.case) {
       case "heartbeat":
-        place.nextOffset ??= toPosition(frame.value.nextOffset, "next_offset");
+        followed.nextOffset ??= toPosition(frame.value.nextOffset, "next_offset");
         return;
       case "batch":
-        place.failures = 0;
-        place.nextOffset = partOf(frame.value, place.nextOffset ?? 0, place.streamId).nextOffset;
-        return await this.#options.onBatch(place.stream, frame.value);
+        followed.failures = 0;
+        followed.nextOffset = partOf(frame.value, followed.nextOffset ?? 0, followed.streamId).nextOffset;
+        return await this.#options.onBatch(followed.stream, frame.value);
       case "gap":
-        return skipTo(place, frame.value.nextOffset);
+        return skipTo(followed, frame.value.nextOffset);
       case "end":
         // For any reason other than a deletion, the node ends the whole call.
-        if (frame.value.reason === TailEndReason.DELETED) this.#end(group, place, "was deleted");
+        if (frame.value.reason === TailEndReason.DELETED) this.#end(group, followed, "was deleted");
         return;
       case undefined:
         return;
@@ -258,31 +258,33 @@ export class PatternFollower {
   /** Changes the group so that its next tail doesn't fail in the same way. Returns false if no change helps. */
   #adapt(group: Group, { detail, isPassing }: RequestError): boolean {
     const { reason, stream = "", limit, logStart = 0n } = detail ?? {};
-    if (limit?.name === "tail_max_streams" && group.places.size > limit.value) {
+    if (limit?.name === "tail_max_streams" && group.members.size > limit.value) {
       this.#groupMaxStreams = Number(limit.value);
-      const excess = [...group.places].slice(this.#groupMaxStreams);
-      for (const place of excess) group.places.delete(place);
-      for (const place of excess) this.#assign(place, true);
+      const excess = [...group.members].slice(this.#groupMaxStreams);
+      for (const followed of excess) group.members.delete(followed);
+      for (const followed of excess) this.#assign(followed, true);
       return true;
     }
-    const place = this.#places.get(stream);
-    if (place === undefined || !group.places.has(place)) return false;
-    if (reason === Reason.STREAM_NOT_FOUND || reason === Reason.STREAM_REPLACED) this.#end(group, place, "was deleted");
-    else if (reason === Reason.DENIED) this.#end(group, place, "may no longer be read by this caller");
-    else if (reason === Reason.BELOW_LOG_START) skipTo(place, logStart);
-    else if (isPassing && group.isShared && ++place.failures >= failuresMax) {
-      group.places.delete(place);
-      this.#assign(place, false);
+    const followed = this.#followed.get(stream);
+    if (followed === undefined || !group.members.has(followed)) return false;
+    if (reason === Reason.STREAM_NOT_FOUND || reason === Reason.STREAM_REPLACED)
+      this.#end(group, followed, "was deleted");
+    else if (reason === Reason.DENIED)
+      this.#end(group, followed, "is no longer followed: you have lost the permission to read it");
+    else if (reason === Reason.BELOW_LOG_START) skipTo(followed, logStart);
+    else if (isPassing && group.isShared && ++followed.failures >= failuresMax) {
+      group.members.delete(followed);
+      this.#assign(followed, false);
     } else return false;
     return true;
   }
 }
 
-function skipTo(place: Place, logStart: bigint): void {
+function skipTo(followed: Followed, logStart: bigint): void {
   notice(
-    `stream "${place.stream}" was trimmed before its records below offset ${logStart} were read. Continuing there.`,
+    `stream "${followed.stream}" was trimmed before its records below offset ${logStart} were read. Continuing at that offset.`,
   );
-  place.nextOffset = toPosition(logStart, "log_start");
+  followed.nextOffset = toPosition(logStart, "log_start");
 }
 
 function commonPrefix(patterns: readonly string[]): string {

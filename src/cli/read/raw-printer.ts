@@ -4,29 +4,18 @@
  */
 import { recordAt, recordValue } from "../../base/records.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
-import { OutputBuffer } from "./output-buffer.ts";
 import { printPlainValues } from "./plain-values.ts";
-import { type RecordPrinter, recordsToPrint } from "./record-printer.ts";
+import { RecordPrinter, recordsToPrint } from "./record-printer.ts";
 
-export class RawPrinter implements RecordPrinter {
-  readonly #out = new OutputBuffer();
-
-  get byteLength(): number {
-    return this.#out.byteLength;
-  }
-
-  add(batch: Batch, skip: number, take: number): void {
+export class RawPrinter extends RecordPrinter {
+  override add(batch: Batch, skip: number, take: number): void {
     const records = recordsToPrint(batch, skip, take);
     for (let at = 0; at < records.length; ) {
-      at = printPlainValues(records, at, false, this.#out);
+      at = printPlainValues(records, at, false, this.out);
       if (at === records.length) break;
       const { start, end } = recordAt(records, at);
-      this.#out.add(recordValue(records, start, end));
+      this.out.add(recordValue(records, start, end));
       at = end;
     }
-  }
-
-  takeAll(): Uint8Array[] {
-    return this.#out.takeAll();
   }
 }

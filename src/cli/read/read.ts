@@ -9,12 +9,13 @@ import { atOffset, type ReadPart, RequestError, recordsOf } from "../../client/i
 import { Reason } from "../../wire/gen/tailrace/v1/error_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { type Connection, connectTo, requestFailure } from "../connection.ts";
+import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
 import { standardOutput } from "../output.ts";
-import { openBar } from "../progress.ts";
+import { openBar, type Progress } from "../progress.ts";
 import { exitOnSignals, stopSignal } from "../stop-signal.ts";
-import { formatBytes, formatCount, formatRecords } from "../units.ts";
+import { formatBytes, formatCount, formatRecords, hex } from "../units.ts";
 import { isoOf, JsonPrinter } from "./json-printer.ts";
 import { LinePrinter } from "./line-printer.ts";
 import type { OutputFile, ReadProgress } from "./output-file.ts";
@@ -23,8 +24,7 @@ import { partsOf, type ReadRange } from "./read-parts.ts";
 import type { RecordPrinter } from "./record-printer.ts";
 import { endOf, notBeforeOf, startOf } from "./start-position.ts";
 
-export interface ReadCommandOptions {
-  readonly server: string;
+interface ReadCommandOptions extends ClientOptions {
   /** As typed. */
   readonly from: string;
   /** As typed. */
@@ -33,7 +33,6 @@ export interface ReadCommandOptions {
   readonly count: number | undefined;
   readonly consistency?: "local" | "linearizable";
   readonly atLeastOffset?: number;
-  readonly json?: boolean;
   readonly raw?: boolean;
   readonly output?: string;
   readonly quiet?: boolean;
@@ -163,7 +162,7 @@ function restOf(whole: ReadRange, { nextOffset, records, untilMicros }: ReadProg
 /** Wraps the file as a `Destination` that also shows a progress bar on a terminal. */
 function withProgress(file: OutputFile, range: ReadRange, highWatermark: number, isQuiet: boolean) {
   const { follows, untilOffset = Number.POSITIVE_INFINITY, untilMicros, maxRecords = Number.POSITIVE_INFINITY } = range;
-  let bar: Awaited<ReturnType<typeof openBar>> | undefined;
+  let bar: Progress | undefined;
   return {
     async begin(progress: ReadProgress) {
       await file.begin(progress);
@@ -214,7 +213,7 @@ async function print(
   let { nextOffset = 0, records = 0 } = earlier ?? {};
   let lastDigest: Uint8Array | undefined;
   const progress = (): ReadProgress => {
-    const digest = lastDigest === undefined ? earlier?.digest : Buffer.from(lastDigest).toString("hex");
+    const digest = lastDigest === undefined ? earlier?.digest : hex(lastDigest);
     return { nextOffset, records, untilMicros, owesNewline: printer.owesNewline, digest };
   };
   const flush = async () => {

@@ -1,16 +1,33 @@
 import { cutRecords } from "../../base/records.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
+import { OutputBuffer } from "./output-buffer.ts";
 
 /** Turns records into output, and keeps it in memory until it is taken. */
-export interface RecordPrinter {
+export abstract class RecordPrinter {
+  protected readonly out = new OutputBuffer();
+  /**
+   * The last line was printed without a newline. If another line follows, the newline is printed before it. No other
+   * state carries over from one record to the next.
+   */
+  owesNewline: boolean;
+
+  /** @param owesNewline The final state of an earlier printer, if this printer continues its output. */
+  constructor(owesNewline = false) {
+    this.owesNewline = owesNewline;
+  }
+
   /** Skips `skip` records of the batch, and prints the next `take`. May overwrite those records in the payload. */
-  add(batch: Batch, skip: number, take: number): void;
+  abstract add(batch: Batch, skip: number, take: number): void;
+
   /** Buffered bytes. */
-  readonly byteLength: number;
-  /** Whether the last line has no newline yet. No other state carries over from one record to the next. */
-  readonly owesNewline?: boolean;
+  get byteLength(): number {
+    return this.out.byteLength;
+  }
+
   /** The output so far, in order. The caller owns the pieces. */
-  takeAll(): Uint8Array[];
+  takeAll(): Uint8Array[] {
+    return this.out.takeAll();
+  }
 }
 
 /** Skips `skip` records of the batch, and returns the bytes of the next `take`. */

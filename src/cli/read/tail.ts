@@ -9,6 +9,7 @@ import { recordsOf } from "../../client/index.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { toMicros } from "../../wire/timestamp.ts";
 import { connectTo } from "../connection.ts";
+import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { sentences } from "../failure.ts";
 import { withoutEscapes } from "../one-line.ts";
@@ -19,16 +20,14 @@ import { jsonLines } from "./json-printer.ts";
 import { PatternFollower } from "./pattern-follower.ts";
 import { notBeforeOf, startOf } from "./start-position.ts";
 
-export interface TailCommandOptions {
-  readonly server: string;
+interface TailCommandOptions extends ClientOptions {
   /** As typed. */
   readonly from: string;
   readonly count?: number;
-  readonly json?: boolean;
 }
 
-/** Runs the command; resolves with the exit code. SIGINT and SIGTERM end it at once. */
-export async function tail(patterns: readonly string[], options: TailCommandOptions): Promise<number> {
+/** Runs until `--count` records are printed. SIGINT and SIGTERM end the process at once. */
+export async function tail(patterns: readonly string[], options: TailCommandOptions): Promise<void> {
   for (const pattern of patterns) checkPattern(pattern);
   const start = startOf(options.from, Date.now());
   const notBeforeMicros = notBeforeOf(options.from);
@@ -57,7 +56,6 @@ export async function tail(patterns: readonly string[], options: TailCommandOpti
   } finally {
     close();
   }
-  return exitCodes.ok;
 }
 
 function checkPattern(pattern: string): void {

@@ -2,10 +2,9 @@
  * Parses receipts: the responses to appends, which can prove later that the records are still stored.
  * @module
  */
-import fs from "node:fs";
 import { decodeText } from "../../base/text-file.ts";
-import { cannotRead } from "../append/line-source.ts";
 import { CommandError, exitCodes } from "../exit.ts";
+import { cannotRead, readAtMost, standardInput } from "../input-file.ts";
 
 /** The response to an append. */
 export interface Receipt {
@@ -16,7 +15,7 @@ export interface Receipt {
   readonly digest: Uint8Array;
 }
 
-/** Maximum size of a receipts file. */
+/** Maximum size of the receipts, in a file or on standard input. */
 const fileMaxBytes = 256 << 20;
 
 /**
@@ -38,15 +37,16 @@ export function readReceipts(path: string): Receipt[] {
 }
 
 function textOf(path: string): string {
+  const name = path === "-" ? "standard input" : path;
+  let bytes: Uint8Array;
   try {
-    const file = path === "-" ? 0 : path;
-    if (path !== "-" && fs.statSync(path).size > fileMaxBytes) {
-      throw new CommandError(`cannot read ${path}: it is larger than ${fileMaxBytes} bytes.`, exitCodes.usage);
-    }
-    return decodeText(fs.readFileSync(file));
+    bytes = readAtMost(path === "-" ? standardInput : path, fileMaxBytes + 1);
   } catch (error) {
-    throw error instanceof CommandError ? error : cannotRead(path, error, exitCodes.usage);
+    throw cannotRead(name, error, exitCodes.usage);
   }
+  if (bytes.length <= fileMaxBytes) return decodeText(bytes);
+  const message = `cannot read ${name}: it is larger than ${fileMaxBytes} bytes. Verify fewer receipts at a time.`;
+  throw new CommandError(message, exitCodes.usage);
 }
 
 function listOf(text: string): unknown[] | undefined {
@@ -98,12 +98,12 @@ function parseReceipt(value: unknown, place: string): Receipt {
     if (!Number.isSafeInteger(found) || found < 0) throw noReceipt(place, `it has no ${names[0]}`);
     return found;
   };
-  return {
-    streamId: number("stream_id", "streamId"),
-    index: number("index"),
-    nextOffset: number("next_offset", "nextOffset"),
-    digest: digestOf(members.get("digest")) ?? fail(place),
-  };
+  const streamId = number("stream_id", "streamId");
+  const index = number("index");
+  const nextOffset = number("next_offset", "nextOffset");
+  const digest = digestOf(members.get("digest"));
+  if (digest === undefined) throw noReceipt(place, "it has no digest of 32 bytes, in hexadecimal or base64");
+  return { streamId, index, nextOffset, digest };
 }
 
 /** 32 bytes in hexadecimal or base64. */
@@ -111,10 +111,6 @@ function digestOf(text: unknown): Uint8Array | undefined {
   if (typeof text !== "string") return undefined;
   const bytes = Buffer.from(text, /^[0-9a-f]{64}$/i.test(text) ? "hex" : "base64");
   return bytes.length === 32 ? bytes : undefined;
-}
-
-function fail(place: string): never {
-  throw noReceipt(place, "it has no digest of 32 bytes, in hexadecimal or base64");
 }
 
 function noReceipt(place: string, why: string): CommandError {

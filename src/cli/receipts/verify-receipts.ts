@@ -7,18 +7,17 @@ import type { TailraceClient } from "../../client/index.ts";
 import { Form, PositionSchema, TailEndReason } from "../../wire/gen/tailrace/v1/log_pb.ts";
 import type { Batch } from "../../wire/gen/tailrace/v1/record_pb.ts";
 import { fromPosition, toPosition } from "../../wire/position.ts";
-import { connectTo, requestFailure } from "../connection.ts";
+import { withClient } from "../connection.ts";
+import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { standardOutput } from "../output.ts";
 import { exitOnSignals } from "../stop-signal.ts";
-import { formatCount } from "../units.ts";
+import { formatCount, hex } from "../units.ts";
 import { DigestChain } from "./digest-chain.ts";
 import { type Receipt, readReceipts } from "./receipts.ts";
 
-export interface VerifyReceiptsOptions {
-  readonly server: string;
+export interface VerifyReceiptsOptions extends ClientOptions {
   readonly receipt: string;
-  readonly json?: boolean;
   readonly quiet?: boolean;
 }
 
@@ -41,16 +40,9 @@ interface Served {
 export async function verifyReceipts(stream: string, options: VerifyReceiptsOptions): Promise<number> {
   const receipts = readReceipts(options.receipt);
   exitOnSignals();
-  const { client, close } = connectTo(options.server);
-  try {
-    const verdicts = await judge(client, stream, receipts);
-    await printVerdicts(stream, verdicts, options);
-    return verdicts.every(({ isProven }) => isProven) ? exitCodes.ok : exitCodes.failed;
-  } catch (error) {
-    throw requestFailure(error);
-  } finally {
-    close();
-  }
+  const verdicts = await withClient(options.server, (client) => judge(client, stream, receipts));
+  await printVerdicts(stream, verdicts, options);
+  return verdicts.every(({ isProven }) => isProven) ? exitCodes.ok : exitCodes.failed;
 }
 
 async function judge(client: TailraceClient, stream: string, receipts: readonly Receipt[]): Promise<Verdict[]> {
@@ -124,11 +116,8 @@ async function recompute(
 function compare(receipt: Receipt, { last, firstIndex }: DigestChain): Verdict {
   const { index, nextOffset, digest } = receipt;
   if (last === undefined || last.index !== index) {
-    return {
-      receipt,
-      isProven: false,
-      what: `the batch can no longer be read: the first readable batch has index ${last?.index}`,
-    };
+    const what = `the batch can no longer be read: the first readable batch has index ${last?.index}`;
+    return { receipt, isProven: false, what };
   }
   const differs = last.nextOffset !== nextOffset;
   if (differs || !Buffer.from(last.digest).equals(digest)) {
@@ -175,8 +164,4 @@ async function printVerdicts(
     return `${isProven ? "proven:" : "not proven:"} batch ${formatCount(index)} of ${stream}, up to offset ${nextOffset}: ${what}`;
   });
   if (lines.length > 0) await standardOutput().write(`${lines.join("\n")}\n`);
-}
-
-function hex(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("hex");
 }

@@ -11,7 +11,6 @@ import { pause } from "../../client/retry.ts";
 import { devProcessVariable } from "../stop-signal.ts";
 
 export interface DevNodeOptions {
-  readonly name: string;
   /** URL of the client port. */
   readonly url: string;
   /** Arguments of `tailrace serve`. */
@@ -33,78 +32,71 @@ const restartMaxMs = 30_000;
 const stableUptimeMs = 10_000;
 const readyPollMs = 50;
 
-/** How a process ended: its exit code, or the signal that ended it. */
-type ExitStatus = number | string;
-
-export class DevNode {
-  readonly #options: DevNodeOptions;
-  #wasReady = false;
-  #child: ChildProcess | undefined;
-
-  constructor(options: DevNodeOptions) {
-    this.#options = options;
-  }
-
-  /**
-   * Keeps the node running until it is stopped. Resolves with true after a clean stop, and with false if the node
-   * failed to start.
-   */
-  async run(): Promise<boolean> {
-    const { stop, log, pidFile } = this.#options;
-    // Don't leave the node running if this process exits abruptly.
-    process.once("exit", () => this.#child?.kill("SIGKILL"));
-    stop.addEventListener("abort", () => this.#child?.kill("SIGTERM"));
-    let delayMs = restartMinMs;
-    while (!stop.aborted) {
-      const sinceMs = performance.now();
-      const status = await this.#runOnce();
-      fs.rmSync(pidFile, { force: true });
-      // A node that is just starting has no signal handler yet, so SIGTERM kills it.
-      if (stop.aborted) return status === 0 || status === "SIGTERM";
-      if (!this.#wasReady) return false;
-      if (performance.now() - sinceMs > stableUptimeMs) delayMs = restartMinMs;
-      const how = typeof status === "number" ? `with exit code ${status}` : `by ${status}`;
-      log(`The process ended ${how}. Restarting it in ${delayMs / 1000} s`);
-      await pause(delayMs, stop);
-      delayMs = Math.min(2 * delayMs, restartMaxMs);
-    }
-    return true;
-  }
-
-  async #runOnce(): Promise<ExitStatus> {
-    const { serveArgs, log, pidFile } = this.#options;
-    const [command, ...args] = tailraceCommand();
-    // Use a separate process group. Otherwise Ctrl-C would reach the node directly, and our SIGTERM would be a second
-    // signal, which ends the node without a clean stop.
-    const child = spawn(command, [...args, "serve", ...serveArgs], {
-      stdio: ["ignore", "pipe", "pipe"],
-      detached: true,
-      // Syncs and reads share the runtime's thread pool, whose size must be set before the runtime starts.
-      env: { UV_THREADPOOL_SIZE: "16", ...process.env, [devProcessVariable]: String(process.pid) },
+/**
+ * Keeps the node running until it is stopped. Resolves with true after a clean stop, and with false if the node failed
+ * to start.
+ */
+export async function runDevNode(options: DevNodeOptions): Promise<boolean> {
+  const { url, stop, log, pidFile, onReady } = options;
+  let child: ChildProcess | undefined;
+  let wasReady = false;
+  // Don't leave the node running if this process exits abruptly.
+  process.once("exit", () => child?.kill("SIGKILL"));
+  stop.addEventListener("abort", () => child?.kill("SIGTERM"));
+  let delayMs = restartMinMs;
+  while (!stop.aborted) {
+    const sinceMs = performance.now();
+    child = spawnNode(options);
+    void becomesReady(child, options).then((isReady) => {
+      if (!isReady) return;
+      if (wasReady) log(`Ready again at ${url}`);
+      else onReady();
+      wasReady = true;
     });
-    this.#child = child;
-    const ended = new Promise<ExitStatus>((resolve) => {
-      child.once("error", (error) => resolve(error.message));
-      child.once("close", (code, signal) => resolve(code ?? signal ?? "unknown"));
-    });
-    for (const output of [child.stdout, child.stderr]) readline.createInterface({ input: output }).on("line", log);
-    if (child.pid !== undefined) fs.writeFileSync(pidFile, `${child.pid}\n`);
-    void this.#reportWhenReady(child);
-    return ended;
+    const status = await exitOf(child);
+    fs.rmSync(pidFile, { force: true });
+    // A node that is just starting has no signal handler yet, so SIGTERM kills it.
+    if (stop.aborted) return status === 0 || status === "SIGTERM";
+    if (!wasReady) return false;
+    if (performance.now() - sinceMs > stableUptimeMs) delayMs = restartMinMs;
+    const how = typeof status === "number" ? `with exit code ${status}` : `by ${status}`;
+    log(`The process ended ${how}. Restarting it in ${delayMs / 1000} s`);
+    await pause(delayMs, stop);
+    delayMs = Math.min(2 * delayMs, restartMaxMs);
   }
+  return true;
+}
 
-  async #reportWhenReady(child: ChildProcess): Promise<void> {
-    const { log, stop, url, onReady } = this.#options;
-    while (this.#child === child && child.exitCode === null && child.signalCode === null && !stop.aborted) {
-      if (await isServing(url)) {
-        if (this.#wasReady) log(`Ready again at ${url}`);
-        else onReady();
-        this.#wasReady = true;
-        return;
-      }
-      await pause(readyPollMs, stop);
-    }
+function spawnNode({ serveArgs, log, pidFile }: DevNodeOptions): ChildProcess {
+  const [command, ...args] = tailraceCommand();
+  // Use a separate process group. Otherwise Ctrl-C would reach the node directly, and our SIGTERM would be a second
+  // signal, which ends the node without a clean stop.
+  const child = spawn(command, [...args, "serve", ...serveArgs], {
+    stdio: ["ignore", "pipe", "pipe"],
+    detached: true,
+    // Syncs and reads share the runtime's thread pool, whose size must be set before the runtime starts.
+    env: { UV_THREADPOOL_SIZE: "16", ...process.env, [devProcessVariable]: String(process.pid) },
+  });
+  for (const output of [child.stdout, child.stderr]) readline.createInterface({ input: output }).on("line", log);
+  if (child.pid !== undefined) fs.writeFileSync(pidFile, `${child.pid}\n`);
+  return child;
+}
+
+/** Resolves with the exit code of a process, or the signal that ended it. */
+function exitOf(child: ChildProcess): Promise<number | string> {
+  return new Promise((resolve) => {
+    child.once("error", (error) => resolve(error.message));
+    child.once("close", (code, signal) => resolve(code ?? signal ?? "unknown"));
+  });
+}
+
+/** Resolves with false if the process ends first. */
+async function becomesReady(child: ChildProcess, { url, stop }: DevNodeOptions): Promise<boolean> {
+  while (child.exitCode === null && child.signalCode === null && !stop.aborted) {
+    if (await isServing(url)) return true;
+    await pause(readyPollMs, stop);
   }
+  return false;
 }
 
 async function isServing(url: string): Promise<boolean> {

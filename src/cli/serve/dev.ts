@@ -9,7 +9,7 @@ import { LineOutput } from "../../host/line-output.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { stopSignal } from "../stop-signal.ts";
 import { tailraceCommandLine } from "./banner.ts";
-import { DevNode } from "./dev-node.ts";
+import { runDevNode } from "./dev-node.ts";
 import { freePorts, usedPort } from "./free-ports.ts";
 import { createLinePrinter } from "./logger.ts";
 
@@ -64,8 +64,7 @@ async function runNodes(options: DevOptions, folder: string, stopRequested: Abor
   const output = new LineOutput(1);
   let ready = 0;
   const runs = addresses.map(async (address) => {
-    const node = new DevNode({
-      name: address.name,
+    const endedCleanly = await runDevNode({
       url: address.url,
       serveArgs: [...options.serveFlags, ...serveArgs(address, addresses, folder)],
       pidFile: path.join(folder, `${address.name}.pid`),
@@ -76,7 +75,6 @@ async function runNodes(options: DevOptions, folder: string, stopRequested: Abor
       },
       stop: AbortSignal.any([stopRequested, aborted.signal]),
     });
-    const endedCleanly = await node.run();
     // If a node fails to start, stop the other nodes, so that its error is among the last lines of output.
     aborted.abort();
     return endedCleanly;

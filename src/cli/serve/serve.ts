@@ -12,7 +12,7 @@ import { systemClock } from "../../host/clock.ts";
 import { LineOutput } from "../../host/line-output.ts";
 import { LogLevel } from "../../host/log-level.ts";
 import { RecentLines } from "../../host/recent-lines.ts";
-import { createNode, type NodeOptions, type TailraceNode } from "../../node.ts";
+import { createNode, type NodeOptions } from "../../node.ts";
 import { exitCodes } from "../exit.ts";
 import { clientTls, peerTls, tokenSettings } from "../settings/access-flags.ts";
 import { clusterOptions, clusterWarnings } from "../settings/cluster-flags.ts";
@@ -41,22 +41,20 @@ export async function serve(settings: ResolvedSettings, read: () => Promise<Reso
   const logLevel = new LogLevel(logger, systemClock);
   const debug = { logLevel, recentLog, settings: reloadOnHangup({ started: settings, read, logLevel, logger }) };
   exitOnUncaughtErrors(logger);
-  for (const warning of warnings) logger.warn(warning);
+  for (const warning of [...warnings, ...clusterWarnings(cluster)]) logger.warn(warning);
   const stop = stopSignal();
   // SIGUSR2, because Node.js opens its debugger on SIGUSR1.
   const stopAnnounced = new Promise((resolve) => process.on("SIGUSR2", resolve));
+  const starting = createNode({ ...nodeOptions(options, cluster, logger), lostLogLines: () => output.lost, debug });
   // Startup may wait indefinitely for other nodes, so a stop signal must be able to interrupt it.
-  const node = await Promise.race([
-    start(options, cluster, logger, { lostLogLines: () => output.lost, debug }),
-    aborted(stop.signal),
-  ]);
+  const node = await Promise.race([starting, stop.requested]);
   if (node === undefined) {
     // The node has acknowledged nothing yet. The next startup recovers the data folder as it would after a kill.
     logger.info("Stopped before the node was ready");
     return exitCodes.ok;
   }
   void stopAnnounced.then(() => node.prepareToStop());
-  const ended = Promise.race([node.failed, aborted(stop.signal)]);
+  const ended = Promise.race([node.failed, stop.requested]);
   const isReady = await Promise.race([node.ready.then(() => true), ended.then(() => false)]);
   if (isReady) announceReady(node, logger, output, clientFiles(options));
   const failure = await ended;
@@ -64,17 +62,6 @@ export async function serve(settings: ResolvedSettings, read: () => Promise<Reso
   if (failure !== undefined) return exitCodes.failed;
   await node.close();
   return exitCodes.ok;
-}
-
-function start(
-  options: Settings,
-  cluster: ClusterOptions | undefined,
-  logger: Logger,
-  more: Pick<NodeOptions, "lostLogLines" | "debug">,
-): Promise<TailraceNode> {
-  const node = nodeOptions(options, cluster, logger);
-  if (cluster !== undefined) for (const warning of clusterWarnings(cluster)) logger.warn(warning);
-  return createNode({ ...node, ...more });
 }
 
 /** A node that is started from the command line always has a port and a logger. */
@@ -124,13 +111,6 @@ function limitsOf(options: Limits): Limits {
   const limits: Record<keyof Limits, number> = { ...defaultLimits };
   for (const name of Object.keys(defaultLimits) as (keyof Limits)[]) limits[name] = options[name];
   return limits;
-}
-
-function aborted(signal: AbortSignal): Promise<undefined> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve(undefined);
-    signal.addEventListener("abort", () => resolve(undefined));
-  });
 }
 
 /** A bug must not leave the node half working. Log the error and exit; the node recovers at its next startup. */

@@ -33,7 +33,8 @@ export function clientTls({ tlsCert, tlsKey, clientCa, peerCert, tlsMode }: Sett
     throw new SettingsConflict("--client-ca is only for a node with TLS: add --tls-cert and --tls-key", ["clientCa"]);
   }
   if (tlsCert === undefined || tlsKey === undefined) throw missing(["tlsCert", "tlsKey"]);
-  return { cert: tlsCert, key: tlsKey, ...(clientCa === undefined ? {} : { ca: clientCa }), ...modeOf(tlsMode) };
+  const isRequired = tlsMode === "required";
+  return { cert: tlsCert, key: tlsKey, ...(clientCa === undefined ? {} : { ca: clientCa }), isRequired };
 }
 
 /** TLS between nodes. Undefined if there is no certificate. @throws {SettingsConflict} A setting is missing. */
@@ -42,11 +43,7 @@ export function peerTls({ peerCert, peerKey, peerCa, tlsMode }: Settings): TlsOp
   if (peerCert === undefined || peerKey === undefined || peerCa === undefined) {
     throw missing(["peerCert", "peerKey", "peerCa"]);
   }
-  return { cert: peerCert, key: peerKey, ca: peerCa, ...modeOf(tlsMode) };
-}
-
-function modeOf(mode: Settings["tlsMode"]): { isRequired: boolean } {
-  return { isRequired: mode === "required" };
+  return { cert: peerCert, key: peerKey, ca: peerCa, isRequired: tlsMode === "required" };
 }
 
 /** @param dependents Optional settings that need the others. */

@@ -5,20 +5,21 @@
 import { InvalidArgumentError } from "commander";
 import { present } from "../../base/assert.ts";
 import { type ClusterOptions, foundersMax } from "../../base/cluster-options.ts";
+import { isNodeId } from "../../base/node-id.ts";
 import type { TlsOptions } from "../../base/tls-options.ts";
 import { SettingsConflict } from "./conflict.ts";
 import { parseAddress } from "./listen-address.ts";
 import type { Settings } from "./schema.ts";
 
 /** An address at which other nodes can be found. The port defaults to this node's peer port. */
-export interface Seed {
+interface Seed {
   readonly host: string;
   readonly port: number | undefined;
 }
 
 /** Parses a node id or a region. These appear in replica addresses, file names and metric labels. */
 export function parseName(text: string): string {
-  if (!/^[a-zA-Z0-9._-]{1,63}$/.test(text)) {
+  if (!isNodeId(text)) {
     throw new InvalidArgumentError("Give 1 to 63 of the characters a-z, A-Z, 0-9, '.', '_' and '-'.");
   }
   return text;
@@ -60,7 +61,9 @@ export function clusterOptions(settings: Settings, peerTls?: TlsOptions): Cluste
 }
 
 /** Warnings about valid but risky choices. */
-export function clusterWarnings({ bootstrapExpect, votersWanted }: ClusterOptions): string[] {
+export function clusterWarnings(cluster: ClusterOptions | undefined): string[] {
+  if (cluster === undefined) return [];
+  const { bootstrapExpect, votersWanted } = cluster;
   const warnings: string[] = [];
   const even = (flag: string, count: number) =>
     `${flag} ${count}: ${count} voters tolerate no more failures than ${count - 1}. Use an odd number`;

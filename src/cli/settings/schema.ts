@@ -16,7 +16,7 @@ export const groups = {
   open: "For a node that is deliberately unsecured and reachable from other machines",
   tokens: "Tokens (JWT) from an identity provider, sent in the authorization header",
   traces: "Traces (OpenTelemetry), off without an endpoint",
-  limits: "Limits (an error names the limit that caused it)",
+  limits: "Limits (if a request exceeds a limit, the error names it)",
 } as const;
 
 export interface Entry {
@@ -148,7 +148,7 @@ const entries = {
   bootstrapExpect: {
     group: "cluster",
     kind: "count",
-    help: "if there is no cluster yet, start one when this many nodes are up",
+    help: "if there is no cluster yet, form one when this many nodes are up",
     docs: "form a cluster at the first start, once this many nodes without a cluster have found each other; at most 12",
   },
   region: {
@@ -164,14 +164,14 @@ const entries = {
     choices: ["voter", "observer"],
     placeholder: "role",
     default: "voter",
-    help: "an observer copies all streams and never votes",
+    help: "role of the node; an observer copies all streams and never votes",
     docs: "a `voter` is eligible to vote; an `observer` keeps a copy of all streams and never votes",
   },
   votersWanted: {
     group: "cluster",
     kind: "count",
     default: "3",
-    help: "nodes that join become voters until the cluster has this many",
+    help: "target number of voters; nodes that join become voters until it is reached",
   },
   advertisePeer: {
     group: "cluster",
@@ -240,7 +240,12 @@ const entries = {
       "OTLP/HTTP receiver of [traces](tracing.md), such as `http://collector:4318`; a " +
       "URL without a path gets `/v1/traces`",
   },
-  traceSampleRatio: { group: "traces", kind: "ratio", default: "0.01", help: "share of calls that are traced, 0 to 1" },
+  traceSampleRatio: {
+    group: "traces",
+    kind: "ratio",
+    default: "0.01",
+    help: "fraction of calls that are traced, 0 to 1",
+  },
   traceCallerMaxPerS: {
     group: "traces",
     kind: "count",
@@ -291,7 +296,7 @@ const entries = {
     clientAppendsMaxBytesPerS: { help: "maximum bytes that one client appends per second" },
     storedMaxBytes: { help: "maximum size of the stored data, across all streams" },
     appendQueueMaxBytes: { help: "maximum size of the appends that wait to be written, across all streams" },
-    appendStreamMaxInFlight: { help: "maximum unanswered appends of one AppendStream call" },
+    appendStreamMaxInFlight: { help: "maximum unacknowledged appends of one AppendStream call" },
     leaderMaxWaitMs: { help: "maximum time that a request waits for a leader" },
     forwardMaxMs: { help: "maximum time to wait for the response to a forwarded request" },
   }),
@@ -332,7 +337,7 @@ function limitEntries(texts: Record<keyof Limits, Pick<Entry, "help" | "docs">>)
     const bounds = max === undefined ? { min: 1 } : { min: 1, max };
     const defaultValue = defaultLimits[limit] === 0 ? "none" : kinds[kind].format(defaultLimits[limit]);
     const help = takesNone ? `${texts[limit].help}; none disables the limit` : texts[limit].help;
-    // With a longer placeholder, Commander has no room to wrap the help in 80 columns.
+    // With a longer placeholder, Commander has too little space to wrap the help in 80 columns.
     const entry = { group: "limits", kind, placeholder: "n", default: defaultValue, takesNone, help } as const;
     return [limit, { ...texts[limit], ...bounds, ...entry }];
   });

@@ -2,22 +2,21 @@
  * `tailrace config show`: prints each setting, its value and its source.
  * @module
  */
-import { columns } from "../cluster/printer.ts";
-import { exitCodes } from "../exit.ts";
+
 import { notice } from "../notice.ts";
-import { standardOutput } from "../output.ts";
+import { printResult } from "../output.ts";
+import { columns } from "../table.ts";
 import { checkCombination } from "./combination.ts";
 import type { ResolvedSettings } from "./resolve.ts";
 import { settings } from "./schema.ts";
 import { formatValue, publicValue, sourceText } from "./values.ts";
 
-/** Runs the command; resolves with the exit code. @throws {CommandError} The settings conflict. */
-export async function showSettings(resolved: ResolvedSettings, { json = false }: { json?: boolean }): Promise<number> {
-  await standardOutput().write(`${json ? asJson(resolved) : asText(resolved)}\n`);
+/** @throws {CommandError} The settings conflict. */
+export async function showSettings(resolved: ResolvedSettings, options: { json?: boolean }): Promise<void> {
+  await printResult(options, asJson(resolved), asText(resolved));
   for (const warning of resolved.warnings) notice(warning);
   // Check after printing, because the table helps to find the conflict.
   checkCombination(resolved);
-  return exitCodes.ok;
 }
 
 function asText({ values, sources }: ResolvedSettings): string {
@@ -29,11 +28,11 @@ function asText({ values, sources }: ResolvedSettings): string {
   return columns([["SETTING", "VALUE", "SOURCE"], ...rows]);
 }
 
-function asJson({ values, sources, warnings }: ResolvedSettings): string {
+function asJson({ values, sources, warnings }: ResolvedSettings): object {
   const entries = settings.map((setting) => {
     const [value, source] = [values[setting.key], sources[setting.key]];
     const shown = { value: value === undefined ? null : publicValue(setting, value), source: source.kind };
     return [setting.name, source.kind === "default" ? shown : { ...shown, place: sourceText(setting, source) }];
   });
-  return JSON.stringify({ settings: Object.fromEntries(entries), warnings });
+  return { settings: Object.fromEntries(entries), warnings };
 }

@@ -34,7 +34,7 @@ export class InvalidValue extends CommandError {
   readonly what: string;
   readonly hint: string;
 
-  constructor({ what, hint }: { what: string; hint: string }, exitCode: number) {
+  constructor(what: string, hint: string, exitCode: number) {
     super(`${what}. ${hint}`, exitCode);
     this.what = what;
     this.hint = hint;
@@ -88,18 +88,12 @@ function invalid(setting: Setting, { text, source }: Given, hint: string, exitCo
     case "flag": {
       // The same wording as Commander uses for the flags of other commands.
       const what = `option '${flagOf(setting)}' argument '${shown}' is invalid`;
-      return new InvalidValue({ what, hint: `${safeHint} Add --help for usage.` }, exitCode);
+      return new InvalidValue(what, `${safeHint} Add --help for usage.`, exitCode);
     }
     case "variable":
-      return new InvalidValue(
-        { what: `the variable ${sourceText(setting, source)} can't be '${shown}'`, hint: safeHint },
-        exitCode,
-      );
+      return new InvalidValue(`the variable ${sourceText(setting, source)} can't be '${shown}'`, safeHint, exitCode);
     case "file":
-      return new InvalidValue(
-        { what: `${placeText(source.place)}: ${setting.name} can't be '${shown}'`, hint: safeHint },
-        exitCode,
-      );
+      return new InvalidValue(`${placeText(source.place)}: ${setting.name} can't be '${shown}'`, safeHint, exitCode);
     case "default":
       return new Error(`The default of ${setting.name} is invalid. ${hint}`);
   }

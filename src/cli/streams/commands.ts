@@ -1,236 +1,140 @@
-/**
- * `tailrace streams` and its subcommands: flags and help. The implementation is imported when a command runs.
- * @module
- */
-import { type Command, InvalidArgumentError, Option } from "commander";
+import { type Command, Option } from "commander";
+import { clientCommand, subcommand } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
-import {
-  type Ended,
-  exitCodeHelp,
-  orNone,
-  parseCount,
-  parseFence,
-  parseOffset,
-  parseSeconds,
-  parseSize,
-  serverOption,
-} from "../options.ts";
-import { parseDurationMs } from "../units.ts";
-import type { CreateOptions, ListOptions, SetOptions, StreamsOptions } from "./streams.ts";
+import { durationBetween, orNone, parseCount, parseFence, parseOffset, parseSeconds, parseSize } from "../options.ts";
 
-export function addStreams(program: Command, ended: Ended): void {
-  const streams = program
-    .command("streams")
-    .summary("list, create, describe, change, fence, trim and delete streams")
-    .description("Lists, creates, describes, changes, fences, trims and deletes streams.")
-    .addHelpText(
-      "after",
-      `
-Examples:
-  tailrace streams ls
-  tailrace streams create orders --segment-max-bytes 256MiB
-  tailrace streams describe orders
-  tailrace streams set orders --retention-bytes 10GiB
-  tailrace streams fence orders writer-2
-  tailrace streams trim orders 1000000
-  tailrace streams rm orders
-${exitCodeHelp}`,
-    );
-  addList(streams, ended);
-  addCreate(streams, ended);
-  streams
-    .command("describe")
-    .summary("show a stream")
-    .description("Shows the state and settings of a stream.")
-    .argument("<stream>", "name of the stream")
-    .addOption(serverOption())
-    .option("--json", "print JSON")
-    .addHelpText("after", `\nExample:\n  tailrace streams describe orders --json | jq .highWatermark\n${exitCodeHelp}`)
-    .action(async (stream: string, options: StreamsOptions) => {
-      const { describeStream } = await import("./streams.ts");
-      ended(await describeStream(stream, options));
-    });
-  addSet(streams, ended);
-  addFence(streams, ended);
-  addTrim(streams, ended);
-  streams
-    .command("rm")
-    .summary("delete streams with all their records")
-    .description("Deletes streams with all their records, without asking for confirmation.")
-    .argument("<stream...>", "names of the streams")
-    .addOption(serverOption())
-    .option("--json", "print one JSON object for each stream that was deleted")
-    .addHelpText("after", `\nExample:\n  tailrace streams rm orders logs/old\n${exitCodeHelp}`)
-    .action(async (names: string[], options: StreamsOptions) => {
-      const { deleteStreams } = await import("./streams.ts");
-      ended(await deleteStreams(names, options));
-    });
-}
+const load = () => import("./streams.ts");
 
-function addList(streams: Command, ended: Ended): void {
-  streams
-    .command("ls")
-    .summary("list the streams")
-    .description("Lists the streams by name, without system streams, whose names begin with _.")
-    .option(
-      "--prefix <text>",
-      "only names that begin with this text, or match a pattern such as 'logs/*'; _ shows system streams",
-      "",
-    )
-    .addOption(serverOption())
-    .option("--json", "print one JSON object for each stream")
+export function addStreams(program: Command): void {
+  const streams = subcommand(program, "streams", {
+    summary: "list, create, describe, change, fence, trim and delete streams",
+    description: "Lists, creates, describes, changes, fences, trims and deletes streams.",
+    examples: [
+      "tailrace streams ls",
+      "tailrace streams create orders --segment-max-bytes 256MiB",
+      "tailrace streams describe orders",
+      "tailrace streams set orders --retention-bytes 10GiB",
+      "tailrace streams fence orders writer-2",
+      "tailrace streams trim orders 1000000",
+      "tailrace streams rm orders",
+    ],
+  });
+
+  clientCommand(streams, "ls", {
+    summary: "list the streams",
+    description:
+      "Lists the streams by name. System streams, whose names begin with _, are listed only with --prefix _.",
+    examples: [
+      "tailrace streams ls --prefix logs/",
+      "tailrace streams ls --watch",
+      "tailrace streams ls --watch --interval 10s --json | jq -c '{name, recordsPerS}'",
+    ],
+  })
+    .option("--prefix <text>", "list only names that begin with this text, or match a pattern such as 'logs/*'")
     .option("-w, --watch", "list the streams repeatedly, with records and bytes per second, until Ctrl-C")
     .addOption(
-      new Option("--interval <time>", "time between lists; implies --watch (default: 2s)")
-        .argParser(parseInterval)
+      new Option("--interval <time>", "time between updates; implies --watch (default: 2s)")
+        .argParser(durationBetween(100, 86_400_000, "100ms to 1d"))
         .implies({ watch: true }),
     )
-    .addHelpText(
-      "after",
-      `
-Examples:
-  tailrace streams ls --prefix logs/
-  tailrace streams ls --watch
-  tailrace streams ls --watch --interval 10s --json | jq -c '{name, recordsPerS}'
-${exitCodeHelp}`,
-    )
-    .action(async (options: ListOptions) => {
-      if (options.watch) {
-        const { watchStreams } = await import("./watch.ts");
-        await watchStreams(options);
-      }
-      const { listStreams } = await import("./streams.ts");
-      ended(await listStreams(options));
+    .option("--json", "print one JSON object for each stream")
+    .action(async (options) => {
+      if (options.watch) await (await import("./watch.ts")).watchStreams(options);
+      else await (await load()).listStreams(options);
     });
-}
 
-function parseInterval(text: string): number {
-  const ms = parseDurationMs(text) ?? 0;
-  if (ms < 100 || ms > 86_400_000) throw new InvalidArgumentError("Give a time from 100ms to 1d.");
-  return ms;
-}
+  const create = clientCommand(streams, "create", {
+    summary: "create a stream",
+    description: `
+      Creates a stream. Also succeeds if the stream already exists with the same settings. Omitted settings are copied
+      from the node's defaults.`,
+    examples: ["tailrace streams create orders --retention-age 30d"],
+  });
+  addSettings(create)
+    .argument("<stream>", "name of 1 to 255 characters from a-z A-Z 0-9 . _ / -, not beginning with _")
+    .option("--json", "print JSON")
+    .action(async (name, options) => (await load()).createStream(name, options));
 
-function addFence(streams: Command, ended: Ended): void {
-  streams
-    .command("fence")
-    .summary("let one writer take over a stream")
-    .description(
-      [
-        "Sets the fence token of a stream. From then on an append is rejected unless it carries this token. " +
-          "Another writer takes over the stream by setting its own token.",
-        "",
-        "Existing records are kept. The command prints the first offset that the token protects. The token is not a " +
-          "secret: describe shows it. It protects against an old writer that is still running, not against attackers.",
-      ].join("\n"),
-    )
+  clientCommand(streams, "describe", {
+    summary: "show a stream",
+    description: "Shows the state and settings of a stream.",
+    examples: ["tailrace streams describe orders --json | jq .highWatermark"],
+  })
+    .argument("<stream>", "name of the stream")
+    .option("--json", "print JSON")
+    .action(async (name, options) => (await load()).describeStream(name, options));
+
+  const set = clientCommand(streams, "set", {
+    summary: "change the settings of a stream",
+    description: `
+      Changes the given settings and keeps the others. The changes are in effect when the command returns.
+
+      Each change increments the version of the settings, which "tailrace streams describe" shows.`,
+    examples: [
+      "tailrace streams set orders --retention-bytes 10GiB --retention-age 7d",
+      "tailrace streams set orders --retention-age none",
+      "tailrace streams set orders --record-max-bytes 64KiB --expect-version 3",
+    ],
+  });
+  addSettings(set)
+    .argument("<stream>", "name of the stream")
+    .option("--expect-version <n>", "change the settings only if they have this version", parseCount)
+    .option("--json", "print JSON")
+    .action(async (name, options) => (await load()).setStream(name, options));
+
+  clientCommand(streams, "fence", {
+    summary: "let one writer take over a stream",
+    description: `
+      Sets the fence token of a stream. From then on, an append is rejected unless it carries this token. Another
+      writer takes over the stream by setting its own token.
+
+      Existing records are kept. The command prints the first offset that the token protects. The token is not a secret:
+      "tailrace streams describe" shows it. It protects against an old writer that is still running, not against
+      attackers.`,
+    examples: [
+      "tailrace streams fence orders writer-2",
+      "tailrace append orders day.log --fence writer-2",
+      "tailrace streams fence orders --clear",
+    ],
+  })
     .argument("<stream>", "name of the stream")
     .argument("[token]", "text of up to 64 bytes, to pass to tailrace append --fence", parseFence)
-    .addOption(serverOption())
-    .option("--clear", "remove the token: appends without one are accepted again")
+    .option("--clear", "remove the token, so that appends without a token are accepted again")
     .option("--json", "print JSON")
-    .addHelpText(
-      "after",
-      `
-Examples:
-  tailrace streams fence orders writer-2
-  tailrace append orders day.log --fence writer-2
-  tailrace streams fence orders --clear
-${exitCodeHelp}`,
-    )
-    .action(async (stream: string, token: Uint8Array | undefined, options: FenceOptions) => {
+    .action(async (name, token, options) => {
       if ((token === undefined) !== (options.clear === true)) {
         throw new CommandError("give either a token or --clear. Add --help for usage.", exitCodes.usage);
       }
-      const { fenceStream } = await import("./streams.ts");
-      ended(await fenceStream(stream, token ?? new Uint8Array(0), options));
+      await (await load()).fenceStream(name, token ?? new Uint8Array(0), options);
     });
-}
 
-interface FenceOptions extends StreamsOptions {
-  readonly clear?: boolean;
-}
+  clientCommand(streams, "trim", {
+    summary: "delete the oldest records of a stream",
+    description: `
+      Deletes all records below an offset, without asking for confirmation. This can't be undone.
 
-function addTrim(streams: Command, ended: Ended): void {
-  streams
-    .command("trim")
-    .summary("delete the oldest records of a stream")
-    .description(
-      [
-        "Deletes all records below an offset, without asking for confirmation. This can't be undone.",
-        "",
-        "To delete all records, give the high watermark, which describe shows. Disk space is freed in whole " +
-          "segments. The newest segment is deleted only if all records are trimmed and it has at least 1 MiB.",
-      ].join("\n"),
-    )
+      To delete all records, give the high watermark, which "tailrace streams describe" shows. Disk space is freed in
+      whole segments. The newest segment is deleted only if all its records are trimmed and it is at least 1 MiB large.`,
+    examples: ["tailrace streams trim orders 1000000"],
+  })
     .argument("<stream>", "name of the stream")
-    .argument("<offset>", "the first record to keep", parseOffset)
-    .addOption(serverOption())
+    .argument("<offset>", "offset of the first record to keep", parseOffset)
     .option("--json", "print JSON")
-    .addHelpText("after", `\nExample:\n  tailrace streams trim orders 1000000\n${exitCodeHelp}`)
-    .action(async (stream: string, offset: number, options: StreamsOptions) => {
-      const { trimStream } = await import("./streams.ts");
-      ended(await trimStream(stream, offset, options));
-    });
-}
+    .action(async (name, offset, options) => (await load()).trimStream(name, offset, options));
 
-function addCreate(streams: Command, ended: Ended): void {
-  const command = streams
-    .command("create")
-    .summary("create a stream")
-    .description("Creates a stream. Also succeeds if the stream already exists with the same settings.")
-    .argument("<stream>", "name of 1 to 255 characters from a-z A-Z 0-9 . _ / -, not beginning with _")
-    .addOption(serverOption());
-  addSettings(command)
-    .option("--json", "print JSON")
-    .addHelpText(
-      "after",
-      `
-Omitted settings are copied from the node's defaults when the stream is created.
-
-Example:
-  tailrace streams create orders --retention-age 30d
-${exitCodeHelp}`,
-    )
-    .action(async (stream: string, options: CreateOptions) => {
-      const { createStream } = await import("./streams.ts");
-      ended(await createStream(stream, options));
-    });
-}
-
-function addSet(streams: Command, ended: Ended): void {
-  const command = streams
-    .command("set")
-    .summary("change settings of a stream")
-    .description(
-      [
-        "Changes the given settings and keeps the others. The changes are in effect when the command returns.",
-        "",
-        "Each change increments the version of the settings, which describe shows.",
-      ].join("\n"),
-    )
-    .argument("<stream>", "name of the stream")
-    .addOption(serverOption());
-  addSettings(command)
-    .option("--expect-version <n>", "change the settings only if this is their version", parseCount)
-    .option("--json", "print JSON")
-    .addHelpText(
-      "after",
-      `
-Examples:
-  tailrace streams set orders --retention-bytes 10GiB --retention-age 7d
-  tailrace streams set orders --retention-age none
-  tailrace streams set orders --record-max-bytes 64KiB --expect-version 3
-${exitCodeHelp}`,
-    )
-    .action(async (stream: string, options: SetOptions) => {
-      const { setStream } = await import("./streams.ts");
-      ended(await setStream(stream, options));
-    });
+  clientCommand(streams, "rm", {
+    summary: "delete streams with all their records",
+    description: "Deletes streams with all their records, without asking for confirmation.",
+    examples: ["tailrace streams rm orders logs/old"],
+  })
+    .argument("<stream...>", "names of the streams")
+    .option("--json", "print one JSON object for each deleted stream")
+    .action(async (names, options) => (await load()).deleteStreams(names, options));
 }
 
 /** Adds a flag for each stream setting. */
 function addSettings(command: Command): Command {
-  const orNode = "none uses the node's limit";
+  const orNode = "none means the node's limit";
   return command
     .option(
       "--retention-bytes <size>",
@@ -248,7 +152,7 @@ function addSettings(command: Command): Command {
     .option("--batch-max-bytes <size>", `maximum batch size, up to the node's limit; ${orNode}`, sizeOrNone)
     .option(
       "--replication-factor <n>",
-      "number of replicas, 1 to 7; none means three, or all voters if there are fewer",
+      "number of replicas, 1 to 7; none means 3, or the number of voters if that is lower",
       orNone(parseCount),
     );
 }

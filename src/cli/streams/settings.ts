@@ -54,6 +54,6 @@ function withUnit(name: string, value: bigint): string {
 }
 
 function zeroOf(name: string): string {
-  if (name === "replicationFactor") return "by default";
-  return name.endsWith("MaxBytes") ? "the node's" : "none";
+  if (name === "replicationFactor") return "default";
+  return name.endsWith("MaxBytes") ? "the node's limit" : "none";
 }

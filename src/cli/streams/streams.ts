@@ -3,130 +3,97 @@
  * @module
  */
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
+import { present } from "../../base/assert.ts";
 import { clockToleranceMicros } from "../../base/clock-tolerance.ts";
 import { fenceStream as fence } from "../../client/index.ts";
 import { systemClock } from "../../host/clock.ts";
 import { type Stream, StreamState } from "../../wire/gen/tailrace/v1/stream_pb.ts";
 import { toPosition } from "../../wire/position.ts";
-import { withClient } from "../connection.ts";
+import { pagesOf, withClient } from "../connection.ts";
 import { shownCredential } from "../credentials.ts";
+import type { ClientOptions } from "../declare.ts";
 import { CommandError, exitCodes } from "../exit.ts";
 import { notice } from "../notice.ts";
 import { onOneLine, terminalSafeJson } from "../one-line.ts";
-import { printResult, standardOutput } from "../output.ts";
+import { jsonLine, printResult, standardOutput } from "../output.ts";
 import { isoOf, textOrBase64 } from "../read/json-printer.ts";
-import { formatBytes, formatCount } from "../units.ts";
+import { formatBytes, formatCount, hex } from "../units.ts";
 import { givenSettings, jsonOfSettings, type SettingsOptions, settingLines } from "./settings.ts";
 
-export interface StreamsOptions {
-  readonly server: string;
-  readonly json?: boolean;
-}
-
-export interface ListOptions extends StreamsOptions {
-  readonly prefix: string;
-  readonly watch?: boolean;
+export interface ListOptions extends ClientOptions {
+  readonly prefix?: string;
   /** Milliseconds. */
   readonly interval?: number;
 }
 
-export interface CreateOptions extends StreamsOptions, SettingsOptions {}
+/** Prints each page as it arrives. */
+export async function listStreams({ server, prefix = "", json }: ListOptions): Promise<void> {
+  let head = `${tableHead()}\n`;
+  let isEmpty = true;
+  await withClient(server, async (client) => {
+    for await (const { streams } of pagesOf((pageToken) => client.streams.listStreams({ prefix, pageToken }))) {
+      const lines = streams.map((stream) => (json ? jsonLine(jsonOf(stream)) : `${tableRow(stream)}\n`)).join("");
+      await standardOutput().write(json ? lines : head + lines);
+      head = "";
+      isEmpty &&= streams.length === 0;
+    }
+  });
+  if (isEmpty && shownCredential() !== undefined) notice("found no stream that you have permission to read");
+}
 
-export interface SetOptions extends StreamsOptions, SettingsOptions {
+export async function createStream(name: string, options: ClientOptions & SettingsOptions): Promise<void> {
+  const request = { name, settings: givenSettings(options) };
+  const { stream, created } = await withClient(options.server, ({ streams }) => streams.createStream(request));
+  const line = `${created ? "created" : "already exists:"} ${name} (id ${stream?.id})`;
+  await printResult(options, { isNew: created, ...(stream && jsonOf(stream)) }, line);
+}
+
+export async function describeStream(name: string, options: ClientOptions): Promise<void> {
+  const response = await withClient(options.server, ({ streams }) => streams.getStream({ name }));
+  const stream = present(response.stream, "the node describes the stream");
+  await printResult(options, jsonOf(stream), description(stream));
+}
+
+interface SetOptions extends ClientOptions, SettingsOptions {
   readonly expectVersion?: number;
 }
 
-/** `tailrace streams ls`; resolves with the exit code. Prints each page as it arrives. */
-export async function listStreams(options: ListOptions): Promise<number> {
-  const output = standardOutput();
-  let isEmpty = true;
-  await withClient(options.server, async (client) => {
-    let pageToken = "";
-    let isFirst = true;
-    do {
-      const page = await client.streams.listStreams({ prefix: options.prefix, pageToken });
-      if (options.json) for (const stream of page.streams) await printResult(options, jsonOf(stream), "");
-      else await output.write(table(page.streams, isFirst));
-      isFirst = false;
-      isEmpty &&= page.streams.length === 0;
-      pageToken = page.nextPageToken;
-    } while (pageToken !== "");
-  });
-  if (isEmpty && shownCredential() !== undefined) {
-    notice('there is no stream that this caller may "read"');
-  }
-  return exitCodes.ok;
-}
-
-/** `tailrace streams create`; resolves with the exit code. */
-export async function createStream(name: string, options: CreateOptions): Promise<number> {
-  const settings = givenSettings(options);
-  const { stream, created } = await withClient(options.server, (client) =>
-    client.streams.createStream({ name, settings }),
-  );
-  const line = `${created ? "created" : "already exists:"} ${name} (id ${stream?.id})`;
-  await printResult(options, { isNew: created, ...(stream && jsonOf(stream)) }, line);
-  return exitCodes.ok;
-}
-
-/** `tailrace streams describe`; resolves with the exit code. */
-export async function describeStream(name: string, options: StreamsOptions): Promise<number> {
-  const { stream } = await withClient(options.server, (client) => client.streams.getStream({ name }));
-  if (stream === undefined) return exitCodes.failed;
-  await printResult(options, jsonOf(stream), description(stream));
-  return exitCodes.ok;
-}
-
-/** `tailrace streams set`; resolves with the exit code. */
-export async function setStream(name: string, options: SetOptions): Promise<number> {
+export async function setStream(name: string, options: SetOptions): Promise<void> {
   const settings = givenSettings(options);
   if (Object.keys(settings).length === 0) {
     throw new CommandError("no setting was given. Add --help to see the settings.", exitCodes.usage);
   }
-  const { expectVersion } = options;
+  const { server, expectVersion } = options;
   const expected = expectVersion === undefined ? {} : { expectedSettingsVersion: BigInt(expectVersion) };
-  const { stream } = await withClient(options.server, (client) =>
-    client.streams.updateStream({ name, settings, ...expected }),
-  );
-  if (stream === undefined) return exitCodes.failed;
+  const response = await withClient(server, ({ streams }) => streams.updateStream({ name, settings, ...expected }));
+  const stream = present(response.stream, "the node describes the stream");
   const version = isHidden(stream) ? "" : `: settings version ${stream.settingsVersion}`;
-  const line = `set ${name} (id ${stream.id})${version}`;
-  await printResult(options, jsonOf(stream), line);
-  return exitCodes.ok;
+  await printResult(options, jsonOf(stream), `set ${name} (id ${stream.id})${version}`);
 }
 
-/**
- * `tailrace streams fence`; resolves with the exit code.
- * @param token An empty token clears the fence.
- */
-export async function fenceStream(name: string, token: Uint8Array, options: StreamsOptions): Promise<number> {
+/** @param token An empty token clears the fence. */
+export async function fenceStream(name: string, token: Uint8Array, options: ClientOptions): Promise<void> {
   const { streamId, nextOffset } = await withClient(options.server, (client) => fence(client, name, token));
   const facts = { name, id: toPosition(streamId, "stream_id"), nextOffset };
   const verb = token.length > 0 ? "fenced" : "cleared the fence of";
-  const line = `${verb} ${name} (id ${facts.id}): from offset ${nextOffset} on`;
-  await printResult(options, facts, line);
-  return exitCodes.ok;
+  await printResult(options, facts, `${verb} ${name} (id ${facts.id}): from offset ${nextOffset} on`);
 }
 
-/** `tailrace streams trim`; resolves with the exit code. */
-export async function trimStream(name: string, logStart: number, options: StreamsOptions): Promise<number> {
-  const { streamId, logStart: first } = await withClient(options.server, (client) =>
-    client.streams.trimStream({ name, logStart: BigInt(logStart) }),
-  );
-  const facts = { name, id: toPosition(streamId, "stream_id"), logStart: toPosition(first, "log_start") };
+export async function trimStream(name: string, offset: number, options: ClientOptions): Promise<void> {
+  const request = { name, logStart: BigInt(offset) };
+  const { streamId, logStart } = await withClient(options.server, ({ streams }) => streams.trimStream(request));
+  const facts = { name, id: toPosition(streamId, "stream_id"), logStart: toPosition(logStart, "log_start") };
   await printResult(options, facts, `trimmed ${name} (id ${facts.id}): begins at ${facts.logStart}`);
-  return exitCodes.ok;
 }
 
-/** `tailrace streams rm`; resolves with the exit code. Stops at the first failure. */
-export async function deleteStreams(names: readonly string[], options: StreamsOptions): Promise<number> {
-  await withClient(options.server, async (client) => {
+/** Stops at the first failure. */
+export async function deleteStreams(names: readonly string[], options: ClientOptions): Promise<void> {
+  await withClient(options.server, async ({ streams }) => {
     for (const name of names) {
-      const { streamId } = await client.streams.deleteStream({ name });
+      const { streamId } = await streams.deleteStream({ name });
       await printResult(options, { name, id: toPosition(streamId, "stream_id") }, `deleted ${name} (id ${streamId})`);
     }
   });
-  return exitCodes.ok;
 }
 
 /** The node knows that the stream exists, but not its current state. */
@@ -142,11 +109,6 @@ function isHidden({ settingsVersion }: Stream): boolean {
 /** Number of records kept. */
 function recordsIn({ logStart, highWatermark }: Stream): number {
   return toPosition(highWatermark - logStart, "high_watermark");
-}
-
-function table(streams: readonly Stream[], withHead: boolean): string {
-  const rows = streams.map((stream) => tableRow(stream));
-  return (withHead ? [tableHead(), ...rows] : rows).map((line) => `${line}\n`).join("");
 }
 
 export function tableHead(withTime = true): string {
@@ -190,7 +152,7 @@ function description(stream: Stream): string {
     ["last append", lastAppendTime ? `${isoOf(lastAppendTime)}${aheadOfClock(lastAppendTime)}` : "-"],
     ["stored", formatBytes(Number(stream.storedBytes))],
     ["next index", String(stream.nextIndex)],
-    ["digest", Buffer.from(stream.digest).toString("hex")],
+    ["digest", hex(stream.digest)],
     ["fence", fenceText(stream.fence)],
     ["settings version", String(stream.settingsVersion)],
     ...settingLines(settings),
@@ -200,17 +162,17 @@ function description(stream: Stream): string {
 
 /** A stream for JSON output: positions as numbers, times in ISO 8601, the digest in hexadecimal. */
 export function jsonOf(stream: Stream): object {
-  const { settings, created, firstAppendTime, lastAppendTime } = stream;
-  if (isHidden(stream)) return { name: stream.name, id: toPosition(stream.id, "id") };
-  if (isUnavailable(stream)) {
-    const { name, id, state, settingsVersion: version } = stream;
-    const known = { name, id: toPosition(id, "id"), state: stateOf(state) };
-    return { ...known, settingsVersion: toPosition(version, "settings_version"), settings: jsonOfSettings(settings) };
-  }
+  const { name, created, firstAppendTime, lastAppendTime } = stream;
+  const id = toPosition(stream.id, "id");
+  if (isHidden(stream)) return { name, id };
+  const state = stateOf(stream.state);
+  const settingsVersion = toPosition(stream.settingsVersion, "settings_version");
+  const settings = jsonOfSettings(stream.settings);
+  if (isUnavailable(stream)) return { name, id, state, settingsVersion, settings };
   return {
-    name: stream.name,
-    id: toPosition(stream.id, "id"),
-    state: stateOf(stream.state),
+    name,
+    id,
+    state,
     created: created && isoOf(created),
     records: recordsIn(stream),
     logStart: toPosition(stream.logStart, "log_start"),
@@ -219,10 +181,10 @@ export function jsonOf(stream: Stream): object {
     lastAppendTime: lastAppendTime && isoOf(lastAppendTime),
     storedBytes: toPosition(stream.storedBytes, "stored_bytes"),
     nextIndex: toPosition(stream.nextIndex, "next_index"),
-    digest: Buffer.from(stream.digest).toString("hex"),
+    digest: hex(stream.digest),
     ...(stream.fence.length > 0 ? textOrBase64("fence", stream.fence) : {}),
-    settingsVersion: toPosition(stream.settingsVersion, "settings_version"),
-    settings: jsonOfSettings(settings),
+    settingsVersion,
+    settings,
   };
 }
 

@@ -5,14 +5,13 @@
 import { toRequestError } from "../../client/index.ts";
 import { pause } from "../../client/retry.ts";
 import type { Stream } from "../../wire/gen/tailrace/v1/stream_pb.ts";
-import { connectTo } from "../connection.ts";
+import { connectTo, pagesOf } from "../connection.ts";
 import { connectionNotices } from "../connection-notices.ts";
 import { sentences, whatFailed } from "../failure.ts";
-import { terminalSafeJson } from "../one-line.ts";
-import { standardOutput } from "../output.ts";
+import { jsonLine, standardOutput } from "../output.ts";
 import { exitOnSignals } from "../stop-signal.ts";
 import { isTerminal, redrawn } from "../terminal.ts";
-import { formatBytes, formatCount } from "../units.ts";
+import { counted, formatBytes, formatCount, formatRate } from "../units.ts";
 import { isUnavailable, jsonOf, type ListOptions, tableHead, tableRow } from "./streams.ts";
 
 /**
@@ -37,9 +36,11 @@ const pageMaxMs = 30_000;
  * @throws {RequestError} The first request fails, or the node rejects the caller.
  */
 export async function watchStreams(options: ListOptions): Promise<never> {
-  const { prefix, json, interval: intervalMs = defaultIntervalMs } = options;
+  const { prefix = "", json, interval: intervalMs = defaultIntervalMs } = options;
   exitOnSignals();
   const { client } = connectTo(options.server);
+  const requestPage = (pageToken: string) =>
+    client.streams.listStreams({ prefix, pageSize, pageToken }, { timeoutMs: pageMaxMs });
   const output = standardOutput();
   const notices = connectionNotices();
   const isLive = isTerminal() && !json;
@@ -48,13 +49,10 @@ export async function watchStreams(options: ListOptions): Promise<never> {
   for (; ; await pause(intervalMs)) {
     const samples = new Map<bigint, Sample>();
     try {
-      let pageToken = "";
-      do {
-        const page = await client.streams.listStreams({ prefix, pageSize, pageToken }, { timeoutMs: pageMaxMs });
+      for await (const { streams } of pagesOf(requestPage)) {
         const atMs = performance.now();
-        for (const stream of page.streams) samples.set(stream.id, sampleOf(stream, atMs, last?.get(stream.id)));
-        pageToken = page.nextPageToken;
-      } while (pageToken !== "");
+        for (const stream of streams) samples.set(stream.id, sampleOf(stream, atMs, last?.get(stream.id)));
+      }
     } catch (error) {
       const failure = toRequestError(error);
       if (!failure.isThrottled && (last === undefined || !failure.isPassing)) throw failure;
@@ -68,7 +66,7 @@ export async function watchStreams(options: ListOptions): Promise<never> {
     isLost = false;
     const time = new Date().toISOString();
     const listed = [...samples.values()];
-    if (json) await output.write(listed.map((sample) => jsonLine(time, sample)).join(""));
+    if (json) await output.write(listed.map((sample) => sampleJson(time, sample)).join(""));
     else if (isLive) await output.write(screen(summary(time, listed), listed));
     else await output.write(lines(time, listed, last === undefined));
     last = samples;
@@ -90,9 +88,8 @@ function sampleOf(stream: Stream, atMs: number, before: Sample | undefined): Sam
   };
 }
 
-function jsonLine(time: string, { stream, recordsPerS, bytesPerS }: Sample): string {
-  const line = { time, ...jsonOf(stream), recordsPerS: recordsPerS ?? null, bytesPerS: bytesPerS ?? null };
-  return `${terminalSafeJson(JSON.stringify(line))}\n`;
+function sampleJson(time: string, { stream, recordsPerS, bytesPerS }: Sample): string {
+  return jsonLine({ time, ...jsonOf(stream), recordsPerS: recordsPerS ?? null, bytesPerS: bytesPerS ?? null });
 }
 
 /** Formats samples for a pipe. Each line includes the time, so that the output can be filtered line by line. */
@@ -107,21 +104,21 @@ function lines(time: string, samples: readonly Sample[], withHead: boolean): str
  */
 function screen(title: string, samples: readonly Sample[]): string {
   const [height, width] = [process.stdout.rows || 24, process.stdout.columns || 80];
-  const room = Math.max(height - 4, 1);
-  const busiest = new Set(samples.toSorted((a, b) => (b.recordsPerS ?? 0) - (a.recordsPerS ?? 0)).slice(0, room));
+  const rowsMax = Math.max(height - 4, 1);
+  const busiest = new Set(samples.toSorted((a, b) => (b.recordsPerS ?? 0) - (a.recordsPerS ?? 0)).slice(0, rowsMax));
   // If the rows are too wide, drop the time of the last append: the stream's name matters more.
   const withTime = samples.every((sample) => row(sample).length < width);
   const rows = samples.filter((sample) => busiest.has(sample)).map((sample) => row(sample, withTime));
-  const more = samples.length > room ? [`and ${formatCount(samples.length - room)} more that are not busier`] : [];
+  const more =
+    samples.length > rowsMax ? [`and ${formatCount(samples.length - rowsMax)} more (only the busiest are shown)`] : [];
   const all = [title, `${rateHead}${tableHead(withTime)}`, ...rows, ...more];
   return redrawn(all.map((line) => `${line.slice(0, width - 1)}\n`).join(""));
 }
 
 function summary(time: string, samples: readonly Sample[]): string {
   const sum = (rate: "recordsPerS" | "bytesPerS") => samples.reduce((total, sample) => total + (sample[rate] ?? 0), 0);
-  const count = `${formatCount(samples.length)} ${samples.length === 1 ? "stream" : "streams"}`;
   const rates = `${formatRate(sum("recordsPerS"))} records/s, ${formatBytes(Math.round(sum("bytesPerS")))}/s`;
-  return `${time.replace(/\.\d+Z$/, "Z")}  ${count}, ${rates}`;
+  return `${time.replace(/\.\d+Z$/, "Z")}  ${counted(samples.length, "stream")}, ${rates}`;
 }
 
 const rateHead = "RECORDS/S   BYTES/S  ";
@@ -131,8 +128,4 @@ function row({ stream, recordsPerS, bytesPerS }: Sample, withTime = true): strin
   const records = recordsPerS === undefined ? "-" : formatRate(recordsPerS);
   const bytes = bytesPerS === undefined ? "-" : formatBytes(Math.round(bytesPerS));
   return `${records.padStart(9)}  ${bytes.padStart(8)}  ${tableRow(stream, withTime)}`;
-}
-
-function formatRate(perS: number): string {
-  return perS > 0 && perS < 10 ? perS.toFixed(1) : formatCount(Math.round(perS));
 }

@@ -3,7 +3,7 @@
  * @module
  */
 import { onOneLine } from "../one-line.ts";
-import { formatBytes, formatCount, formatDuration } from "../units.ts";
+import { counted, formatBytes, formatCount, formatDuration, formatRate } from "../units.ts";
 import type { LaggingConsumer, LaggingFollower, NodeView, SlowStream, View } from "./view.ts";
 
 export interface Window {
@@ -35,7 +35,6 @@ const gap = "  ";
 /** @param alarm If the view is out of date, a message that says why. */
 export function layout(view: View, window: Window, alarm?: string): string {
   const { cluster, findings, nodes } = view;
-  const counted = (count: number, noun: string) => `${formatCount(count)} ${noun}${count === 1 ? "" : "s"}`;
   const counts = `${counted(nodes.length, "node")}, ${counted(cluster.streams, "stream")}`;
   const summary = `${counts}, leader ${cluster.leader ?? "none"}`;
   const head: Line[] = [{ text: `${new Date(view.time).toTimeString().slice(0, 8)}  ${summary}` }];
@@ -81,15 +80,14 @@ function table<Row>(rows: readonly Row[], all: readonly Column<Row>[], width: nu
     const full = Math.max(...cells.map((cell) => cell.length));
     return { ...column, cells, full, width: column.isText ? Math.min(full, nameMinWidth) : full };
   });
-  const room = () => width + gap.length - columns.reduce((sum, column) => sum + column.width + gap.length, 0);
-  for (const dropped of columns
-    .filter(({ dropOrder }) => dropOrder)
-    .sort((a, b) => (b.dropOrder ?? 0) - (a.dropOrder ?? 0))) {
-    if (room() < 0) columns = columns.filter((column) => column !== dropped);
+  const spareWidth = () => width + gap.length - columns.reduce((sum, column) => sum + column.width + gap.length, 0);
+  const droppable = columns.filter(({ dropOrder }) => dropOrder);
+  for (const dropped of droppable.sort((a, b) => (b.dropOrder ?? 0) - (a.dropOrder ?? 0))) {
+    if (spareWidth() < 0) columns = columns.filter((column) => column !== dropped);
   }
   // The text columns grow or shrink to fill the remaining width.
   for (const column of columns.filter(({ isText }) => isText)) {
-    column.width = Math.min(column.full, Math.max(column.width + room(), 4));
+    column.width = Math.min(column.full, Math.max(column.width + spareWidth(), 4));
   }
   return Array.from({ length: rows.length + 1 }, (_, at): Line => {
     const cells = columns.map((column) => {
@@ -114,11 +112,11 @@ const nodeColumns: readonly Column<NodeView>[] = [
   { title: "STATE", isText: true, cell: ({ state }) => state },
   { title: "UP", dropOrder: 10, cell: ({ usage }) => usage && formatDuration(usage.uptimeMs) },
   { title: "LEADS", dropOrder: 5, cell: ({ leads }) => formatCount(leads) },
-  { title: "CALLS/s", dropOrder: 9, cell: ({ rates }) => rates && rate(rates.callsPerS) },
-  { title: "ERR/s", dropOrder: 2, cell: ({ rates }) => rates && rate(rates.failedCallsPerS) },
-  { title: "IN/s", cell: ({ rates }) => rates && rate(rates.appendedRecordsPerS) },
+  { title: "CALLS/s", dropOrder: 9, cell: ({ rates }) => rates && formatRate(rates.callsPerS) },
+  { title: "ERR/s", dropOrder: 2, cell: ({ rates }) => rates && formatRate(rates.failedCallsPerS) },
+  { title: "IN/s", cell: ({ rates }) => rates && formatRate(rates.appendedRecordsPerS) },
   { title: "IN B/s", dropOrder: 7, cell: ({ rates }) => rates && formatBytes(Math.round(rates.appendedBytesPerS)) },
-  { title: "OUT/s", dropOrder: 3, cell: ({ rates }) => rates && rate(rates.readRecordsPerS) },
+  { title: "OUT/s", dropOrder: 3, cell: ({ rates }) => rates && formatRate(rates.readRecordsPerS) },
   { title: "OUT B/s", dropOrder: 12, cell: ({ rates }) => rates && formatBytes(Math.round(rates.readBytesPerS)) },
   { title: "APPEND", dropOrder: 1, cell: ({ rates }) => optional(rates?.meanAppendMs, latency) },
   { title: "CPU", dropOrder: 4, cell: ({ rates }) => rates && `${Math.round(rates.cpuPercent)}%` },
@@ -152,10 +150,6 @@ const consumerColumns: readonly Column<LaggingConsumer>[] = [
 
 function optional(value: number | undefined, format: (value: number) => string): string | undefined {
   return value === undefined ? undefined : format(value);
-}
-
-function rate(perS: number): string {
-  return perS > 0 && perS < 10 ? perS.toFixed(1) : formatCount(Math.round(perS));
 }
 
 function latency(ms: number): string {

@@ -6,10 +6,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "@connectrpc/connect";
 import { RequestError } from "../../client/index.ts";
 import { whyOf } from "../debug/nodes.ts";
-import { exitCodes } from "../exit.ts";
+import type { ClientOptions } from "../declare.ts";
 import { notice } from "../notice.ts";
-import { terminalSafeJson } from "../one-line.ts";
-import { standardOutput } from "../output.ts";
+import { jsonLine, standardOutput } from "../output.ts";
 import { exitOnSignals } from "../stop-signal.ts";
 import { isTerminal, usesColor } from "../terminal.ts";
 import { layout } from "./layout.ts";
@@ -17,12 +16,10 @@ import { type Sample, Sampler } from "./sampler.ts";
 import { Screen } from "./screen.ts";
 import { type View, viewOf } from "./view.ts";
 
-export interface TopOptions {
-  readonly server: string;
+interface TopOptions extends ClientOptions {
   /** Milliseconds. */
   readonly interval: number;
   readonly once?: boolean;
-  readonly json?: boolean;
 }
 
 interface Display {
@@ -33,10 +30,10 @@ interface Display {
 }
 
 /**
- * Runs the command; resolves with the exit code after `--once`.
+ * Runs until the process ends, or for one update with `--once`.
  * @throws {RequestError} No node answers, and waiting won't help.
  */
-export async function top(options: TopOptions): Promise<number> {
+export async function top(options: TopOptions): Promise<void> {
   exitOnSignals();
   const sampler = new Sampler(options.server);
   // Sample before taking over the screen, so that a wrong address prints an ordinary error.
@@ -55,7 +52,7 @@ export async function top(options: TopOptions): Promise<number> {
         continue;
       }
       await display.update(viewOf(sample, last));
-      if (options.once) return exitCodes.ok;
+      if (options.once) return;
       last = sample;
     }
   } finally {
@@ -87,7 +84,7 @@ function printingDisplay({ json, once }: TopOptions): Display {
   return {
     update(view) {
       isAlarmed = false;
-      return output.write(json ? `${terminalSafeJson(JSON.stringify(view))}\n` : text(view));
+      return output.write(json ? jsonLine(view) : text(view));
     },
     alarm(why) {
       if (!isAlarmed) notice(why);

@@ -4,7 +4,7 @@
  */
 import { type Server, ServerState } from "../../wire/gen/tailrace/v1/cluster_pb.ts";
 import type { GetActivityResponse as Activity } from "../../wire/gen/tailrace/v1/debug_pb.ts";
-import { type Finding, findingsOf, standingWords } from "../cluster/findings.ts";
+import { type Finding, findingsOf, observedState } from "../cluster/findings.ts";
 import { lagReasonName, roleWords } from "../cluster/printer.ts";
 import type { Sample } from "./sampler.ts";
 
@@ -124,14 +124,14 @@ function nodeView(server: Server, sample: Sample, previous: Sample | undefined):
   const known = {
     id,
     role: roleWords(server),
-    state: standingWords(sample.overview, server, sample.atMs),
+    state: observedState(sample.overview, server, sample.atMs),
     version,
     leads: Number(server.leads),
     holds: Number(server.holds),
   };
   const [asked, before] = [sample.activities.get(id), previous?.activities.get(id)];
   if (asked === undefined) {
-    return { ...known, error: server.state === ServerState.LEFT ? "the node was stopped" : "it has just joined" };
+    return { ...known, error: server.state === ServerState.LEFT ? "the node was stopped" : "the node has just joined" };
   }
   if (!asked.ok) return { ...known, error: asked.why };
   return { ...known, usage: usageOf(asked.value), rates: before?.ok ? ratesOf(asked.value, before.value) : undefined };

@@ -1,0 +1,181 @@
+/**
+ * `tailrace cursors` and `tailrace groups`. Both have the same subcommands, and differ mainly in `set`.
+ * @module
+ */
+import { present } from "../../base/assert.ts";
+import { readParts } from "../../client/index.ts";
+import type { Cursor, Group } from "../../wire/gen/tailrace/v1/consumer_pb.ts";
+import { fromPosition, toPosition } from "../../wire/position.ts";
+import { type CommandClient, pagesOf, withClient } from "../connection.ts";
+import type { ClientOptions } from "../declare.ts";
+import { CommandError, exitCodes } from "../exit.ts";
+import { notice } from "../notice.ts";
+import { printResult, printResults } from "../output.ts";
+import { isoOf } from "../read/json-printer.ts";
+import { parseStartPosition, startPositionWords } from "../read/start-position.ts";
+import { columns } from "../table.ts";
+import { formatDuration } from "../units.ts";
+
+type Consumers = CommandClient["consumers"];
+
+/** The calls and the output format of cursors, or of groups. */
+interface ConsumerKind<Item> {
+  readonly noun: string;
+  readonly columns: readonly string[];
+  list(consumers: Consumers, stream: string): AsyncIterable<readonly Item[]>;
+  get(consumers: Consumers, stream: string, name: string): Promise<Item | undefined>;
+  remove(consumers: Consumers, stream: string, name: string): Promise<{ deleted: boolean }>;
+  row(item: Item): string[];
+  json(item: Item): object;
+}
+
+const pageSize = 1_000;
+
+const cursors: ConsumerKind<Cursor> = {
+  noun: "cursor",
+  columns: ["STREAM", "CURSOR", "OFFSET", "LAG", "COMMITTED"],
+  async *list(consumers, stream) {
+    const pages = pagesOf((pageToken) => consumers.listCursors({ stream, pageToken, pageSize }));
+    for await (const page of pages) yield page.cursors;
+  },
+  get: async (consumers, stream, cursor) => (await consumers.getCursor({ stream, cursor })).cursor,
+  remove: (consumers, stream, cursor) => consumers.deleteCursor({ stream, cursor }),
+  row({ stream, name, offset, lag, committed }) {
+    const time = committed ? isoOf(committed).replace(/\.\d+Z$/, "Z") : "-";
+    return [stream, name, String(offset), String(lag ?? "unknown"), time];
+  },
+  json: ({ stream, streamId, name, offset, lag, committed }) => ({
+    stream,
+    streamId: toPosition(streamId, "stream_id"),
+    name,
+    offset: toPosition(offset, "offset"),
+    ...(lag === undefined ? {} : { lag: toPosition(lag, "lag") }),
+    committed: committed && isoOf(committed),
+  }),
+};
+
+const groups: ConsumerKind<Group> = {
+  noun: "group",
+  columns: ["STREAM", "GROUP", "LAG", "OPEN", "OLDEST", "LEASE", "DEAD LETTERS"],
+  async *list(consumers, stream) {
+    const pages = pagesOf((pageToken) => consumers.listGroups({ stream, pageToken, pageSize }));
+    for await (const page of pages) yield page.groups;
+  },
+  get: async (consumers, stream, group) => (await consumers.getGroup({ stream, group })).group,
+  remove: (consumers, stream, group) => consumers.deleteGroup({ stream, group }),
+  row({ stream, name, lag, open, oldestOffset, leaseMs, deadLetterStream, deliveriesMax }) {
+    const deadLetters = deadLetterStream === "" ? "-" : `${deadLetterStream} after ${deliveriesMax}`;
+    const counts = [lag ?? "unknown", open, oldestOffset].map(String);
+    return [stream, name, ...counts, formatDuration(leaseMs), deadLetters];
+  },
+  json: (group) => ({
+    stream: group.stream,
+    streamId: toPosition(group.streamId, "stream_id"),
+    name: group.name,
+    ...(group.lag === undefined ? {} : { lag: toPosition(group.lag, "lag") }),
+    open: group.open,
+    oldestOffset: toPosition(group.oldestOffset, "oldest_offset"),
+    nextOffset: toPosition(group.nextOffset, "next_offset"),
+    deleted: toPosition(group.deleted, "deleted"),
+    leaseMs: group.leaseMs,
+    ...(group.deadLetterStream === "" ? {} : { deadLetterStream: group.deadLetterStream }),
+    deliveriesMax: group.deliveriesMax,
+  }),
+};
+
+/** `ls`, `show` and `rm`. */
+export const commands = { cursor: commandsOf(cursors), group: commandsOf(groups) };
+
+function commandsOf<Item>(kind: ConsumerKind<Item>) {
+  const print = (items: readonly Item[], options: ClientOptions) =>
+    printResults(options, items.map(kind.json), columns([kind.columns, ...items.map(kind.row)]));
+  const notFound = (stream: string, name: string) => {
+    const message = `stream ${JSON.stringify(stream)} has no ${kind.noun} "${name}". See tailrace ${kind.noun}s ls.`;
+    return new CommandError(message, exitCodes.notFound);
+  };
+  return {
+    /** @param stream Empty for all streams. */
+    async list(stream: string, options: ClientOptions): Promise<void> {
+      const items: Item[] = [];
+      await withClient(options.server, async ({ consumers }) => {
+        for await (const page of kind.list(consumers, stream)) items.push(...page);
+      });
+      await print(items, options);
+    },
+
+    async show(stream: string, name: string, options: ClientOptions): Promise<void> {
+      const item = await withClient(options.server, ({ consumers }) => kind.get(consumers, stream, name));
+      if (item === undefined) throw notFound(stream, name);
+      await print([item], options);
+    },
+
+    /** If one of the names doesn't exist, this deletes the others and then fails. */
+    async remove(stream: string, names: readonly string[], options: ClientOptions): Promise<void> {
+      let missing: string | undefined;
+      await withClient(options.server, async ({ consumers }) => {
+        for (const name of names) {
+          const { deleted } = await kind.remove(consumers, stream, name);
+          if (deleted) await printResult(options, { stream, name }, `deleted ${name} of ${stream}`);
+          else missing ??= name;
+        }
+      });
+      if (missing !== undefined) throw notFound(stream, missing);
+    },
+  };
+}
+
+export async function setCursor(stream: string, name: string, position: string, options: ClientOptions): Promise<void> {
+  const response = await withClient(options.server, async (client) => {
+    const target = await resolvePosition(client, stream, position);
+    return await client.consumers.setCursor({ stream, cursor: name, ...target });
+  });
+  const cursor = present(response.cursor, "the node describes the cursor");
+  await printResult(options, cursors.json(cursor), `set ${name} of ${stream} to offset ${cursor.offset}`);
+}
+
+interface SetGroupOptions extends ClientOptions {
+  /** In seconds. */
+  readonly lease?: number;
+  readonly deadLetters?: string;
+  readonly deliveries?: number;
+  readonly to?: string;
+}
+
+export async function setGroup(stream: string, name: string, options: SetGroupOptions): Promise<void> {
+  const { lease, deadLetters, deliveries, to } = options;
+  const response = await withClient(options.server, async (client) => {
+    const target = to === undefined ? {} : await resolvePosition(client, stream, to);
+    return await client.consumers.setGroup({
+      stream,
+      group: name,
+      ...target,
+      ...(lease === undefined ? {} : { leaseMs: lease * 1_000 }),
+      ...(deadLetters === undefined ? {} : { deadLetterStream: deadLetters }),
+      ...(deliveries === undefined ? {} : { deliveriesMax: deliveries }),
+    });
+  });
+  const group = present(response.group, "the node describes the group");
+  if (deliveries !== undefined && group.deadLetterStream === "") {
+    notice(
+      "--deliveries has no effect until the group has --dead-letters. Until then, a record is redelivered until it " +
+        "is acknowledged",
+    );
+  }
+  await printResult(options, groups.json(group), `set ${name} of ${stream}`);
+}
+
+/** Resolves a position to an offset. Unless the position is an offset, this needs permission to read the stream. */
+async function resolvePosition(
+  client: CommandClient,
+  stream: string,
+  position: string,
+): Promise<{ offset: bigint; streamId?: bigint }> {
+  const start = parseStartPosition(position, Date.now());
+  if (start === undefined) {
+    throw new CommandError(`${position} is not a position. Give ${startPositionWords}.`, exitCodes.usage);
+  }
+  if (start.case === "offset") return { offset: start.value };
+  const parts = readParts(client, { stream, start, linearizable: true, maxRecords: 1 });
+  for await (const { startOffset, streamId } of parts) return { offset: fromPosition(startOffset), streamId };
+  throw new CommandError(`cannot find position ${position} in stream "${stream}". Try again.`);
+}

@@ -23,7 +23,7 @@ import { LongLineError } from "./long-line.ts";
  * A batch is full once it reaches this size; its last record may take it over the limit. Never change this limit or
  * `batchFullRecords`: a later run must find the same batch boundaries (see the module comment).
  */
-export const batchFullBytes = 256 << 10;
+const batchFullBytes = 256 << 10;
 const batchFullRecords = 10_000;
 const fullBatch = { bytes: batchFullBytes, records: batchFullRecords };
 

@@ -126,7 +126,7 @@ test("set changes the given settings, and prints the version", { timeout }, asyn
     "retention age      2592000 s",
     "record max bytes   65536",
     "batch max bytes    1048576",
-    "replication factor by default",
+    "replication factor default",
   ]);
 });
 
